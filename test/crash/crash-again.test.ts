@@ -1,4 +1,4 @@
-/** Whoever recovers from a power cut may meet the next one, again and again. */
+/** Recovery survives repeated power cuts. */
 import { expect, test } from "vitest";
 import { afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -8,7 +8,7 @@ import { openEngine, ScriptDriver, type Setup } from "../support/script-driver.t
 const setup: Setup = { options: { memtableBytes: 4096 }, tuning: { reserveBytes: 0 } };
 const cutsMax = 5;
 
-/** Tables, a log, and nothing closed. */
+/** Returns an open database with data in both tables and the WAL. */
 async function killedDatabase(seed: number): Promise<ScriptDriver> {
   const driver = new ScriptDriver(new MemoryDisk(), setup, seed);
   await driver.open();
@@ -20,7 +20,7 @@ async function killedDatabase(seed: number): Promise<ScriptDriver> {
   return driver;
 }
 
-test("five power cuts in a row, each while the one before is recovered from", async () => {
+test("synced writes survive five consecutive power cuts during recovery", async () => {
   let inTheMiddle = 0;
   for (let seed = 1; seed <= 40; seed++) {
     const random = randomFrom(seed);

@@ -1,6 +1,6 @@
 /**
- * The power goes before every disk operation of scripts that do everything an engine does. After
- * each crash the database opens, holds what was promised, and is a prefix of what was asked for.
+ * Simulates a power cut before each disk operation of scripted workloads. After each crash, the
+ * database must open and contain a prefix of the issued writes that includes every synced write.
  */
 import { afterAll, describe, expect, test } from "vitest";
 import {
@@ -33,7 +33,7 @@ interface Then {
   readonly checkpoints: number;
 }
 
-/** Runs the script and checks the states of one window; says whether the script went on behind. */
+/** Checks the crash states in one window of operations. Returns true if more windows follow. */
 async function checkWindow(script: Script, from: number): Promise<boolean> {
   let driver: ScriptDriver | undefined;
   const then = (): Then => ({
@@ -74,7 +74,7 @@ describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs 
     while (await checkWindow(script, from)) from += windowOperations;
   });
 
-  test("the scripts cover what an engine does", async () => {
+  test("the scripts cover WAL, table, manifest and checkpoint operations", async () => {
     const seen = new Set<string>();
     for (const script of scripts) {
       const disk = diskFor(script);
@@ -97,7 +97,7 @@ describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs 
   });
 });
 
-test("that was enough states", () => {
+test("the suite checks the required number of crash states", () => {
   expect(statesChecked()).toBeGreaterThanOrEqual(requiredStates(7000));
 });
 

@@ -1,7 +1,7 @@
 /**
- * Every disk operation of a script fails once, or all do from then on, or is short. Whatever was
- * acknowledged is there after reopening; until then reads are right, and writes go on or are
- * refused with a code. A forgotten promise would fail the run.
+ * Injects a transient error, a persistent error or a short write at each disk operation. Reads must
+ * stay correct, writes must succeed or fail with an error code, and acknowledged writes must
+ * survive reopening. An unhandled rejection fails the run.
  */
 import { afterAll, describe, expect, test } from "vitest";
 import { afterKill, afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
@@ -20,16 +20,16 @@ import { ScriptDriver } from "../support/script-driver.ts";
 import { sized } from "../support/test-size.ts";
 
 const faults = ["EIO", "EIO-sticky", "ENOSPC", "ENOSPC-sticky", "short"] as const;
-/** In this script a failed sync of the directory is followed by one that succeeds. */
+/** In script 3201, a successful directory sync follows a failed one. */
 const found = [3201];
 const fresh = Array.from({ length: scale }, (_, i) => firstSeed + 200 + i);
 const scripts = [...found, ...fresh].map((seed) => generateScript(seed, 12));
-/** Operations after which the device is replaced or the disk has room again. */
+/** Number of disk operations after which a persistent fault clears. */
 const healAfter = 40;
 /** Distance between the disk operations that are tested. */
 const stride = sized({ short: 11, long: 1 });
 
-/** The script with one fault; the disk heals by itself, else a full one would be waited for. */
+/** Runs the script with one fault. The fault must clear, or a full disk would hang the script. */
 async function runWithFault(
   script: Script,
   fault: (typeof faults)[number],
@@ -46,7 +46,7 @@ async function runWithFault(
   return driver;
 }
 
-/** Reopened as it is, and after a power cut that takes nothing, some or all of what it may. */
+/** Checks recovery after a kill, and after power cuts that keep 0, 50 or 100% of unsynced data. */
 async function judgeAfterFault(driver: ScriptDriver, seed: number): Promise<void> {
   const { disk, history, setup } = driver;
   disk.heal();
@@ -60,7 +60,7 @@ async function judgeAfterFault(driver: ScriptDriver, seed: number): Promise<void
 }
 
 describe.each(scripts)("$name", { timeout: crashTestTimeoutMs }, (script) => {
-  test.each(faults)("%s at any disk operation", async (fault) => {
+  test.each(faults)("acknowledged writes survive %s at any disk operation", async (fault) => {
     const { operations, journal } = (await runScript(script, diskFor(script))).disk;
     for (let operation = 1; operation <= operations; operation++) {
       const isRegression =
@@ -81,36 +81,39 @@ describe.each(scripts)("$name", { timeout: crashTestTimeoutMs }, (script) => {
 });
 
 describe.each(scripts)("reads of $name", { timeout: crashTestTimeoutMs }, (script) => {
-  test.each(["EIO", "EIO-sticky"] as const)("%s at any read", async (fault) => {
-    const closed = await runScript(script, diskFor(script));
-    const readAll = async (read: number): Promise<{ driver: ScriptDriver; reads: number }> => {
-      const disk = closed.disk.clone();
-      if (read > 0) disk.failReadAt(read, fault);
-      const setup = { ...script.setup, options: { ...script.setup.options, cacheBytes: 0 } };
-      const driver = new ScriptDriver(disk, setup, script.seed, closed.history);
-      await driver.open();
-      if (driver.hasEngine) {
-        await driver.checkReads();
-        await driver.compact();
-        await driver.checkReads();
-        await driver.close();
+  test.each(["EIO", "EIO-sticky"] as const)(
+    "%s at any read causes no wrong result or data loss",
+    async (fault) => {
+      const closed = await runScript(script, diskFor(script));
+      const readAll = async (read: number): Promise<{ driver: ScriptDriver; reads: number }> => {
+        const disk = closed.disk.clone();
+        if (read > 0) disk.failReadAt(read, fault);
+        const setup = { ...script.setup, options: { ...script.setup.options, cacheBytes: 0 } };
+        const driver = new ScriptDriver(disk, setup, script.seed, closed.history);
+        await driver.open();
+        if (driver.hasEngine) {
+          await driver.checkReads();
+          await driver.compact();
+          await driver.checkReads();
+          await driver.close();
+        }
+        disk.heal();
+        return { driver, reads: disk.reads };
+      };
+      const { reads } = await readAll(0);
+      for (let read = 1; read <= reads; read += sized({ short: 3, long: 1 })) {
+        const { driver } = await readAll(read);
+        countState();
+        const where = `${script.name}: ${fault} at read ${read}`;
+        expect(driver.violations, where).toEqual([]);
+        const all = driver.history.issued;
+        await checkRecovery(driver.disk, script.setup, driver.history, { from: all, to: all });
       }
-      disk.heal();
-      return { driver, reads: disk.reads };
-    };
-    const { reads } = await readAll(0);
-    for (let read = 1; read <= reads; read += sized({ short: 3, long: 1 })) {
-      const { driver } = await readAll(read);
-      countState();
-      const where = `${script.name}: ${fault} at read ${read}`;
-      expect(driver.violations, where).toEqual([]);
-      const all = driver.history.issued;
-      await checkRecovery(driver.disk, script.setup, driver.history, { from: all, to: all });
-    }
-  });
+    },
+  );
 });
 
-test("that was enough states", () => {
+test("the suite checks the required number of fault states", () => {
   expect(statesChecked()).toBeGreaterThanOrEqual(requiredStates(9000));
 });
 

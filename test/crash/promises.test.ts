@@ -1,4 +1,4 @@
-/** Promises about crashes and errors that take one scene each to see. */
+/** Handling of corrupt, truncated and unwritable WAL files. */
 import { describe, expect, test } from "vitest";
 import { History } from "../support/history.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -22,8 +22,8 @@ function logOf(disk: MemoryDisk): string {
   return disk.files().find((file) => file.endsWith(".log")) ?? "no log";
 }
 
-describe("a log that was closed cleanly", () => {
-  test("is refused when a byte of a record was changed, though nothing was synced", async () => {
+describe("a cleanly closed WAL", () => {
+  test("fails with CORRUPTION after a bit flip, even if no write requested a sync", async () => {
     const { disk } = await closedDatabase();
     const path = logOf(disk);
     const bytes = disk.bytesOf(path);
@@ -37,7 +37,7 @@ describe("a log that was closed cleanly", () => {
     }
   });
 
-  test("is refused when it lost its end", async () => {
+  test("fails with CORRUPTION after truncation", async () => {
     const { disk } = await closedDatabase();
     const path = logOf(disk);
     const bytes = disk.bytesOf(path);
@@ -50,8 +50,8 @@ describe("a log that was closed cleanly", () => {
   });
 });
 
-describe("a log that was not closed", () => {
-  test("loses what was not synced when its tail was changed, and opens", async () => {
+describe("a WAL that was not closed", () => {
+  test("is recovered without its corrupt, unsynced last record", async () => {
     const driver = new ScriptDriver(new MemoryDisk(), setup, 1, new History());
     await driver.open();
     driver.put("first", 100);
@@ -71,7 +71,7 @@ describe("a log that was not closed", () => {
   });
 });
 
-describe("a log whose seal cannot be written", () => {
+describe("a failure to write the WAL seal", () => {
   test.each([
     ["flush", (driver: ScriptDriver) => driver.flush()],
     ["checkpoint", (driver: ScriptDriver) => driver.checkpoint("/copy")],

@@ -1,7 +1,6 @@
 /**
- * The power goes again: before every operation of the recovery from a crash, of the writes that
- * follow it, and of the close. What the first crash left is durable, so the second takes none of
- * it.
+ * Simulates a second power cut before each disk operation of recovery, later writes and close. Data
+ * that survived the first crash must also survive the second.
  */
 import { afterAll, describe, expect, test } from "vitest";
 import { afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
@@ -24,11 +23,10 @@ import { sized } from "../support/test-size.ts";
 const scripts = Array.from({ length: 2 * scale }, (_, i) =>
   generateScript(firstSeed + 100 + i, 24),
 );
-/** One first crash in so many operations is followed by second ones. */
+/** Number of disk operations between the tested first crashes. */
 const stride = sized({ short: 75, long: 15 });
 const nothingYet: WriteCounts = { issued: 0, durable: 0, acked: 0 };
 
-/** Opens, writes in all ways, closes. */
 async function recoverAndWrite(driver: ScriptDriver): Promise<void> {
   await driver.open();
   driver.put("key-1", 40, { sync: true });
@@ -46,7 +44,7 @@ async function recoverAndWrite(driver: ScriptDriver): Promise<void> {
   await driver.close();
 }
 
-/** What the first crash left, recovered under observation and struck again at each operation. */
+/** Recovers from the first crash and checks a second crash at each disk operation. */
 async function strikeAgain(script: Script, first: CrashState, history: History): Promise<void> {
   let driver: ScriptDriver | undefined;
   const moments = new CrashPointRecorder(
@@ -73,7 +71,7 @@ async function strikeAgain(script: Script, first: CrashState, history: History):
   }
 }
 
-describe("a second power cut, at recovery and after", { timeout: crashTestTimeoutMs }, () => {
+describe("a second power cut during or after recovery", { timeout: crashTestTimeoutMs }, () => {
   test.each(scripts)("$name", async (script) => {
     let driver: ScriptDriver | undefined;
     const moments = new CrashPointRecorder(
@@ -94,7 +92,7 @@ describe("a second power cut, at recovery and after", { timeout: crashTestTimeou
     }
   });
 
-  test("the scripts run without an error when nothing goes wrong", async () => {
+  test("the scripts run without errors when no fault is injected", async () => {
     for (const script of scripts) {
       const { errors, violations } = await runScript(script, diskFor(script));
       expect([...errors, ...violations]).toEqual([]);
@@ -102,7 +100,7 @@ describe("a second power cut, at recovery and after", { timeout: crashTestTimeou
   });
 });
 
-test("that was enough states", () => {
+test("the suite checks the required number of crash states", () => {
   expect(statesChecked()).toBeGreaterThanOrEqual(requiredStates(6000));
 });
 

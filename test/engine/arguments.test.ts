@@ -1,4 +1,4 @@
-/** Arguments of the engine's calls: which options and which bytes they take. */
+/** Validation of options and byte arrays passed to engine methods. */
 import { runInNewContext } from "node:vm";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/api.ts";
@@ -19,7 +19,7 @@ beforeEach(async () => {
 
 afterEach(() => engine.close());
 
-test("a misspelt option is refused", async () => {
+test("an unknown option is rejected", async () => {
   const given = (options: object) => options as never;
   const refused = expect.objectContaining({
     code: "OPTION_INVALID",
@@ -36,7 +36,7 @@ test("a misspelt option is refused", async () => {
   expect(await engine.has("a")).toBe(false);
 });
 
-test("bytes may come from another realm, which has a Uint8Array of its own", async () => {
+test("a Uint8Array from another realm is accepted", async () => {
   const foreign: Uint8Array = runInNewContext("new Uint8Array([65, 66])");
   expect(foreign).not.toBeInstanceOf(Uint8Array);
   await engine.put(foreign, foreign);

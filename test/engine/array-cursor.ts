@@ -1,18 +1,18 @@
 /**
- * A cursor over a sorted array, as awkward as the contract allows: it blocks on any move, forgets
- * its fields while it is blocked, and cuts keys into prefix and suffix wherever it likes. Only
- * buffers it has shown are never written again, which is what walks rely on.
+ * A cursor over a sorted array that exercises the edge cases of the Cursor contract. It can block
+ * on any move, invalidates its fields while blocked, and splits keys into prefix and suffix at
+ * random. It never overwrites an exposed buffer, because merging iterators rely on that.
  */
 import { compare, keyHead } from "../../native-free-engine/base/bytes.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../../native-free-engine/base/cursor.ts";
 import type { Entry } from "./table-fixture.ts";
 
 export interface ArrayCursorOptions {
-  /** Bytes that all keys share. */
+  /** Length of the prefix that all keys share. */
   readonly skip: number;
-  /** A whole number in [0, below). */
+  /** Returns an integer in [0, below). */
   readonly random: (below: number) => number;
-  /** One move in so many blocks; 0 for none. */
+  /** Each move blocks with probability 1 / blocksOnceIn. 0 disables blocking. */
   readonly blocksOnceIn: number;
 }
 
@@ -29,7 +29,7 @@ export class ArrayCursor implements Cursor {
   sequence = 0;
   expiry = 0;
   head = 0;
-  /** Moves made, to see that a walk does no more of them than it must. */
+  /** Lets tests detect unnecessary cursor moves. */
   moves = 0;
   readonly #entries: readonly Entry[];
   readonly #options: ArrayCursorOptions;
@@ -78,7 +78,7 @@ export class ArrayCursor implements Cursor {
   }
 
   #step(by: number): void {
-    if (this.state !== atEntry) throw new Error("a cursor moves on from an entry only");
+    if (this.state !== atEntry) throw new Error("cannot step a cursor that is not at an entry");
     this.#go(this.#position + by);
   }
 
@@ -105,7 +105,7 @@ export class ArrayCursor implements Cursor {
     const { random, skip } = this.#options;
     this.prefixLength = random(key.length + 1);
     this.suffixLength = key.length - this.prefixLength;
-    // The value stands first and the suffix before the prefix, so that mixing them up shows.
+    // Store value, suffix and prefix in that order to catch callers that mix up the offsets.
     this.valueAt = 1;
     this.valueLength = value.length;
     this.suffixAt = this.valueAt + value.length + 1;
@@ -123,7 +123,6 @@ export class ArrayCursor implements Cursor {
 
 const junk = Uint8Array.of(0xba, 0xad);
 
-/** The key under a cursor, in one piece. */
 export function keyAt(
   cursor: Pick<Cursor, "bytes" | "prefixAt" | "prefixLength" | "suffixAt" | "suffixLength">,
 ): Uint8Array {

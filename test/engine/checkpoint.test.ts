@@ -1,4 +1,4 @@
-/** A checkpoint that fails leaves nothing behind, wherever it fails, and can be tried again. */
+/** A checkpoint that fails at any step removes its files and can be retried. */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
@@ -27,7 +27,7 @@ for (const [place, isThere] of [
   ["an empty directory", true],
 ] as const) {
   for (const fault of ["ENOSPC", "EIO"] as const) {
-    test(`${fault} at any step of a checkpoint into ${place}`, async () => {
+    test(`a checkpoint into ${place} cleans up after ${fault} at any step`, async () => {
       const steps = await stepsOfCheckpoint({ isThere });
       let retried = 0;
       for (let step = 1; step <= steps; step++) {
@@ -38,7 +38,7 @@ for (const [place, isThere] of [
           expect(disk.existsSync("/copy"), `step ${step}`).toBe(isThere);
           expect(disk.files().filter((path) => path.startsWith("/copy/"))).toEqual([]);
         }
-        // Where the log itself failed the engine takes nothing more, and makes no copies either.
+        // After a WAL failure, the engine rejects checkpoints as well as writes.
         if (failure !== undefined && engine.stats().backgroundError === undefined) {
           await engine.checkpoint("/copy");
           retried += 1;
@@ -54,10 +54,10 @@ for (const [place, isThere] of [
   }
 }
 
-test("of two copies into one directory the second is refused, the first is whole", async () => {
+test("only the first of two concurrent checkpoints into one directory succeeds", async () => {
   for (const isThere of [false, true]) {
     const { engine, open } = await openWithData({ isThere });
-    // Both wait for this write, which takes several turns of the loop.
+    // Both checkpoints wait for this write, which takes several event-loop turns.
     const writing = engine.put("large", new Uint8Array(4 << 20));
     await Promise.resolve();
     const copies = [engine.checkpoint("/copy"), engine.checkpoint("/copy")];
@@ -71,7 +71,7 @@ test("of two copies into one directory the second is refused, the first is whole
   }
 });
 
-test("a directory that holds only directories is not empty, and refused", async () => {
+test("a target that contains only subdirectories is rejected as non-empty", async () => {
   const { disk, engine } = await openWithData({ isThere: true });
   disk.makeDirectorySync("/copy/of-others");
   await expect(engine.checkpoint("/copy")).rejects.toMatchObject({ code: "DIRECTORY_INVALID" });
@@ -79,7 +79,7 @@ test("a directory that holds only directories is not empty, and refused", async 
   await engine.close();
 });
 
-test("a copy that fails takes away only what it has made", async () => {
+test("a failed checkpoint removes only the files it created", async () => {
   const { disk, engine } = await openWithData({ isThere: false });
   const writing = engine.put("large", new Uint8Array(4 << 20));
   const copying = engine.checkpoint("/copy").catch((error: unknown) => error);

@@ -1,7 +1,4 @@
-/**
- * Closing an engine while calls run: each is answered, what was asked for before is done, and a
- * disk that stays full holds nobody up.
- */
+/** Closing an engine settles every pending call, even if the disk stays full. */
 import { beforeEach, expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
@@ -33,7 +30,7 @@ beforeEach(() => {
   disk = new MemoryDisk();
 });
 
-test("flushes and checkpoints that run when the engine closes are finished first", async () => {
+test("close waits for running flushes and checkpoints", async () => {
   const engine = await open();
   const calls: Promise<void>[] = [];
   for (let i = 0; i < 4; i++) {
@@ -49,7 +46,7 @@ test("flushes and checkpoints that run when the engine closes are finished first
   }
 });
 
-test("a merge that runs when the engine closes ends early, and says so", async () => {
+test("close aborts a running compaction with CLOSED", async () => {
   const engine = await open();
   for (let i = 0; i < 40; i++) await engine.put(`key-${i % 7}`, value);
   const merge = engine.compact();
@@ -58,7 +55,7 @@ test("a merge that runs when the engine closes ends early, and says so", async (
   await closing;
 });
 
-test("of a merge in parts, none is begun once the engine closes", async () => {
+test("no subcompaction starts after close is called", async () => {
   const counts = { l0Trigger: 4, l0SlowAt: 90, l0StopAt: 99, growth: 9 };
   const limits = { ...counts, baseBytes: 1 << 20, tableBytes: 256 };
   const inner = inlineWorkers(disk, new ModelClock());
@@ -80,15 +77,15 @@ test("of a merge in parts, none is begun once the engine closes", async () => {
   expect(begun).toBe(1);
   const { levels, compactions, backgroundError } = engine.stats();
   expect({ compactions, backgroundError }).toEqual({ compactions: 0, backgroundError: undefined });
-  // What the first part wrote is gone.
+  // The output of the first subcompaction must be deleted.
   const tables = disk.files().filter((path) => path.endsWith(".sst"));
   expect(tables).toHaveLength(levels.reduce((sum, level) => sum + level.tables, 0));
 });
 
-test("a disk that stays full does not hold up the close, nor who waits for a flush", async () => {
+test("a full disk does not hang close or a pending flush", async () => {
   const engine = await open();
   for (let i = 0; i < 3; i++) await engine.put(`key-${i}`, value);
-  // Enough for the log's seal and the manifest, but for no table.
+  // Leave space for the WAL seal and the manifest, but not for a table.
   disk.capacityBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 700);
   const flush = engine.flush();
   await turn();
@@ -96,17 +93,17 @@ test("a disk that stays full does not hold up the close, nor who waits for a flu
   await expect(flush).rejects.toMatchObject({ code: "IO" });
   await closing;
   disk.capacityBytes = 1 << 20;
-  // Closed in good order nevertheless: all is durable.
+  // The close was clean despite the failed flush, so all writes are durable.
   disk = disk.crash({ survival: 0 });
   const again = await open();
   expect(await again.scan().nextMany(9)).toHaveLength(3);
   await again.close();
 });
 
-test("a full disk refuses the writes that wait for room, and the others are durable", async () => {
+test("close on a full disk rejects stalled writes and persists accepted writes", async () => {
   const engine = await open();
   await engine.put("fills a log", new Uint8Array(850));
-  // Enough for a short second log, its seal and the manifest, but not for the table.
+  // Leave space for a short second WAL, its seal and the manifest, but not for the table.
   disk.capacityBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 800);
   await engine.put("taken", "value");
   const waiting = Promise.allSettled([

@@ -1,6 +1,6 @@
 /**
- * On a disk whose reads take long, one of them blocks the event loop, and no more: neither the
- * blocks nor the tails of tables that are opened for the first time.
+ * On a slow disk, only the first access blocks the event loop. Later reads of data blocks and table
+ * metadata are asynchronous.
  */
 import { expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/api.ts";
@@ -19,23 +19,23 @@ test.each([
   ["getMany", async (engine: Engine) => engine.getMany(all(keyOf))],
   ["a scan", async (engine: Engine) => (await engine.scan().nextMany(1000)).map(([, v]) => v)],
   [
-    "a scan backwards",
+    "a reverse scan",
     async (engine: Engine) =>
       (await engine.scan({ reverse: true }).nextMany(1000)).map(([, v]) => v).reverse(),
   ],
   [
-    "a scan from a key on",
+    "a scan with a lower bound",
     async (engine: Engine) => {
       const found = await engine.scan({ gte: keyOf(30) }).nextMany(1000);
       const before = await engine.getMany(all(keyOf).slice(0, 30));
       return [...before, ...found.map(([, value]) => value)];
     },
   ],
-])("%s of tables not yet open block once", async (_, read) => {
+])("unopened tables block the event loop only once during %s", async (_, read) => {
   const { engine, counted } = await reopened();
   const values = await read(engine);
   expect(values.map((value) => Buffer.from(value!).toString())).toEqual(all((i) => `value ${i}`));
-  // Opening is two reads in a row: the footer says where the rest begins.
+  // Opening a table takes two reads: the footer, then the remaining metadata.
   expect(counted.blocking).toBeLessThanOrEqual(2);
   expect(counted.awaited).toBeGreaterThanOrEqual(tables);
   await engine.close();
@@ -56,7 +56,7 @@ test("a close while tables are being opened leaves no file open", async () => {
 
 const all = <T>(of: (i: number) => T): T[] => Array.from({ length: 10 * tables }, (_, i) => of(i));
 
-/** A database of several tables, opened anew on a disk that has become slow. */
+/** Creates a database with several tables and reopens it on a slow disk. */
 async function reopened() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();

@@ -1,6 +1,4 @@
-/**
- * Texts in files, for the tests of disks: what was written is readable in a failed expectation.
- */
+/** Helpers for disk tests. File contents are strings, so failed assertions are readable. */
 import { expect } from "vitest";
 import type { DiskFile } from "../../native-free-engine/env/disk.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -21,19 +19,18 @@ export function append(file: DiskFile, content: string): void {
   file.writeSync(bytes(content), 0, content.length, file.bytesSync());
 }
 
-/** An empty file whose name survives a crash. */
+/** Creates an empty file and syncs its directory entry. */
 export function durableFile(disk: MemoryDisk, path: string): DiskFile {
   const file = disk.openSync(path, "create");
   disk.syncDirectorySync(path.slice(0, path.lastIndexOf("/")));
   return file;
 }
 
-/** Matches an error by its code. */
 export function coded(code: string): unknown {
   return expect.objectContaining({ code });
 }
 
-/** mulberry32: the same numbers for the same seed, from 0 up to 1. */
+/** Returns a mulberry32 generator of numbers in [0, 1). */
 export function seeded(seed: number): () => number {
   let state = seed;
   return () => {

@@ -1,7 +1,4 @@
-/**
- * Jobs on a disk in memory: memtables as a flush gets them, jobs run from start to end, and what
- * they leave behind.
- */
+/** Helpers that build flush and compaction jobs, run them in memory and read their output. */
 
 import {
   atEntry,
@@ -32,7 +29,7 @@ export interface Operation {
   readonly expiry: number;
 }
 
-/** Where the operations stand in the arena: `offsets[i]` is that of `operations[i]`. */
+/** Encodes operations into a memtable arena. `offsets[i]` is the offset of `operations[i]`. */
 export function filled(
   operations: readonly Operation[],
   options: { readonly firstSequence: number },
@@ -72,7 +69,7 @@ export function filled(
 export const directory = "/db";
 const frame = { directory, format, snapshots: [], now: 0 };
 
-/** A memory disk that knows how many files are open. */
+/** A memory disk that counts open files. */
 export class CountingDisk extends MemoryDisk {
   openFiles = 0;
   openFilesMost = 0;
@@ -149,7 +146,7 @@ export function del(key: string): Operation {
   return { key: text(key), value: text(""), kind: kindTombstone, expiry: 0 };
 }
 
-/** Every entry of a table, versions and all. */
+/** Returns every entry of a table, including old versions and tombstones. */
 export function entriesOf(disk: MemoryDisk, info: TableInfo): Entry[] {
   const table = openTable(disk, info);
   const cursor = table.cursor({ skip: 0, mayRead: () => true });

@@ -1,7 +1,7 @@
 /**
- * Real kill -9: a process that writes while it flushes and compacts is killed at random moments.
- * Whatever it had acknowledged is there when the next one opens the database, byte for byte, and
- * the rest is a prefix of what it had asked for. KILLS scales it.
+ * Sends SIGKILL at random times to a process that writes, flushes and compacts. The recovered
+ * database must contain a prefix of the issued writes that includes every acknowledged write. KILLS
+ * sets the number of kills.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -20,7 +20,7 @@ const lifeMsMax = 250;
 const child = fileURLToPath(new URL("../support/kill-child.mjs", import.meta.url));
 
 test(
-  `nothing acknowledged is lost in ${kills} kills`,
+  `no acknowledged write is lost in ${kills} kills`,
   async () => {
     const directory = mkdtempSync(join(tmpdir(), "everwrite-kill-"));
     const random = randomFrom(seed);
@@ -30,7 +30,7 @@ test(
       let whileOpening = 0;
       for (let i = 0; i < kills; i++) {
         const workers = pick(random, 2) === 0 ? "on" : "off";
-        // Some die while they recover, at a moment that only the machine knows.
+        // One kill in six is timed from process start, so it may interrupt recovery.
         const isEarly = pick(random, 6) === 0;
         const lifeMs = pick(random, lifeMsMax);
         const life = await runAndKill([directory, String(acknowledged), "1e9", workers], {
@@ -65,11 +65,10 @@ test(
 );
 
 interface Life {
-  /** How many operations it found when it opened the database. */
+  /** Number of operations recovered, or undefined if the child died while opening the database. */
   found: number | undefined;
-  /** The last operation it acknowledged. */
+  /** Index of the last acknowledged operation. */
   newest: number;
-  /** What it said besides. */
   rest: string;
   complaint: string;
 }

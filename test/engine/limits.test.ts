@@ -1,6 +1,6 @@
 /**
- * Limits at the door: every refusal says the value and the bound, comes as a rejection, and leaves
- * the engine as it was. What is taken is the caller's bytes at the moment of the call.
+ * Input validation and limits. Errors report the value and the limit, and leave the engine
+ * unchanged. Accepted writes copy the caller's buffers during the call.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Engine, EngineOptions } from "../../native-free-engine/api.ts";
@@ -47,19 +47,22 @@ const refusal = (code: string, ...said: (string | number)[]) =>
   });
 
 describe("keys", () => {
-  test.each([0, 1, 39, 40, 41, 255, 256, 65535, 65536])("of %i bytes come back", async (length) => {
-    const key = new Uint8Array(length).fill(0x6b);
-    await engine.put(key, "v");
-    await engine.flush();
-    expect(text(await engine.get(key))).toBe("v");
-    expect(text(engine.getSync("k".repeat(length)))).toBe("v");
-    const [pair] = await engine.scan().nextMany(2);
-    expect(Buffer.compare(pair![0], key)).toBe(0);
-    await engine.delete(key);
-    expect(await engine.has(key)).toBe(false);
-  });
+  test.each([0, 1, 39, 40, 41, 255, 256, 65535, 65536])(
+    "of %i bytes round-trip",
+    async (length) => {
+      const key = new Uint8Array(length).fill(0x6b);
+      await engine.put(key, "v");
+      await engine.flush();
+      expect(text(await engine.get(key))).toBe("v");
+      expect(text(engine.getSync("k".repeat(length)))).toBe("v");
+      const [pair] = await engine.scan().nextMany(2);
+      expect(Buffer.compare(pair![0], key)).toBe(0);
+      await engine.delete(key);
+      expect(await engine.has(key)).toBe(false);
+    },
+  );
 
-  test("of one byte too many are refused by every method", async () => {
+  test("one byte over the limit are rejected by every method", async () => {
     for (const key of [new Uint8Array(keyBytesMax + 1), "k".repeat(keyBytesMax + 1)]) {
       const refused = refusal("KEY_TOO_LARGE", keyBytesMax + 1, keyBytesMax);
       await expect(engine.get(key)).rejects.toEqual(refused);
@@ -74,7 +77,7 @@ describe("keys", () => {
     }
   });
 
-  test("count in bytes, not in characters", async () => {
+  test("are measured in bytes, not characters", async () => {
     const longest = "é".repeat(keyBytesMax / 2);
     await engine.put(longest, "v");
     expect(text(await engine.get(Buffer.from(longest)))).toBe("v");
@@ -83,7 +86,7 @@ describe("keys", () => {
     );
   });
 
-  test("that are no text are refused as text", async () => {
+  test("with a lone surrogate are rejected", async () => {
     await expect(engine.put("\ud800", "v")).rejects.toEqual(refusal("KEY_ENCODING", "surrogate"));
     await expect(engine.get("a\udc00")).rejects.toEqual(refusal("KEY_ENCODING", "surrogate"));
   });
@@ -91,7 +94,7 @@ describe("keys", () => {
 
 describe("values", () => {
   test.each([0, 1, 4095, 4096, 65536, (1 << 20) + 1, valueBytesMax])(
-    "of %i bytes come back",
+    "of %i bytes round-trip",
     async (length) => {
       const value = new Uint8Array(length);
       for (let i = 0; i < length; i += 997) value[i] = i >>> 3;
@@ -104,7 +107,7 @@ describe("values", () => {
     },
   );
 
-  test("of one byte too many are refused", async () => {
+  test("one byte over the limit are rejected", async () => {
     const value = new Uint8Array(valueBytesMax + 1);
     const refused = refusal("VALUE_TOO_LARGE", valueBytesMax + 1, valueBytesMax);
     await expect(engine.put("k", value)).rejects.toEqual(refused);
@@ -114,7 +117,7 @@ describe("values", () => {
 });
 
 describe("batches", () => {
-  test("over the limit are refused whole", async () => {
+  test("over the limit are rejected atomically", async () => {
     const value = new Uint8Array(valueBytesMax);
     const batch = Array.from({ length: 9 }, (_, i) => ({
       type: "put" as const,
@@ -143,7 +146,7 @@ describe("batches", () => {
 describe("wrong types", () => {
   const wrong: unknown[] = [undefined, null, 7, {}, [], new ArrayBuffer(1), new Uint16Array(1)];
 
-  test.each(wrong)("%s is neither key nor value", async (input) => {
+  test.each(wrong)("%s is rejected as a key or value", async (input) => {
     const bad = input as string;
     await expect(engine.get(bad)).rejects.toThrow(TypeError);
     await expect(engine.has(bad)).rejects.toThrow(TypeError);
@@ -155,10 +158,13 @@ describe("wrong types", () => {
     expect(await engine.scan().nextMany(1)).toEqual([]);
   });
 
-  test.each([undefined, null, 7, {}, "keys"])("%s is no list", async (input) => {
-    await expect(engine.getMany(input as never)).rejects.toThrow(TypeError);
-    await expect(engine.batch(input as never)).rejects.toThrow(TypeError);
-  });
+  test.each([undefined, null, 7, {}, "keys"])(
+    "%s is rejected where an array is required",
+    async (input) => {
+      await expect(engine.getMany(input as never)).rejects.toThrow(TypeError);
+      await expect(engine.batch(input as never)).rejects.toThrow(TypeError);
+    },
+  );
 
   test.each([0, -1, Number.NaN, 1e15, "7", null])("a ttl of %s is refused", async (ttlMs) => {
     const refused = typeof ttlMs === "number" ? { code: "TTL_INVALID" } : { name: "TypeError" };
@@ -191,21 +197,21 @@ describe("options", () => {
     ["compression", ["none", "lz4"]],
     ["cacheByte" as keyof EngineOptions, 0],
   ];
-  test.each(bad)("%s: %j is refused by name", async (name, value) => {
+  test.each(bad)("%s: %j fails with an error that names the option", async (name, value) => {
     await expect(open({ [name]: value }, { directory: "/other" })).rejects.toEqual(
       refusal("OPTION_INVALID", name),
     );
     expect(disk.existsSync("/other")).toBe(false);
   });
 
-  test("that are no object are refused, and so is a location that is no path", async () => {
+  test("must be an object, and the location must not be empty", async () => {
     await expect(open(7 as never)).rejects.toThrow(TypeError);
     await expect(open({}, { directory: "" })).rejects.toThrow(TypeError);
   });
 });
 
 describe("the caller's buffers", () => {
-  test("may change as soon as a call has returned", async () => {
+  test("can be modified as soon as the call returns", async () => {
     const key = Buffer.from("key");
     const value = Buffer.from("value");
     const writing = engine.put(key, value);
@@ -215,7 +221,7 @@ describe("the caller's buffers", () => {
     expect(text(await engine.get("key"))).toBe("value");
   });
 
-  test("may change also while the write is held back", async () => {
+  test("can be modified while the write is stalled", async () => {
     await engine.close();
     engine = await open({ memtableBytes: 1 << 10 }, { tuning: { sealedMax: 1 } });
     const key = new Uint8Array(8);
@@ -237,7 +243,7 @@ describe("the caller's buffers", () => {
     expect(await engine.has(key)).toBe(false);
   });
 
-  test("that a read returned are the caller's", async () => {
+  test("from a read can be modified without affecting the database", async () => {
     await engine.put("k", "value");
     (await engine.get("k"))!.fill(0);
     expect(text(await engine.get("k"))).toBe("value");
@@ -247,8 +253,8 @@ describe("the caller's buffers", () => {
   });
 });
 
-describe("what is closed stays closed", () => {
-  test("every method of a closed engine rejects, and close may be called again", async () => {
+describe("closed, locked and read-only engines", () => {
+  test("every method of a closed engine fails, and close is idempotent", async () => {
     const scan = engine.scan();
     const snapshot = engine.snapshot();
     await engine.close();
@@ -271,7 +277,7 @@ describe("what is closed stays closed", () => {
     await snapshot.close();
   });
 
-  test("snapshots and scans of another engine, or closed ones, are refused", async () => {
+  test("closed snapshots and snapshots of another engine are rejected", async () => {
     const other = await open({}, { directory: "/other" });
     const foreign = other.snapshot();
     await expect(engine.get("k", { snapshot: foreign })).rejects.toThrow(TypeError);
@@ -292,7 +298,7 @@ describe("what is closed stays closed", () => {
     expect(text(await engine.get("k"))).toBe("still writable");
   });
 
-  test("a database opened to read refuses writes, and outlives its writer", async () => {
+  test("a read-only engine rejects writes and stays readable after the writer closes", async () => {
     await engine.put("k", "v");
     const reader = await open({ readOnly: true });
     const refused = refusal("READ_ONLY");
@@ -308,8 +314,8 @@ describe("what is closed stays closed", () => {
   });
 });
 
-describe("a disk that runs full", () => {
-  test("is met before it hurts: writes are refused, reads go on, and writes resume", async () => {
+describe("a nearly full disk", () => {
+  test("rejects writes, serves reads, and accepts writes again once space is freed", async () => {
     await engine.close();
     disk.capacityBytes = 200 << 10;
     const tuning = { reserveBytes: 64 << 10 };
@@ -338,7 +344,7 @@ describe("a disk that runs full", () => {
     expect(await engine.scan().nextMany(5000)).toHaveLength(written);
   });
 
-  test("can be emptied again: deletions and merges may use half of the reserve", async () => {
+  test("lets deletions and compactions use half of the reserve", async () => {
     await engine.close();
     disk.capacityBytes = 200 << 10;
     engine = await open({}, { tuning: { reserveBytes: 64 << 10 } });
@@ -369,7 +375,7 @@ describe("a disk that runs full", () => {
     await expect(engine.delete("key-0")).rejects.toEqual(full);
   });
 
-  test("is met as well where others fill it", async () => {
+  test("is detected when another process uses the space", async () => {
     await engine.close();
     disk.capacityBytes = 200 << 10;
     engine = await open({}, { tuning: { reserveBytes: 64 << 10 } });
@@ -385,7 +391,7 @@ describe("a disk that runs full", () => {
   });
 });
 
-test("a loop over large values holds few of them at a time", async () => {
+test("a scan over large values limits its readahead", async () => {
   const value = new Uint8Array(256 << 10);
   for (let i = 0; i < 100; i++) await engine.put(String(i).padStart(3), value);
   await engine.flush();

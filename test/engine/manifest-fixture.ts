@@ -1,6 +1,4 @@
-/**
- * Manifests for tests: a state, edits that can be told apart, and files made by hand.
- */
+/** Manifest fixtures: an initial state, numbered edits and hand-built files. */
 import { loadHash } from "../../native-free-engine/base/hash.ts";
 import { ManifestWriter, readManifest } from "../../native-free-engine/manifest/manifest.ts";
 import {
@@ -34,7 +32,7 @@ export const firstState: ManifestState = {
   sealedLogs: [],
 };
 
-/** Edit k adds a table, moves the one before it down, and raises every number by one. */
+/** Edit k adds a table, removes the table of edit k - 1, and increments every counter. */
 export function editOf(k: number): VersionEdit {
   const added = [{ level: 0, table: paperTable(100 + k, "c", "x") }];
   const removed = k > 1 ? [{ level: 0, number: 99 + k }] : [];
@@ -66,7 +64,7 @@ export function read(disk: MemoryDisk) {
   return readManifest({ disk, directory, number });
 }
 
-/** A manifest's bytes with these payloads, each sealed: what a stranger's writer might leave. */
+/** Encodes arbitrary payloads as a manifest with valid checksums and seals. */
 export function manifestOf(payloads: readonly string[]): Uint8Array {
   const file: number[] = [];
   const header = new Uint8Array(fileHeaderBytes);

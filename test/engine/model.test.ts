@@ -1,6 +1,6 @@
 /**
- * Whatever is done to the engine, in whatever order, it answers as a sorted map would. Random
- * operations over absurd presets. SEED, SEEDS (how many seeds each) and MODEL_STEPS scale it.
+ * Compares the engine with a sorted map under random operations and extreme tuning presets. SEED
+ * sets the first seed, SEEDS the seeds per preset, and MODEL_STEPS the steps per seed.
  */
 import { describe, expect, test } from "vitest";
 import { checkModel } from "../support/model.ts";
@@ -12,8 +12,8 @@ const seeds = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 2 }));
 const steps = Number(process.env["MODEL_STEPS"] ?? sized({ short: 250, long: 600 }));
 const timeout = 60_000 + seeds * steps * 100;
 
-describe(`against a sorted map, from seed ${seed}`, () => {
-  test("there are many presets, each with a name of its own", () => {
+describe(`the engine matches a sorted map, from seed ${seed}`, () => {
+  test("at least 12 distinct presets are tested", () => {
     expect(new Set(presets.map((preset) => preset.name)).size).toBeGreaterThanOrEqual(12);
   });
 

@@ -1,4 +1,4 @@
-/** Power cuts for real, where the machine allows it; see test/campaigns/power-cut.mjs. */
+/** Runs test/campaigns/power-cut.mjs on a real file system, if the machine supports it. */
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
@@ -11,7 +11,7 @@ const cycles = String(sized({ short: 5, long: 100 }));
 test("no synced write is lost when the power is cut", { timeout: 120_000 }, async (context) => {
   const { code, output } = await run([script, "--cycles", cycles, "--seconds", String(seconds)]);
   const skipped = /^power-cut: skipped: (.*)$/m.exec(output);
-  if (skipped !== null) context.skip(`no power cut for real: ${skipped[1]}`);
+  if (skipped !== null) context.skip(`power cuts are unsupported here: ${skipped[1]}`);
   expect(output).toMatch(/^power-cut: [1-9]\d* cycles/m);
   expect(code, output).toBe(0);
 });

@@ -1,6 +1,4 @@
-/**
- * Makes tables in memory out of plain entries, and random entries out of a seed.
- */
+/** Builds in-memory SSTables and generates seeded random entries. */
 
 import { compare } from "../../native-free-engine/base/bytes.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../../native-free-engine/base/cursor.ts";
@@ -59,7 +57,7 @@ export function build(
   return { ...info, metadata };
 }
 
-/** Where the blocks end and the tail begins. */
+/** Returns the offset at which the data blocks end and the table metadata begins. */
 export function dataBytesOf(built: Built): number {
   return built.metadata.offsets.at(-1)!;
 }
@@ -74,7 +72,7 @@ export function open(disk: MemoryDisk, built: Built, cacheBytes?: number): Table
   return Table.open(optionsFor(disk, built, cacheBytes));
 }
 
-/** A small generator with all its state in one seed. */
+/** Returns a mulberry32 generator of integers in [0, below). */
 export function seeded(seed: number): (below: number) => number {
   let state = seed >>> 0;
   return (below) => {

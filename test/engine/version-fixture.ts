@@ -1,6 +1,4 @@
-/**
- * Tables that exist only on paper, for tests of what is decided from their descriptions.
- */
+/** Table descriptions without files, for tests of versions and compaction picking. */
 
 import {
   type AddedTable,

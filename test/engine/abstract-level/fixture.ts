@@ -19,7 +19,7 @@ export function freshDirectory(): string {
   return directory;
 }
 
-/** A database in a new directory; `location` reopens another. */
+/** Opens a database at `location`, by default in a new temporary directory. */
 export async function openLevel<K = string, V = string>(
   options: DatabaseOptions<K, V> = {},
   location = join(freshDirectory(), "db"),
@@ -30,7 +30,7 @@ export async function openLevel<K = string, V = string>(
   return db;
 }
 
-/** The code of a rejection, or of its cause where the database would not open. */
+/** Returns the rejection's error code, followed by the cause's code for a failed open. */
 export async function codeOf(failing: Promise<unknown>): Promise<string> {
   try {
     await failing;

@@ -1,10 +1,10 @@
-/** Reading through EverwriteLevel: iterators, snapshots, and in which form bytes come back. */
+/** EverwriteLevel iterators, snapshots and encodings. */
 import { describe, expect, test } from "vitest";
 import type { EverwriteIterator } from "../../../native-free-engine/abstract-level/resources.ts";
 import type { EverwriteLevel } from "../../../native-free-engine/level.ts";
 import { codeOf, openLevel } from "./fixture.ts";
 
-/** What nobody but a test looks at. */
+/** Exposes the iterator's `cached` count. */
 type Iterating = EverwriteIterator<EverwriteLevel, string, string>;
 
 async function openFour(): Promise<EverwriteLevel> {
@@ -41,14 +41,14 @@ describe("highWaterMarkBytes", () => {
     expect(await taken(100)).toBe("abcd");
   });
 
-  test("counts keys alone, or values alone, where only those are asked for", async () => {
+  test("counts only keys for keys() and only values for values()", async () => {
     const db = await openLevel();
     await db.batch().put("a", "12345").put("b", "12345").put("c", "12345").write();
     expect(await db.keys({ highWaterMarkBytes: 1 }).nextv(9)).toEqual(["a", "b"]);
     expect(await db.values({ highWaterMarkBytes: 4 }).nextv(9)).toEqual(["12345"]);
   });
 
-  test("is not lost on what was read ahead", async () => {
+  test("also applies to prefetched entries", async () => {
     const db = await openLevel();
     for (let i = 0; i < 40; i++) await db.put(String(i + 100), "x".repeat(i < 20 ? 1 : 1000));
     const iterator = db.iterator({ highWaterMarkBytes: 1500 });
@@ -63,13 +63,13 @@ describe("highWaterMarkBytes", () => {
     for (const size of sizes) expect(size).toBeLessThanOrEqual(1500 + 1003);
   });
 
-  test("does not hold for all()", async () => {
+  test("does not apply to all()", async () => {
     const db = await openFour();
     expect(await db.keys({ highWaterMarkBytes: 0 }).all()).toEqual(["a", "b", "c", "d"]);
   });
 });
 
-describe("reading ahead", () => {
+describe("prefetching", () => {
   test("begins with the second next(), and again after a seek", async () => {
     const db = await openFour();
     const iterator = db.iterator() as Iterating;
@@ -100,7 +100,7 @@ describe("reading ahead", () => {
     expect(await aheadWith(60)).toBe(10);
   });
 
-  test("gives its entries to nextv() and all() first", async () => {
+  test("serves nextv() and all() from prefetched entries first", async () => {
     const db = await openFour();
     const iterator = db.keys();
     await iterator.next();
@@ -114,7 +114,7 @@ describe("reading ahead", () => {
     expect(await other.all()).toEqual(["c", "d"]);
   });
 
-  test("is not counted by a limit that a seek makes room in", async () => {
+  test("does not count entries discarded by a seek toward the limit", async () => {
     const db = await openNumbers(50);
     const iterator = db.keys({ limit: 6 });
     await iterator.next();
@@ -125,7 +125,7 @@ describe("reading ahead", () => {
 });
 
 describe("seek", () => {
-  test("ends an iterator where the target is out of its range, until it seeks again", async () => {
+  test("to a target outside the range ends the iterator until the next seek", async () => {
     const db = await openFour();
     const soughtIn = async (options: object, ...targets: readonly string[]) => {
       const iterator = db.keys(options);
@@ -147,7 +147,7 @@ describe("seek", () => {
 });
 
 describe("the event loop", () => {
-  /** Runs timers beside the reads, and answers how many fired before they were done. */
+  /** Returns how many times a 1 ms interval timer fires while `reads` runs. */
   async function breathsDuring(reads: () => Promise<void>): Promise<number> {
     let breaths = 0;
     const timer = setInterval(() => (breaths += 1), 1);
@@ -156,7 +156,7 @@ describe("the event loop", () => {
     return breaths;
   }
 
-  test("goes on while an iterator is read by next()", async () => {
+  test("keeps running during a loop of next() calls", async () => {
     const db = await openNumbers(20_000);
     let entries = 0;
     const breaths = await breathsDuring(async () => {
@@ -168,7 +168,7 @@ describe("the event loop", () => {
     expect(breaths).toBeGreaterThan(3);
   });
 
-  test("goes on while an iterator seeks before each next()", async () => {
+  test("keeps running during a loop of seek() and next() calls", async () => {
     const db = await openNumbers(1000);
     const iterator = db.iterator();
     const breaths = await breathsDuring(async () => {
@@ -180,7 +180,7 @@ describe("the event loop", () => {
     expect(breaths).toBeGreaterThan(3);
   });
 
-  test("goes on during clear() and hasMany()", async () => {
+  test("keeps running during clear() and hasMany()", async () => {
     const db = await openNumbers(20_000);
     const keys = await db.keys().all();
     const breaths = await breathsDuring(async () => {
@@ -219,7 +219,7 @@ describe("closing", () => {
     expect(await end).toBe("LEVEL_ITERATOR_NOT_OPEN");
   });
 
-  test("nothing of a closed iterator or snapshot stays in the engine", async () => {
+  test("closed iterators and snapshots retain no engine memory", async () => {
     const db = await openNumbers(3000);
     const open = () => db.getProperty("leveldb.approximate-memory-usage");
     const before = open();
@@ -236,7 +236,7 @@ describe("closing", () => {
 });
 
 describe("abort", () => {
-  test("ends a read that is under way, also of all()", async () => {
+  test("rejects a pending next() or all()", async () => {
     const db = await openNumbers(20_000);
     for (const method of ["next", "all"] as const) {
       const controller = new AbortController();
@@ -251,8 +251,8 @@ describe("abort", () => {
   });
 });
 
-describe("what is read", () => {
-  test("belongs to the caller: writing into it changes nothing in the database", async () => {
+describe("reads", () => {
+  test("return copies that the caller can modify", async () => {
     const db = await openLevel<string, Uint8Array>({ valueEncoding: "view" });
     const value = () => new Uint8Array(3000).fill(7);
     await db.batch(["a", "b"].map((key) => ({ type: "put", key, value: value() })));
@@ -270,7 +270,7 @@ describe("what is read", () => {
     }
   });
 
-  test("keeps nothing else in memory when it is kept", async () => {
+  test("return values that do not retain large backing buffers", async () => {
     const db = await openLevel();
     for (let i = 0; i < 8; i++) await db.put(`key${i}`, "x".repeat(5000));
     for (const flushed of [false, true]) {
@@ -288,7 +288,7 @@ describe("what is read", () => {
     }
   });
 
-  test("has the form that was asked for", async () => {
+  test("use the requested encoding", async () => {
     const db = await openLevel();
     await db.put("clé", "värde");
     for (const flushed of [false, true]) {
@@ -306,21 +306,21 @@ describe("what is read", () => {
     }
   });
 
-  test("is what was written, also where text begins with a byte order mark", async () => {
+  test("preserve a leading byte order mark", async () => {
     const db = await openLevel();
     await db.put("\ufeffkey", "\ufeffvalue");
     expect(await db.get("\ufeffkey")).toBe("\ufeffvalue");
     expect(await db.iterator().all()).toEqual([["\ufeffkey", "\ufeffvalue"]]);
   });
 
-  test("comes in order of UTF-8 bytes, not of UTF-16 units", async () => {
+  test("order keys by UTF-8 bytes, not by UTF-16 code units", async () => {
     const db = await openLevel();
     const keys = ["a", "é", "\uffee", "\u{1f600}"];
     for (const key of [...keys].reverse()) await db.put(key, "");
     expect(await db.keys().all()).toEqual(keys);
   });
 
-  test("has U+FFFD where a string had a lone surrogate", async () => {
+  test("return U+FFFD in place of a lone surrogate", async () => {
     const db = await openLevel();
     await db.put("a\ud800", "b\udc00");
     await db.batch([{ type: "put", key: "c\ud800", value: "d" }]);
@@ -334,9 +334,9 @@ describe("what is read", () => {
     expect(await db.keys({ gt: "c\ud800" }).all()).toEqual(["e\ufffd"]);
   });
 
-  test("may be asked for by any kind of view", async () => {
+  test("accept any ArrayBuffer view as a key", async () => {
     const db = await openLevel<Uint8Array, string>({ keyEncoding: "view" });
-    // TypeScript's library learns of resizable buffers later than Node.
+    // The configured TypeScript library does not declare resizable buffers.
     const resizable = new Uint8Array(Reflect.construct(ArrayBuffer, [2, { maxByteLength: 16 }]));
     resizable.set([1, 2]);
     await db.put(resizable, "found");
@@ -346,8 +346,8 @@ describe("what is read", () => {
   });
 });
 
-describe("what is written", () => {
-  test("is copied at the call, so that buffers can be reused", async () => {
+describe("writes", () => {
+  test("copy their arguments, so the caller can reuse buffers", async () => {
     const db = await openLevel<Buffer, Buffer>({ keyEncoding: "buffer", valueEncoding: "buffer" });
     const key = Buffer.from("k");
     const value = Buffer.from("0");
@@ -367,7 +367,7 @@ describe("what is written", () => {
 });
 
 describe("a snapshot", () => {
-  test("shows every kind of read the same state, across flush and compaction", async () => {
+  test("gives every read method the same state across flush and compaction", async () => {
     const db = await openLevel();
     await db.batch().put("a", "1").put("b", "1").write();
     await using snapshot = db.snapshot();
@@ -387,7 +387,7 @@ describe("a snapshot", () => {
     expect(await db.keys().all()).toEqual(["c"]);
   });
 
-  test("can be closed while a long read still goes on", async () => {
+  test("can be closed during a long read", async () => {
     const db = await openNumbers(5000);
     const keys = await db.keys().all();
     const snapshot = db.snapshot();

@@ -1,7 +1,4 @@
-/**
- * EverwriteLevel and the life of its process: it ends on its own whatever is still open, another
- * process or thread is kept out, and memory does not grow. Runs the built package.
- */
+/** Process exit, locking and memory growth of EverwriteLevel. Runs the built package. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -17,7 +14,7 @@ interface Ended {
   readonly output: string;
 }
 
-/** Runs a module that finds the class, and in `location` a directory to use. */
+/** Runs `script` in a child process with `EverwriteLevel` and `location` in scope. */
 async function run(script: string, location: string, flags: string[] = []): Promise<Ended> {
   const source = `import { EverwriteLevel } from "${built}";
     const location = ${JSON.stringify(location)};
@@ -37,16 +34,16 @@ async function run(script: string, location: string, flags: string[] = []): Prom
   return { code, signal, output: output.trim() };
 }
 
-describe("a process ends by itself", () => {
+describe("a process exits", () => {
   const scripts: Record<string, string> = {
     "with a database that was never opened": `new EverwriteLevel(location);`,
-    "with an open database, an open iterator and reads under way": `
+    "with an open database, an open iterator and pending reads": `
       const db = new EverwriteLevel(location);
       await db.open();
       db.iterator();
       db.iterator().next();
       db.get("a");`,
-    "with a close under way": `
+    "with a pending close": `
       const db = new EverwriteLevel(location);
       await db.open();
       db.iterator().next();
@@ -70,7 +67,7 @@ describe("a process ends by itself", () => {
     });
   }
 
-  test("with writes under way, and what was acknowledged is there", async () => {
+  test("with pending writes, and acknowledged writes survive", async () => {
     const location = join(freshDirectory(), "db");
     const script = `
       const db = new EverwriteLevel(location);
@@ -84,13 +81,13 @@ describe("a process ends by itself", () => {
   });
 });
 
-describe("a second holder", () => {
+describe("a second open", () => {
   const open = `
     const db = new EverwriteLevel(location);
     const failure = await db.open().catch((error) => error);
     console.log(failure?.code, failure?.cause?.code);`;
 
-  test("in another process is told LEVEL_LOCKED", async () => {
+  test("in another process fails with LEVEL_LOCKED", async () => {
     const db = await openLevel();
     const { output } = await run(open, db.location);
     expect(output).toBe("LEVEL_DATABASE_NOT_OPEN LEVEL_LOCKED");
@@ -98,7 +95,7 @@ describe("a second holder", () => {
     expect((await run(open, db.location)).output).toBe("undefined undefined");
   });
 
-  test("in another thread is told LEVEL_LOCKED, and then takes over", async () => {
+  test("in another thread fails with LEVEL_LOCKED until the first instance closes", async () => {
     const db = await openLevel();
     const script = `
       const { parentPort } = require("node:worker_threads");
@@ -124,7 +121,7 @@ describe("a second holder", () => {
   });
 });
 
-test("memory does not grow with what was read, iterated, closed and reopened", async () => {
+test("reading, iterating and reopening do not leak memory", async () => {
   const script = `
     const db = new EverwriteLevel(location, { cacheSize: 1 << 16 });
     const used = () => (gc(), process.memoryUsage().heapUsed);

@@ -1,6 +1,6 @@
 /**
- * What users of classic-level rely on besides abstract-level's own suite (test/engine/abstract-level/run.mjs), and
- * what EverwriteLevel adds.
+ * EverwriteLevel extensions, and classic-level behaviour that the abstract-level conformance suite
+ * (run.mjs) does not cover.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,25 +10,25 @@ import { EverwriteLevel, type LevelError } from "../../../native-free-engine/lev
 import { codeOf, freshDirectory, openLevel } from "./fixture.ts";
 
 describe("location", () => {
-  test("must be a string that is not empty", () => {
+  test("must be a non-empty string", () => {
     for (const location of ["", {}, undefined, 7]) {
       expect(() => new EverwriteLevel(location as string)).toThrow(TypeError);
     }
   });
 
-  test("is kept as it was given", async () => {
+  test("is not normalized", async () => {
     const location = join(freshDirectory(), "a", "..", "b");
     const db = await openLevel({}, location);
     expect(db.location).toBe(location);
   });
 
-  test("is made with the folders above it", async () => {
+  test("is created with its parent directories", async () => {
     const location = join(freshDirectory(), "beep", "boop");
     await openLevel({}, location);
     expect(existsSync(location)).toBe(true);
   });
 
-  test("is not made where createIfMissing is false", async () => {
+  test("is not created if createIfMissing is false", async () => {
     const location = join(freshDirectory(), "beep", "boop");
     const db = new EverwriteLevel(location, { createIfMissing: false });
     const failure = await db.open().catch((error) => error);
@@ -38,7 +38,7 @@ describe("location", () => {
     expect(existsSync(location)).toBe(false);
   });
 
-  test("is refused where it exists and errorIfExists is true", async () => {
+  test("is rejected if it exists and errorIfExists is true", async () => {
     const db = await openLevel();
     await db.close();
     const failure = await db.open({ errorIfExists: true }).catch((error) => error);
@@ -49,7 +49,7 @@ describe("location", () => {
 });
 
 describe("one writer", () => {
-  test("a second instance is told LEVEL_LOCKED, and opens once the first is closed", async () => {
+  test("a second instance fails with LEVEL_LOCKED until the first closes", async () => {
     const first = await openLevel();
     const second = new EverwriteLevel(first.location, { multithreading: true });
     expect(await codeOf(second.open())).toBe("LEVEL_DATABASE_NOT_OPEN < LEVEL_LOCKED");
@@ -58,7 +58,7 @@ describe("one writer", () => {
     await second.close();
   });
 
-  test("a reader opens beside the writer and may not write", async () => {
+  test("a read-only instance opens alongside the writer and rejects writes", async () => {
     const writer = await openLevel();
     await writer.put("a", "1");
     const reader = await openLevel({ readOnly: true }, writer.location);
@@ -66,7 +66,7 @@ describe("one writer", () => {
     expect(await codeOf(reader.put("a", "2"))).toBe("LEVEL_READONLY");
   });
 
-  test("operations outlive neither close nor a failed open", async () => {
+  test("operations fail after close", async () => {
     const db = await openLevel();
     await db.close();
     expect(await codeOf(db.flush())).toMatch(/^LEVEL_DATABASE_NOT_OPEN/);
@@ -108,7 +108,7 @@ describe("close", () => {
 });
 
 describe("approximateSize and compactRange", () => {
-  test("need both ends", async () => {
+  test("require both bounds", async () => {
     const db = await openLevel();
     const missing = undefined as unknown as string;
     await expect(db.approximateSize("a", missing)).rejects.toThrow(TypeError);
@@ -123,7 +123,7 @@ describe("approximateSize and compactRange", () => {
     await db.close();
   });
 
-  test("encode both ends, with the database's encoding or the one given", async () => {
+  test("encode both bounds with the default or the specified key encoding", async () => {
     const seen: string[] = [];
     const keyEncoding = {
       name: "seen",
@@ -143,7 +143,7 @@ describe("approximateSize and compactRange", () => {
     expect(seen.join("")).toBe("abcdefgh");
   });
 
-  test("the size of a range counts what is in it, before and after a flush", async () => {
+  test("the size of a range reflects its entries before and after a flush", async () => {
     const db = await openLevel();
     const value = "a".repeat(100_000);
     await db.batch(Array.from({ length: 10 }, (_, i) => ({ type: "put", key: `foo${i}`, value })));
@@ -155,7 +155,7 @@ describe("approximateSize and compactRange", () => {
     expect(await db.approximateSize("!", "a")).toBeLessThan(100_000);
   });
 
-  test("compaction gives the space of deleted keys back", async () => {
+  test("compaction reclaims the space of deleted keys", async () => {
     const db = await openLevel();
     const keys = Array.from({ length: 100 }, (_, i) => `key${100 + i}`);
     await db.batch(keys.map((key) => ({ type: "put", key, value: "v".repeat(1000) })));
@@ -166,8 +166,8 @@ describe("approximateSize and compactRange", () => {
     expect(await db.approximateSize("key", "kez")).toBe(0);
   });
 
-  // Fails as long as a range that ends behind a table's last key leaves out its last block.
-  test("the size of a range counts a table of one block", async () => {
+  // A range that ends after a table's last key must include the table's last block.
+  test("the size of a range includes a single-block table", async () => {
     const db = await openLevel();
     await db.put("a", "1");
     await db.compactRange("a", "b");
@@ -195,7 +195,7 @@ describe("getProperty", () => {
     expect(() => db.getProperty({} as string)).toThrow(TypeError);
   });
 
-  test("is empty for names that mean nothing", async () => {
+  test("returns an empty string for unknown properties", async () => {
     const db = await openLevel();
     for (const name of ["foo", "leveldb.foo", "leveldb.num-files-at-level7"]) {
       expect(db.getProperty(name)).toBe("");
@@ -224,21 +224,21 @@ describe("getProperty", () => {
 });
 
 describe("destroy", () => {
-  test("needs a location, and accepts one where nothing is", async () => {
+  test("requires a location and accepts a nonexistent one", async () => {
     await expect(EverwriteLevel.destroy("")).rejects.toThrow(TypeError);
     const absent = join(freshDirectory(), "1", "2");
     await EverwriteLevel.destroy(absent);
     expect(existsSync(join(absent, ".."))).toBe(false);
   });
 
-  test("leaves other people's files alone", async () => {
+  test("keeps unrelated files", async () => {
     const directory = freshDirectory();
     writeFileSync(join(directory, "foo"), "FOO");
     await EverwriteLevel.destroy(directory);
     expect(readdirSync(directory)).toEqual(["foo"]);
   });
 
-  test("removes the directory, or what is ours in it", async () => {
+  test("removes the database files, then the directory if it is empty", async () => {
     const db = await openLevel();
     await db.put("a", "1");
     await db.close();
@@ -252,7 +252,7 @@ describe("destroy", () => {
     expect(existsSync(alone.location)).toBe(false);
   });
 
-  test("refuses a database in use, which then still works", async () => {
+  test("rejects an open database and leaves it usable", async () => {
     const db = await openLevel();
     await db.put("a", "1");
     expect(await codeOf(EverwriteLevel.destroy(db.location))).toBe("LEVEL_LOCKED");
@@ -265,12 +265,12 @@ describe("repair", () => {
     await expect(EverwriteLevel.repair("")).rejects.toThrow(TypeError);
   });
 
-  test("says so where there is nothing", async () => {
+  test("rejects a nonexistent location", async () => {
     const absent = join(freshDirectory(), "1", "2");
     expect(await codeOf(EverwriteLevel.repair(absent))).toMatch(/^LEVEL_/);
   });
 
-  test("makes a database openable whose CURRENT is damaged", async () => {
+  test("recovers a database with a corrupt CURRENT file", async () => {
     const db = await openLevel();
     await db.put("a", "1");
     await db.flush();
@@ -298,7 +298,7 @@ describe("errors", () => {
     expect(await codeOf(db.put("k", "v", { ttlMs: -1 }))).toBe("LEVEL_INVALID_OPTION");
   });
 
-  test("options of the wrong kind are named when opening", async () => {
+  test("name an option that has the wrong type", async () => {
     const options = { cacheSize: "8 MB" as unknown as number };
     const db = new EverwriteLevel(join(freshDirectory(), "db"), options);
     const failure = await db.open().catch((error) => error);
@@ -306,13 +306,13 @@ describe("errors", () => {
     expect(failure.cause.message).toMatch(/cacheBytes/);
   });
 
-  test("sizes that LevelDB would clip are clipped", async () => {
+  test("are not raised for out-of-range sizes that LevelDB clamps", async () => {
     const db = await openLevel({ cacheSize: 2 ** 40, writeBufferSize: 1, maxOpenFiles: 5 });
     await db.put("a", "1");
     expect(await db.get("a", { fillCache: false })).toBe("1");
   });
 
-  test("a snapshot of another kind is refused", async () => {
+  test("are raised for a snapshot of another database", async () => {
     const db = await openLevel();
     const other = await openLevel();
     const foreign = other.snapshot();
@@ -320,8 +320,8 @@ describe("errors", () => {
   });
 });
 
-describe("beyond classic-level", () => {
-  test("an entry with a time to live disappears", async () => {
+describe("extensions to classic-level", () => {
+  test("an entry expires after its TTL", async () => {
     const db = await openLevel();
     await db.put("a", "1", { ttlMs: 20 });
     await db.batch([{ type: "put", key: "b", value: "2", ttlMs: 20 }]);
@@ -330,7 +330,7 @@ describe("beyond classic-level", () => {
     await expect.poll(() => db.keys().all()).toEqual(["d"]);
   });
 
-  test("a checkpoint is a database of its own", async () => {
+  test("a checkpoint opens as an independent database", async () => {
     const db = await openLevel();
     await db.put("a", "1");
     const copy = join(freshDirectory(), "copy");
@@ -340,7 +340,7 @@ describe("beyond classic-level", () => {
     expect(await restored.get("a")).toBe("1");
   });
 
-  test("the same directory opens through the engine's own door", async () => {
+  test("openEngine reads a directory written by EverwriteLevel", async () => {
     const db = await openLevel({ valueEncoding: "json" });
     await db.put("a", "1", { sync: true });
     await db.close();

@@ -1,7 +1,8 @@
 /**
- * The conformance suite of abstract-level on the built package, run as its users would load it:
- * `node --no-addons test/engine/abstract-level/run.mjs`. Prints each failed assertion and, last, one line that a
- * program can read. The suite leaves hundreds of databases open, which the process must survive.
+ * Runs the abstract-level conformance suite against the built package:
+ * `node --no-addons test/engine/abstract-level/run.mjs`.
+ * Prints each failed assertion, then a machine-readable summary line. The process must tolerate the
+ * hundreds of databases that the suite leaves open.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +11,7 @@ import suite from "abstract-level/test/index.js";
 import tape from "tape";
 import { EverwriteLevel } from "../../../dist/native-free-engine/level.js";
 
-/** What the suite has with every feature switched on: fewer would mean that some were skipped. */
+/** Totals with every feature enabled. Lower totals mean that tests were skipped. */
 const testsMin = 1464;
 const assertionsMin = 5120;
 const timeoutMs = 180_000;
@@ -22,7 +23,7 @@ let databases = 0;
 let current = "";
 let finished = false;
 
-// A suite that dies or hangs has failed, whatever it counted before.
+// Count a crash or timeout as a failure, even if all earlier assertions passed.
 process.on("exit", () => {
   if (!finished) fail(`the suite stopped in "${current}"`);
   rmSync(scratch, { recursive: true, force: true });
@@ -32,7 +33,7 @@ process.on("exit", () => {
 });
 setTimeout(() => process.exit(1), timeoutMs).unref();
 
-// A harness of its own: tape's usual one exits the process with a code of its choice.
+// Use a separate harness, because tape's default harness sets the exit code itself.
 const test = tape.createHarness();
 test.createStream({ objectMode: true }).on("data", count).on("end", finish);
 

@@ -1,6 +1,4 @@
-/**
- * File names: what is ours and what is not, since opening removes what is ours and not needed.
- */
+/** File name parsing must be strict, because opening a database deletes obsolete engine files. */
 import { expect, test } from "vitest";
 import {
   logName,
@@ -12,7 +10,7 @@ import {
 
 const numbers = [1, 33, 999_999, 1_000_000, Number.MAX_SAFE_INTEGER];
 
-test("a name says the kind and the number it was made from", () => {
+test("file kind and number round-trip through the file name", () => {
   expect([tableName(33), logName(34), manifestName(12)]).toEqual([
     "000033.sst",
     "000034.log",
@@ -27,7 +25,7 @@ test("a name says the kind and the number it was made from", () => {
   expect(parseFileName("LOCK")).toEqual({ kind: "lock", number: 0 });
 });
 
-test("a temporary file is known by what it was to become", () => {
+test("a temporary file is recognized only if its base name is an engine file", () => {
   expect(parseFileName("CURRENT.tmp")).toEqual({ kind: "temporary", number: 0 });
   expect(parseFileName("000033.sst.tmp")).toEqual({ kind: "temporary", number: 33 });
   expect(parseFileName("notes.tmp").kind).toBe("other");
@@ -35,7 +33,7 @@ test("a temporary file is known by what it was to become", () => {
   expect(parseFileName(".tmp").kind).toBe("other");
 });
 
-test("a name that we would write otherwise is not ours", () => {
+test("non-canonical names are not recognized as engine files", () => {
   const strangers = [
     "",
     "33.sst",
@@ -61,6 +59,6 @@ test("a name that we would write otherwise is not ours", () => {
     expect(parseFileName(name), name).toEqual({ kind: "other", number: 0 });
 });
 
-test("a path is the directory and the name", () => {
+test("a path joins the directory and the file name", () => {
   expect(pathIn("/db", tableName(7))).toBe("/db/000007.sst");
 });

@@ -1,4 +1,4 @@
-/** The checksum of long inputs: what it is, whatever their length, and what it must not do. */
+/** Checksums of long inputs are stable and do not grow WebAssembly memory. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { checksum, checksumChunkBytes, loadHash } from "../../../native-free-engine/base/hash.ts";
 
@@ -23,15 +23,15 @@ test.each([
   [checksumChunkBytes, 869531514],
   [checksumChunkBytes + 1, 2489085196],
   [3 * checksumChunkBytes, 3353484697],
-])("of %i bytes it is what databases on disk have", (length, expected) => {
+])("the checksum of %i bytes matches the released on-disk value", (length, expected) => {
   expect(checksum(bytes, 0, length, 7)).toBe(expected);
 });
 
-test("none of them made WebAssembly's memory grow, which would cost all compiled code", () => {
+test("checksums do not grow WebAssembly memory, which would deoptimize compiled code", () => {
   expect(grow).not.toHaveBeenCalled();
 });
 
-/** Node's types know of no WebAssembly. */
+/** Node's type declarations do not include WebAssembly. */
 function memoryOfWasm(): { grow(pages: number): number } {
   const { WebAssembly } = globalThis as unknown as {
     WebAssembly: { Memory: { prototype: { grow(pages: number): number } } };

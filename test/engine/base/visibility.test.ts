@@ -1,7 +1,7 @@
 /**
- * Retention against the definition of what a reader sees. One key is enough: keys never meet. All
- * small histories are tried with all small sets of snapshots, and then long random lives, in
- * which flushes and compactions follow each other while snapshots come and go.
+ * Checks version retention against a reference model of reads. Keys are independent, so one key is
+ * enough. Covers short histories exhaustively, then long random sequences of writes, snapshots,
+ * flushes and compactions.
  */
 
 import { describe, expect, test } from "vitest";
@@ -24,7 +24,7 @@ interface Version {
 /** Sources newest first, each with its versions newest first. */
 type Sources = readonly (readonly Version[])[];
 
-/** The definition: the newest admitted version of the newest source that has one, if it lives. */
+/** Reference read: the newest version at or below the read sequence, unless deleted or expired. */
 function seenBy(viewer: SnapshotMark, sources: Sources): number | undefined {
   for (const source of sources) {
     const newest = source.find((version) => version.sequence <= viewer.sequence);
@@ -36,7 +36,7 @@ function seenBy(viewer: SnapshotMark, sources: Sources): number | undefined {
   return undefined;
 }
 
-/** What a job writes for this key. */
+/** Returns the versions that a flush or compaction would write. */
 function rewrite(
   versions: readonly Version[],
   state: {
@@ -79,7 +79,7 @@ function histories(): Version[][] {
   return all;
 }
 
-/** All sets of up to two snapshots before, at and between those versions. */
+/** Returns all sets of up to two snapshots before, at and between sequences 10, 20 and 30. */
 function snapshotSets(): SnapshotMark[][] {
   const marks = [3, 7, 10, 15, 20, 30].flatMap((sequence) =>
     times.map((time) => ({ sequence, time })),
@@ -95,9 +95,9 @@ const deeperSources: { readonly deeper: boolean; readonly below: readonly Versio
   { deeper: true, below: [{ id: 9, kind: kindExpiring, sequence: 5, expiry: 4 }] },
 ];
 
-describe("every small history under every small set of snapshots", () => {
+describe("retention over all short histories and small snapshot sets", () => {
   const sets = snapshotSets();
-  /** Calls back for each combination: 84 × 190 × 3 × 4 of them. */
+  /** Visits all 84 × 190 × 3 × 4 combinations. */
   function each(
     visit: (
       versions: readonly Version[],
@@ -120,7 +120,7 @@ describe("every small history under every small set of snapshots", () => {
     }
   }
 
-  test("looks the same to each snapshot, and to everyone who reads from now on", () => {
+  test("preserves the result of every snapshot read and future read", () => {
     each((versions, state, below) => {
       const after = rewrite(versions, state);
       const later = [state.now, state.now + 1, 9].map((time) => ({ sequence: everything, time }));
@@ -144,7 +144,7 @@ describe("every small history under every small set of snapshots", () => {
     });
   });
 
-  test("stores a sequence only where a live snapshot is below it", () => {
+  test("stores a sequence number only if an older snapshot is open", () => {
     each((versions, state) => {
       const oldest = state.snapshots[0]?.sequence ?? everything;
       for (const { sequence } of rewrite(versions, state)) {
@@ -154,7 +154,7 @@ describe("every small history under every small set of snapshots", () => {
     });
   });
 
-  test("leaves nothing dead at the bottom when there are no snapshots", () => {
+  test("drops deleted and expired versions at the bottom level if no snapshot is open", () => {
     each((versions, state) => {
       if (state.deeper || state.snapshots.length > 0) return;
       const { kind, expiry } = versions[0]!;
@@ -164,7 +164,7 @@ describe("every small history under every small set of snapshots", () => {
   });
 });
 
-test("the key looks the same to all viewers throughout 300 long lives", () => {
+test("all reads match the model throughout 300 random histories", () => {
   for (let start = seed; start < seed + 300; start++) {
     const life = new Life(randomFrom(start));
     for (let step = 0; step < 120; step++) {
@@ -174,12 +174,12 @@ test("the key looks the same to all viewers throughout 300 long lives", () => {
   }
 });
 
-/** An engine of one key: a memtable, flushed tables, and snapshots that come and go. */
+/** Models the memtable, tables and snapshots of an engine that holds one key. */
 class Life {
   readonly #random: () => number;
-  /** All that was ever written, newest first: the truth. */
+  /** Reference history of all writes, newest first. */
   #written: Version[] = [];
-  /** The first is the memtable, the others are tables; newest first. */
+  /** The memtable, followed by the tables from newest to oldest. */
   #sources: Version[][] = [[]];
   #snapshots: SnapshotMark[] = [];
   #sequence = 1;
@@ -200,7 +200,7 @@ class Life {
     else this.#compact();
   }
 
-  /** Viewers to whom the sources look other than the truth. */
+  /** Returns the read points at which the sources disagree with the reference history. */
   mistakes(): unknown[] {
     const now = { sequence: this.#sequence, time: this.#now };
     return [...this.#snapshots, now].filter(
@@ -218,7 +218,6 @@ class Life {
     this.#sources[0] = [version, ...this.#sources[0]!];
   }
 
-  /** Merges some neighbouring tables. */
   #compact(): void {
     const tables = this.#sources.length - 1;
     if (tables < 1) return;
@@ -238,7 +237,7 @@ class Life {
 }
 
 describe("an entry", () => {
-  test("is hidden from the instant of its expiry on", () => {
+  test("is hidden at and after its expiry time", () => {
     expect(isHidden(kindExpiring, 100, 99)).toBe(false);
     expect(isHidden(kindExpiring, 100, 100)).toBe(true);
     expect(isHidden(kindExpiring, 100, 101)).toBe(true);

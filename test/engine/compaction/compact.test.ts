@@ -1,4 +1,4 @@
-/** Merging on demand: what nobody can see any more takes no space afterwards. */
+/** Manual compaction: space reclamation and value compression. */
 import { expect, test } from "vitest";
 import type { EngineOptions } from "../../../native-free-engine/api.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
@@ -21,7 +21,7 @@ function open(
   return openWithEnv(world, "/db", options, { memoryBytes: 1 << 26, newIdentity, tuning });
 }
 
-test("versions that snapshots held are gone once these are closed", async () => {
+test("compaction drops old versions after their snapshots close", async () => {
   const engine = await open(new MemoryDisk(), new ModelClock());
   const entries = () => engine.stats().levels.reduce((sum, level) => sum + level.entries, 0);
   const snapshots = [];
@@ -38,7 +38,7 @@ test("versions that snapshots held are gone once these are closed", async () => 
   await engine.close();
 });
 
-test("of more tables than may be open at a time, each is opened once for all steps", async () => {
+test("a multi-step compaction opens each table once, even above the open table limit", async () => {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const limits = {
@@ -53,7 +53,7 @@ test("of more tables than may be open at a time, each is opened once for all ste
   const value = new Uint8Array(1000);
   const tables = openTablesMax + 100;
   for (let i = 0; i < tables; i++) {
-    // Ten of them will have something to drop, so each takes a step.
+    // Ten tables get an expiring entry, and each of those needs a separate compaction step.
     const ttl = i % 60 === 30 ? { ttlMs: 1000 } : {};
     await engine.put(String(i).padStart(6, "0"), value, ttl);
   }
@@ -65,7 +65,7 @@ test("of more tables than may be open at a time, each is opened once for all ste
   const before = disk.reads;
   await engine.compact();
   expect(engine.stats().compactions).toBeGreaterThan(9);
-  // Opening is two reads.
+  // Opening a table takes two reads.
   expect(disk.reads - before).toBeLessThan(3 * tables);
   await engine.close();
 });
@@ -82,7 +82,7 @@ test("values are packed once the database is larger than its cache", async () =>
     const engine = await open(new MemoryDisk(), new ModelClock(), tuning, { cacheBytes });
     for (let i = 0; i < 1000; i++) await engine.put(String(1000 + i), value(i));
     await engine.compact();
-    // The second merge finds packed values, and new keys that shift them into other blocks.
+    // The second compaction reads packed values, which the new keys shift into other blocks.
     for (const name of ["first", "second"]) {
       for (let i = 0; i < 1000; i += 50) await engine.put(`${1000 + i}/${name}`, name);
       await engine.compact();
@@ -114,7 +114,7 @@ test("a database that packing makes smaller than its cache stays packed", async 
   await engine.close();
 });
 
-test("values of any length and likeness survive merge after merge", async () => {
+test("values of any length and compressibility survive repeated compactions", async () => {
   const random = seeded(8);
   const lengths = [20, 900, 4080, 30_000, 65_480, 65_503, 65_510, 65_519, 65_530, 70_000];
   const values = lengths.flatMap((length) =>
@@ -150,7 +150,7 @@ test("values of any length and likeness survive merge after merge", async () => 
   await engine.close();
 });
 
-test("tables may come to many times their size once they are no longer compressed", async () => {
+test("compaction handles output much larger than its input after compression is disabled", async () => {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const limits = {

@@ -1,4 +1,4 @@
-/** Level 0 is emptied when nobody writes, and left alone while somebody does. */
+/** Idle compaction empties level 0, but only after writes stop. */
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
@@ -24,11 +24,11 @@ function open(
   return openWithEnv({ disk, clock, workers }, "/db", { memtableBytes: 64 << 10 }, context);
 }
 
-test("tables of level 0 are merged in a quiet time, not between two full memtables", async () => {
+test("idle compaction starts after writes stop, not in the gap between two flushes", async () => {
   const clock = new ModelClock();
   const engine = await open(new MemoryDisk(), clock);
   const merges = () => engine.stats().compactions + engine.stats().trivialMoves;
-  // A memtable is full after some 60 puts, which takes three times as long as counts for quiet.
+  // Filling a memtable takes about 60 puts, or three times `idleMs`.
   for (let i = 0; i < 200; i++) {
     await engine.put(`key-${i % 50}`, value);
     await clock.sleep(idleMs / 20);
@@ -43,10 +43,10 @@ test("tables of level 0 are merged in a quiet time, not between two full memtabl
 });
 
 for (const [place, isParallel, most] of [
-  ["on the caller's thread", false, 1],
-  ["in threads", true, 2],
+  ["with inline workers", false, 1],
+  ["with worker threads", true, 2],
 ] as const) {
-  test(`${place}, a merge runs ${most} of its parts at a time`, async () => {
+  test(`${place}, subcompactions run ${most} at a time`, async () => {
     const disk = new MemoryDisk();
     const clock = new ModelClock();
     const inner = inlineWorkers(disk, clock);

@@ -1,6 +1,6 @@
 /**
- * A flush or compaction that fails, of whatever and wherever, leaves neither files nor descriptors
- * behind, says what is damaged, and can run again.
+ * A failed flush or compaction leaks no files or descriptors, names any corrupt file, and can be
+ * retried.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
@@ -14,10 +14,10 @@ beforeAll(async () => {
   await loadFilterPackage();
 });
 
-describe("a job that fails", () => {
+describe("a failed job", () => {
   const operations = Array.from({ length: 400 }, (_, i) => put(`key ${1000 + i}`, `value ${i}`));
 
-  /** A disk with two flushed tables, and a compaction of them into several. */
+  /** Returns a disk with two tables and a job that compacts them into several outputs. */
   function scene() {
     const disk = newDisk();
     const older = run(disk, flushJob(operations));
@@ -26,7 +26,7 @@ describe("a job that fails", () => {
   }
 
   for (const fault of ["EIO", "ENOSPC"] as const) {
-    test(`of ${fault} at any operation leaves no output, nothing open, and can run again`, () => {
+    test(`cleans up after ${fault} at any operation and can be retried`, () => {
       for (const kind of ["flush", "compaction"] as const) {
         for (let operation = 1; ; operation++) {
           const { disk, job: compaction } = scene();
@@ -42,7 +42,7 @@ describe("a job that fails", () => {
           }
           expect(disk.openFiles, `operation ${operation}`).toBe(0);
           if (disk.operations < planned) break;
-          // A short write without room is completed by the next one if there is room again.
+          // The job can succeed after a short write if space is available for the remainder.
           if (failure === undefined) continue;
           expect(failure).toMatchObject({ code: fault });
           expect(disk.files(), `operation ${operation}`).toEqual(files);
@@ -53,7 +53,7 @@ describe("a job that fails", () => {
     });
   }
 
-  test("of a read leaves no output and nothing open", () => {
+  test("cleans up after a read error", () => {
     for (let read = 1; ; read++) {
       const { disk, job } = scene();
       const files = disk.files();
@@ -72,7 +72,7 @@ describe("a job that fails", () => {
     }
   });
 
-  test("of damage names the damaged table, leaves no output and nothing open", () => {
+  test("names the corrupt input table and cleans up", () => {
     const { disk, job } = scene();
     const files = disk.files();
     const path = "/db/000001.sst";
@@ -94,7 +94,7 @@ describe("a job that fails", () => {
     }
   });
 
-  test("because a run is not in order is damage, and not a table out of order", () => {
+  test("reports an unsorted run as CORRUPTION and leaves no output", () => {
     const { disk } = scene();
     const [first, second] = ["a", "b"].map((key, i) =>
       run(disk, flushJob([put(key)], { number: 10 + i })),
@@ -107,7 +107,7 @@ describe("a job that fails", () => {
     expect(disk.openFiles).toBe(0);
   });
 
-  test("because a table is missing says which", () => {
+  test("names the missing input table", () => {
     const { disk, job } = scene();
     disk.removeSync("/db/000001.sst");
     expect(() => run(disk, job)).toThrow(/000001\.sst/);
@@ -116,14 +116,14 @@ describe("a job that fails", () => {
 });
 
 describe("inline workers", () => {
-  test("give the loop a turn between slices, and come to the same result", async () => {
+  test("yield to the event loop between time slices and write every entry", async () => {
     const disk = newDisk();
     const operations = Array.from({ length: 5000 }, (_, i) => put(`key ${i}`, "value"));
     let elapsed = 0;
     let turns = 0;
     const clock = {
       now: () => 0,
-      // Each look at the clock takes 3 ms, so that a slice is two steps.
+      // Each clock read advances 3 ms, so a time slice lasts two steps.
       elapsed: () => (elapsed += 3),
       sleep: async () => {
         turns += 1;
@@ -137,7 +137,7 @@ describe("inline workers", () => {
     await workers.close();
   });
 
-  test("reject with what the job threw", async () => {
+  test("reject with the job's error", async () => {
     const disk = newDisk();
     disk.failAt(disk.operations + 1, "EIO");
     const clock = { now: () => 0, elapsed: () => 0, sleep: () => Promise.resolve() };

@@ -1,6 +1,6 @@
 /**
- * Flush and compaction as functions of a disk: what every reader sees is the same before and after,
- * and outputs are cut between keys. What happens when they fail: job-faults.test.ts.
+ * Flush and compaction jobs preserve the result of every read and split their output only between
+ * keys. See job-faults.test.ts for failures.
  */
 
 import { beforeAll, describe, expect, test } from "vitest";
@@ -45,7 +45,7 @@ beforeAll(async () => {
   await loadFilterPackage();
 });
 
-/** What a reader is shown by runs of tables, forward; checked to be the same backward. */
+/** Scans the runs at a read point and checks that a reverse scan returns the same entries. */
 function shownTo(
   viewer: SnapshotMark,
   disk: MemoryDisk,
@@ -87,13 +87,13 @@ function summary(entries: readonly Entry[]): string[] {
 }
 
 describe("a flush", () => {
-  test("writes the newest version of each key, in order, whatever was written when", () => {
+  test("writes the newest version of each key in key order", () => {
     for (let start = seed; start < seed + 40; start++) {
       const random = randomFrom(start);
       const prefix = ["", "p", "a shared prefix/"][pick(random, 3)]!;
       const newest = new Map<string, Operation>();
       const operations = Array.from({ length: 1 + pick(random, 300) }, (_, i) => {
-        // Few letters, zeros among them, make keys that are prefixes of others and that tie.
+        // An alphabet of 0 and 1 produces duplicate keys and keys that are prefixes of others.
         const key = new Uint8Array([
           ...text(prefix),
           ...randomBytes(random, pick(random, 9)).map((byte) => byte & 1),
@@ -116,14 +116,14 @@ describe("a flush", () => {
     }
   });
 
-  test("keeps tombstones, and turns what has expired into them", () => {
+  test("keeps tombstones and converts expired entries to tombstones", () => {
     const disk = newDisk();
     const operations = [put("a", "1"), del("a"), put("b", "2", 10), put("c", "3", 11)];
     const { tables } = run(disk, flushJob(operations, { now: 10 }));
     expect(summary(entriesOf(disk, tables[0]!))).toEqual(["-a", "-b", "c=3"]);
   });
 
-  test("keeps for a snapshot what only that snapshot can see", () => {
+  test("keeps an old version that a snapshot needs", () => {
     const disk = newDisk();
     const operations = [put("k", "old"), put("k", "seen"), put("k", "new")];
     const { offsets } = filled(operations, { firstSequence: 1000 });
@@ -134,20 +134,20 @@ describe("a flush", () => {
     expect(kept.map(({ sequence }) => sequence)).toEqual([1000 + offsets[2]!, 0]);
   });
 
-  test("of a memtable without operations makes no table and leaves no file", () => {
+  test("of an empty memtable creates no file", () => {
     const disk = newDisk();
     expect(run(disk, flushJob([]))).toMatchObject({ tables: [], entriesIn: 0, entriesOut: 0 });
     expect(disk.files()).toEqual([]);
     expect(disk.openFiles).toBe(0);
   });
 
-  test("pauses at least once every 1,000 entries", () => {
+  test("yields at least once every 1,000 entries", () => {
     const operations = Array.from({ length: 5000 }, (_, i) => put(`key ${i}`));
     const steps = [...flush(newDisk(), flushJob(operations))];
     expect(steps.length).toBeGreaterThanOrEqual(5);
   });
 
-  test("is durable before it ends, but for its name", () => {
+  test("syncs the table's contents before returning", () => {
     const disk = newDisk();
     const { tables } = run(disk, flushJob([put("a", "1")]));
     disk.syncDirectorySync("/db");
@@ -155,7 +155,7 @@ describe("a flush", () => {
   });
 });
 
-/** A random past: a few flushes under snapshots, newest first, and who looks at them. */
+/** Flushes two to five random memtables. Returns the runs, newest first, and random snapshots. */
 function randomPast(random: () => number, disk: MemoryDisk) {
   const snapshots: SnapshotMark[] = [];
   const runs: TableInfo[][] = [];
@@ -181,12 +181,12 @@ function randomPast(random: () => number, disk: MemoryDisk) {
 }
 
 describe("a compaction", () => {
-  test("changes nothing for any reader, and accounts for every entry", () => {
+  test("preserves the result of every read and counts every entry", () => {
     for (let start = seed; start < seed + 30; start++) {
       const random = randomFrom(start);
       const disk = newDisk();
       const { runs, snapshots } = randomPast(random, disk);
-      // The oldest runs may stay out: then they are what lies deeper.
+      // The oldest runs may be left out of the compaction to act as deeper levels.
       const inputs = runs.slice(0, 1 + pick(random, runs.length));
       const below = runs.slice(inputs.length);
       const alive = snapshots.filter(() => pick(random, 3) > 0);
@@ -214,7 +214,7 @@ describe("a compaction", () => {
     }
   });
 
-  test("in parts comes to the same entries as in one piece", () => {
+  test("writes the same entries with and without subcompactions", () => {
     for (let start = seed; start < seed + 30; start++) {
       const random = randomFrom(start);
       const disk = newDisk();
@@ -234,7 +234,7 @@ describe("a compaction", () => {
     }
   });
 
-  test("cuts its outputs at their size, between keys and never within one", () => {
+  test("splits output at the target size, never between versions of one key", () => {
     const disk = newDisk();
     const operations = Array.from({ length: 2000 }, (_, i) =>
       put(`key ${String(i % 500).padStart(4, "0")}`, `value ${i} ${"x".repeat(40)}`),
@@ -247,7 +247,7 @@ describe("a compaction", () => {
     const result = run(disk, compactionJob([flushed.tables], { snapshots, tableBytes }));
     expect(result.tables.length).toBeGreaterThan(5);
     for (const [i, table] of result.tables.entries()) {
-      // Four versions of a key come to about 300 bytes, and the estimate of the tail is rough.
+      // Allow 10%: four versions of a key take about 300 bytes, and metadata size is estimated.
       expect(table.bytes).toBeLessThan(tableBytes * 1.1);
       if (i === 0) continue;
       const before = result.tables[i - 1]!;
@@ -257,7 +257,7 @@ describe("a compaction", () => {
     expect(result.tables.map(({ number }) => number)).toEqual(result.tables.map((_, i) => 100 + i));
   });
 
-  test("puts all that is left into its last table when it has no further file number", () => {
+  test("writes all remaining entries to the last table when file numbers run out", () => {
     const disk = newDisk();
     const operations = Array.from({ length: 500 }, (_, i) => put(`key ${1000 + i}`, "value"));
     const flushed = run(disk, flushJob(operations));
@@ -267,7 +267,7 @@ describe("a compaction", () => {
     expect(first!.entries + second!.entries + last!.entries).toBe(500);
   });
 
-  test("drops tombstones where nothing lies deeper, and keeps them where something does", () => {
+  test("keeps only the tombstones that overlap a deeper level", () => {
     const disk = newDisk();
     const keys = ["a", "b", "c", "d", "e", "f"];
     const { tables } = run(disk, flushJob(keys.map(del)));
@@ -279,7 +279,7 @@ describe("a compaction", () => {
     expect(summary(entriesOf(disk, result.tables[0]!))).toEqual(["-b", "-d", "-e"]);
   });
 
-  test("keeps values whole while megabytes of what it drops pass by in one block", () => {
+  test("keeps values intact when one output block spans megabytes of dropped input", () => {
     const disk = newDisk();
     const names = Array.from({ length: 8000 }, (_, i) => `k${String(i).padStart(5, "0")}`);
     const kept = (i: number): boolean => i % 100 === 7;
@@ -295,7 +295,7 @@ describe("a compaction", () => {
     );
   });
 
-  test("takes the empty key like any other", () => {
+  test("handles the empty key", () => {
     const disk = newDisk();
     const older = run(disk, flushJob([put("", "old"), put("\0", "zero")]));
     const newer = run(disk, flushJob([put("", "new")], { number: 2, firstSequence: 5000 }));
@@ -303,7 +303,7 @@ describe("a compaction", () => {
     expect(summary(entriesOf(disk, tables[0]!))).toEqual(["=new", "\0=zero"]);
   });
 
-  test("that drops everything makes no table and leaves no file", () => {
+  test("that drops every entry creates no file", () => {
     const disk = newDisk();
     const older = run(disk, flushJob([put("a", "1"), put("b", "2")]));
     const newer = run(disk, flushJob([del("a"), del("b")], { number: 2, firstSequence: 5000 }));
@@ -312,7 +312,7 @@ describe("a compaction", () => {
     expect(disk.files()).toEqual(["/db/000001.sst", "/db/000002.sst"]);
   });
 
-  test("gives its outputs the sequences of its inputs, durable but for their names", () => {
+  test("syncs its outputs and gives them the sequence range of its inputs", () => {
     const disk = newDisk();
     const older = run(disk, flushJob([put("a", "1")]));
     const newer = run(disk, flushJob([put("b", "2")], { number: 2, firstSequence: 5000 }));
@@ -335,12 +335,12 @@ describe("a compaction", () => {
     disk.openFilesMost = 0;
     const half = tables.length >> 1;
     run(disk, compactionJob([tables.slice(0, half), tables.slice(half)], { numbers }));
-    // One of each run, and the output.
+    // One table from each of the two runs, plus the output.
     expect(disk.openFilesMost).toBe(3);
   });
 });
 
-/** Ranges in ascending order, overlapping ones joined, as a version gives them. */
+/** Sorts ranges and merges overlapping ones, as `CompactionJob.deeper` requires. */
 function ascending(ranges: readonly KeyRange[]): KeyRange[] {
   const joined: KeyRange[] = [];
   for (const range of [...ranges].sort((a, b) => compare(a.smallest, b.smallest))) {

@@ -1,6 +1,6 @@
 /**
- * Merging and walking over several sources against sorted arrays: every source may block at every
- * move, and keys are chosen to tie in their heads, to be prefixes of each other, and to be empty.
+ * Checks the compaction merge and the merging iterators against sorted arrays. Any cursor move may
+ * block. Keys may be empty, share their leading bytes, or be prefixes of other keys.
  */
 import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
@@ -29,13 +29,13 @@ import { type Entry, entry, everything, seeded, text } from "../table-fixture.ts
 
 type Random = (below: number) => number;
 
-/** Keys over few letters, up to ten bytes: many share their first six. */
+/** Appends up to ten bytes from a three-letter alphabet, so many keys share their first six. */
 function randomKey(random: Random, prefix: string): Uint8Array {
   const letters = Array.from({ length: random(4) === 0 ? random(11) : random(3) }, () => random(3));
   return new Uint8Array([...text(prefix), ...letters.map((letter) => [0, 97, 255][letter]!)]);
 }
 
-/** Sources newest first: what an engine that cut its history into that many pieces would hold. */
+/** Splits a random write history into one to six sorted sources, newest first. */
 function randomSources(random: Random, prefix: string): Entry[][] {
   const count = 1 + random(6);
   const sources: Entry[][] = [];
@@ -51,7 +51,7 @@ function randomSources(random: Random, prefix: string): Entry[][] {
       sequence += 1 + random(5);
     }
     source.sort((a, b) => compare(a.key, b.key) || b.sequence - a.sequence);
-    // The oldest source may have been written when no snapshot could tell.
+    // Tables written with no snapshot open store no sequence numbers.
     sources.unshift(i === 0 && random(2) === 0 ? withoutSequences(source) : source);
   }
   return sources;
@@ -63,7 +63,7 @@ function withoutSequences(source: readonly Entry[]): Entry[] {
     .map((one) => ({ ...one, sequence: 0 }));
 }
 
-/** The definition of what a reader sees, key by key. */
+/** Reference scan: returns the entries visible at a read point, in key order. */
 function shownBy(sight: ReadPoint, sources: readonly (readonly Entry[])[]): Entry[] {
   const keys = new Map(sources.flat().map(({ key }) => [Buffer.from(key).toString("hex"), key]));
   const shown: Entry[] = [];
@@ -79,10 +79,9 @@ function shownBy(sight: ReadPoint, sources: readonly (readonly Entry[])[]): Entr
   return shown;
 }
 
-/** Loads until the walk shows an entry or its end. */
 async function settled(walk: MergingIterator): Promise<void> {
   for (let loads = 0; walk.state === blocked; loads++) {
-    if (loads === 1000) throw new Error("a walk that is loaded goes on");
+    if (loads === 1000) throw new Error("iterator is still blocked after 1000 loads");
     await walk.load();
   }
 }
@@ -99,7 +98,6 @@ async function shownNow(walk: MergingIterator): Promise<string | undefined> {
   return labelOf({ ...entry(keyAt(current)), value: valueAt(current) });
 }
 
-/** The rest of a walk, in its order. */
 async function rest(walk: MergingIterator): Promise<string[]> {
   const labels: string[] = [];
   for (;;) {
@@ -118,7 +116,7 @@ function cursorsOver(sources: readonly Entry[][], random: Random, skip: number):
 const seeds = Array.from({ length: sized({ short: 50, long: 250 }) }, (_, i) => seed + i);
 const prefixes = ["", "k", "a long beginning"];
 
-/** A source whose blocks hold up to so many entries each. */
+/** Returns a merge source with at most `entriesMax` entries per block. */
 function blocksOf(entries: readonly Entry[], skip: number, entriesMax: number): MergeSource {
   const columns = new BlockColumns();
   let next = 0;
@@ -142,7 +140,7 @@ function blocksOf(entries: readonly Entry[], skip: number, entriesMax: number): 
   return { columns, nextBlock };
 }
 
-test("a merge yields every entry once, by key, of one key the newest source first", () => {
+test("a merge yields every entry once, ordered by key and then by newest source", () => {
   const key = new Uint8Array(100);
   for (const start of seeds) {
     const random = seeded(start);
@@ -168,8 +166,8 @@ test("a merge yields every entry once, by key, of one key the newest source firs
 });
 
 for (const reverse of [false, true]) {
-  describe(reverse ? "a backward walk" : "a forward walk", () => {
-    /** Seeded sources, a reader of them, and what that reader is to be shown, in order. */
+  describe(reverse ? "a reverse merging iterator" : "a forward merging iterator", () => {
+    /** Builds random sources, an iterator over them and its expected output. */
     function scene(start: number) {
       const random = seeded(start);
       const prefix = prefixes[random(3)]!;
@@ -186,7 +184,7 @@ for (const reverse of [false, true]) {
       return { random, prefix, sources, cursors, walk, shown };
     }
 
-    test("shows what the reader may see, one entry a key", async () => {
+    test("returns the visible version of each key", async () => {
       for (const start of seeds) {
         const { walk, shown } = scene(start);
         walk.start();
@@ -194,12 +192,12 @@ for (const reverse of [false, true]) {
       }
     });
 
-    test("seeks to any key, before, between and behind others, and goes on", async () => {
+    test("seeks to present and absent keys and continues from there", async () => {
       for (const start of seeds) {
         const { walk, shown, random, prefix } = scene(start);
         for (let i = 0; i < 12; i++) {
           const key = randomKey(random, prefix);
-          // Forward, only seeking to the first key at or after is asked for.
+          // Forward iterators support only inclusive seeks.
           const orEqual = !reverse || random(2) === 0;
           walk.seek(key, 0, key.length, orEqual);
           const side = (one: Entry) => compare(one.key, key) * (reverse ? -1 : 1);
@@ -225,7 +223,7 @@ for (const reverse of [false, true]) {
       }
     });
 
-    test("over sources without entries is at its end", async () => {
+    test("returns no entries from empty sources", async () => {
       const random = seeded(1);
       const empty = () => new ArrayCursor([], { skip: 0, random, blocksOnceIn: 0 });
       const sight = { sequence: everything, time: 0 };

@@ -1,6 +1,6 @@
 /**
- * Plans carried out on a tree of plain maps, beside an oracle: after every step each key reads as
- * it was last written, and picking comes to an end.
+ * Applies compaction plans to a model LSM tree built from maps. Every key must keep its latest
+ * value, and the picker must eventually run out of work.
  */
 
 import { expect, test } from "vitest";
@@ -37,7 +37,7 @@ const entryBytes = 10;
 const blank = { bytes: 1, tombstones: 0, minSequence: 0, maxSequence: 0, firstExpiry: 0 };
 const everything = { low: undefined, high: undefined };
 
-/** A value, or nothing for a deletion. */
+/** `undefined` represents a tombstone. */
 type Content = ReadonlyMap<string, number | undefined>;
 
 class PaperTree {
@@ -46,7 +46,6 @@ class PaperTree {
   readonly truth = new Map<string, number>();
   readonly #contents = new Map<number, Content>();
 
-  /** Writes entries, as one table of level 0. */
   flush(entries: Content): void {
     for (const [name, value] of entries) {
       if (value === undefined) this.truth.delete(name);
@@ -56,7 +55,7 @@ class PaperTree {
     this.#edit({ added: [{ level: 0, table }], removed: [] });
   }
 
-  /** Does what the engine would: the newest version wins, useless deletions go. */
+  /** Keeps the newest version of each key and drops tombstones that overlap no deeper level. */
   carryOut(plan: CompactionPlan): void {
     if (plan.kind === "move") {
       const removed = [{ level: plan.from, number: plan.table.number }];
@@ -82,7 +81,7 @@ class PaperTree {
     this.#edit({ added, removed: plan.removed });
   }
 
-  /** What lookups find: the first level that says anything has the word. */
+  /** Returns the live entries. For each key, the newest table takes precedence. */
   read(): Map<string, number> {
     const found = new Map<string, number | undefined>();
     for (const table of this.version.levels.flat()) {
@@ -119,7 +118,7 @@ class PaperTree {
   }
 }
 
-/** A memtable's worth: anywhere, in a corner, or all behind what was written before. */
+/** Generates one memtable of uniform, clustered or ascending keys. */
 function randomEntries(random: () => number, round: number): Content {
   const entries = new Map<string, number | undefined>();
   const style = pick(random, 3);
@@ -133,17 +132,17 @@ function randomEntries(random: () => number, round: number): Content {
   return entries;
 }
 
-/** Repeats a choice until it has nothing more to say; returns how often. */
+/** Applies plans until `next` returns none. Returns the number applied. */
 function settle(tree: PaperTree, next: (version: Version) => CompactionPlan | undefined): number {
   for (let steps = 0; steps < 1000; steps++) {
     const plan = next(tree.version);
     if (plan === undefined) return steps;
     tree.carryOut(plan);
   }
-  throw new Error(`seed ${seed}: picking does not end`);
+  throw new Error(`seed ${seed}: the picker still returns plans after 1000 compactions`);
 }
 
-test("reads stay right through compactions of every kind, and all of them end", () => {
+test("every kind of compaction terminates and preserves the data", () => {
   const random = randomFrom(seed);
   const kinds = { merge: 0, move: 0 };
   for (let world = 0; world < 4; world++) {
@@ -162,7 +161,7 @@ test("reads stay right through compactions of every kind, and all of them end", 
         if (plan !== undefined) kinds[plan.kind] += 1;
         return plan;
       });
-      const context = `seed ${seed}, world ${world}, round ${round}`;
+      const context = `seed ${seed}, trial ${world}, round ${round}`;
       expect(tree.read(), context).toEqual(tree.truth);
       for (let level = 0; level < levelCount - 1; level++) {
         expect(compactionScore(tree.version, level, limits), context).toBeLessThan(1);
@@ -173,7 +172,7 @@ test("reads stay right through compactions of every kind, and all of them end", 
   expect(kinds.move).toBeGreaterThan(100);
 });
 
-test("compacting everything leaves one level, and no deletion", () => {
+test("a full compaction leaves one level and no tombstones", () => {
   const random = randomFrom(seed + 1);
   for (let world = 0; world < 10; world++) {
     const tree = new PaperTree();
@@ -185,12 +184,12 @@ test("compacting everything leaves one level, and no deletion", () => {
     const before = tree.nextFile++;
     settle(tree, (version) => pickRange(version, everything, { now: 0, before }));
     expect(tree.version.levels.filter((tables) => tables.length > 0)).toHaveLength(1);
-    expect(tree.tombstones, `seed ${seed}, world ${world}`).toBe(0);
+    expect(tree.tombstones, `seed ${seed}, trial ${world}`).toBe(0);
     expect(tree.read()).toEqual(tree.truth);
   }
 });
 
-test("compacting a range ends while others write, and clears what was there before", () => {
+test("a range compaction covers all earlier tables and terminates despite new writes", () => {
   const random = randomFrom(seed + 2);
   const tree = new PaperTree();
   for (let round = 0; round < 40; round++) tree.flush(randomEntries(random, round));
@@ -205,7 +204,7 @@ test("compacting a range ends while others write, and clears what was there befo
   expect(tree.read()).toEqual(tree.truth);
 });
 
-test("compacting a range that holds nothing does nothing", () => {
+test("compacting an empty range does nothing", () => {
   const tree = new PaperTree();
   tree.flush(new Map([["m", 1]]));
   const bounds = { low: key("a"), high: key("b") };
@@ -213,7 +212,7 @@ test("compacting a range that holds nothing does nothing", () => {
   expect(pickRange(emptyVersion, everything, { now: 0, before: 99 })).toBeUndefined();
 });
 
-test("an output that kept deletions is read again on its way to the bottom, not moved", () => {
+test("a range compaction rewrites, rather than moves, tables with tombstones or expired entries", () => {
   const table = { ...blank, number: 200, smallest: key("a"), largest: key("b"), entries: 9 };
   const lowest = { ...table, number: 1, smallest: key("x"), largest: key("z") };
   const plan = (fields: Partial<TableInfo>) => {
@@ -225,7 +224,7 @@ test("an output that kept deletions is read again on its way to the bottom, not 
   expect(plan({ firstExpiry: 1 })).toBe("merge");
 });
 
-test("an expired table at the bottom is rewritten once, and a live one never", () => {
+test("a bottom-level table is rewritten once, and only if it has expired entries", () => {
   const tree = new PaperTree();
   tree.flush(new Map([["m", 1]]));
   settle(tree, (version) => pickRange(version, everything, { now: 0, before: 99 }));

@@ -1,6 +1,6 @@
 /**
- * Picking compactions: whatever the tree looks like, a plan leaves it sound, loses no order of old
- * and new, and repeating it ends with every level in shape.
+ * Compaction plans preserve level invariants and the order of versions. Also covers compaction
+ * scores and write pressure.
  */
 
 import { describe, expect, test } from "vitest";
@@ -33,14 +33,13 @@ const limits: LevelLimits = {
 const everything = { low: undefined, high: undefined };
 const fresh = (): PickState => ({ cursors: [] });
 
-/** The plan's inputs, by level. */
 function inputsOf(plan: CompactionPlan): { level: number; number: number }[] {
   if (plan.kind === "merge") return [...plan.removed];
   return [{ level: plan.from, number: plan.table.number }];
 }
 
 describe("a plan on any tree", () => {
-  /** A sound tree with no meaning: full or empty levels, wide and narrow tables. */
+  /** Generates a valid version with random level sizes and key ranges. */
   function randomTree(random: () => number): Version {
     let number = 0;
     const levels: TableInfo[][] = [];
@@ -63,7 +62,7 @@ describe("a plan on any tree", () => {
     return versionOf(...levels);
   }
 
-  /** Every way of choosing, on the same tree. */
+  /** Returns the size-triggered, idle and manual compaction plans for a version. */
   function plansFor(version: Version, random: () => number): CompactionPlan[] {
     const low = digits(pick(random, 9000));
     const bounds = pick(random, 3) === 0 ? everything : { low: key(low), high: key(`${low}~`) };
@@ -75,7 +74,7 @@ describe("a plan on any tree", () => {
     ].filter((plan) => plan !== undefined);
   }
 
-  /** Runs a claim over many trees; a failure names the tree. */
+  /** Checks a property on 300 random trees. A failure reports the seed and round. */
   function holds(claim: (version: Version, plan: CompactionPlan) => void): void {
     const random = randomFrom(seed);
     const kinds = new Set<string>();
@@ -92,10 +91,10 @@ describe("a plan on any tree", () => {
         }
       }
     }
-    expect(kinds.size, "every kind of plan came up").toBe(4);
+    expect(kinds.size, "number of plan kinds covered").toBe(4);
   }
 
-  test("takes tables that are there, each once, and goes down by one level or rewrites", () => {
+  test("uses distinct live tables and targets the same or the next level", () => {
     holds((version, plan) => {
       const inputs = inputsOf(plan);
       expect(new Set(inputs.map(({ number }) => number)).size).toBe(inputs.length);
@@ -110,7 +109,7 @@ describe("a plan on any tree", () => {
     });
   });
 
-  test("leaves the output level disjoint, however its outputs are cut", () => {
+  test("keeps the output level disjoint for the widest possible output", () => {
     holds((version, plan) => {
       const { table } = widest(plan);
       const number = Number.MAX_SAFE_INTEGER;
@@ -119,7 +118,7 @@ describe("a plan on any tree", () => {
     });
   });
 
-  test("passes by no older table of the level it comes from", () => {
+  test("includes every older level 0 table that overlaps its inputs", () => {
     holds((version, plan) => {
       if (plan.from !== 0) return;
       const inputs = inputsOf(plan).filter(({ level }) => level === 0);
@@ -132,7 +131,7 @@ describe("a plan on any tree", () => {
     });
   });
 
-  test("merges runs that are sorted, the newest first", () => {
+  test("lists sorted runs, newest first", () => {
     holds((version, plan) => {
       if (plan.kind === "move") return;
       for (const run of plan.runs) {
@@ -153,7 +152,7 @@ describe("a plan on any tree", () => {
     });
   });
 
-  test("knows where a deeper level may hold an older version of its keys", () => {
+  test("lists the key ranges of all overlapping tables in deeper levels", () => {
     holds((version, plan) => {
       if (plan.kind === "move") return;
       const { smallest, largest } = widest(plan).table;
@@ -175,7 +174,7 @@ describe("a plan on any tree", () => {
     });
   });
 
-  test("moves a table only to where it overlaps nothing", () => {
+  test("moves a table only if it overlaps no table in the target level", () => {
     holds((version, plan) => {
       if (plan.kind === "merge") return;
       const met = version.levels[plan.to]!.filter((table) => overlaps(table, plan.table));
@@ -187,14 +186,14 @@ describe("a plan on any tree", () => {
 describe("level 0", () => {
   const wide = (number: number) => paperTable(number, "a", "z");
 
-  test("stays while it is below its trigger, and goes down as one when it reaches it", () => {
+  test("is compacted only when its table count reaches the trigger", () => {
     expect(pickCompaction(versionOf([wide(1), wide(2), wide(3)]), limits, fresh())).toBeUndefined();
     const plan = pickCompaction(versionOf([1, 2, 3, 4].map(wide)), limits, fresh());
     expect(plan).toMatchObject({ kind: "merge", from: 0, to: 1 });
     expect(plan?.kind === "merge" && plan.runs.map(numbersOf)).toEqual([[4], [3], [2], [1]]);
   });
 
-  test("sends down together what is connected, and no more", () => {
+  test("compacts only transitively overlapping tables together", () => {
     const tables = [
       paperTable(5, "a", "e"),
       paperTable(6, "x", "z"),
@@ -205,13 +204,13 @@ describe("level 0", () => {
     expect(plan?.kind === "merge" && plan.runs.map(numbersOf)).toEqual([[8], [7], [5]]);
   });
 
-  test("written in key order moves down without being read", () => {
+  test("uses a trivial move for tables written in key order", () => {
     const tables = ["ab", "cd", "ef", "gh"].map((name, i) => paperTable(i + 1, name[0]!, name[1]!));
     const plan = pickCompaction(versionOf(tables), limits, fresh());
     expect(plan).toMatchObject({ kind: "move", from: 0, to: 1, table: { number: 1 } });
   });
 
-  test("is emptied when nobody writes, even of one table", () => {
+  test("is compacted when idle, even with a single table", () => {
     const lower = paperTable(1, "c", "d");
     const plan = pickIdle(versionOf([wide(2)], [lower]));
     expect(plan).toMatchObject({ kind: "merge", runs: [[{ number: 2 }], [{ number: 1 }]] });
@@ -222,7 +221,7 @@ describe("level 0", () => {
 describe("deeper levels", () => {
   const big = { bytes: 9000 };
 
-  test("shed the table that rewrites least for its size", () => {
+  test("compact the table with the lowest ratio of overlap to size", () => {
     const upper = [
       paperTable(10, "a", "c", { bytes: 3000 }),
       paperTable(11, "d", "f", { bytes: 3000 }),
@@ -237,7 +236,7 @@ describe("deeper levels", () => {
     expect(plan).toMatchObject({ from: 1, runs: [[{ number: 10 }], [{ number: 1 }]] });
   });
 
-  test("go round among equals", () => {
+  test("break ties between tables round-robin", () => {
     const upper = ["a", "b", "c"].map((name, i) => paperTable(10 + i, name, `${name}~`, big));
     const lower = [paperTable(1, "a", "z", { bytes: 90 })];
     const state = fresh();
@@ -248,7 +247,7 @@ describe("deeper levels", () => {
     expect(picks).toEqual([10, 11, 12, 10]);
   });
 
-  test("are the fuller for deletions, and send those first", () => {
+  test("score tombstone-heavy tables higher and compact them first", () => {
     const half = { bytes: 2500 };
     const plain = ["a", "b"].map((name, i) => paperTable(10 + i, name, `${name}~`, half));
     const dense = paperTable(12, "c", "c~", { ...half, tombstones: 4 });
@@ -259,7 +258,7 @@ describe("deeper levels", () => {
     expect(plan).toMatchObject({ kind: "merge", runs: [[{ number: 12 }], [{ number: 1 }]] });
   });
 
-  test("do not carry deletions on to where nothing is left to delete", () => {
+  test("rewrite, rather than move, a tombstone-heavy table that overlaps no deeper table", () => {
     const dense = paperTable(5, "a", "b", { bytes: 9000, tombstones: 10 });
     const plan = pickCompaction(versionOf([], [dense]), limits, fresh());
     expect(plan).toMatchObject({ kind: "merge", from: 1, to: 2, runs: [[{ number: 5 }]] });
@@ -268,7 +267,7 @@ describe("deeper levels", () => {
     expect(pickCompaction(below, limits, fresh())).toMatchObject({ kind: "move", to: 2 });
   });
 
-  test("bring deletions to what they delete when nobody writes", () => {
+  test("compact a tombstone-heavy table with overlapping tables when idle", () => {
     const dense = paperTable(5, "c", "d", { tombstones: 5 });
     const idle = pickIdle(versionOf([], [dense], [paperTable(1, "a", "z")]));
     expect(idle).toMatchObject({
@@ -279,14 +278,14 @@ describe("deeper levels", () => {
     expect(pickIdle(versionOf([], [dense], [paperTable(1, "x", "z")]))).toBeUndefined();
   });
 
-  test("end at the last one, however full it is", () => {
+  test("never trigger a compaction out of the last level", () => {
     const last = paperTable(1, "a", "z", { bytes: 1e12, tombstones: 10 });
     expect(pickCompaction(versionOf([], [], [], [], [], [], [last]), limits, fresh())).toBe(
       undefined,
     );
   });
 
-  test("are picked from fast, with thousands of tables", () => {
+  test("with 10,500 tables need under 25 ms of CPU time per pick", () => {
     const row = (from: number, count: number, bytes: number) =>
       Array.from({ length: count }, (_, i) => {
         const at = Math.floor((i * 100_000) / count);
@@ -296,16 +295,16 @@ describe("deeper levels", () => {
     const began = process.cpuUsage();
     for (let i = 0; i < 20; i++) expect(pickCompaction(version, limits, fresh())).toBeDefined();
     const { user, system } = process.cpuUsage(began);
-    // 0.4 ms each where it was measured; something quadratic would take a hundred.
+    // Measured at 0.4 ms per pick. The limit only catches quadratic behaviour.
     expect((user + system) / 20 / 1000).toBeLessThan(25);
   });
 });
 
-describe("pressure", () => {
+describe("write pressure", () => {
   const piled = (count: number) =>
     versionOf(Array.from({ length: count }, (_, i) => paperTable(i + 1, "a", "z")));
 
-  test("is none while level 0 is short, and grows in proportion up to 1", () => {
+  test("is 0 below the level 0 slowdown threshold, then grows linearly to 1", () => {
     const at = (count: number, waiting = 0) => writePressure(piled(count), limits, waiting);
     expect([0, 4, 7].map((count) => at(count, 2))).toEqual([0, 0, 0]);
     expect(at(11)).toBeCloseTo(0.25);
@@ -313,7 +312,7 @@ describe("pressure", () => {
     expect([at(20), at(50)]).toEqual([1, 1]);
   });
 
-  test("comes from deeper levels once they are far out of shape", () => {
+  test("rises when a deeper level far exceeds its target size", () => {
     const debt = (bytes: number) =>
       writePressure(versionOf([], [paperTable(1, "a", "z", { bytes })]), limits, 0);
     expect(debt(5 * limits.baseBytes)).toBe(0);
@@ -322,14 +321,14 @@ describe("pressure", () => {
   });
 });
 
-test("scores say what is out of shape", () => {
+test("the compaction score is a level's size relative to its limit", () => {
   const version = versionOf([paperTable(2, "a", "z")], [paperTable(1, "a", "z", { bytes: 6000 })]);
   expect([0, 1, 2].map((level) => compactionScore(version, level, limits))).toEqual([
     0.25, 0.75, 0,
   ]);
 });
 
-/** One table over all that a plan reads: no output can reach further. */
+/** Returns a table that spans all of the plan's inputs, which is the widest possible output. */
 function widest(plan: CompactionPlan): { readonly table: TableInfo } {
   const tables = plan.kind === "move" ? [plan.table] : plan.runs.flat();
   let table = tables[0]!;

@@ -1,4 +1,4 @@
-/** One compaction as several jobs: how many run at a time, and that it is all of them or none. */
+/** Splitting, concurrency and atomicity of subcompactions. */
 import { expect, test } from "vitest";
 import type { CompactionJob, JobResult } from "../../../native-free-engine/compaction/job.ts";
 import {
@@ -17,7 +17,7 @@ function metaOf(number: number, bytes: number): TableInfo {
   return { number, bytes, ...counts, smallest, largest, minSequence: 0, maxSequence: 1 };
 }
 
-/** The parts of a compaction of so many bytes, of which each is an entry. */
+/** Splits a compaction of `bytes` one-byte entries. */
 function parts(bytes: number, partBytesMax?: number): readonly CompactionJob[] {
   const frame = { kind: "compaction", directory: "/db", format, snapshots: [], now: 0 } as const;
   let number = 10;
@@ -37,12 +37,12 @@ function resultOf(part: CompactionJob, entriesIn = tableBytes): JobResult {
   };
 }
 
-test("a compaction has as many parts as it makes tables, up to eight", () => {
+test("a compaction has one subcompaction per output table, up to eight", () => {
   expect([1, 999, 1999, 2000, 5500, 90_000].map((bytes) => parts(bytes).length)).toEqual([
     1, 1, 1, 2, 5, 8,
   ]);
   expect(parts(5500, 5500 / 2)).toHaveLength(5);
-  expect(parts(5500, 100), "where no more than that may be read at once").toHaveLength(55);
+  expect(parts(5500, 100), "with a limit on input bytes per subcompaction").toHaveLength(55);
   const numbers = parts(5500).flatMap((part) => part.numbers);
   expect(new Set(numbers).size).toBe(numbers.length);
 });
@@ -51,7 +51,7 @@ for (const [mayShare, most] of [
   [false, 1],
   [true, 2],
 ] as const) {
-  test(`parts run ${most} at a time where they may ${mayShare ? "" : "not "}share`, async () => {
+  test(`subcompactions run ${most} at a time with parallelism ${mayShare ? "on" : "off"}`, async () => {
     let running = 0;
     let runningMost = 0;
     const whole = await runSubcompactions(parts(5000), {
@@ -73,12 +73,12 @@ for (const [mayShare, most] of [
   });
 }
 
-test("a second part begins as soon as it may, while the first one runs", async () => {
+test("a second subcompaction starts as soon as parallelism is allowed", async () => {
   let asked = 0;
   const ends: (() => void)[] = [];
   const whole = runSubcompactions(parts(2000), {
     run: async (part) => {
-      // The first ends only with the second.
+      // The first subcompaction waits for the second to start.
       if (ends.length === 0) await new Promise<void>((resolve) => ends.push(resolve));
       else for (const end of ends) end();
       return resultOf(part);
@@ -91,7 +91,7 @@ test("a second part begins as soon as it may, while the first one runs", async (
   expect((await whole)?.tables).toHaveLength(2);
 });
 
-test("where one part fails, no other is begun, and what the others wrote goes", async () => {
+test("a failed subcompaction stops new ones and discards all output", async () => {
   const discarded: number[] = [];
   const begun: number[] = [];
   const failure = new Error("full");
@@ -112,7 +112,7 @@ test("where one part fails, no other is begun, and what the others wrote goes", 
   expect(discarded).toHaveLength(begun.length - 1);
 });
 
-test("once it may not go on, the parts that run end, and what they wrote goes", async () => {
+test("cancellation waits for running subcompactions and discards their output", async () => {
   const discarded: number[] = [];
   let begun = 0;
   const whole = await runSubcompactions(parts(5000), {
@@ -131,7 +131,7 @@ test("once it may not go on, the parts that run end, and what they wrote goes", 
   expect(discarded).toHaveLength(3);
 });
 
-test("parts that missed an entry between them are damage, and none is used", async () => {
+test("an entry count mismatch fails with CORRUPTION and discards all output", async () => {
   let discarded = 0;
   const whole = runSubcompactions(parts(3000), {
     run: async (part) => resultOf(part, part.part!.index === 1 ? tableBytes - 1 : tableBytes),

@@ -1,7 +1,6 @@
 /**
- * Jobs in threads: the same bytes as on the main thread, errors that keep their meaning on the way
- * back, one pool for all engines, and a process that can always end. Threads run the built
- * package.
+ * Worker threads: job results, error serialization, the shared pool and process exit. The threads
+ * run the built package.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -38,9 +37,9 @@ const threads: Worker[] = [];
 const workerThreads = createRequire(import.meta.url)("node:worker_threads");
 const { Worker: OriginalWorker } = workerThreads;
 
-/** The system has no thread to give. */
+/** Makes the Worker constructor throw. */
 let refusesThreads = false;
-/** While this is a list, threads that are started wait in it. */
+/** When set, messages to workers are queued here instead of being sent. */
 let waiting: (() => void)[] | undefined;
 let directory: string;
 let opened: Workers[];
@@ -48,7 +47,7 @@ let opened: Workers[];
 beforeAll(() => {
   workerThreads.Worker = class extends OriginalWorker {
     constructor(...options: unknown[]) {
-      if (refusesThreads) throw new Error("no thread to be had");
+      if (refusesThreads) throw new Error("injected thread creation failure");
       super(...options);
       threads.push(this as unknown as Worker);
     }
@@ -87,7 +86,7 @@ function flushInto(number: number, fields: Partial<FlushJob> = {}): FlushJob {
   return flushJob(operations, { directory, number, ...fields });
 }
 
-/** A compaction of those tables; its outputs are numbered from there on. */
+/** Returns a compaction job with output file numbers starting at `from`. */
 function mergeInto(from: number, tables: readonly TableInfo[]): CompactionJob {
   const numbers = Array.from({ length: 10 }, (_, i) => from + i);
   return compactionJob([tables], { directory, numbers });
@@ -98,7 +97,7 @@ function fileOf(number: number): string {
 }
 
 describe("a job in a thread", () => {
-  test("writes the same bytes and answers the same as on the main thread", async () => {
+  test("writes the same bytes and returns the same result as on the main thread", async () => {
     const inside = mkdtempSync(join(tmpdir(), "everwrite-inline-"));
     try {
       const results = [];
@@ -122,7 +121,7 @@ describe("a job in a thread", () => {
     }
   });
 
-  test("hands over the tail of its table in shared memory", async () => {
+  test("returns table metadata in shared memory", async () => {
     const { metadataByTable } = await open().run(flushInto(1));
     const tail = metadataByTable.get(1)!;
     expect(tail.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
@@ -130,7 +129,7 @@ describe("a job in a thread", () => {
     expect(Buffer.from(tail.filter.bits.buffer).equals(file)).toBe(true);
   });
 
-  test("that meets damage rejects with the file and the place", async () => {
+  test("reports corruption with the file and offset", async () => {
     const workers = open();
     const { tables } = await workers.run(flushInto(1));
     const disk = nodeDisk();
@@ -142,14 +141,14 @@ describe("a job in a thread", () => {
     expect(failure.place).toEqual({ file: "000001.sst", offset: 0 });
   });
 
-  test("that the system refuses rejects with the system's code", async () => {
+  test("preserves the code of a system error", async () => {
     const failure = await open()
       .run(flushInto(1, { directory: join(directory, "missing") }))
       .catch((error) => error);
     expect(failure).toMatchObject({ code: "ENOENT" });
   });
 
-  test("that finds the disk full says so, wherever the error was wrapped", () => {
+  test("preserves ENOSPC, even as the cause of another error", () => {
     const full = Object.assign(new Error("no space left"), { code: "ENOSPC" });
     expect(deserializeError(sent(full))).toMatchObject({
       code: "ENOSPC",
@@ -167,7 +166,7 @@ describe("a job in a thread", () => {
     expect(deserializeError(sent("no error at all"))).toMatchObject({ message: "no error at all" });
   });
 
-  test("keeps the stack of where it failed", async () => {
+  test("preserves the stack trace of an error", async () => {
     const failure = await open()
       .run(flushInto(1, { directory: join(directory, "missing") }))
       .catch((error) => error);
@@ -181,11 +180,11 @@ describe("a job in a thread", () => {
     expect((await workers.run(flushInto(2))).entriesOut).toBe(3000);
   });
 
-  test("whose thread dies is rejected, and the next one runs in another", async () => {
+  test("is rejected if the thread dies, and the next job gets a new thread", async () => {
     const workers = open();
     await workers.run(flushInto(1));
     const running = workers.run(flushInto(2)).catch((error) => error);
-    // Reached once the job was posted, and before any answer can be read.
+    // One microtask lets the job be posted, but no reply can arrive yet.
     await Promise.resolve();
     await threads.at(-1)!.terminate();
     const failure = await running;
@@ -194,13 +193,12 @@ describe("a job in a thread", () => {
   });
 });
 
-/** As an error arrives from a thread. */
 function sent(error: unknown): SerializedError {
   return structuredClone(serializeError(error));
 }
 
 describe("the pool", () => {
-  test("takes as many jobs at once as a thousand engines may have", async () => {
+  test("completes 60 concurrent jobs", async () => {
     const workers = open();
     const few = operations.slice(0, 3);
     const jobs = Array.from({ length: 60 }, (_, i) =>
@@ -210,19 +208,19 @@ describe("the pool", () => {
     expect(results.every(({ entriesOut }) => entriesOut === 3)).toBe(true);
   });
 
-  test("gives two compactions a thread each where there are two cores", async () => {
+  test("uses two threads for two compactions if two cores are available", async () => {
     const workers = open();
     const { tables } = await workers.run(flushInto(1));
     const started = threads.length;
     const merge = (from: number) => workers.run(mergeInto(from, tables));
-    // A flush beside a compaction is no reason for another thread.
+    // A flush concurrent with one compaction must not start another thread.
     await Promise.all([merge(100), workers.run(flushInto(2))]);
     expect(threads.length - started).toBe(0);
     await Promise.all([merge(200), merge(300)]);
     expect(threads.length - started).toBe(Math.min(2, availableParallelism()) - 1);
   });
 
-  test("lets no flush wait for the start of the second thread", async () => {
+  test("does not delay a flush while the second thread starts", async () => {
     const workers = open();
     const many = Array.from({ length: 30_000 }, (_, i) => put(`key ${100_000 + i}`, "value"));
     const { tables } = await workers.run(flushJob(many, { directory, number: 1 }));
@@ -240,7 +238,7 @@ describe("the pool", () => {
     await Promise.all(merges);
   });
 
-  test("runs two compactions in one thread where there is no second to be had", async () => {
+  test("runs all compactions in one thread if a second cannot be created", async () => {
     const workers = open();
     const { tables } = await workers.run(flushInto(1));
     refusesThreads = true;
@@ -248,7 +246,7 @@ describe("the pool", () => {
     for (const { entriesOut } of await Promise.all(jobs)) expect(entriesOut).toBe(3000);
   });
 
-  test("whose thread died where there is no other to be had starts one later", async () => {
+  test("retries after failing to replace a dead thread", async () => {
     const workers = open();
     await workers.run(flushInto(1));
     refusesThreads = true;
@@ -258,7 +256,7 @@ describe("the pool", () => {
     expect((await workers.run(flushInto(3))).entriesOut).toBe(3000);
   });
 
-  test("lets go of the second thread when it has had no work for a while", async () => {
+  test("stops the second thread after an idle timeout", async () => {
     const workers = open();
     const { tables } = await workers.run(flushInto(1));
     const started = threads.length;
@@ -274,7 +272,7 @@ describe("the pool", () => {
     expect((await workers.run(flushInto(2))).entriesOut).toBe(3000);
   });
 
-  test("is one for all engines, and outlives those that close before others", async () => {
+  test("is shared by all engines and keeps running when one closes", async () => {
     const started = threads.length;
     const [first, second] = [open(), open()];
     await Promise.all([first.run(flushInto(1)), second.run(flushInto(2))]);
@@ -298,7 +296,7 @@ describe("the pool", () => {
     expect(threads.length).toBe(started);
   });
 
-  test("of an engine that opens while the last one closes is not the one that ends", async () => {
+  test("serves an engine that opens while the last engine is closing", async () => {
     const first = open();
     await first.run(flushInto(1));
     const closing = first.close();
@@ -309,14 +307,14 @@ describe("the pool", () => {
   });
 });
 
-describe("the guard of the threads", () => {
+describe("the worker watchdog", () => {
   function looked(guard: WorkerWatchdog, times: number): boolean {
     let answer = false;
     for (let i = 0; i < times; i++) answer = guard.check();
     return answer;
   }
 
-  test("gives up jobs that make no step for many looks", () => {
+  test("reports a hang after the maximum number of missed heartbeats", () => {
     const guard = new WorkerWatchdog();
     guard.onJobStart();
     expect(looked(guard, missedHeartbeatsMax - 1)).toBe(false);
@@ -324,7 +322,7 @@ describe("the guard of the threads", () => {
     expect(guard.isHung).toBe(true);
   });
 
-  test("leaves slow jobs alone as long as they make steps", () => {
+  test("tolerates slow jobs that send heartbeats", () => {
     const guard = new WorkerWatchdog();
     guard.onJobStart();
     for (let i = 0; i < 5; i++) {
@@ -333,14 +331,14 @@ describe("the guard of the threads", () => {
     }
   });
 
-  test("expects no steps while no job runs", () => {
+  test("expects no heartbeats while no job runs", () => {
     const guard = new WorkerWatchdog();
     guard.onJobStart();
     guard.onJobEnd();
     expect(looked(guard, 5 * missedHeartbeatsMax)).toBe(false);
   });
 
-  test("hears the steps of jobs in threads", async () => {
+  test("receives heartbeats from a running job", async () => {
     const before = { job: flushInto(1), heartbeat: new Int32Array(new SharedArrayBuffer(4)) };
     expect(await runTask({ kind: "job", ...before })).toMatchObject({ kind: "done" });
     expect(before.heartbeat[0]).toBeGreaterThan(2);
@@ -348,7 +346,7 @@ describe("the guard of the threads", () => {
 });
 
 describe("a process", () => {
-  /** Runs a program that flushes in a thread; resolves with how it ended. */
+  /** Runs Node and resolves with its exit code and output. */
   function ended(args: readonly string[], input?: string) {
     const child = spawn(process.execPath, [...args], {
       stdio: ["pipe", "pipe", "pipe"],
@@ -379,12 +377,12 @@ describe("a process", () => {
     `;
   }
 
-  test("ends although its engine was never closed", async () => {
+  test("exits even if its engine is never closed", async () => {
     const args = ["--input-type=module", "--eval", program("")];
     expect(await ended(args)).toEqual({ code: 0, output: "value" });
   });
 
-  test("ends when its engine is closed, without add-ons", async () => {
+  test("exits after closing its engine under --no-addons", async () => {
     const args = ["--no-addons", "--input-type=module", "--eval", program("await engine.close();")];
     expect(await ended(args)).toEqual({ code: 0, output: "value" });
   });

@@ -1,4 +1,4 @@
-/** A failed sync of a directory is final, and what a job makes has a durable name. */
+/** A directory sync failure is permanent, and jobs sync the directory entries of their outputs. */
 import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import {
@@ -12,8 +12,8 @@ import { flushJob, newDisk, put } from "../job-fixture.ts";
 
 beforeAll(loadHash);
 
-describe("a directory whose sync failed", () => {
-  test("is not synced again, however it is asked", async () => {
+describe("a failed directory sync", () => {
+  test("fails all later synchronous and asynchronous syncs of that directory", async () => {
     const inner = new MemoryDisk();
     const disk = withDirectorySyncGuard(inner);
     disk.makeDirectorySync("/db");
@@ -24,7 +24,7 @@ describe("a directory whose sync failed", () => {
     expect(() => disk.syncDirectorySync("/db")).toThrow("an earlier sync of /db failed");
   });
 
-  test("does not keep another from being synced", async () => {
+  test("does not affect other directories", async () => {
     const inner = new MemoryDisk();
     const disk = withDirectorySyncGuard(inner);
     disk.makeDirectorySync("/db");
@@ -36,7 +36,7 @@ describe("a directory whose sync failed", () => {
 });
 
 describe("a flush", () => {
-  test("makes the log's name durable before there is a table, and then the table's", async () => {
+  test("syncs the directory both before and after creating the table", async () => {
     const disk = newDisk();
     disk.openSync("/db/000009.log", "create").closeSync();
     const workers = withDirectorySyncs(disk, inlineWorkers(disk, new ScriptClock()));

@@ -1,6 +1,4 @@
-/**
- * The Disk port's contract as far as it shows without a crash, run against both disks.
- */
+/** Tests the Disk contract, except crash behaviour, against the real and in-memory disks. */
 import fs from "node:fs";
 import os from "node:os";
 import { join } from "node:path";
@@ -67,7 +65,7 @@ for (const { name, make, root } of disks) {
       reader.closeSync();
     });
 
-    test("a read is short only at the end, and lands where it was told to", async () => {
+    test("a read fills the requested range and is short only at end of file", async () => {
       write("a", "0123456789");
       const file = disk.openSync(path("a"), "read");
       for (const isAsync of [false, true]) {
@@ -86,7 +84,7 @@ for (const { name, make, root } of disks) {
       file.closeSync();
     });
 
-    test("asynchronous writes and syncs do what the synchronous ones do", async () => {
+    test("asynchronous writes and syncs behave like synchronous ones", async () => {
       const file = disk.openSync(path("a"), "create");
       expect(await file.write(bytes("xxabcxx"), 2, 3, 0)).toBe(3);
       await file.sync();
@@ -96,7 +94,7 @@ for (const { name, make, root } of disks) {
       file.closeSync();
     });
 
-    test("a write beyond the end leaves zeros before it", () => {
+    test("a write past end of file fills the gap with zeros", () => {
       const file = disk.openSync(path("a"), "create");
       file.writeSync(bytes("z"), 0, 1, 1000);
       expect(file.bytesSync()).toBe(1001);
@@ -106,7 +104,7 @@ for (const { name, make, root } of disks) {
       file.closeSync();
     });
 
-    test("shared memory goes to disk and back", async () => {
+    test("reads and writes accept shared memory", async () => {
       const shared = new Uint8Array(new SharedArrayBuffer(16)).fill(65);
       const back = new Uint8Array(new SharedArrayBuffer(16));
       const file = disk.openSync(path("a"), "create");
@@ -119,7 +117,7 @@ for (const { name, make, root } of disks) {
       file.closeSync();
     });
 
-    test("create refuses a name that exists; reuse and read want one", () => {
+    test("create mode requires a new file; reuse and read modes require an existing one", () => {
       write("a", "old");
       expect(() => disk.openSync(path("a"), "create")).toThrow(coded("EEXIST"));
       expect(() => disk.openSync(path("b"), "reuse")).toThrow(coded("ENOENT"));
@@ -138,7 +136,7 @@ for (const { name, make, root } of disks) {
       file.closeSync();
     });
 
-    test("a closed file refuses every call, and closing again is fine", async () => {
+    test("a closed file fails every call with EBADF, and close is idempotent", async () => {
       const file = disk.openSync(path("a"), "create");
       file.closeSync();
       file.closeSync();
@@ -152,13 +150,13 @@ for (const { name, make, root } of disks) {
       await expect(file.sync()).rejects.toThrow(coded("EBADF"));
     });
 
-    test("calls under way when a file is closed finish, on that file", async () => {
+    test("pending calls complete on the original file after it is closed", async () => {
       write("other", "....");
       const file = disk.openSync(path("a"), "create");
       const writing = file.write(bytes("mine"), 0, 4, 0);
       const syncing = file.sync();
       file.closeSync();
-      // A closed descriptor's number goes to the next open, which must not get those bytes.
+      // The next open may reuse the descriptor number and must not receive the pending write.
       const other = disk.openSync(path("other"), "reuse");
       expect(await writing).toBe(4);
       await syncing;
@@ -167,7 +165,7 @@ for (const { name, make, root } of disks) {
       other.closeSync();
     });
 
-    test("a range outside the array is refused and damages nothing", async () => {
+    test("an out-of-bounds buffer range is rejected without changing the file", async () => {
       const file = disk.openSync(path("a"), "create");
       const small = new Uint8Array(4);
       expect(() => file.writeSync(small, 2, 3, 0)).toThrow(RangeError);
@@ -178,21 +176,21 @@ for (const { name, make, root } of disks) {
       file.closeSync();
     });
 
-    test("a list is sorted and leaves directories out", () => {
+    test("a listing is sorted and omits directories", () => {
       for (const file of ["b", "000010.log", "a", "000009.log"]) write(file, "");
       disk.makeDirectorySync(path("sub"));
       expect(disk.listSync(directory)).toEqual(["000009.log", "000010.log", "a", "b"]);
       expect(() => disk.listSync(path("none"))).toThrow(coded("ENOENT"));
     });
 
-    test("a directory that holds only another one is not empty", () => {
+    test("a directory that contains only a subdirectory is not empty", () => {
       disk.makeDirectorySync(path("sub/deeper"));
       expect(disk.isEmptySync(path("sub"))).toBe(false);
       expect(disk.isEmptySync(path("sub/deeper"))).toBe(true);
       expect(() => disk.isEmptySync(path("none"))).toThrow(coded("ENOENT"));
     });
 
-    test("directories are made with their parents, and again without complaint", () => {
+    test("directory creation is recursive and idempotent", () => {
       disk.makeDirectorySync(path("x/y/z"));
       disk.makeDirectorySync(path("x/y/z"));
       expect(disk.existsSync(path("x/y/z"))).toBe(true);
@@ -201,7 +199,7 @@ for (const { name, make, root } of disks) {
       expect(() => disk.makeDirectorySync(path("x/y/z/file/more"))).toThrow(coded("ENOTDIR"));
     });
 
-    test("a rename replaces its target and keeps open handles on their bytes", () => {
+    test("a rename replaces its target without affecting open handles", () => {
       write("a", "new");
       write("b", "old");
       const old = disk.openSync(path("b"), "read");
@@ -213,7 +211,7 @@ for (const { name, make, root } of disks) {
       expect(() => disk.renameSync(path("a"), path("c"))).toThrow(coded("ENOENT"));
     });
 
-    test("a link is a second name for the same bytes, and outlives the first", () => {
+    test("a hard link shares the file's contents and survives removal of the original", () => {
       write("a", "same");
       disk.linkSync(path("a"), path("b"));
       const file = disk.openSync(path("a"), "reuse");
@@ -227,7 +225,7 @@ for (const { name, make, root } of disks) {
       expect(() => disk.linkSync(path("b"), path("c"))).toThrow(coded("EEXIST"));
     });
 
-    test("removing a file spares those who have it open", async () => {
+    test("a removed file stays readable through open handles", async () => {
       write("a", "kept");
       write("b", "gone");
       const file = disk.openSync(path("a"), "read");
@@ -268,14 +266,14 @@ for (const { name, make, root } of disks) {
 }
 
 test.runIf(process.platform === "linux")(
-  "a directory that cannot be is refused, not tried for ever",
+  "creating a directory under /proc fails instead of retrying forever",
   () => {
-    // The system says "no such file" of the new name itself, although its parent is there.
+    // procfs returns ENOENT for the new directory even though its parent exists.
     expect(() => nodeDisk().makeDirectorySync("/proc/everwrite/data")).toThrow("ENOENT");
   },
 );
 
-test("the system clock goes forward, and sleeps at least as long as asked", async () => {
+test("the system clock advances and sleeps for at least the requested time", async () => {
   const order: string[] = [];
   const from = systemClock.elapsed();
   const slept = systemClock.sleep(5);

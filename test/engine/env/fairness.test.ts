@@ -1,7 +1,6 @@
 /**
- * No caller can starve the event loop: timers fire on time during calls in an endless loop, because
- * answers from memory settle on the next turn once a turn has lasted a millisecond, and long work
- * is done in slices. On a slow disk, one read of an episode blocks, and no more.
+ * Engine calls must not starve the event loop. Calls served from memory yield after 1 ms, long work
+ * runs in slices, and only the first read from a slow disk blocks.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,7 +14,7 @@ import { bestLoopDelay } from "../../support/loop-probe.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
-/** Timers of 10 ms are at most that late in the best of a few tries. */
+/** Maximum lateness of a 10 ms timer, in the best of `tries` runs. */
 const bound = { ms: 30, tries: 6 };
 const loadMs = 150;
 const entries = 60_000;
@@ -37,7 +36,7 @@ beforeAll(async () => {
   await engine.flush();
   for (let i = 0; i < 8; i++) await engine.put(`large-${i}`, megabyte);
   await (await openEngine(small)).close();
-  // Small memtables would be flushed and cleaned up: what is passed here stands in one.
+  // A large memtable prevents flushes from dropping the entries that the scans must skip.
   deletions = await openEngine(join(scratch, "deletions"), { memtableBytes: 64 << 20 });
   for (let from = 0; from < deleted; from += 1000) {
     const keys = Array.from({ length: 1000 }, (_, k) => nameOf(from + k));
@@ -80,7 +79,7 @@ describe("a timer fires on time", () => {
       await scan.close();
       await snapshot.close();
     },
-    "openEngine to read": async () => (await openEngine(small, { readOnly: true })).close(),
+    "read-only openEngine": async () => (await openEngine(small, { readOnly: true })).close(),
   };
   for (const [name, call] of Object.entries(loops)) {
     test(`during for (;;) await ${name}`, async () => {
@@ -135,14 +134,14 @@ describe("a timer fires on time", () => {
   }
 
   for (const reverse of [false, true]) {
-    test(`while a scan ${reverse ? "backward" : "forward"} passes deletions only`, async () => {
+    test(`while a ${reverse ? "reverse" : "forward"} scan skips tombstones`, async () => {
       const late = await bestLoopDelay(async () => {
         expect(await deletions.scan({ reverse }).nextMany(10)).toEqual([]);
       }, bound);
       expect(late).toBeLessThanOrEqual(bound.ms);
     });
 
-    test(`while a scan ${reverse ? "back" : "forward"} passes versions of one key`, async () => {
+    test(`while a ${reverse ? "reverse" : "forward"} scan skips versions of one key`, async () => {
       const late = await bestLoopDelay(async () => {
         expect(await versions.scan({ reverse }).nextMany(10)).toHaveLength(1);
       }, bound);
@@ -151,10 +150,10 @@ describe("a timer fires on time", () => {
   }
 });
 
-describe("the first look at a full memtable", () => {
+describe("sorting a full memtable", () => {
   const firsts: Record<string, (engine: Engine) => Promise<unknown>> = {
     "a scan": (fresh) => fresh.scan().nextMany(1),
-    "a scan backward": (fresh) => fresh.scan({ reverse: true }).nextMany(1),
+    "a reverse scan": (fresh) => fresh.scan({ reverse: true }).nextMany(1),
     "a seek": (fresh) => {
       const scan = fresh.scan();
       scan.seek(nameOf(77));
@@ -162,9 +161,9 @@ describe("the first look at a full memtable", () => {
     },
   };
   for (const [name, first] of Object.entries(firsts)) {
-    test(`by ${name} lets the loop turn, again and again`, async () => {
+    test(`for ${name} yields to the event loop repeatedly`, async () => {
       const { fresh, clock } = await filledEngine();
-      // Each look at the clock takes a while by this clock, so that turns are soon over.
+      // Each clock read advances 2 ms, which quickly exhausts the event-loop budget.
       clock.stepMs = 2;
       let turns = 0;
       let isOver = false;
@@ -181,7 +180,7 @@ describe("the first look at a full memtable", () => {
   }
 });
 
-test("patient scans rest between the slices of that work, one after the other", async () => {
+test("concurrent low-priority scans sort the memtable serially and pause between slices", async () => {
   const { fresh, clock } = await filledEngine();
   const tookMs = async (): Promise<number> => {
     const before = clock.elapsed();
@@ -195,7 +194,8 @@ test("patient scans rest between the slices of that work, one after the other", 
     for (const scan of scans) await scan.close();
     return clock.elapsed() - before;
   };
-  // 2 ms for each slice of 1,024 keys, however many scans wait for them; side by side, a half.
+  // Each slice of 1,024 keys adds a 2 ms pause. Four scans pausing in parallel would average 0.5
+  // ms.
   expect(await tookMs()).toBeGreaterThan(entries / 1024);
   expect(await tookMs()).toBeLessThan(10);
   await fresh.close();
@@ -211,13 +211,14 @@ describe("on a disk whose reads take 5 ms", () => {
     },
     getMany: (slow) => slow.getMany(namesFrom(0, 60)),
     "a scan": (slow) => slow.scan().nextMany(500),
-    "a scan backward": (slow) => slow.scan({ reverse: true }).nextMany(500),
-    "many gets at once": (slow) => Promise.all(namesFrom(0, 50).map((key) => slow.get(key))),
+    "a reverse scan": (slow) => slow.scan({ reverse: true }).nextMany(500),
+    "a burst of concurrent gets": (slow) =>
+      Promise.all(namesFrom(0, 50).map((key) => slow.get(key))),
   };
   for (const [name, read] of Object.entries(reads)) {
     test(`${name} blocks the loop once`, async () => {
       const { slow, blockedMs, makeSlow } = await slowEngine();
-      // Quick reads first, so that the engine thinks well of the disk.
+      // Start with fast reads so that the engine switches to synchronous reads.
       for (let i = 0; i < 20; i++) await slow.get(nameOf(i));
       makeSlow();
       await read(slow);
@@ -227,7 +228,7 @@ describe("on a disk whose reads take 5 ms", () => {
   }
 });
 
-/** An engine with all entries in its memtable, at which nobody has looked. */
+/** Opens an engine with all entries in a memtable that is not yet sorted. */
 async function filledEngine() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
@@ -247,7 +248,7 @@ async function filledEngine() {
   return { fresh, clock };
 }
 
-/** An engine without a cache whose disk can be made slow, and what its slow reads held up. */
+/** Opens an uncached engine on a disk that can be slowed, and measures time in blocking reads. */
 async function slowEngine() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();

@@ -1,6 +1,4 @@
-/**
- * What a failing, a full and a slow device do to a `MemoryDisk`.
- */
+/** Fault injection in `MemoryDisk`: I/O errors, a full disk and slow reads. */
 import { beforeEach, describe, expect, test } from "vitest";
 import { writeFullySync } from "../../../native-free-engine/env/disk.ts";
 import { type AdvanceableClock, DiskCrashed, MemoryDisk } from "../../support/memory-disk/disk.ts";
@@ -17,7 +15,7 @@ beforeEach(() => {
 });
 
 describe("faults", () => {
-  test("operations are counted and journalled; reads are counted apart", () => {
+  test("operations are counted and journalled, and reads are counted separately", () => {
     const file = durableFile(disk, "/db/000003.log");
     append(file, "x");
     file.syncSync();
@@ -39,7 +37,7 @@ describe("faults", () => {
     expect(disk.reads).toBe(1);
   });
 
-  test("a crash freezes the state before the operation and ends the disk", async () => {
+  test("a crash keeps the state before the operation and fails all later calls", async () => {
     const file = durableFile(disk, "/db/a");
     append(file, "data");
     disk.failAt(disk.operations + 1, "crash");
@@ -56,7 +54,7 @@ describe("faults", () => {
     expect(textAt(disk.crash(everything), "/db/a")).toBe("data");
   });
 
-  test("a crash in a write leaves the torn part that was asked for", () => {
+  test("a crash during a write keeps the configured fraction of the data", () => {
     for (const [torn, left] of [
       [0, ""],
       [0.5, "wri"],
@@ -70,7 +68,7 @@ describe("faults", () => {
     }
   });
 
-  test("every kind of operation can be the one that crashes", () => {
+  test("a crash can be injected at every kind of operation", () => {
     const script = (on: MemoryDisk): void => {
       on.makeDirectorySync("/db/x");
       const file = on.openSync("/db/a", "create");
@@ -93,7 +91,7 @@ describe("faults", () => {
     }
   });
 
-  test("a failed sync loses what it covered, and the next sync does not bring it back", () => {
+  test("data covered by a failed sync is lost in a crash, even after a later sync", () => {
     const file = durableFile(disk, "/db/a");
     append(file, "kept,");
     file.syncSync();
@@ -108,7 +106,7 @@ describe("faults", () => {
     expect(textAt(disk.crash(nothing), "/db/a")).toBe(`kept,${"\0".repeat(7)}later`);
   });
 
-  test("a failed sync of a directory loses the names it covered", () => {
+  test("entries covered by a failed directory sync are lost in a crash", () => {
     disk.openSync("/db/a", "create").closeSync();
     disk.failAt(disk.operations + 1, "EIO");
     expect(() => disk.syncDirectorySync("/db")).toThrow(coded("EIO"));
@@ -117,7 +115,7 @@ describe("faults", () => {
     expect(disk.crash(everything).files()).toEqual([]);
   });
 
-  test("EIO comes once, or stays until the device is replaced", () => {
+  test("EIO fails one operation, and EIO-sticky persists until heal()", () => {
     const file = durableFile(disk, "/db/a");
     disk.failAt(disk.operations + 1, "EIO");
     expect(() => append(file, "x")).toThrow(coded("EIO"));
@@ -142,7 +140,7 @@ describe("faults", () => {
     expect(() => file.writeSync(bytes("7"), 0, 1, 6)).toThrow(coded("ENOSPC"));
   });
 
-  test("a disk that stays full takes nothing, but syncs and removes", () => {
+  test("ENOSPC-sticky fails writes and creates but allows syncs and removals", () => {
     const file = durableFile(disk, "/db/a");
     disk.failAt(disk.operations + 1, "ENOSPC-sticky");
     expect(() => writeFullySync(file, bytes("1234"), 0, 4, 0)).toThrow(coded("ENOSPC"));
@@ -155,7 +153,7 @@ describe("faults", () => {
     disk.openSync("/db/b", "create").closeSync();
   });
 
-  test("a short write takes half, and whoever goes on from there loses nothing", async () => {
+  test("a short write stores half the data, and writeFullySync completes it", async () => {
     const file = durableFile(disk, "/db/a");
     disk.failAt(disk.operations + 1, "short");
     expect(await file.write(bytes("123456"), 0, 6, 0)).toBe(3);
@@ -164,7 +162,7 @@ describe("faults", () => {
     expect(textAt(disk, "/db/a")).toBe("123456");
   });
 
-  test("reads fail when told to", async () => {
+  test("failReadAt injects read faults", async () => {
     const file = durableFile(disk, "/db/a");
     append(file, "x");
     const target = new Uint8Array(1);
@@ -179,7 +177,7 @@ describe("faults", () => {
     expect(() => file.readSync(target, 0, 1, 0)).toThrow(DiskCrashed);
   });
 
-  test("the quota cuts a write short, counts a linked file once, is freed again", async () => {
+  test("the quota truncates writes, counts hard links once and is freed by removal", async () => {
     disk.capacityBytes = 10;
     const file = durableFile(disk, "/db/a");
     expect(file.writeSync(bytes("12345678"), 0, 8, 0)).toBe(8);
@@ -195,7 +193,7 @@ describe("faults", () => {
   });
 });
 
-describe("time and turns", () => {
+describe("scheduling and locking", () => {
   test("asynchronous calls wait for the schedule", async () => {
     const waiting: (() => void)[] = [];
     const held = new MemoryDisk({
@@ -218,7 +216,7 @@ describe("time and turns", () => {
     expect(textAt(held, "/a")).toBe("late");
   });
 
-  test("slow reads push the clock on, or sleep on it", async () => {
+  test("slow synchronous reads advance the clock, and asynchronous reads sleep", async () => {
     let time = 0;
     const slept: number[] = [];
     const clock: AdvanceableClock = {
@@ -243,7 +241,7 @@ describe("time and turns", () => {
     expect(time).toBe(7);
   });
 
-  test("the lock has one holder, is free after release, and dies with the power", async () => {
+  test("the lock is exclusive and is freed by release or a crash", async () => {
     const lock = await disk.lock("/db");
     await expect(disk.lock("/db/")).rejects.toThrow(coded("LOCKED"));
     await expect(disk.lock("/db")).rejects.toThrow(`this process (${process.pid})`);

@@ -1,7 +1,4 @@
-/**
- * What a power cut leaves of a `MemoryDisk`. The crash tests of the engine prove no more than
- * this file does.
- */
+/** The power-cut model of `MemoryDisk`, on which all simulated crash tests depend. */
 import { beforeEach, describe, expect, test } from "vitest";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { append, bytes, durableFile, seeded, textAt } from "../disk-texts.ts";
@@ -16,8 +13,8 @@ beforeEach(() => {
   disk.makeDirectorySync("/db");
 });
 
-describe("bytes in a crash", () => {
-  test("those not synced are lost, those synced are kept", () => {
+describe("file contents after a crash", () => {
+  test("synced data survives, and unsynced data may be lost", () => {
     const file = durableFile(disk, "/db/a");
     append(file, "kept");
     file.syncSync();
@@ -28,7 +25,7 @@ describe("bytes in a crash", () => {
     expect(textAt(disk.crash(everything), "/db/a")).toBe("keptlost");
   });
 
-  test("an overwritten durable byte comes back", () => {
+  test("an unsynced overwrite reverts to the synced data", () => {
     const file = durableFile(disk, "/db/a");
     append(file, "old");
     file.syncSync();
@@ -46,7 +43,7 @@ describe("bytes in a crash", () => {
     expect(textAt(disk.crash(nothing), "/db/a")).toBe("");
   });
 
-  test("each sector survives by itself, and lost ones before it read as zeros", () => {
+  test("sectors survive independently, and lost sectors read as zeros", () => {
     const file = durableFile(disk, "/db/a");
     file.writeSync(new Uint8Array(8 * 512).fill(1), 0, 8 * 512, 0);
     const seen = new Set<string>();
@@ -63,11 +60,11 @@ describe("bytes in a crash", () => {
       while (sectors.length < 8) sectors.push(0);
       seen.add(sectors.join(""));
     }
-    // All 256 patterns are as likely, and 2,000 trials miss one of them about every tenth time.
+    // All 256 patterns are equally likely. About 10% of seeds miss one in 2,000 trials.
     expect(seen.size).toBeGreaterThan(250);
   });
 
-  test("writes to one sector survive as a prefix of their order", () => {
+  test("a prefix of the writes to each sector survives", () => {
     const file = durableFile(disk, "/db/a");
     for (const part of ["one,", "two,", "three,"]) append(file, part);
     const seen = outcomes((left) => textAt(left, "/db/a").replace(/\0+$/, ""));
@@ -80,7 +77,7 @@ describe("bytes in a crash", () => {
     expect(outcomes((left) => textAt(left, "/db/a"))).toContain("\0\0\0\0");
   });
 
-  test("an asynchronous sync covers no write that came after it was asked for", async () => {
+  test("an asynchronous sync does not cover writes issued after the call", async () => {
     const file = durableFile(disk, "/db/a");
     append(file, "before");
     const syncing = file.sync();
@@ -91,8 +88,8 @@ describe("bytes in a crash", () => {
   });
 });
 
-describe("names in a crash", () => {
-  test("a new file vanishes without a sync of its directory, synced bytes and all", () => {
+describe("directory entries after a crash", () => {
+  test("a new, synced file is lost unless its directory is synced", () => {
     const file = disk.openSync("/db/a", "create");
     append(file, "synced");
     file.syncSync();
@@ -111,7 +108,7 @@ describe("names in a crash", () => {
     file.closeSync();
   });
 
-  test("a rename may survive although the bytes behind it did not", () => {
+  test("a rename may survive while the file's contents are lost", () => {
     const file = disk.openSync("/db/new", "create");
     append(file, "data");
     disk.renameSync("/db/new", "/db/current");
@@ -119,7 +116,7 @@ describe("names in a crash", () => {
     expect(textAt(disk.crash(nothing), "/db/current")).toBe("");
   });
 
-  test("a removed file comes back", () => {
+  test("a removed file reappears unless its directory is synced", () => {
     durableFile(disk, "/db/a").closeSync();
     disk.removeSync("/db/a");
     expect(disk.crash(nothing).files()).toEqual(["/db/a"]);
@@ -127,18 +124,18 @@ describe("names in a crash", () => {
     expect(disk.crash(nothing).files()).toEqual([]);
   });
 
-  test("changes survive one by one, those to one name in their order", () => {
+  test("changes survive independently, but in order for each file name", () => {
     durableFile(disk, "/db/a").closeSync();
     disk.renameSync("/db/a", "/db/b");
     disk.removeSync("/db/b");
     disk.openSync("/db/c", "create").closeSync();
     const seen = outcomes((left) => left.files().join(" "));
-    // c is there or not; a stays unless the rename survived, b only if the removal did not.
+    // c is independent. a exists if the rename is lost; b exists if only the removal is lost.
     const names = ["", "/db/a", "/db/a /db/c", "/db/b", "/db/b /db/c", "/db/c"];
     expect([...seen].sort()).toEqual(names);
   });
 
-  test("a made directory is durable at once, a removed one once its parent is synced", () => {
+  test("directory creation is durable immediately, and removal after a sync of the parent", () => {
     disk.makeDirectorySync("/db/x/y");
     const left = disk.crash(nothing);
     expect(left.existsSync("/db/x/y")).toBe(true);
@@ -148,7 +145,7 @@ describe("names in a crash", () => {
     expect(left.crash(nothing).existsSync("/db/x/y")).toBe(false);
   });
 
-  test("two names of one file are still one file afterwards", () => {
+  test("hard links still share their contents", () => {
     durableFile(disk, "/db/a").closeSync();
     disk.linkSync("/db/a", "/db/b");
     disk.syncDirectorySync("/db");
@@ -161,7 +158,7 @@ describe("names in a crash", () => {
 });
 
 describe("copies", () => {
-  test("a crash leaves the disk as it was, and the two are strangers", () => {
+  test("crash() returns an independent copy and leaves the original unchanged", () => {
     const file = durableFile(disk, "/db/a");
     append(file, "one");
     file.syncSync();
@@ -173,7 +170,7 @@ describe("copies", () => {
     expect(textAt(disk.crash(nothing), "/db/a")).toBe("one");
   });
 
-  test("a clone has the unsynced state, too", () => {
+  test("clone() preserves unsynced state", () => {
     const file = durableFile(disk, "/db/a");
     append(file, "unsynced");
     disk.openSync("/db/b", "create").closeSync();
@@ -186,7 +183,7 @@ describe("copies", () => {
     expect(textAt(disk.crash(nothing), "/db/a")).toBe("");
   });
 
-  test("bytes can be looked at and replaced, for open files too", () => {
+  test("file contents can be inspected and replaced while the file is open", () => {
     const file = durableFile(disk, "/db/a");
     append(file, "sound");
     const rotten = disk.bytesOf("/db/a");
@@ -201,22 +198,22 @@ describe("copies", () => {
     expect(textAt(disk.crash(nothing), "/db/b")).toBe("new");
   });
 
-  test("thousands of crash states come in a second", () => {
+  test("generating a crash state takes under 5 ms of CPU time", () => {
     const file = durableFile(disk, "/db/log");
     append(file, "x".repeat(200_000));
     file.syncSync();
     for (let i = 0; i < 400; i++) append(file, "y".repeat(250));
     const random = seeded(2);
-    // Of the processor, which others may have for as long as they like.
+    // Measure CPU time, because wall time depends on other processes.
     const from = process.cpuUsage();
     for (let i = 0; i < 300; i++) disk.crash({ survival: 0.5, random });
     const { user, system } = process.cpuUsage(from);
-    // About 0.1 ms each; the bound only catches work that grows squared.
+    // Measured at about 0.1 ms each. The limit only catches quadratic behaviour.
     expect((user + system) / 1000 / 300).toBeLessThan(5);
   });
 });
 
-/** What is seen after many crashes of the disk at this moment. */
+/** Returns the distinct results of `observe` over 300 random crashes of the current disk. */
 function outcomes<T>(look: (left: MemoryDisk) => T): Set<T> {
   const random = seeded(3);
   const seen = new Set<T>();

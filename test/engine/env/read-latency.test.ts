@@ -1,6 +1,4 @@
-/**
- * When reads may block the event loop: after a slow one, not until the disk is quick again.
- */
+/** After a slow read, the engine reads asynchronously until the disk is fast again. */
 import { expect, test } from "vitest";
 import type { Clock } from "../../../native-free-engine/env/clock.ts";
 import { ReadLatencyMonitor } from "../../../native-free-engine/env/read-latency.ts";
@@ -33,7 +31,7 @@ function make(startsSlow = false) {
   return { clock, pace, readSync, read };
 }
 
-test("quick reads stay synchronous, one slow read ends that", () => {
+test("reads stay synchronous until one takes over 2 ms", () => {
   const { pace, readSync } = make();
   for (let i = 0; i < 10; i++) readSync(1.9);
   expect(pace.allowsSyncReads()).toBe(true);
@@ -41,7 +39,7 @@ test("quick reads stay synchronous, one slow read ends that", () => {
   expect(pace.allowsSyncReads()).toBe(false);
 });
 
-test("three quick reads in a row make reads synchronous again", async () => {
+test("three consecutive fast reads re-enable synchronous reads", async () => {
   const { pace, readSync, read } = make();
   readSync(5);
   for (const ms of [0.1, 0.1, 3, 0.1, 0.1]) {
@@ -52,7 +50,7 @@ test("three quick reads in a row make reads synchronous again", async () => {
   expect(pace.allowsSyncReads()).toBe(true);
 });
 
-test("a cold open starts asynchronous, and its first quick read ends that", async () => {
+test("a cold open starts asynchronous and turns synchronous if the first read is fast", async () => {
   const { pace, read } = make(true);
   expect(pace.allowsSyncReads()).toBe(false);
   await read(8);
@@ -64,14 +62,14 @@ test("a cold open starts asynchronous, and its first quick read ends that", asyn
   expect(warm.pace.allowsSyncReads()).toBe(true);
 });
 
-test("a read that waited behind others in the pool is not called slow for it", async () => {
+test("time queued in the thread pool does not count as disk latency", async () => {
   const { clock, pace, readSync } = make();
   readSync(5);
   const releases: (() => void)[] = [];
   const reads = Array.from({ length: 12 }, () =>
     pace.timeAsyncRead(() => new Promise<void>((resolve) => releases.push(resolve))),
   );
-  // Four threads: what waited for one took up to a millisecond more than its own read.
+  // The pool has four threads, so the next four reads may spend up to 1 ms in the queue.
   clock.pass(1.5);
   for (const release of releases.slice(4, 7)) release();
   await Promise.all(reads.slice(4, 7));
@@ -80,7 +78,7 @@ test("a read that waited behind others in the pool is not called slow for it", a
   await Promise.all(reads);
 });
 
-test("a slow disk stays slow, however many read at once", async () => {
+test("concurrent reads do not make a slow disk appear fast", async () => {
   const { clock, pace, readSync } = make();
   readSync(5);
   const releases: (() => void)[] = [];
@@ -95,7 +93,7 @@ test("a slow disk stays slow, however many read at once", async () => {
   }
 });
 
-test("a failed read says nothing, and its failure is passed on", async () => {
+test("a failed read propagates its error and is not sampled", async () => {
   const { pace, readSync } = make();
   readSync(5);
   for (let i = 0; i < 5; i++) {

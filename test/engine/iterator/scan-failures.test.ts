@@ -1,4 +1,4 @@
-/** A scan whose read failed says so until it seeks, and from there on it leaves nothing out. */
+/** After a read error, a scan keeps failing until a seek, then resumes without missing entries. */
 import { expect, test } from "vitest";
 import type { Engine, Scan } from "../../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
@@ -32,7 +32,7 @@ async function filledDisk(): Promise<MemoryDisk> {
   return disk;
 }
 
-/** What ended the reading; undefined if it came to the end. */
+/** Drains the scan and returns its error, if any. */
 async function failureOf(scan: Scan): Promise<unknown> {
   try {
     while ((await scan.nextMany(30)).length > 0);
@@ -45,13 +45,13 @@ async function failureOf(scan: Scan): Promise<unknown> {
 test.each([
   ["forwards", false],
   ["backwards", true],
-])("wherever it fails, %s", async (_, reverse) => {
+])("scanning %s resumes with a seek after an error at any read", async (_, reverse) => {
   const filled = await filledDisk();
   let failures = 0;
   for (let read = 1; read === failures + 1; read++) {
     const disk = filled.clone();
     const engine = await open(disk);
-    // After a quick read the others are synchronous, and so is opening the other tables.
+    // One fast read makes later reads and table opens synchronous.
     await engine.scan({ lt: keyOf(9) }).nextMany(9);
     const scan = engine.scan({ reverse });
     disk.failReadAt(disk.reads + read, "EIO");
@@ -68,7 +68,7 @@ test.each([
   expect(failures).toBeGreaterThan(20);
 });
 
-test("a seek that fails is no place to go on from", async () => {
+test("after a failed seek, reads fail until a seek succeeds", async () => {
   const disk = await filledDisk();
   const engine = await open(disk);
   const scan = engine.scan();

@@ -1,6 +1,4 @@
-/**
- * CURRENT: the old manifest or the new one, whatever happens; and never a guess.
- */
+/** The CURRENT file is replaced atomically and parsed strictly. */
 import { expect, test } from "vitest";
 import {
   encodeCurrent,
@@ -24,7 +22,7 @@ function withContent(content: string): MemoryDisk {
   return disk;
 }
 
-test("it names the manifest it was switched to", async () => {
+test("CURRENT names the new manifest after a switch", async () => {
   const disk = newDisk();
   expect(readCurrent(disk, "/db")).toEqual({ kind: "missing" });
   for (const number of [1, 12, 1_000_000, Number.MAX_SAFE_INTEGER]) {
@@ -34,14 +32,14 @@ test("it names the manifest it was switched to", async () => {
   expect(disk.files()).toEqual([path]);
 });
 
-test("a leftover of an earlier switch is in nobody's way", async () => {
+test("a leftover CURRENT.tmp does not block a switch", async () => {
   const disk = newDisk();
   disk.replace(`${path}.tmp`, Buffer.from("MANIFEST-0"));
   await switchCurrent(disk, "/db", 12);
   expect(readCurrent(disk, "/db")).toEqual({ kind: "ok", number: 12 });
 });
 
-test("a crash during a switch leaves the old or the new, and after it the new", async () => {
+test("a switch is atomic under crashes and durable once it returns", async () => {
   const random = randomFrom(seed);
   for (let operation = 1, done = false; !done; operation++) {
     const disk = newDisk();
@@ -66,7 +64,7 @@ test("a crash during a switch leaves the old or the new, and after it the new", 
   }
 });
 
-test("any changed byte, and any cut, is damage", () => {
+test("any changed byte or truncation is detected", () => {
   const content = encodeCurrent(12);
   for (let at = 0; at < content.length; at++) {
     for (let flip = 1; flip < 256; flip++) {
@@ -79,7 +77,7 @@ test("any changed byte, and any cut, is damage", () => {
   }
 });
 
-test("nothing but the exact content will do", () => {
+test("non-canonical contents are rejected", () => {
   const content = encodeCurrent(12);
   const others = [
     "",
@@ -100,7 +98,7 @@ test("nothing but the exact content will do", () => {
   }
 });
 
-test("a read that the disk refuses is an error with its cause", async () => {
+test("a read error is reported as IO with its cause", async () => {
   const disk = newDisk();
   await switchCurrent(disk, "/db", 12);
   disk.failReadAt(disk.reads + 1, "EIO");

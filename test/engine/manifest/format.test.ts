@@ -1,7 +1,4 @@
-/**
- * The manifest and the CURRENT in FORMAT.md are those that the code writes, byte for byte, and
- * reads.
- */
+/** Checks the manifest and CURRENT examples in the format documentation byte for byte. */
 import { expect, test } from "vitest";
 import { locationSeed } from "../../../native-free-engine/base/hash.ts";
 import {
@@ -41,7 +38,7 @@ const edit: VersionEdit = {
   removed: [],
 };
 
-test("the code writes the manifest of the page", async () => {
+test("the writer produces the documented manifest", async () => {
   const disk = await newDisk();
   const writer = await ManifestWriter.create({ disk, directory, number, state });
   await writer.append(edit);
@@ -49,7 +46,7 @@ test("the code writes the manifest of the page", async () => {
   expect(hex(bytesInPage("manifest-12"))).toBe(hex(disk.bytesOf(path)));
 });
 
-test("the code reads the manifest of the page", async () => {
+test("the reader decodes the documented manifest", async () => {
   const disk = await newDisk();
   disk.replace(path, bytesInPage("manifest-12"));
   const { nextFile = 0, logNumber = 0, lastSequence = 0 } = edit;
@@ -62,7 +59,7 @@ test("the code reads the manifest of the page", async () => {
   });
 });
 
-test("the code writes and reads the CURRENT of the page", async () => {
+test("CURRENT is written and read as documented", async () => {
   const disk = await newDisk();
   await switchCurrent(disk, directory, number);
   expect(hex(bytesInPage("current"))).toBe(hex(disk.bytesOf("/db/CURRENT")));
@@ -70,7 +67,7 @@ test("the code writes and reads the CURRENT of the page", async () => {
   expect(readCurrent(disk, directory)).toEqual({ kind: "ok", number });
 });
 
-test("the page is about this version of the format, and its seeds are computed as it says", () => {
+test("the format version and checksum seeds match the documentation", () => {
   expect(formatVersion).toBe(1);
   const said = (file: number, offset: number) => {
     const high = BigInt(Math.floor(offset / 2 ** 32));

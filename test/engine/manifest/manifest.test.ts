@@ -1,6 +1,6 @@
 /**
- * The manifest: what was acknowledged is there after a crash, an unfinished tail is told from
- * damage, and nothing read from the disk is believed unchecked.
+ * The manifest keeps acknowledged edits through a crash, distinguishes a torn tail from corruption,
+ * and validates every payload.
  */
 import { describe, expect, test } from "vitest";
 import { encodeState } from "../../../native-free-engine/manifest/json.ts";
@@ -26,7 +26,7 @@ import {
 
 const edits = 4;
 
-/** A manifest with edits; `finished` says whether it was closed in good order. */
+/** Writes a manifest with four edits, and closes it cleanly if `finished` is true. */
 async function written(finished: boolean): Promise<MemoryDisk> {
   const disk = await newDisk();
   const writer = await create(disk);
@@ -37,7 +37,7 @@ async function written(finished: boolean): Promise<MemoryDisk> {
 }
 
 describe("writing", () => {
-  test("what was written is read back", async () => {
+  test("edits round-trip", async () => {
     const disk = await newDisk();
     const writer = await create(disk);
     for (let k = 0; k <= edits; k++) {
@@ -50,14 +50,14 @@ describe("writing", () => {
     expect(disk.bytesOf(path)).toHaveLength(writer.bytes);
   });
 
-  test("appends that were not waited for stand in their order", async () => {
+  test("concurrent appends are stored in call order", async () => {
     const disk = await newDisk();
     const writer = await create(disk);
     await Promise.all([1, 2, 3].map((k) => writer.append(editOf(k))));
     expect(read(disk)).toMatchObject({ state: stateAfter(3), tornBytes: 0 });
   });
 
-  test("short writes are gone on with", async () => {
+  test("short writes are completed", async () => {
     const disk = await newDisk();
     const writer = await create(disk);
     disk.failAt(disk.operations + 1, "short");
@@ -65,7 +65,7 @@ describe("writing", () => {
     expect(read(disk)).toMatchObject({ state: stateAfter(1) });
   });
 
-  test("a failed write or sync is final, and keeps its first cause", async () => {
+  test("after a failed write or sync, every call fails with the original error", async () => {
     for (const operation of [1, 2, 3]) {
       const disk = await newDisk();
       const writer = await create(disk);
@@ -76,12 +76,12 @@ describe("writing", () => {
       await expect(writer.append(editOf(2))).rejects.toBe(first);
       await expect(writer.finish()).rejects.toBe(first);
       expect(writer.failure).toBe(first);
-      expect(disk.operations, "nothing more is tried").toBe(before);
+      expect(disk.operations, "no disk operation follows the failure").toBe(before);
       expect([0, 1]).toContain(editsIn(disk));
     }
   });
 
-  test("it has outgrown itself when it is long for what it says", async () => {
+  test("the manifest rolls over when it is much larger than its initial state", async () => {
     const writer = await create(await newDisk());
     expect(writer.shouldRoll(1)).toBe(false);
     for (let k = 1; !writer.shouldRoll(1); k++) await writer.append(editOf(k));
@@ -91,7 +91,7 @@ describe("writing", () => {
 });
 
 describe("a crash", () => {
-  test("at any operation loses no acknowledged edit, and is never taken for damage", async () => {
+  test("at any operation loses no acknowledged edit and is not reported as corruption", async () => {
     const random = randomFrom(seed);
     let states = 0;
     for (let operation = 1; ; operation++) {
@@ -118,7 +118,7 @@ describe("a crash", () => {
     expect(states).toBeGreaterThan(300);
   });
 
-  test("that took the last seal and left the next edit keeps that edit", async () => {
+  test("that loses a seal but not the following edit keeps that edit", async () => {
     const disk = await written(false);
     const bytes = disk.bytesOf(path);
     const before = bytes.length - 24 - 512;
@@ -126,18 +126,18 @@ describe("a crash", () => {
     const withoutLastSeal = bytes.subarray(0, bytes.length - 24);
     disk.replace(path, withoutLastSeal);
     expect(editsIn(disk)).toBe(edits);
-    // Torn as well, the edit was never acknowledged: the one before it is the last.
+    // A torn last edit was never acknowledged, so recovery stops at the previous edit.
     disk.replace(path, withoutLastSeal.subarray(0, withoutLastSeal.length - 8));
     expect(editsIn(disk)).toBe(edits - 1);
   });
 
-  test("that left zeros behind the end lost nothing", async () => {
+  test("that leaves trailing zeros loses no edit", async () => {
     const disk = await written(true);
     disk.replace(path, Buffer.concat([disk.bytesOf(path), new Uint8Array(4096)]));
     expect(read(disk)).toEqual({ kind: "ok", state: stateAfter(edits), tornBytes: 0 });
   });
 
-  /** True when it was cut short. */
+  /** Returns true if a crash interrupted the writes. */
   async function script(
     disk: MemoryDisk,
     progress: { issued: number; acknowledged: number },
@@ -161,10 +161,10 @@ describe("a crash", () => {
   }
 });
 
-describe("damage", () => {
+describe("corruption", () => {
   const last = stateAfter(edits);
 
-  /** Damaged bytes are told, or change nothing. */
+  /** Expects either a corruption report (returns true) or the correct state (returns false). */
   function expectNoLie(disk: MemoryDisk, bytes: Uint8Array, context: string): boolean {
     disk.replace(path, bytes);
     const found = read(disk);
@@ -177,7 +177,7 @@ describe("damage", () => {
     return false;
   }
 
-  test("of any byte is told, also in the last edit", async () => {
+  test("of any byte is detected, including in the last edit", async () => {
     const disk = await written(true);
     const whole = disk.bytesOf(path);
     const lastSeal = whole.length - 24;
@@ -190,7 +190,7 @@ describe("damage", () => {
     }
   });
 
-  test("of any sector is told: lost, filled, or from another place", async () => {
+  test("by a zeroed, overwritten or misplaced sector is detected", async () => {
     const disk = await written(true);
     const whole = disk.bytesOf(path);
     for (let at = 0; at < whole.length; at += 512) {
@@ -206,7 +206,7 @@ describe("damage", () => {
     }
   });
 
-  test("by a cut leaves a state that once was, or is told", async () => {
+  test("by truncation is detected or yields an earlier valid state", async () => {
     const disk = await written(true);
     const whole = disk.bytesOf(path);
     const states = Array.from({ length: edits + 1 }, (_, k) => stateAfter(k));
@@ -225,19 +225,19 @@ describe("damage", () => {
     expect(prefixes).toBe(whole.length - 512);
   });
 
-  test("by another manifest under this name is told", async () => {
+  test("by renaming another manifest is detected", async () => {
     const disk = await written(true);
     disk.replace("/db/MANIFEST-000013", disk.bytesOf(path));
     const found = readManifest({ disk, directory, number: 13 });
     expect(found).toMatchObject({ kind: "damaged", place: { file: "MANIFEST-000013", offset: 0 } });
   });
 
-  test("by a missing file is told apart", async () => {
+  test("is distinguished from a missing file", async () => {
     expect(read(await newDisk())).toEqual({ kind: "missing" });
   });
 });
 
-describe("a payload behind a right checksum", () => {
+describe("a payload with a valid checksum", () => {
   const good = JSON.parse(encodeState(firstState)) as Record<string, unknown>;
   const [table] = good["added"] as Record<string, unknown>[];
 
@@ -248,13 +248,13 @@ describe("a payload behind a right checksum", () => {
     return read(disk);
   }
 
-  test("is read if it is right, whatever else it says", async () => {
+  test("may contain unknown optional fields", async () => {
     const state = { ...good, colour: "red", must: ["added", "nextFile"] };
     expect(await found(state)).toMatchObject({ kind: "ok", state: firstState });
     expect(await found(good, { added: [] })).toMatchObject({ kind: "ok", state: firstState });
   });
 
-  test("that asks for what this reader does not know is too new", async () => {
+  test("is reported as too new if it requires an unknown field", async () => {
     expect(await found({ ...good, must: ["colour"] })).toEqual({
       kind: "tooNew",
       what: "requires unsupported fields: colour",
@@ -305,7 +305,7 @@ describe("a payload behind a right checksum", () => {
     expect(first.kind === "damaged" && first.what).toContain(what);
   });
 
-  test("must fit the version before it", async () => {
+  test("must be consistent with the preceding version", async () => {
     const removed = [{ level: 0, number: 77 }];
     const result = await found(good, { added: [], removed });
     expect(result).toMatchObject({ kind: "damaged", what: expect.stringContaining("table 77") });
@@ -313,7 +313,7 @@ describe("a payload behind a right checksum", () => {
   });
 });
 
-/** How many edits the manifest holds; fails unless it reads as a whole. */
+/** Returns the number of edits in the manifest. Throws if the manifest is invalid. */
 function editsIn(disk: MemoryDisk, context = ""): number {
   const found = read(disk);
   if (found.kind !== "ok") throw new Error(`${context}: ${JSON.stringify(found)}`);

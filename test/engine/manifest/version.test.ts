@@ -1,6 +1,4 @@
-/**
- * Versions: an edit either fits and leaves every invariant true, or is refused in words.
- */
+/** A version edit either preserves all level invariants or is rejected with a reason. */
 import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { levelCount } from "../../../native-free-engine/base/limits.ts";
@@ -35,7 +33,7 @@ describe("an edit", () => {
     expect(version.levels).toHaveLength(levelCount);
   });
 
-  test("leaves the version it was made from as it was", () => {
+  test("does not modify the base version", () => {
     const before = versionOf([], [paperTable(1, "a", "b")]);
     const added = [{ level: 1, table: paperTable(2, "c", "d") }];
     const after = applyEdit(before, { added, removed: [{ level: 1, number: 1 }] });
@@ -51,14 +49,14 @@ describe("an edit", () => {
     expect([levels[1], levels[2]]).toEqual([[], [table]]);
   });
 
-  test("is refused when it removes what is not there", () => {
+  test("is rejected if it removes a table that is not in the level", () => {
     const version = versionOf([paperTable(1, "a", "b")]);
     const what = "removes table 2, which is not at level 0";
     expect(refusal(version, { removed: [{ level: 0, number: 2 }] })).toBe(what);
     expect(refusal(version, { removed: [{ level: 1, number: 1 }] })).toMatch(/not at level 1/);
   });
 
-  test("is refused when it adds a table twice, at whatever level", () => {
+  test("is rejected if it adds a table that exists in any level", () => {
     const twice = paperTable(1, "x", "y");
     const version = versionOf([paperTable(1, "a", "b")]);
     expect(refusal(version, { added: [{ level: 3, table: twice }] })).toMatch(/adds table 1/);
@@ -69,7 +67,7 @@ describe("an edit", () => {
     expect(refusal(emptyVersion, { added })).toMatch(/adds table 1/);
   });
 
-  test("is refused when tables of a deeper level would share a key", () => {
+  test("is rejected if tables below level 0 would overlap", () => {
     const version = versionOf([], [paperTable(1, "a", "c"), paperTable(2, "f", "h")]);
     for (const [smallest, largest] of [
       ["c", "d"],
@@ -85,20 +83,20 @@ describe("an edit", () => {
     expect(refusal(version, { added })).toBe("accepted");
   });
 
-  test("is refused when it names a level that does not exist", () => {
+  test("is rejected if it names a nonexistent level", () => {
     for (const level of [-1, levelCount, 1.5]) {
       expect(refusal(emptyVersion, { removed: [{ level, number: 1 }] })).toMatch(/no level/);
     }
   });
 
-  test("of our own making that does not fit is a bug, and stops the program", () => {
+  test("that is invalid makes applyEdit throw", () => {
     const edit = { added: [], removed: [{ level: 0, number: 7 }] };
     expect(() => applyEdit(emptyVersion, edit)).toThrow("removes table 7");
   });
 });
 
 describe("ranges", () => {
-  /** Disjoint tables over three-digit keys, some of them of one key. */
+  /** Generates disjoint tables, some of which contain a single key. */
   function randomLevel(random: () => number): TableInfo[] {
     const tables: TableInfo[] = [];
     for (let at = pick(random, 30); at < 970; at += 1 + pick(random, 40)) {
@@ -109,7 +107,7 @@ describe("ranges", () => {
     return tables;
   }
 
-  test("of sorted tables are found as if each table were asked", () => {
+  test("select the same tables as a linear search", () => {
     const random = randomFrom(seed);
     for (let round = 0; round < 300; round++) {
       const tables = randomLevel(random).slice(0, pick(random, 30));
@@ -123,7 +121,7 @@ describe("ranges", () => {
     }
   });
 
-  test("include the tables that only touch them", () => {
+  test("have inclusive bounds", () => {
     const table = paperTable(1, "d", "f");
     expect(overlaps(table, { smallest: key("f"), largest: key("k") })).toBe(true);
     expect(overlaps(table, { smallest: key("a"), largest: key("d") })).toBe(true);
@@ -132,13 +130,13 @@ describe("ranges", () => {
     expect(overlaps(table, {})).toBe(true);
   });
 
-  test("turned round hold nothing of a sorted level", () => {
+  test("with reversed bounds select no tables", () => {
     const tables = [paperTable(1, "a", "b"), paperTable(2, "x", "y")];
     expect(overlappingTables(tables, key("m"), key("c"))).toEqual([]);
   });
 });
 
-test("a version stays sound and complete through random edits", () => {
+test("a version keeps its invariants and matches a model through random edits", () => {
   const random = randomFrom(seed);
   const model = new Map<number, number>();
   let version = emptyVersion;

@@ -1,6 +1,6 @@
 /**
- * The order of a memtable's keys under writes: cursors of many instants, both ways, moved in turn
- * with puts, against a sorted list. Enough keys that buckets are cut while cursors stand in them.
+ * Checks memtable cursors against a sorted list while puts continue. The tests write enough keys to
+ * split the buckets in which cursors are positioned.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { atEntry, kindValue } from "../../../native-free-engine/base/cursor.ts";
@@ -15,16 +15,16 @@ beforeAll(loadHash);
 type Random = () => number;
 type KeyMaker = (random: Random, i: number) => Uint8Array;
 
-/** Each shape is hard on something: splitters, heads, what all keys share, or ties. */
+/** Key distributions that stress bucket boundaries, common prefixes and ties in leading bytes. */
 const shapes: Readonly<Record<string, KeyMaker>> = {
   "random bytes": (random) => randomBytes(random, pick(random, 9)),
   "ascending digits": (_, i) => Buffer.from(String(i).padStart(16, "0")),
   "descending digits": (_, i) => Buffer.from(String(1e6 - i).padStart(16, "0")),
-  "one long prefix, then a stranger": (random, i) =>
+  "one long prefix with one outlier": (random, i) =>
     Buffer.from(i === 2500 ? "a" : `users/by-name/${pick(random, 1e5)}`),
-  "two prefixes in turn": (random, i) =>
+  "two alternating prefixes": (random, i) =>
     Buffer.from(`${i % 2 === 0 ? "left" : "right"}-with-a-long-middle-${pick(random, 1e5)}`),
-  "keys that begin each other": (random) => Buffer.alloc(pick(random, 3000), 0),
+  "keys that are prefixes of each other": (random) => Buffer.alloc(pick(random, 3000), 0),
 };
 
 class Written {
@@ -49,7 +49,7 @@ class Written {
     this.#newest.set(hexOf(key), memtable.firstSequence + at);
   }
 
-  /** Keys and sequences of now, in order. */
+  /** Returns each key with its latest sequence number, in key order. */
   now(): [string, number][] {
     return [...this.#newest].sort(([a], [b]) => (a < b ? -1 : 1));
   }
@@ -65,7 +65,7 @@ function shown(cursor: MemtableCursor): [string, number] | undefined {
   return [hexOf(bytes.slice(suffixAt, suffixAt + suffixLength)), sequence];
 }
 
-/** A cursor of an instant beside the list it must agree with, at the same position. */
+/** A point-in-time cursor that is compared with a sorted list after each move. */
 class Watched {
   readonly #list: readonly [string, number][];
   readonly #cursor: MemtableCursor;
@@ -107,9 +107,9 @@ class Watched {
   }
 }
 
-describe("the order of a memtable", () => {
+describe("memtable key order", () => {
   for (const [name, keyOf] of Object.entries(shapes)) {
-    test(`holds for cursors of any instant between puts: ${name} (seed ${seed})`, () => {
+    test(`is stable for open cursors during puts: ${name} (seed ${seed})`, () => {
       const random = randomFrom(seed);
       const written = new Written();
       const cursors: Watched[] = [];
@@ -121,7 +121,7 @@ describe("the order of a memtable", () => {
           keys.push(key);
           written.put(key);
         }
-        // Somebody else may be half-way through putting it in order.
+        // Simulate another reader that has partly sorted the memtable.
         if (pick(random, 4) === 0) written.memtable.advanceOrder(written.memtable.end);
         if (pick(random, 4) === 0) cursors.push(new Watched(written));
         if (cursors.length > 6) cursors.splice(pick(random, cursors.length), 1);
@@ -130,7 +130,7 @@ describe("the order of a memtable", () => {
     });
   }
 
-  test("is whole after a first look at many keys, from both ends", () => {
+  test("includes all 20,000 keys on the first scan in each direction", () => {
     const random = randomFrom(seed + 1);
     const written = new Written();
     for (let i = 0; i < 20_000; i++) written.put(randomBytes(random, 6));
@@ -146,7 +146,7 @@ describe("the order of a memtable", () => {
   });
 
   for (const [name, keyOf] of Object.entries(shapes)) {
-    test(`is the same when it is made in slices between puts: ${name}`, () => {
+    test(`is correct when built incrementally between puts: ${name}`, () => {
       const random = randomFrom(seed + 3);
       const written = new Written();
       for (let i = 0; i < 12_000; i++) written.put(keyOf(random, i));
@@ -166,7 +166,7 @@ describe("the order of a memtable", () => {
   }
 
   for (const [name, keyOf] of Object.entries(shapes)) {
-    test(`is whole for an instant long before most keys: ${name}`, () => {
+    test(`is correct for a snapshot that predates most keys: ${name}`, () => {
       for (const early of [1, 700]) {
         const random = randomFrom(seed + 4);
         const written = new Written();
@@ -186,7 +186,7 @@ describe("the order of a memtable", () => {
     });
   }
 
-  test("tells what share of the keys lies between two", () => {
+  test("gives the fraction of keys in a range", () => {
     const random = randomFrom(seed + 2);
     const written = new Written();
     const hex = new Set<string>();

@@ -30,7 +30,7 @@ function memtableOf(bytesMax: number): Memtable {
   });
 }
 
-/** Writes one record with one operation; returns the offset behind it. */
+/** Writes a record with one operation and returns its end offset. */
 function write(
   memtable: Memtable,
   kind: number,
@@ -56,7 +56,7 @@ function read(memtable: Memtable, key: Uint8Array, limit = memtable.end) {
 }
 
 describe("a memtable", () => {
-  test("answers with the newest version below the limit", () => {
+  test("returns the newest version below the offset limit", () => {
     const memtable = memtableOf(1 << 20);
     const key = new TextEncoder().encode("k");
     const one = write(memtable, kindValue, "k", "one");
@@ -71,7 +71,7 @@ describe("a memtable", () => {
     expect(memtable.keyCount).toBe(1);
   });
 
-  test("keeps any bytes, in strings and arrays of any length", () => {
+  test("round-trips strings and byte arrays of any length", () => {
     const memtable = memtableOf(64 << 20);
     const random = randomFrom(seed);
     const lengths = [0, 1, 5, 23, 24, 25, 39, 40, 41, 1000, 65536];
@@ -86,7 +86,7 @@ describe("a memtable", () => {
     }
   });
 
-  test("grows to its ceiling and then says that it is full", () => {
+  test("grows to bytesMax and then reports that it is full", () => {
     const memtable = memtableOf(256 << 10);
     let count = 0;
     while (
@@ -101,7 +101,7 @@ describe("a memtable", () => {
     }
   });
 
-  test("shows its keys in byte order, as of an instant, whatever comes after", () => {
+  test("iterates in byte order and hides writes made after the cursor was created", () => {
     const random = randomFrom(seed + 1);
     const memtable = memtableOf(4 << 20);
     const model = new Map<string, string>();
@@ -136,7 +136,7 @@ describe("a memtable", () => {
     }
   });
 
-  test("refuses what is over a limit or no bytes, naming value and bound", () => {
+  test("rejects oversized or invalid input and reports the value and the limit", () => {
     expect(() => checkedOperationBytes(kindValue, "k".repeat(65537), "")).toThrow(
       /65537 bytes.*65536/,
     );
@@ -152,7 +152,7 @@ describe("a memtable", () => {
     );
   });
 
-  test("indexes the image of a log like the writes that made it", () => {
+  test("rebuilt from a WAL equals the original", () => {
     const memtable = memtableOf(1 << 20);
     for (let i = 0; i < 500; i++) write(memtable, kindValue, `key-${i % 100}`, `value-${i}`);
     const arena = new Uint8Array(new SharedArrayBuffer(memtable.arena.length));

@@ -1,4 +1,4 @@
-/** Sorting an arena's operations: by key, newest first, whatever bits tell the keys apart. */
+/** Operations in an arena sort by key, then newest first, for any set of discriminating bits. */
 import { expect, test } from "vitest";
 import { sortOperations } from "../../../native-free-engine/memtable/sort-operations.ts";
 import { operationHeaderBytes } from "../../../native-free-engine/wal/operation.ts";
@@ -13,15 +13,15 @@ test.each<[string, (i: number) => Buffer]>([
   ["hexadecimal digits", () => Buffer.from(below(2 ** 31).toString(16))],
   ["random bytes", () => bytes(1 + below(20), () => below(256))],
   ["bytes of one or two values", () => bytes(below(24) + 1, () => 0x80 * below(2))],
-  // A key that ends is below the same key with more, be that zeros.
-  ["zeros of any number", () => Buffer.concat([Buffer.from("k"), bytes(below(60), () => 0)])],
+  // A key sorts before any longer key that it prefixes, even if the extra bytes are zeros.
+  ["trailing zeros", () => Buffer.concat([Buffer.from("k"), bytes(below(60), () => 0)])],
   ["zeros and ones", () => bytes(1 + below(12), () => below(2))],
-  ["one key", () => Buffer.from("the same")],
+  ["identical keys", () => Buffer.from("the same")],
   [
-    "words before and after",
+    "a common prefix and suffix",
     (i) => Buffer.from(`user:${(i * 31) % 977}:${i % 13 ? "name" : "mail"}`),
   ],
-])(`%s (SEED=${seed})`, (_, keyOf) => {
+])(`sorts operations with %s (SEED=${seed})`, (_, keyOf) => {
   for (const count of [2, 100, 4095, 4096, 9000]) {
     const keys = Array.from({ length: count }, (__, i) => keyOf(i));
     const { arena, offsets, keyAt } = arenaOf(keys);
@@ -31,7 +31,7 @@ test.each<[string, (i: number) => Buffer]>([
   }
 });
 
-/** Operations without values, in the layout of FORMAT.md as far as sorting looks at it. */
+/** Builds an arena with only the fields that the sort reads: kind, key length and key. */
 function arenaOf(keys: readonly Buffer[]) {
   const room = keys.reduce((sum, key) => sum + operationHeaderBytes + key.length + 8, 64);
   const arena = new Uint8Array((room + 7) & ~7);

@@ -1,4 +1,4 @@
-/** A database of LevelDB is refused by all that would read, repair or remove it, and stays. */
+/** Open, verify, salvage and destroy reject a LevelDB directory without modifying it. */
 import { expect, test } from "vitest";
 import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import { salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";
@@ -6,7 +6,7 @@ import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
 import { directory, frozenClock, newIdentity, openFrozen } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 
-/** As classic-level leaves it: the names are those of our files. */
+/** Files as classic-level writes them. Several names are also valid Everwrite file names. */
 const files = {
   CURRENT: "MANIFEST-000004\n",
   LOCK: "",
@@ -18,14 +18,14 @@ const files = {
 
 const attempts: Readonly<Record<string, (disk: MemoryDisk) => Promise<unknown>>> = {
   opening: (disk) => openFrozen(disk),
-  "opening to read": (disk) => openFrozen(disk, { readOnly: true }),
+  "opening read-only": (disk) => openFrozen(disk, { readOnly: true }),
   verify: (disk) => verifyDatabase(disk, directory),
   salvage: (disk) => salvageDatabase(disk, frozenClock, directory, newIdentity),
   destroy: (disk) => destroyDatabase(disk, directory),
 };
 
 for (const [name, attempt] of Object.entries(attempts)) {
-  test(`${name} says how to copy a database of LevelDB, and changes nothing`, async () => {
+  test(`${name} leaves a LevelDB database unchanged and explains how to migrate it`, async () => {
     const disk = new MemoryDisk();
     disk.makeDirectorySync(directory);
     for (const [file, content] of Object.entries(files)) {
@@ -40,7 +40,7 @@ for (const [name, attempt] of Object.entries(attempts)) {
   });
 }
 
-test("a database of ours is not taken for one, whatever its CURRENT says", async () => {
+test("a corrupt CURRENT file does not make an Everwrite database look like LevelDB", async () => {
   const disk = new MemoryDisk();
   const engine = await openFrozen(disk);
   await engine.put("key", "value");

@@ -1,4 +1,4 @@
-/** What a killed process leaves in its logs: a memtable again if it fits one, else tables. */
+/** Recovery loads WAL contents into a memtable if they fit, and writes tables otherwise. */
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
@@ -21,7 +21,7 @@ function open(disk: MemoryDisk, memtableBytes: number, change: Partial<Workers> 
 
 const isLog = (path: string): boolean => path.endsWith(".log");
 
-/** The disk of a process that wrote so many keys, overwrote each tenth, and was killed. */
+/** Writes `keys` keys, overwrites every tenth, and returns the disk as a kill would leave it. */
 async function diskAfter(keys: number, change: Partial<Workers> = {}): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   const engine = await open(disk, 64 << 10, change);
@@ -37,7 +37,7 @@ async function expectAll(engine: Awaited<ReturnType<typeof open>>, keys: number)
   }
 }
 
-test("a log that fits a memtable becomes a table only once the engine is open", async () => {
+test("a WAL that fits in a memtable is not flushed during open", async () => {
   const disk = await diskAfter(300);
   const engine = await open(disk, 64 << 10);
   expect(engine.stats().recovery.entries).toBe(330);
@@ -49,7 +49,7 @@ test("a log that fits a memtable becomes a table only once the engine is open", 
   await engine.close();
 });
 
-test("a short log stays one, and what follows is written behind it", async () => {
+test("a short WAL is recovered into the memtable, and later writes supersede its entries", async () => {
   const disk = await diskAfter(50);
   const engine = await open(disk, 64 << 10);
   expect(engine.stats().memtableBytes).toBeGreaterThan(5000);
@@ -59,14 +59,14 @@ test("a short log stays one, and what follows is written behind it", async () =>
   await Promise.all([engine.close(), again.close()]);
 });
 
-test("a log that is too large for the memtable becomes a table", async () => {
+test("a WAL larger than the memtable is flushed during open", async () => {
   const engine = await open(await diskAfter(300), 16 << 10);
   expect(engine.stats().levels[0]?.tables).toBe(1);
   await expectAll(engine, 300);
   await engine.close();
 });
 
-test("of several logs the older become tables first", async () => {
+test("all WAL files except the newest are flushed during open", async () => {
   const disk = await diskAfter(1000, { run: never });
   const logs = disk.files().filter(isLog);
   expect(logs.length).toBeGreaterThan(1);
@@ -76,12 +76,12 @@ test("of several logs the older become tables first", async () => {
   await engine.close();
 });
 
-test("what was written again is missed when it is damaged", async () => {
+test("corruption in a WAL rewritten by recovery is detected", async () => {
   for (const keys of [50, 300]) {
     const disk = await diskAfter(keys);
     await open(disk, 64 << 10, { run: never });
     const left = disk.crash({ survival: 0 });
-    // Names of logs that were removed may be back.
+    // Deleted WAL files may reappear after the crash.
     const log = left.files().findLast((path) => isLog(path) && left.bytesOf(path).length > 1000);
     const bytes = left.bytesOf(log as string);
     bytes[200]! ^= 1;
@@ -90,7 +90,7 @@ test("what was written again is missed when it is damaged", async () => {
   }
 });
 
-test("an opening that fails leaves no log behind", async () => {
+test("a failed open leaves no new WAL file", async () => {
   const disk = await diskAfter(300);
   const before = disk.files().filter(isLog);
   let failures = 0;

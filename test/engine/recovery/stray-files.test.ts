@@ -1,4 +1,4 @@
-/** Files that the manifest and the directory do not agree about. */
+/** Recovery with missing tables and with files that the manifest does not list. */
 import { expect, test } from "vitest";
 import { tableName } from "../../../native-free-engine/base/file-names.ts";
 import { directory, openFrozen } from "../../support/frozen-env.ts";
@@ -17,7 +17,7 @@ function tablesOn(disk: MemoryDisk): readonly string[] {
   return disk.files().filter((path) => path.endsWith(".sst"));
 }
 
-test("a table that the manifest lists and nobody finds is told by its name", async () => {
+test("a missing table causes a CORRUPTION error that names the file", async () => {
   const disk = await closedDatabase();
   const [table = ""] = tablesOn(disk);
   disk.removeSync(table);
@@ -35,10 +35,10 @@ test("a table that the manifest lists and nobody finds is told by its name", asy
   ).rejects.toMatchObject(told);
 });
 
-test("a table that no manifest lists is removed, and another program's file is not", async () => {
+test("open removes orphaned tables and keeps unrelated files", async () => {
   const disk = await closedDatabase();
   const [table = ""] = tablesOn(disk);
-  // One that a crash left behind before it was ever installed, and one of somebody else.
+  // Simulate a crash between writing a table and adding it to the manifest.
   const stray = `${directory}/${tableName(900)}`;
   disk.replace(stray, disk.bytesOf(table));
   disk.replace(`${directory}/notes.txt`, Buffer.from("mine"));

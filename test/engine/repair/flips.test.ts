@@ -1,8 +1,7 @@
 /**
- * Every byte of every file of a database, changed one at a time: whatever is asked then gets the
- * right answer, or an error that names file and offset. The one exception is the tail of the newest
- * logs of a database that was killed, behind the last place that is proven to have been durable:
- * there a prefix of the writes is right too.
+ * Corrupts each byte of each database file in turn. Every read must return the correct result or an
+ * error with the file and offset. The exception is the WAL tail of a killed database, after the
+ * last offset known to be durable: corruption there may yield a prefix of the writes.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Corruption, checkCorruption } from "../../support/corruption-checker.ts";
@@ -16,7 +15,7 @@ import {
 import { sized } from "../../support/test-size.ts";
 
 interface Sweep extends SampleShape {
-  /** How to read each kind of file, and with which bits of each byte flipped. */
+  /** Open modes and bit masks to test, by file kind. */
   readonly kinds: Readonly<Record<string, readonly Way[]>>;
 }
 
@@ -32,7 +31,7 @@ const allBits = () => 0xff;
 const reader = { readOnly: true, mask: oneBit };
 const readerOfAll = { readOnly: true, mask: allBits };
 const writer = { readOnly: false, mask: allBits };
-/** Each byte once: what one of two samples shows a reader, the other shows a writer. */
+/** Alternates read-only and writable opens by offset. Parities 0 and 1 together cover both. */
 const inTurns = (turn: number): Sweep["kinds"] => {
   const ways = [{ readOnly: (at: number) => at % 2 === turn, mask: turn === 0 ? oneBit : allBits }];
   return { log: ways, manifest: ways, current: [reader, writer] };
@@ -53,16 +52,16 @@ const sweeps: readonly Sweep[] = [
     logs: true,
     kinds: { table: [readerOfAll], ...inTurns(1) },
   },
-  { name: "closed, a sync", closes: true, syncs: "once", logs: true, kinds: { log: [writer] } },
+  { name: "closed, one sync", closes: true, syncs: "once", logs: true, kinds: { log: [writer] } },
   { name: "killed, no sync", closes: false, syncs: "never", logs: true, kinds: { log: [reader] } },
-  { name: "killed, a sync", closes: false, syncs: "once", logs: true, kinds: { log: [writer] } },
+  { name: "killed, one sync", closes: false, syncs: "once", logs: true, kinds: { log: [writer] } },
   { name: "flushed", closes: true, syncs: "never", logs: false, kinds: { manifest: [reader] } },
 ];
 
 const { stackTraceLimit } = Error;
 
 beforeAll(() => {
-  // Every flip that is noticed is an error whose stack nobody reads.
+  // Each detected flip throws, so avoid the cost of capturing stack traces.
   Error.stackTraceLimit = 0;
 });
 
@@ -70,7 +69,7 @@ afterAll(() => {
   Error.stackTraceLimit = stackTraceLimit;
 });
 
-test("closed and killed share their tables, whose bytes are flipped in both ways", async () => {
+test("the closed and killed samples have identical tables, so both masks cover them", async () => {
   const tables = async (sweep: Sweep) => {
     const files = filesOf((await buildSample(sweep)).disk).filter(({ kind }) => kind === "table");
     return files.map(({ file, bytes }) => [file, Buffer.from(bytes).toString("hex")]);
@@ -83,7 +82,7 @@ test("closed and killed share their tables, whose bytes are flipped in both ways
 
 for (const sweep of sweeps) {
   for (const [kind, ways] of Object.entries(sweep.kinds)) {
-    test(`no flipped byte of a ${kind} makes a wrong answer (${sweep.name})`, async () => {
+    test(`a flipped byte in a ${kind} file never causes a wrong result (${sweep.name})`, async () => {
       const sample = await buildSample(sweep);
       const flipped = await flipAll(sample, kind, ways);
       expect(flipped.findings).toEqual([]);

@@ -1,4 +1,4 @@
-/** Inspection shows what stands in a file, damaged or not, and where it cannot be read. */
+/** Inspection describes the contents of intact and corrupt files and locates corruption. */
 import { expect, test } from "vitest";
 import { describeFileOn, type FileDescription } from "../../../native-free-engine/inspect.ts";
 import { buildSample, filesOf } from "../../support/corruption-samples.ts";
@@ -8,7 +8,7 @@ import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 const shape = { name: "killed", closes: false, syncs: "often", logs: true } as const;
 const damageOf = (described: FileDescription) => ("damage" in described ? described.damage : []);
 
-test("every file of a database is shown, and the entries in it", async () => {
+test("inspection describes every file and its entries", async () => {
   const { disk, keys } = await buildSample(shape);
   const seen = new Set<string>();
   for (const { file, kind, bytes } of filesOf(disk)) {
@@ -21,7 +21,7 @@ test("every file of a database is shown, and the entries in it", async () => {
   expect([...seen].sort()).toEqual(keys.filter((key) => !["never", "zz"].includes(key)).sort());
 });
 
-test("entries say what they are", async () => {
+test("entries include their kind, key, value and expiry", async () => {
   const { disk } = await buildSample(shape);
   const all: unknown[] = [];
   for (const { file } of filesOf(disk)) {
@@ -43,7 +43,7 @@ test("entries say what they are", async () => {
   );
 });
 
-test("a limit shortens lists, not counts", async () => {
+test("a limit truncates lists but does not change counts", async () => {
   const { disk } = await buildSample(shape);
   for (const { file, kind } of filesOf(disk)) {
     const path = `${directory}/${file}`;
@@ -55,7 +55,7 @@ test("a limit shortens lists, not counts", async () => {
   }
 });
 
-test("keys that are no text, and long values cut inside of a character, are shown", async () => {
+test("previews show binary data as hex and truncate text at a character boundary", async () => {
   const { formatPreview } = await import("../../../native-free-engine/repair/inspect-entry.ts");
   expect(formatPreview(Uint8Array.of(0xff, 0x00), 10)).toEqual({ hex: "ff00" });
   expect(formatPreview(Buffer.from("ein Fäßchen"), 6)).toEqual({ text: "ein F…" });
@@ -63,7 +63,7 @@ test("keys that are no text, and long values cut inside of a character, are show
   expect(formatPreview(new Uint8Array(0), 3)).toEqual({ text: "" });
 });
 
-test("a flipped byte never stops it, and is named", async () => {
+test("inspection reports corruption without throwing", async () => {
   const { disk } = await buildSample(shape);
   for (const { file, kind, bytes } of filesOf(disk)) {
     for (let at = 0; at < bytes.length; at += 13) {

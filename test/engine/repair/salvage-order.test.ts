@@ -1,7 +1,6 @@
 /**
- * Which table is newer, where no manifest says: trees as they grow from random writes, flushes and
- * compactions lose their manifests, and salvage must show what was written last. It may be wrong
- * only where it says that the order was inferred.
+ * Without a manifest, salvage must order tables by age. It must recover the latest value of each
+ * key unless it reports `orderInferred`.
  */
 import { expect, test } from "vitest";
 import type { LsmEngine } from "../../../native-free-engine/engine.ts";
@@ -32,19 +31,19 @@ test("contents survive the loss of every manifest, as long as no order was infer
   expect(certain).toBeGreaterThan(20);
 });
 
-test("what came later is newer, whatever the levels say", () => {
+test("the table with higher sequence numbers is newer, regardless of level", () => {
   const moved = aged({ number: 5, level: 0, sequences: [0, 100] });
   const merged = aged({ number: 9, level: 1, sequences: [100, 300] });
   expect(orderOf([moved, merged])).toEqual({ numbers: [9, 5], inferred: false });
 });
 
-test("of tables whose sequences meet, the one written for a shallower level is newer", () => {
+test("if sequence ranges overlap, the table from the shallower level is newer", () => {
   const shallow = aged({ number: 7, level: 1, sequences: [150, 200] });
   const deep = aged({ number: 9, level: 2, sequences: [0, 300] });
   expect(orderOf([deep, shallow])).toEqual({ numbers: [7, 9], inferred: true });
 });
 
-test("tables that have no key in common make one run", () => {
+test("tables with disjoint key ranges form one run", () => {
   const first = aged({ number: 3, level: 2, sequences: [0, 50], keys: ["a", "c"] });
   const second = aged({ number: 4, level: 0, sequences: [50, 60], keys: ["d", "f"] });
   const { runs, inferred } = orderByAge([second, first]);
@@ -52,7 +51,7 @@ test("tables that have no key in common make one run", () => {
   expect(inferred).toBe(false);
 });
 
-/** Stretches of keys, so that tables are often disjoint and move down as they are. */
+/** Writes contiguous key ranges, so that disjoint tables and trivial moves are common. */
 async function writeTree(
   engine: LsmEngine,
   random: () => number,

@@ -1,6 +1,6 @@
 /**
- * Salvage makes every damaged database open again with what can still be read: what was not in the
- * damaged bytes is right, nothing is made up, and a salvage that was cut off can be done again.
+ * Salvage makes a corrupt database openable. It recovers data outside the corrupt region, never
+ * returns a value that was not written, and can be rerun after a crash.
  */
 import { expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
@@ -24,7 +24,7 @@ const shapes = [
 ] as const;
 
 for (const shape of shapes) {
-  test(`with sound files, all comes back, whatever is wrong above (${shape.name})`, async () => {
+  test(`salvage recovers all data after manifest or CURRENT damage (${shape.name})`, async () => {
     const sample = await buildSample(shape);
     for (const [name, spoil] of Object.entries(spoilers)) {
       const disk = sample.disk.clone();
@@ -35,7 +35,7 @@ for (const shape of shapes) {
     }
   });
 
-  test(`what was not in the damaged bytes is right (${shape.name})`, async () => {
+  test(`salvage recovers data outside the corrupt region (${shape.name})`, async () => {
     const sample = await buildSample(shape);
     const findings: string[] = [];
     for (const { file, kind, bytes } of filesOf(sample.disk)) {
@@ -51,7 +51,7 @@ for (const shape of shapes) {
   });
 }
 
-test("a whole database stays what it is, and can be salvaged again and again", async () => {
+test("repeated salvage of an intact database preserves its contents", async () => {
   const sample = await buildSample(shapes[0]);
   const disk = sample.disk.clone();
   const tables = filesOf(disk).filter(({ kind }) => kind === "table").length;
@@ -63,7 +63,7 @@ test("a whole database stays what it is, and can be salvaged again and again", a
   }
 });
 
-test("damaged files are kept in lost/ as they were", async () => {
+test("corrupt files are moved to lost/ unchanged", async () => {
   const sample = await buildSample(shapes[1]);
   const disk = sample.disk.clone();
   const kinds = ["table", "log"];
@@ -79,7 +79,7 @@ test("damaged files are kept in lost/ as they were", async () => {
   }
 });
 
-test("a table without its tail is searched for blocks, compressed ones too", async () => {
+test("plain and compressed blocks are recovered from a table with truncated metadata", async () => {
   const sample = await buildSample(shapes[2]);
   for (const { file, kind, bytes } of filesOf(sample.disk)) {
     if (kind !== "table") continue;
@@ -91,7 +91,7 @@ test("a table without its tail is searched for blocks, compressed ones too", asy
   }
 });
 
-test("a table that is gone is named and counted as lost", async () => {
+test("a missing table is reported as lost", async () => {
   for (const shape of shapes) {
     const sample = await buildSample(shape);
     for (const { file, kind, bytes } of filesOf(sample.disk)) {
@@ -107,7 +107,7 @@ test("a table that is gone is named and counted as lost", async () => {
   }
 });
 
-test("a salvage that is cut off anywhere can be done again", async () => {
+test("salvage can be rerun after a crash at any operation", async () => {
   await loadHash();
   const random = randomFrom(seed);
   for (const shape of shapes) {
@@ -138,7 +138,7 @@ test("a salvage that is cut off anywhere can be done again", async () => {
   }
 });
 
-/** Damage that costs no entries: what says where they are is gone. */
+/** Faults that affect only the manifest or CURRENT, so every entry is recoverable. */
 const spoilers: Readonly<Record<string, (disk: MemoryDisk) => void>> = {
   nothing: () => {},
   "CURRENT is missing": (disk) => disk.removeSync(`${directory}/CURRENT`),
@@ -150,9 +150,9 @@ const spoilers: Readonly<Record<string, (disk: MemoryDisk) => void>> = {
       bytes[700] = (bytes[700] ?? 0) ^ 4;
       disk.replace(path, bytes);
     }),
-  "the manifest lost its end": (disk) =>
+  "the manifest is truncated": (disk) =>
     forManifests(disk, (path) => disk.replace(path, disk.bytesOf(path).slice(0, 512 + 24))),
-  "nothing but tables and logs": (disk) => {
+  "the manifest and CURRENT are missing": (disk) => {
     forManifests(disk, (path) => disk.removeSync(path));
     disk.removeSync(`${directory}/CURRENT`);
   },
@@ -179,26 +179,29 @@ async function contentsOf(disk: MemoryDisk): Promise<Contents> {
   return found;
 }
 
-/** Keys that do not say what was written last. */
+/** Returns the keys that do not have their last written value. */
 function wrongIn(sample: Sample, contents: Contents): readonly string[] {
   const full = sample.states.at(-1) ?? new Map();
   return sample.keys.filter((key) => contents.get(key) !== full.get(key));
 }
 
-/** Salvages; one flipped byte or lost end may cost the entries of one file, and no more. */
+/**
+ * Salvages and returns any violations. One flip or truncation may lose at most one file's entries.
+ */
 async function damageDone(sample: Sample, disk: MemoryDisk): Promise<readonly string[]> {
   const report = await salvage(disk);
   const contents = await contentsOf(disk);
   const findings: string[] = [];
   for (const [key, value] of contents) {
-    if (!sample.states.some((state) => state.get(key) === value)) findings.push(`made up: ${key}`);
+    if (!sample.states.some((state) => state.get(key) === value))
+      findings.push(`value was never written: ${key}`);
   }
   const wrong = wrongIn(sample, contents);
-  // A log that was not closed may end between two records, and nobody knows that there were more.
+  // Truncation of an unsealed WAL at a record boundary is undetectable.
   const isTail = !sample.isClosed && report.logEntries > 0;
   if (wrong.length > 0 && report.lost.length === 0 && !isTail) {
-    findings.push(`wrong without a loss: ${wrong}`);
+    findings.push(`keys differ but no loss was reported: ${wrong}`);
   }
-  if (wrong.length > 14) findings.push(`too much is lost: ${wrong}`);
+  if (wrong.length > 14) findings.push(`more than 14 keys were lost: ${wrong}`);
   return findings;
 }

@@ -1,6 +1,7 @@
 /**
- * Every file of a database, cut to every length: the right answer, or an error that names file and
- * offset; in the newest logs of a database that was killed, a prefix of the writes is right too.
+ * Truncates each database file to each length. Every read must return the correct result or an
+ * error with the file and offset. Truncating the newest WAL files of a killed database may also
+ * yield a prefix of the writes.
  */
 import { expect, test } from "vitest";
 import { checkCorruption } from "../../support/corruption-checker.ts";
@@ -17,7 +18,7 @@ const stride = sized({ short: 17, long: 1 });
 const common = ["log", "manifest", "current"];
 const samples = [
   { name: "closed", closes: true, syncs: "never", logs: true, kinds: ["table", ...common] },
-  // Its tables are those of the other, to the byte (flips.test.ts).
+  // Skip tables here: bit-flips.test.ts checks that they equal those of the closed sample.
   { name: "killed", closes: false, syncs: "often", logs: true, kinds: common },
   { name: "closed, with a sync", closes: true, syncs: "once", logs: true, kinds: ["log"] },
   { name: "killed, without syncs", closes: false, syncs: "never", logs: true, kinds: ["log"] },
@@ -27,7 +28,7 @@ const samples = [
 
 for (const { kinds, ...how } of samples) {
   for (const kind of kinds) {
-    test(`no shortened ${kind} makes a wrong answer (${how.name})`, async () => {
+    test(`a truncated ${kind} file never causes a wrong result (${how.name})`, async () => {
       const sample = await buildSample(how);
       const cut = await cutAll(sample, kind);
       expect(cut.findings).toEqual([]);

@@ -1,4 +1,4 @@
-/** Verification finds all that is wrong, by file and offset, and nothing where all is well. */
+/** Verification reports all corruption by file and offset, with no false positives. */
 import { expect, test, vi } from "vitest";
 import { describeFileOn } from "../../../native-free-engine/inspect.ts";
 import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
@@ -9,7 +9,7 @@ import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 const closed = { name: "closed", closes: true, syncs: "never", logs: true } as const;
 const killed = { name: "killed", closes: false, syncs: "often", logs: true } as const;
 
-test("a whole database is counted, and left as it is", async () => {
+test("verification counts the files of an intact database without modifying them", async () => {
   for (const shape of [closed, killed]) {
     const { disk } = await buildSample(shape);
     const before = filesOf(disk);
@@ -21,7 +21,7 @@ test("a whole database is counted, and left as it is", async () => {
   }
 });
 
-test("every damaged block of every table is named", async () => {
+test("every corrupt block of every table is reported", async () => {
   const { disk } = await buildSample(closed);
   const places: string[] = [];
   for (const { file, kind } of filesOf(disk)) {
@@ -40,11 +40,11 @@ test("every damaged block of every table is named", async () => {
   );
 });
 
-test("damage to tables does not hide damage to logs", async () => {
+test("table corruption does not hide WAL corruption", async () => {
   const { disk } = await buildSample(killed);
   const [first] = readWalRecords(disk);
   const table = filesOf(disk).find(({ kind }) => kind === "table");
-  if (first === undefined || table === undefined) throw new Error("the sample has both");
+  if (first === undefined || table === undefined) throw new Error("sample lacks a WAL or table");
   flip(disk, first.file, first.start + 40);
   flip(disk, table.file, table.bytes.length - 3);
   const { problems } = await verifyDatabase(disk, directory);
@@ -52,7 +52,7 @@ test("damage to tables does not hide damage to logs", async () => {
   expect(problems[1]).toMatchObject({ offset: first.start });
 });
 
-test("a table that is missing is named", async () => {
+test("a missing table is reported", async () => {
   const { disk } = await buildSample(closed);
   const table = filesOf(disk).find(({ kind }) => kind === "table");
   disk.removeSync(`${directory}/${table?.file}`);
@@ -60,10 +60,10 @@ test("a table that is missing is named", async () => {
   expect(problems).toMatchObject([{ file: table?.file, what: expect.stringContaining("missing") }]);
 });
 
-test("the torn tail of a killed process is no problem, and is measured", async () => {
+test("a torn WAL tail is reported as dropped bytes, not as corruption", async () => {
   const { disk } = await buildSample(killed);
   const last = readWalRecords(disk).at(-1);
-  if (last === undefined) throw new Error("the sample has records");
+  if (last === undefined) throw new Error("sample has no WAL records");
   const path = `${directory}/${last.file}`;
   disk.replace(path, disk.bytesOf(path).slice(0, last.next - 8));
   const report = await verifyDatabase(disk, directory);
@@ -72,7 +72,7 @@ test("the torn tail of a killed process is no problem, and is measured", async (
   expect(report.droppedBytes).toBeGreaterThan(0);
 });
 
-test("what a writer does while it looks is no damage", async () => {
+test("a concurrent flush is not reported as corruption", async () => {
   const disk = new MemoryDisk();
   const writer = await openFrozen(disk);
   await writer.put("a", "1", { sync: true });
@@ -80,12 +80,12 @@ test("what a writer does while it looks is no damage", async () => {
   await writer.flush();
   await writer.put("b", "2", { sync: true });
   await writer.close();
-  // All of that happens between the first listing of the directory and the next look at anything.
+  // Return a stale listing, as if the flush happened just after the directory was listed.
   vi.spyOn(disk, "listSync").mockImplementationOnce((path) => before.listSync(path));
   expect(await verifyDatabase(disk, directory)).toMatchObject({ ok: true, problems: [] });
 });
 
-test("nor is it where a writer is faster than who looks, many times on end", async () => {
+test("verify and read-only open succeed while a writer repeatedly replaces the WAL", async () => {
   const disk = new MemoryDisk();
   const writer = await openFrozen(disk);
   const moments: MemoryDisk[] = [];
@@ -104,7 +104,7 @@ test("nor is it where a writer is faster than who looks, many times on end", asy
   await reader.close();
 });
 
-/** A disk that is one moment further on whenever a log is opened, which is gone then. */
+/** Returns a disk that advances to the next state on each WAL open, so that the open fails. */
 function hurried(moments: readonly MemoryDisk[]): MemoryDisk {
   let [now, ...later] = moments;
   return new Proxy(now!, {

@@ -1,11 +1,9 @@
-/**
- * The block cache: bounded, correct, and fair, whatever its size.
- */
+/** Block cache capacity, eviction and admission. */
 import { describe, expect, test } from "vitest";
 import { BlockCache } from "../../../native-free-engine/sstable/block-cache.ts";
 import { seeded } from "../table-fixture.ts";
 
-/** The bytes that block `block` of table `table` has. */
+/** Returns deterministic contents for a block. */
 function body(table: number, block: number, length: number): Uint8Array {
   const bytes = new Uint8Array(length);
   for (let i = 0; i < length; i++) bytes[i] = table * 31 + block * 7 + i;
@@ -16,7 +14,7 @@ function put(cache: BlockCache, slots: Int32Array, block: number, length: number
   cache.insert(slots, block, body(0, block, length), 0, length);
 }
 
-describe("random use agrees with a map", () => {
+describe("random operations match a map", () => {
   const sizes = [0, 1, 511, 512, 4096, 70_000, 600 << 10, 3 << 20, 11 << 20];
   for (const bytesMax of sizes) {
     test(`${bytesMax} bytes`, () => {
@@ -56,7 +54,7 @@ describe("random use agrees with a map", () => {
   }
 });
 
-test("blocks that are read stay, blocks that are not make room", () => {
+test("eviction keeps recently read blocks", () => {
   const cache = new BlockCache(64 << 10);
   const slots = new Int32Array(1000);
   for (let block = 0; block < 16; block++) put(cache, slots, block, 4096);
@@ -69,7 +67,7 @@ test("blocks that are read stay, blocks that are not make room", () => {
   expect([...slots].filter((slot) => slot > 0).length).toBe(16);
 });
 
-test("a block beyond a quarter of the largest chunk is not taken", () => {
+test("a block larger than a quarter of the largest chunk is not cached", () => {
   const cache = new BlockCache(64 << 10);
   const slots = new Int32Array(3);
   put(cache, slots, 0, 16 << 10);
@@ -78,7 +76,7 @@ test("a block beyond a quarter of the largest chunk is not taken", () => {
   expect([...slots].map((slot) => slot > 0)).toEqual([true, false, false]);
 });
 
-test("it has room until the hand has been round once", () => {
+test("hasRoom is true until the clock hand first wraps around", () => {
   const cache = new BlockCache(32 << 10);
   const slots = new Int32Array(20);
   expect(cache.hasRoom).toBe(true);
@@ -89,7 +87,7 @@ test("it has room until the hand has been round once", () => {
   expect(new BlockCache(0).hasRoom).toBe(false);
 });
 
-test("once full, it takes a block that is missed again soon", () => {
+test("a full cache admits a block on its second recent miss", () => {
   const cache = new BlockCache(32 << 10);
   const slots = new Int32Array(100);
   const miss = (block: number): boolean => {
@@ -101,7 +99,7 @@ test("once full, it takes a block that is missed again soon", () => {
   expect([miss(50), miss(51), miss(50)]).toEqual([false, false, true]);
   put(cache, slots, 50, 4096);
   expect(slots[50]).toBeGreaterThan(0);
-  // As many misses later as make two rounds, the first one is forgotten.
+  // A recorded miss expires after twice as many misses as the cache holds blocks.
   for (let block = 60; block < 76; block++) expect(miss(block)).toBe(false);
   expect(miss(51)).toBe(false);
 });

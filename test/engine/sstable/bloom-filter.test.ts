@@ -1,6 +1,4 @@
-/**
- * Our inline filter is the package's filter, bit for bit.
- */
+/** The inlined Bloom filter is bit-identical to the library implementation. */
 import { beforeAll, expect, test } from "vitest";
 import { hash32 } from "../../../native-free-engine/base/hash.ts";
 import {
@@ -18,7 +16,7 @@ const hashSeed = 0xabcdef01;
 
 beforeAll(loadFilterPackage);
 
-test("bits and answers equal those of the package", () => {
+test("filter bits and lookup results match the library", () => {
   const random = seeded(42);
   for (const count of [1, 2, 3, 10, 257, 3000]) {
     const keys = Array.from({ length: count }, () => randomBytes(random, random(40)));
@@ -38,7 +36,7 @@ test("bits and answers equal those of the package", () => {
   }
 });
 
-test("about one absent key in a hundred passes", () => {
+test("the false positive rate is about 1%", () => {
   const count = 10_000;
   const key = new Uint8Array(8);
   const hashOf = (i: number): number => {
@@ -60,7 +58,7 @@ test("about one absent key in a hundred passes", () => {
   expect(passed / (9 * count)).toBeLessThan(0.015);
 });
 
-test("a filter is read back in place, and one that does not add up is refused", () => {
+test("a filter round-trips, and a malformed filter is rejected", () => {
   const filter = buildFilter(Int32Array.of(1, 2, 3), 3, hashSeed);
   const length = filterHeaderBytes + filter.bits.length;
   const bytes = new Uint8Array(length + 5);

@@ -1,6 +1,4 @@
-/**
- * The table in FORMAT.md is the table that the code writes, byte for byte, and reads.
- */
+/** Checks the SSTable example in the format documentation byte for byte. */
 import { beforeAll, expect, test } from "vitest";
 import { kindExpiring, kindTombstone, kindValue } from "../../../native-free-engine/base/cursor.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
@@ -28,7 +26,7 @@ const entries: Entry[] = [
   { key: text("dog"), value: text("max"), kind: kindValue, sequence: 0x101, expiry: 0 },
 ];
 
-test("the code writes the table of the page", () => {
+test("the writer produces the documented table", () => {
   const disk = newDisk();
   const format = { hashSeed, blockBytes: 64, compression: "none" } as const;
   const writer = new TableWriter({ disk, path, number, format });
@@ -39,7 +37,7 @@ test("the code writes the table of the page", () => {
   expect(hex(disk.bytesOf(path))).toBe(hex(bytesInPage("table-33")));
 });
 
-test("the code reads the table of the page", () => {
+test("the reader decodes the documented table", () => {
   const disk = newDisk();
   disk.replace(path, bytesInPage("table-33"));
   const { info, hashSeed: seed } = describeTable({ disk, path, number });

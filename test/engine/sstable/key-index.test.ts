@@ -1,12 +1,10 @@
-/**
- * The key index against the obvious linear search.
- */
+/** Checks the key index against a linear search. */
 import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { encodeKeyIndex, KeyIndex } from "../../../native-free-engine/sstable/key-index.ts";
 import { randomBytes, seeded, text } from "../table-fixture.ts";
 
-describe("floor is the last key that is not above", () => {
+describe("floor finds the last key at or below the target", () => {
   for (let seed = 1; seed <= 30; seed++) {
     test(`seed ${seed}`, () => {
       const random = seeded(seed);
@@ -14,7 +12,7 @@ describe("floor is the last key that is not above", () => {
       const count = [0, 1, 2, 40][seed % 4] ?? 0;
       const keys: Uint8Array[] = [];
       for (let i = 0; i < count; i++) {
-        // Runs of equal first bytes and of zeros make ties of heads.
+        // Repeated bytes and zeros produce keys with equal leading bytes.
         const rest = random(2) === 0 ? new Uint8Array(random(9)) : randomBytes(random, random(9));
         keys.push(new Uint8Array([...text(prefix), ...rest]));
       }
@@ -34,7 +32,7 @@ describe("floor is the last key that is not above", () => {
   }
 });
 
-test("an encoded index that does not add up is refused", () => {
+test("a malformed index is rejected", () => {
   const good = encodeKeyIndex([text("aa"), text("ab"), text("b")]);
   expect(KeyIndex.read(good, 0, good.length)).toBeInstanceOf(KeyIndex);
   for (let length = 0; length < good.length; length++) {

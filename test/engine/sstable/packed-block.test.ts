@@ -1,6 +1,6 @@
 /**
- * Values packed one by one: what comes out is what went in, for a whole block, for one value, and
- * for values that stay packed through a merge; and no bytes make the code read or write elsewhere.
+ * Per-value compression (packing) round-trips for whole blocks, single values and values copied by
+ * compaction. Corrupt input must not cause out-of-bounds access.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { writeU32 } from "../../../native-free-engine/base/bytes.ts";
@@ -62,7 +62,7 @@ function find(bytes: Uint8Array, key: Uint8Array, sequence = everything): Uint8A
   return found.bytes.slice(found.at, found.at + found.length);
 }
 
-/** Records of one kind, as databases have them. */
+/** Generates JSON records that share a schema. */
 function records(random: (below: number) => number, count: number): Entry[] {
   return Array.from({ length: count }, (_, i) => {
     const roles = Array.from({ length: random(5) }, () => "reader");
@@ -77,13 +77,13 @@ const page: Entry[] = [
   entry("eel", "abababababababababab"),
 ];
 
-test("the code writes the packed body of the page", () => {
+test("packing produces the documented block body", () => {
   expect(hex(packedForm(bodyOf(page)) ?? text(""))).toBe(hex(bytesInPage("packed-body")));
 });
 
 describe("a packed body", () => {
   for (let seed = 1; seed <= sized({ short: 10, long: 40 }); seed++) {
-    test(`comes out as it went in, whole and value by value (seed ${seed})`, () => {
+    test(`round-trips as a whole and value by value (seed ${seed})`, () => {
       const random = seeded(seed);
       const versions = seed % 3 === 0;
       const entries =
@@ -102,7 +102,7 @@ describe("a packed body", () => {
     });
   }
 
-  test("is made where records resemble each other, and not of chance", () => {
+  test("is produced for similar records but not for random bytes", () => {
     const random = seeded(7);
     const body = bodyOf(records(random, 40));
     expect(packedForm(body)?.length).toBeLessThan(0.6 * body.length);
@@ -115,7 +115,7 @@ describe("a packed body", () => {
     expect(packedForm(bodyOf(noise))).toBeUndefined();
   });
 
-  test("goes through a merge with its packed values, into blocks with others", () => {
+  test("keeps values packed when compaction merges them into another block", () => {
     const random = seeded(3);
     const again = (i: number) => `${random(1e6)} `.repeat(3) + i;
     const first = Array.from({ length: 20 }, (_, i) => entry(`a${10 + i}`, again(i)));
@@ -130,7 +130,7 @@ describe("a packed body", () => {
       return { key, value, kind: columns.kind[i]!, sequence: 0, expiry: 0 };
     });
     expect(merged.filter(({ kind }) => kind === (kindValue | packedBit)).length).toBe(19);
-    // The second of them comes first: a packed value is nobody's reference.
+    // Start the block with a packed value, which must not be used as the compression reference.
     const body = bodyOf([...merged.slice(1), ...second]);
     const packedAgain = packBody(body, 0, body.length);
     const out = packedAgain?.bytes.slice() ?? text("");
@@ -142,7 +142,7 @@ describe("a packed body", () => {
     }
   });
 
-  test("lets no value go through a merge that needs its reference", () => {
+  test("unpacks values that depend on the block's reference value before compaction", () => {
     const entries = records(seeded(4), 30);
     const bytes = packedForm(bodyOf(entries)) ?? text("");
     const kept = unpacked(bytes, true) ?? text("");
@@ -158,7 +158,7 @@ describe("a packed body", () => {
     ).toHaveLength(0);
   });
 
-  test("is refused where a kind says so and the block does not", () => {
+  test("is rejected if an entry is marked as packed but its block is not", () => {
     const body = bodyOf([entry("a", new Uint8Array(140_000))].map((one) => ({ ...one, kind: 3 })));
     const found = newLookupResult();
     const key = text("a");
@@ -168,7 +168,7 @@ describe("a packed body", () => {
     expect(unpackLookupResult(found, body, 0)).toBe(false);
   });
 
-  test("is refused where its trailer says that it is stored as it was", () => {
+  test("is rejected if its trailer says that it is uncompressed", () => {
     const body = packedForm(bodyOf(records(seeded(6), 20))) ?? text("");
     const block = new Uint8Array(body.length + trailerBytes);
     block.set(body);
@@ -177,7 +177,7 @@ describe("a packed body", () => {
     expect(decompress(block, 0, body.length)).toBeUndefined();
   });
 
-  test("that is damaged is refused or has as many entries", () => {
+  test("that is corrupt is rejected or decodes to the entry count in its header", () => {
     const random = seeded(5);
     const good = packedForm(bodyOf(records(random, 30))) ?? text("");
     const columns = new BlockColumns();

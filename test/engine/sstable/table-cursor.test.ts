@@ -1,6 +1,5 @@
 /**
- * A cursor over a table against a sorted array: every move, from everywhere, whatever is in
- * memory. The model is the definition: key ascending by bytes, then newest first.
+ * Checks table cursors against an array sorted by key, then newest first, at several cache sizes.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { compare, keyHead } from "../../../native-free-engine/base/bytes.ts";
@@ -28,7 +27,6 @@ beforeAll(async () => {
   await loadFilterPackage();
 });
 
-/** What the cursor shows, or undefined at the end. */
 function shown(cursor: Cursor): Entry | undefined {
   if (cursor.state === atEnd) return undefined;
   expect(cursor.state).toBe(atEntry);
@@ -49,7 +47,7 @@ describe("random moves agree with a sorted array", () => {
       const compression = (["deflate", "none", "values"] as const)[seed % 4] ?? "none";
       const built = build(disk, entries, { compression, blockBytes: 200 + 100 * random(10) });
       const table = open(disk, built, [0, 3000, 1 << 20][random(3)]);
-      // Some seeds never may block, some always may, and some change their mind.
+      // Synchronous reads are allowed always (0), at random (1) or never (2).
       const mood = random(3);
       const skip = random(prefix.length + 1);
       const cursor = table.cursor({
@@ -71,7 +69,7 @@ describe("random moves agree with a sorted array", () => {
   }
 });
 
-/** Moves the cursor; returns where in the array it should be, out of bounds for the end. */
+/** Makes a random move and returns the expected index, which is out of bounds at either end. */
 function move(
   cursor: Cursor,
   entries: readonly Entry[],
@@ -123,7 +121,7 @@ function manyEntries(count: number): Entry[] {
   return entries;
 }
 
-describe("reading ahead", () => {
+describe("readahead", () => {
   test("takes few reads for a long scan, in both directions", () => {
     const disk = newDisk();
     const entries = manyEntries(8000);
@@ -137,13 +135,13 @@ describe("reading ahead", () => {
       else for (cursor.last(); cursor.state === atEntry; cursor.previous()) seen++;
       cursor.close();
       expect(seen).toBe(8000);
-      // 220 blocks of 4 KiB: 1, 2, 4, 8, 16, then about 31 a read.
+      // The table has 220 blocks of 4 KiB. Reads fetch 1, 2, 4, 8, 16, then about 31 blocks each.
       expect(disk.reads - before).toBeLessThan(15);
     }
     table.release();
   });
 
-  test("leaves the cache to lookups", () => {
+  test("does not evict blocks cached by point lookups", () => {
     const disk = newDisk();
     const built = build(disk, manyEntries(8000), { blockBytes: 4096 });
     const table = open(disk, built, 16 << 10);
@@ -159,7 +157,7 @@ describe("reading ahead", () => {
     table.release();
   });
 
-  test("shows values that stay when the cursor and the cache have moved on", () => {
+  test("returns values that stay valid after cursor moves and cache evictions", () => {
     const disk = newDisk();
     const entries = randomEntries(seeded(21), { count: 400, versions: false });
     const table = open(disk, build(disk, entries), 1 << 12);
@@ -179,7 +177,7 @@ describe("reading ahead", () => {
   });
 });
 
-test("a cursor closed while it loads lets the file go afterwards", async () => {
+test("a cursor closed during a load releases its table when the load completes", async () => {
   const disk = newDisk();
   const table = open(disk, build(disk, [entry("a"), entry("b")]));
   const cursor = table.cursor({ skip: 0, mayRead: () => false });
@@ -188,7 +186,7 @@ test("a cursor closed while it loads lets the file go afterwards", async () => {
   const loading = cursor.load();
   cursor.close();
   table.release();
-  // Still open: a closed table is not used again.
+  // retain() would throw if the table were already closed.
   table.retain();
   table.release();
   await loading;
@@ -196,7 +194,7 @@ test("a cursor closed while it loads lets the file go afterwards", async () => {
   expect(() => table.retain()).toThrow("closed");
 });
 
-test("a damaged block is an error that names its place, and the blocks before it are shown", () => {
+test("a scan returns the entries before a corrupt block, then reports its file and offset", () => {
   const disk = newDisk();
   const entries = manyEntries(100);
   const built = build(disk, entries, { blockBytes: 1024 });

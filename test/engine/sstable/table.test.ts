@@ -1,6 +1,4 @@
-/**
- * Tables: what goes in comes out, by lookup and by check, whatever the bytes; and no damage passes.
- */
+/** SSTable lookups, size limits and corruption detection. */
 import { beforeAll, describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
@@ -89,7 +87,7 @@ describe("a lookup", () => {
     table.release();
   });
 
-  test("compares all of the key, even where hash and suffix are those of another", () => {
+  test("compares the full key even if the hash and suffix match", () => {
     const disk = newDisk();
     const table = open(disk, build(disk, [entry("same/a"), entry("same/b"), entry("same/c")]));
     const found = emptyFound();
@@ -107,7 +105,7 @@ describe("a lookup", () => {
     table.release();
   });
 
-  test("answers needsDisk instead of reading, and the slow form reads", async () => {
+  test("returns needsDisk for an uncached block, which findAsync then loads", async () => {
     const disk = newDisk();
     const table = open(disk, build(disk, [entry("a", "1"), entry("b", "2")]));
     const key = text("b");
@@ -123,7 +121,7 @@ describe("a lookup", () => {
 });
 
 describe("sizes", () => {
-  test("keys from 0 B to 64 KiB and values from 0 B to 1 MiB come back", () => {
+  test("keys from 0 B to 64 KiB and values from 0 B to 1 MiB round-trip", () => {
     const random = seeded(11);
     const disk = newDisk();
     const long = randomBytes(random, 64 << 10);
@@ -181,7 +179,7 @@ describe("sizes", () => {
 });
 
 describe("a table that was just built", () => {
-  test("is adopted without a read, and is the same as one opened", () => {
+  test("opens from the writer's metadata without a read and matches the file", () => {
     const disk = newDisk();
     const entries = randomEntries(seeded(3), { count: 200, versions: true });
     const built = build(disk, entries);
@@ -199,7 +197,7 @@ describe("a table that was just built", () => {
     table.release();
   });
 
-  test("has bytes close to what its writer estimated", () => {
+  test("is within 2% of the writer's size estimate", () => {
     const disk = newDisk();
     const writer = new TableWriter({ disk, path, number, format: { ...format, blockBytes: 4096 } });
     const value = new Uint8Array(100);
@@ -230,9 +228,9 @@ describe("a table that was just built", () => {
   });
 });
 
-describe("damage", () => {
+describe("corruption", () => {
   for (const compression of codecs) {
-    test(`of any single byte is noticed (${compression})`, () => {
+    test(`of any single byte is detected (${compression})`, () => {
       const disk = newDisk();
       const entries = randomEntries(seeded(9), { count: 14, versions: true });
       const built = build(disk, entries, { compression, blockBytes: 300 });
@@ -246,7 +244,7 @@ describe("damage", () => {
     });
   }
 
-  test("by truncation to any length is noticed", () => {
+  test("by truncation to any length is detected", () => {
     const disk = newDisk();
     const built = build(disk, randomEntries(seeded(9), { count: 14, versions: true }));
     const good = disk.bytesOf(path).slice();
@@ -256,7 +254,7 @@ describe("damage", () => {
     }
   });
 
-  test("names the file and the offset of the block", () => {
+  test("is reported with the file and block offset", () => {
     const disk = newDisk();
     const entries = randomEntries(seeded(4), { count: 100, versions: false });
     const built = build(disk, entries);
@@ -268,13 +266,13 @@ describe("damage", () => {
     expect(() => lookup(table, first)).toThrow(
       "000007.sst at byte 0: block checksum does not match",
     );
-    // Blocks that are whole still answer.
+    // Intact blocks remain readable.
     const last = entries[entries.length - 1];
     expect(last && lookup(table, last.key)).toEqual(last);
     table.release();
   });
 
-  test("that moves a table to another name or another database is noticed", () => {
+  test("by renaming a table or moving it to another database is detected", () => {
     const disk = newDisk();
     const built = build(disk, [entry("a")]);
     const options = optionsFor(disk, built);
@@ -288,12 +286,12 @@ describe("damage", () => {
     expectCorruption(() => Table.open(other), "another table");
   });
 
-  test("is told from a format that is too new", () => {
+  test("is distinguished from a newer format version", () => {
     const disk = newDisk();
     const built = build(disk, [entry("a")]);
     const file = disk.bytesOf(path).slice();
     const at = file.length - footerBytes;
-    // A footer as version 2 would write it: the same frame, another version, its own checksum.
+    // Write a version 2 footer with the same layout and a valid checksum.
     const section = { at: 0, bytes: 0, checksum: 0 };
     const footer = { number, hashSeed: 1, blocks: 1, index: section, filter: section };
     writeFooter(file, at, { ...footer, properties: section }, at, 2);
@@ -301,7 +299,7 @@ describe("damage", () => {
     expect(() => open(disk, built)).toThrow(expect.objectContaining({ code: "FORMAT_TOO_NEW" }));
   });
 
-  test("below, as an error of the disk, is IO with the cause kept", async () => {
+  test("is distinguished from a disk error, which is reported as IO with its cause", async () => {
     const disk = newDisk();
     const table = open(disk, build(disk, [entry("a", "1")]));
     const hash = hash32(text("a"), 0, 1, format.hashSeed);
@@ -315,7 +313,7 @@ describe("damage", () => {
   });
 });
 
-test("a table stays open until its last user lets go", () => {
+test("a table stays open until its last reference is released", () => {
   const disk = newDisk();
   const table = open(disk, build(disk, [entry("a")]));
   const cursor = table.cursor({ skip: 0, mayRead: () => true });

@@ -1,4 +1,4 @@
-/** The commit log in FORMAT.md is the log that the code writes, byte for byte, and reads. */
+/** Checks the WAL example in the format documentation byte for byte. */
 import { beforeAll, expect, test } from "vitest";
 import { kindExpiring, kindTombstone, kindValue } from "../../../native-free-engine/base/cursor.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
@@ -32,7 +32,7 @@ const second: readonly Write[] = [
 
 beforeAll(loadHash);
 
-test("the code writes the log of the page", () => {
+test("the writer produces the documented WAL", () => {
   const disk = newDisk();
   const previous = { number: 31, end: 1016 };
   const memtable = new Memtable({ ...shape, previous, bytesMax: 4096, full: false });
@@ -48,7 +48,7 @@ test("the code writes the log of the page", () => {
   expect(hex(bytesInPage("log-34"))).toBe(hex(disk.bytesOf(path)));
 });
 
-test("the code reads the log of the page", () => {
+test("replay decodes the documented WAL", () => {
   const disk = newDisk();
   disk.replace(path, bytesInPage("log-34"));
   const { logs, nextSequence, droppedBytes } = replayLogs({

@@ -1,15 +1,15 @@
-/** The disk's free space is looked after however fast or slowly writes go. */
+/** Free-space monitoring and use of the disk reserve. */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
-test("a disk that others fill is noticed also while writes are slowed", async () => {
+test("a disk filled by another process is detected during a write stall", async () => {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   disk.capacityBytes = 16 << 20;
-  // One table at level 0 is as many as slow writes down to the utmost, and none is merged.
+  // One level 0 table causes the maximum write stall but triggers no compaction.
   const limits = {
     l0Trigger: 100,
     l0SlowAt: 0,
@@ -27,7 +27,7 @@ test("a disk that others fill is noticed also while writes are slowed", async ()
   const engine = await openWithEnv(world, "/db", {}, context);
   await engine.put("key", "value");
   await engine.flush();
-  // Large enough for each write to be delayed by itself.
+  // The value is large enough that every write stalls.
   const value = new Uint8Array(64 << 10);
   await engine.put("key", value);
   disk.replace("/of-others", new Uint8Array(13 << 20));
@@ -42,7 +42,7 @@ test("a disk that others fill is noticed also while writes are slowed", async ()
   await engine.close();
 });
 
-/** An engine that took distinct keys until the disk was full, and how little was ever free. */
+/** Writes distinct keys until the disk is full, and tracks the minimum free space. */
 async function openFull() {
   let lowest = Number.POSITIVE_INFINITY;
   const free = () =>
@@ -74,12 +74,12 @@ async function openFull() {
 
 const reserveBytes = 64 << 10;
 
-test("merges leave deletions their half of the reserve, and wait until there is room", async () => {
+test("compactions leave half of the reserve for deletions and wait for free space", async () => {
   const { disk, clock, engine, free, lowest } = await openFull();
   await clock.sleep(5000);
   const before = disk.operations;
   await clock.sleep(20_000);
-  // What did not fit is not tried again and again.
+  // A compaction that ran out of space must not be retried while the disk stays full.
   expect(disk.operations).toBe(before);
   expect(lowest()).toBeGreaterThanOrEqual(reserveBytes / 2);
   await expect(engine.compact()).rejects.toMatchObject({ code: "DISK_FULL" });
@@ -91,7 +91,7 @@ test("merges leave deletions their half of the reserve, and wait until there is 
   await engine.close();
 });
 
-test("a full disk can be emptied, though its tables are longer than what is free", async () => {
+test("a full disk can be emptied even if its tables are larger than the free space", async () => {
   const { clock, engine, keys } = await openFull();
   for (let i = 0; i < keys; i++) await engine.delete(`key ${i}`);
   await engine.compact();
@@ -103,7 +103,7 @@ test("a full disk can be emptied, though its tables are longer than what is free
   await engine.close();
 });
 
-test("on a full disk small writes that free space are taken, and so is an opening", async () => {
+test("opening and useReservedSpace writes succeed while half of the reserve is free", async () => {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const world = { disk, clock, workers: inlineWorkers(disk, clock) };
@@ -129,7 +129,7 @@ test("on a full disk small writes that free space are taken, and so is an openin
   await engine.put("key", "deleted", { frees: true });
   await engine.batch([{ type: "put", key: "key", value: "gone" }], { frees: true });
   leave(500 << 10);
-  // Nobody writes: whoever looks has the disk looked at.
+  // Without writes, stats() triggers the free-space check.
   for (let i = 0; i < 3; i++) {
     await clock.sleep(200);
     engine.stats();
@@ -138,7 +138,7 @@ test("on a full disk small writes that free space are taken, and so is an openin
   await engine.close();
 
   leave(10);
-  // Half of the reserve, and the log.
+  // Opening needs half of the reserve plus the size of the WAL.
   const said = expect.stringMatching(/^cannot open \/db: the disk is full; 0\.6 MiB must be f/);
   await expect(open()).rejects.toMatchObject({ ...full, message: said });
   leave(700 << 10);

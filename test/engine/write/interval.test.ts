@@ -1,4 +1,4 @@
-/** Durability "interval": a power cut takes no more than the last 100 ms, whatever else fails. */
+/** With durability "interval", a power cut loses at most the last 100 ms of writes. */
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
@@ -14,13 +14,13 @@ function open(disk: MemoryDisk, clock: ModelClock, change: Partial<Workers> = {}
   return openWithEnv({ disk, clock, workers }, "/db", { durability: "interval" }, context);
 }
 
-test("what was acknowledged before a flush failed is durable all the same", async () => {
+test("acknowledged writes are still synced after a flush fails", async () => {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const run = () => Promise.reject(new Error("the thread died"));
   const engine = await open(disk, clock, { run });
   await engine.put("small", "acknowledged");
-  // So large that it is still being written when the flush fails.
+  // The 2 MiB value is still being written when the flush fails.
   const failing = engine.flush();
   const large = engine.put("large", new Uint8Array(2 << 20));
   await expect(failing).rejects.toMatchObject({ code: "IO" });

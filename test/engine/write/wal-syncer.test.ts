@@ -1,10 +1,10 @@
-/** Who is told that a write is durable, and when, while logs change under a running sync. */
+/** Acknowledgement of synced writes when the WAL grows or rotates during a sync. */
 import { expect, test } from "vitest";
 import { EngineError } from "../../../native-free-engine/errors.ts";
 import type { Segment } from "../../../native-free-engine/memtable/memtable.ts";
 import { type Deferred, defer, WalSyncer } from "../../../native-free-engine/write/wal-syncer.ts";
 
-/** A log whose syncs end when the test says so. */
+/** Returns a segment with WAL syncs that the test completes manually. */
 function slowSegment(firstSequence: number) {
   const running: Deferred[] = [];
   const log = {
@@ -47,19 +47,19 @@ function world() {
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("a write into the new log while the old one is synced is acknowledged", async () => {
+test("a write to a new WAL during a sync of the old WAL is acknowledged", async () => {
   const { write, durable } = world();
   const [old, next] = [slowSegment(0), slowSegment(100)];
   const acknowledged: string[] = [];
   const note = (name: string) => (): void => void acknowledged.push(name);
   void write(old, 10).then(note("first"));
-  // While that sync runs, the log is full and another one begins.
+  // The WAL fills and rotates during the first sync.
   void write(old, 90).then(note("second"));
   void write(next, 10).then(note("third"));
   old.running[0]?.resolve();
   await turn();
   expect([acknowledged, durable()]).toEqual([["first"], 10]);
-  // Now both logs are on the list; this comes while the older one is synced again.
+  // Both WAL files need a sync. This write arrives during the second sync of the old file.
   void write(next, 10).then(note("fourth"));
   old.running[1]?.resolve();
   await turn();
@@ -69,7 +69,7 @@ test("a write into the new log while the old one is synced is acknowledged", asy
   expect([acknowledged, durable()]).toEqual([["first", "second", "third", "fourth"], 120]);
 });
 
-test("what is written into a log during its own sync waits for the next one", async () => {
+test("a write issued during a sync waits for the next sync", async () => {
   const { write, durable } = world();
   const log = slowSegment(0);
   const acknowledged: string[] = [];
@@ -83,7 +83,7 @@ test("what is written into a log during its own sync waits for the next one", as
   expect([acknowledged, durable()]).toEqual([["first", "second"], 20]);
 });
 
-test("a write that waits for its sync is never said not to be made", async () => {
+test("a write that fails while waiting for its sync reports applied: maybe", async () => {
   const { syncs, write } = world();
   const waiting = write(slowSegment(0), 10);
   syncs.fail(new EngineError("WORKER", "a flush thread died"));

@@ -1,14 +1,11 @@
-/**
- * Writes that wait for room are answered in any case: also when making room fails, or what made
- * them wait never ends well.
- */
+/** Stalled writes always settle, even if the flush or WAL write that they wait for fails. */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
-/** Disk operations that are made to fail, one after the other. */
+/** Number of disk operations at which a fault is injected, one per run. */
 const points = 40;
 const writes = 30;
 const value = new Uint8Array(300);
@@ -24,7 +21,7 @@ async function openSmall(disk: MemoryDisk, memtableBytes = 1 << 10) {
   return openWithEnv(world, "/db", { memtableBytes }, context);
 }
 
-/** Puts without waiting, then waits for all and closes. Returns the disk's operations. */
+/** Issues concurrent puts, waits for them and closes the engine. Returns all outcomes. */
 async function writeAll(disk: MemoryDisk, fail: () => void) {
   const engine = await openSmall(disk);
   fail();
@@ -36,7 +33,7 @@ async function writeAll(disk: MemoryDisk, fail: () => void) {
   return { answers, closed };
 }
 
-test("every write is answered wherever the disk begins to fail", async () => {
+test("every write settles after a persistent disk failure at any operation", async () => {
   const calm = new MemoryDisk();
   let before = 0;
   await writeAll(calm, () => {
@@ -51,7 +48,7 @@ test("every write is answered wherever the disk begins to fail", async () => {
     const failed = answers.filter((answer) => answer.status === "rejected");
     for (const { reason } of failed) expect(reason).toMatchObject({ name: "EngineError" });
     refused += failed.length;
-    // Nothing is acknowledged behind what was refused: plain and synced writes keep their order.
+    // After an unsynced write is rejected, no later write may be acknowledged.
     const first = answers.findIndex(({ status }, i) => i % 3 > 0 && status === "rejected");
     const later = answers.filter(
       ({ status }, i) => first >= 0 && i > first && status === "fulfilled",
@@ -61,7 +58,7 @@ test("every write is answered wherever the disk begins to fail", async () => {
   expect(refused).toBeGreaterThan(points);
 });
 
-test("a large synced write is answered when a sync fails while it is written", async () => {
+test("a large synced write settles if a sync fails while it is being written", async () => {
   const turn = () => new Promise((resolve) => setImmediate(resolve));
   const slowly = async <T>(run: () => T): Promise<T> => {
     await turn();
@@ -82,7 +79,7 @@ test("a large synced write is answered when a sync fails while it is written", a
   }
 });
 
-test("a write is refused that finds no room because writing what fills it has failed", async () => {
+test("stalled writes are rejected when an earlier WAL write fails", async () => {
   const disk = new MemoryDisk();
   const engine = await openSmall(disk);
   disk.failAt(disk.operations + 1, "EIO-sticky");
@@ -95,7 +92,7 @@ test("a write is refused that finds no room because writing what fills it has fa
   await engine.close();
 });
 
-test("writes that wait when the engine closes are made first", async () => {
+test("close completes stalled writes first", async () => {
   const disk = new MemoryDisk();
   const engine = await openSmall(disk);
   const puts = Array.from({ length: writes }, (_, i) => engine.put(`key-${i}`, value));
