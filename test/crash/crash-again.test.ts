@@ -9,7 +9,7 @@ const setup: Setup = { options: { memtableBytes: 4096 }, tuning: { reserveBytes:
 const cutsMax = 5;
 
 /** Returns an open database with data in both tables and the WAL. */
-async function killedDatabase(seed: number): Promise<ScriptDriver> {
+async function createUnclosedDatabase(seed: number): Promise<ScriptDriver> {
   const driver = new ScriptDriver(new MemoryDisk(), setup, seed);
   await driver.open();
   for (let i = 0; i < 30; i++) {
@@ -21,21 +21,21 @@ async function killedDatabase(seed: number): Promise<ScriptDriver> {
 }
 
 test("synced writes survive five consecutive power cuts during recovery", async () => {
-  let inTheMiddle = 0;
+  let interruptedRecoveries = 0;
   for (let seed = 1; seed <= 40; seed++) {
     const random = randomFrom(seed);
-    const driver = await killedDatabase(seed);
+    const driver = await createUnclosedDatabase(seed);
     const { counts } = driver.history;
     let disk = driver.disk.crash({ survival: 0.5, random });
     for (let cut = 1; cut <= cutsMax; cut++) {
       disk.failAt(1 + Math.floor(random() * 25), "crash");
       const opened = await openEngine(disk, setup).catch(() => undefined);
-      if (opened === undefined) inTheMiddle += 1;
+      if (opened === undefined) interruptedRecoveries += 1;
       const next = disk.crash({ survival: random(), random });
       await opened?.close().catch(() => {});
       disk = next;
     }
     await checkRecovery(disk, setup, driver.history, afterPowerCut(counts));
   }
-  expect(inTheMiddle).toBeGreaterThan(40);
+  expect(interruptedRecoveries).toBeGreaterThan(40);
 });

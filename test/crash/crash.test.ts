@@ -28,7 +28,7 @@ const stride = sized({ short: 7, long: 1 });
 const windowOperations = 80 * stride;
 const scripts = Array.from({ length: 4 * scale }, (_, i) => generateScript(firstSeed + i, 60));
 
-interface Then {
+interface Progress {
   readonly mark: WriteCounts;
   readonly checkpoints: number;
 }
@@ -36,11 +36,11 @@ interface Then {
 /** Checks the crash states in one window of operations. Returns true if more windows follow. */
 async function checkWindow(script: Script, from: number): Promise<boolean> {
   let driver: ScriptDriver | undefined;
-  const then = (): Then => ({
+  const captureProgress = (): Progress => ({
     mark: driver?.history.counts ?? { issued: 0, durable: 0, acked: 0 },
     checkpoints: driver?.checkpoints.filter(({ to }) => to !== undefined).length ?? 0,
   });
-  const moments = new CrashPointRecorder({ from, to: from + windowOperations }, then);
+  const moments = new CrashPointRecorder({ from, to: from + windowOperations }, captureProgress);
   const disk = diskFor(script, moments.watch);
   moments.attach(disk);
   driver = new ScriptDriver(disk, script.setup, script.seed);
@@ -81,8 +81,8 @@ describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs 
       await runScript(script, disk);
       for (const line of disk.journal) seen.add(line.replaceAll(/\d+/g, "0"));
     }
-    const course = [...seen];
-    for (const what of [
+    const operations = [...seen];
+    for (const pattern of [
       /^create 0\.log/,
       /^create 0\.sst/,
       /^remove 0\.log/,
@@ -92,7 +92,7 @@ describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs 
       /^link 0\.sst/,
       /^sync 0\.log/,
     ]) {
-      expect(course.filter((line) => what.test(line))).not.toEqual([]);
+      expect(operations.filter((line) => pattern.test(line))).not.toEqual([]);
     }
   });
 });

@@ -21,9 +21,9 @@ import { sized } from "../support/test-size.ts";
 
 const faults = ["EIO", "EIO-sticky", "ENOSPC", "ENOSPC-sticky", "short"] as const;
 /** In script 3201, a successful directory sync follows a failed one. */
-const found = [3201];
-const fresh = Array.from({ length: scale }, (_, i) => firstSeed + 200 + i);
-const scripts = [...found, ...fresh].map((seed) => generateScript(seed, 12));
+const regressionSeeds = [3201];
+const generatedSeeds = Array.from({ length: scale }, (_, i) => firstSeed + 200 + i);
+const scripts = [...regressionSeeds, ...generatedSeeds].map((seed) => generateScript(seed, 12));
 /** Number of disk operations after which a persistent fault clears. */
 const healAfter = 40;
 /** Distance between the disk operations that are tested. */
@@ -35,11 +35,12 @@ async function runWithFault(
   fault: (typeof faults)[number],
   operation: number,
 ): Promise<ScriptDriver> {
-  let failed: ReturnType<typeof diskFor> | undefined;
+  let faultyDisk: ReturnType<typeof diskFor> | undefined;
   const disk = diskFor(script, () => {
-    if (failed !== undefined && failed.operations >= operation + healAfter) failed.heal();
+    if (faultyDisk !== undefined && faultyDisk.operations >= operation + healAfter)
+      faultyDisk.heal();
   });
-  failed = disk;
+  faultyDisk = disk;
   disk.failAt(operation, fault);
   const driver = new ScriptDriver(disk, script.setup, script.seed);
   await script.run(driver);
@@ -47,7 +48,7 @@ async function runWithFault(
 }
 
 /** Checks recovery after a kill, and after power cuts that keep 0, 50 or 100% of unsynced data. */
-async function judgeAfterFault(driver: ScriptDriver, seed: number): Promise<void> {
+async function checkRecoveryAfterFault(driver: ScriptDriver, seed: number): Promise<void> {
   const { disk, history, setup } = driver;
   disk.heal();
   const cuts = [0, 0.5, 1].map((survival) => {
@@ -64,14 +65,15 @@ describe.each(scripts)("$name", { timeout: crashTestTimeoutMs }, (script) => {
     const { operations, journal } = (await runScript(script, diskFor(script))).disk;
     for (let operation = 1; operation <= operations; operation++) {
       const isRegression =
-        found.includes(script.seed) && journal[operation - 1]?.startsWith("syncDirectory");
+        regressionSeeds.includes(script.seed) &&
+        journal[operation - 1]?.startsWith("syncDirectory");
       if (!isRegression && (operation + faults.indexOf(fault)) % stride !== 0) continue;
       try {
         const driver = await runWithFault(script, fault, operation);
         countState();
         if (fault === "short") expect(driver.errors).toEqual([]);
         expect(driver.violations).toEqual([]);
-        await judgeAfterFault(driver, operation);
+        await checkRecoveryAfterFault(driver, operation);
       } catch (cause) {
         const where = `${script.name}: ${fault} at operation ${operation}`;
         throw new Error(`${where}: ${String(cause)}`, { cause });

@@ -6,7 +6,7 @@ import { openEngine, readContents, ScriptDriver, type Setup } from "../support/s
 
 const setup: Setup = { options: { memtableBytes: 4096 }, tuning: { reserveBytes: 0 } };
 
-async function closedDatabase(): Promise<ScriptDriver> {
+async function createClosedDatabase(): Promise<ScriptDriver> {
   const driver = new ScriptDriver(new MemoryDisk(), setup, 1, new History());
   await driver.open();
   driver.put("first", 100);
@@ -18,14 +18,14 @@ async function closedDatabase(): Promise<ScriptDriver> {
   return driver;
 }
 
-function logOf(disk: MemoryDisk): string {
+function findWalPath(disk: MemoryDisk): string {
   return disk.files().find((file) => file.endsWith(".log")) ?? "no log";
 }
 
 describe("a cleanly closed WAL", () => {
   test("fails with CORRUPTION after a bit flip, even if no write requested a sync", async () => {
-    const { disk } = await closedDatabase();
-    const path = logOf(disk);
+    const { disk } = await createClosedDatabase();
+    const path = findWalPath(disk);
     const bytes = disk.bytesOf(path);
     for (let at = 64; at < bytes.length; at += 7) {
       const damaged = disk.clone();
@@ -38,8 +38,8 @@ describe("a cleanly closed WAL", () => {
   });
 
   test("fails with CORRUPTION after truncation", async () => {
-    const { disk } = await closedDatabase();
-    const path = logOf(disk);
+    const { disk } = await createClosedDatabase();
+    const path = findWalPath(disk);
     const bytes = disk.bytesOf(path);
     for (const length of [0, 64, 100, bytes.length - 24, bytes.length - 1]) {
       const damaged = disk.clone();
@@ -58,12 +58,12 @@ describe("a WAL that was not closed", () => {
     await driver.awaitWrites();
     driver.put("last", 100);
     await driver.awaitWrites();
-    const left = driver.disk.crash({ survival: 1 });
-    const path = logOf(left);
-    const bytes = left.bytesOf(path);
+    const crashedDisk = driver.disk.crash({ survival: 1 });
+    const path = findWalPath(crashedDisk);
+    const bytes = crashedDisk.bytesOf(path);
     bytes[bytes.length - 20] = bytes[bytes.length - 20]! ^ 1;
-    left.replace(path, bytes);
-    const engine = await openEngine(left, setup);
+    crashedDisk.replace(path, bytes);
+    const engine = await openEngine(crashedDisk, setup);
     const contents = await readContents(engine, driver.history.keys);
     expect(driver.history.findPrefix(contents, { from: 0, to: 2 })).toBe(1);
     await engine.close();

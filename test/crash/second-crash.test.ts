@@ -25,7 +25,7 @@ const scripts = Array.from({ length: 2 * scale }, (_, i) =>
 );
 /** Number of disk operations between the tested first crashes. */
 const stride = sized({ short: 75, long: 15 });
-const nothingYet: WriteCounts = { issued: 0, durable: 0, acked: 0 };
+const initialProgress: WriteCounts = { issued: 0, durable: 0, acked: 0 };
 
 async function recoverAndWrite(driver: ScriptDriver): Promise<void> {
   await driver.open();
@@ -45,11 +45,15 @@ async function recoverAndWrite(driver: ScriptDriver): Promise<void> {
 }
 
 /** Recovers from the first crash and checks a second crash at each disk operation. */
-async function strikeAgain(script: Script, first: CrashState, history: History): Promise<void> {
+async function checkSecondCrashes(
+  script: Script,
+  first: CrashState,
+  history: History,
+): Promise<void> {
   let driver: ScriptDriver | undefined;
   const moments = new CrashPointRecorder(
     { from: 1, to: 1e9 },
-    () => driver?.history.counts ?? nothingYet,
+    () => driver?.history.counts ?? initialProgress,
   );
   const disk = first.disk.clone(moments.watch);
   moments.attach(disk);
@@ -76,7 +80,7 @@ describe("a second power cut during or after recovery", { timeout: crashTestTime
     let driver: ScriptDriver | undefined;
     const moments = new CrashPointRecorder(
       { from: 1, to: 1e9 },
-      () => driver?.history.counts ?? nothingYet,
+      () => driver?.history.counts ?? initialProgress,
     );
     const disk = diskFor(script, moments.watch);
     moments.attach(disk);
@@ -88,7 +92,7 @@ describe("a second power cut during or after recovery", { timeout: crashTestTime
       const first = states[Math.floor(moment.operation / stride) % states.length]!;
       const bounds = afterPowerCut(moment.extra);
       const units = await checkRecovery(first.disk.clone(), script.setup, driver.history, bounds);
-      await strikeAgain(script, first, History.after(units, driver.history));
+      await checkSecondCrashes(script, first, History.after(units, driver.history));
     }
   });
 

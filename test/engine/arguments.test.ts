@@ -12,27 +12,27 @@ let engine: Engine;
 beforeEach(async () => {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
-  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
-  engine = await openWithEnv(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity });
+  engine = await openWithEnv(env, "/db", {}, { memoryBytes: 1 << 26, newIdentity });
 });
 
 afterEach(() => engine.close());
 
 test("an unknown option is rejected", async () => {
-  const given = (options: object) => options as never;
-  const refused = expect.objectContaining({
+  const untyped = (options: object) => options as never;
+  const optionError = expect.objectContaining({
     code: "OPTION_INVALID",
     message: expect.stringMatching(/^unknown option pre.*; valid options: /),
   });
-  expect(() => engine.scan(given({ prefix: "a" }))).toThrow(refused);
-  expect(() => engine.approximateBytes(given({ prefix: "a" }))).toThrow(refused);
-  expect(() => engine.getSync("a", given({ pre: 1 }))).toThrow(refused);
-  await expect(engine.get("a", given({ pre: 1 }))).rejects.toEqual(refused);
-  await expect(engine.compact(given({ prefix: "a" }))).rejects.toEqual(refused);
-  await expect(engine.put("a", "b", given({ sync: true, pre: 1 }))).rejects.toEqual(refused);
-  await expect(engine.delete("a", given({ pre: 1 }))).rejects.toEqual(refused);
-  await expect(engine.batch([], given({ pre: 1 }))).rejects.toEqual(refused);
+  expect(() => engine.scan(untyped({ prefix: "a" }))).toThrow(optionError);
+  expect(() => engine.approximateBytes(untyped({ prefix: "a" }))).toThrow(optionError);
+  expect(() => engine.getSync("a", untyped({ pre: 1 }))).toThrow(optionError);
+  await expect(engine.get("a", untyped({ pre: 1 }))).rejects.toEqual(optionError);
+  await expect(engine.compact(untyped({ prefix: "a" }))).rejects.toEqual(optionError);
+  await expect(engine.put("a", "b", untyped({ sync: true, pre: 1 }))).rejects.toEqual(optionError);
+  await expect(engine.delete("a", untyped({ pre: 1 }))).rejects.toEqual(optionError);
+  await expect(engine.batch([], untyped({ pre: 1 }))).rejects.toEqual(optionError);
   expect(await engine.has("a")).toBe(false);
 });
 

@@ -41,23 +41,23 @@ export class ArrayCursor implements Cursor {
   }
 
   first(): void {
-    this.#go(0);
+    this.#moveTo(0);
   }
 
   last(): void {
-    this.#go(this.#entries.length - 1);
+    this.#moveTo(this.#entries.length - 1);
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
     const target = key.slice(at, at + length);
     const found = this.#entries.findIndex((entry) => compare(entry.key, target) >= 0);
-    this.#go(found === -1 ? this.#entries.length : found);
+    this.#moveTo(found === -1 ? this.#entries.length : found);
   }
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
     const target = key.slice(at, at + length);
     const bound = orEqual ? 1 : 0;
-    this.#go(this.#entries.findLastIndex((entry) => compare(entry.key, target) < bound));
+    this.#moveTo(this.#entries.findLastIndex((entry) => compare(entry.key, target) < bound));
   }
 
   next(): void {
@@ -69,7 +69,7 @@ export class ArrayCursor implements Cursor {
   }
 
   load(): Promise<void> {
-    if (this.state === blocked) this.#show();
+    if (this.state === blocked) this.#loadCurrent();
     return Promise.resolve();
   }
 
@@ -79,28 +79,28 @@ export class ArrayCursor implements Cursor {
 
   #step(by: number): void {
     if (this.state !== atEntry) throw new Error("cannot step a cursor that is not at an entry");
-    this.#go(this.#position + by);
+    this.#moveTo(this.#position + by);
   }
 
-  #go(position: number): void {
+  #moveTo(position: number): void {
     const { random, blocksOnceIn } = this.#options;
     this.moves++;
     this.#position = position;
     if (blocksOnceIn === 0 || random(blocksOnceIn) > 0) {
-      this.#show();
+      this.#loadCurrent();
       return;
     }
     this.state = blocked;
-    this.#fill({ key: Uint8Array.of(1), value: junk, kind: 77, sequence: 0, expiry: 0 });
+    this.#setFields({ key: Uint8Array.of(1), value: junk, kind: 77, sequence: 0, expiry: 0 });
   }
 
-  #show(): void {
+  #loadCurrent(): void {
     const entry = this.#entries[this.#position];
     this.state = entry === undefined ? atEnd : atEntry;
-    if (entry !== undefined) this.#fill(entry);
+    if (entry !== undefined) this.#setFields(entry);
   }
 
-  #fill(entry: Entry): void {
+  #setFields(entry: Entry): void {
     const { key, value } = entry;
     const { random, skip } = this.#options;
     this.prefixLength = random(key.length + 1);

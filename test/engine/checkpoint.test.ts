@@ -22,13 +22,13 @@ async function openWithData({ isThere }: { readonly isThere: boolean }) {
   return { disk, engine, open };
 }
 
-for (const [place, isThere] of [
+for (const [target, isThere] of [
   ["a new directory", false],
   ["an empty directory", true],
 ] as const) {
   for (const fault of ["ENOSPC", "EIO"] as const) {
-    test(`a checkpoint into ${place} cleans up after ${fault} at any step`, async () => {
-      const steps = await stepsOfCheckpoint({ isThere });
+    test(`a checkpoint into ${target} cleans up after ${fault} at any step`, async () => {
+      const steps = await countCheckpointOperations({ isThere });
       let retried = 0;
       for (let step = 1; step <= steps; step++) {
         const { disk, engine, open } = await openWithData({ isThere });
@@ -91,7 +91,7 @@ test("a failed checkpoint removes only the files it created", async () => {
   await engine.close();
 });
 
-async function stepsOfCheckpoint(copy: { readonly isThere: boolean }): Promise<number> {
+async function countCheckpointOperations(copy: { readonly isThere: boolean }): Promise<number> {
   const { disk, engine } = await openWithData(copy);
   const before = disk.operations;
   await engine.checkpoint("/copy");

@@ -12,19 +12,19 @@ let disk: MemoryDisk;
 function open(
   directory = "/db",
   tuning: Partial<EngineTuning> = {},
-  change: Partial<Workers> = {},
+  overrides: Partial<Workers> = {},
 ) {
   const clock = new ModelClock();
-  const world = { disk, clock, workers: { ...inlineWorkers(disk, clock), ...change } };
+  const env = { disk, clock, workers: { ...inlineWorkers(disk, clock), ...overrides } };
   const context = {
     memoryBytes: 1 << 26,
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
     tuning: { sealedMax: 1, reserveBytes: 0, ...tuning },
   };
-  return openWithEnv(world, directory, { memtableBytes: 1 << 10 }, context);
+  return openWithEnv(env, directory, { memtableBytes: 1 << 10 }, context);
 }
 
-const turn = () => new Promise((resolve) => setImmediate(resolve));
+const nextTurn = () => new Promise((resolve) => setImmediate(resolve));
 
 beforeEach(() => {
   disk = new MemoryDisk();
@@ -35,23 +35,23 @@ test("close waits for running flushes and checkpoints", async () => {
   const calls: Promise<void>[] = [];
   for (let i = 0; i < 4; i++) {
     calls.push(engine.put(`key-${i}`, value), engine.flush());
-    await turn();
+    await nextTurn();
   }
   calls.push(engine.checkpoint("/copy"));
   await Promise.all([engine.close(), ...calls]);
   for (const directory of ["/db", "/copy"]) {
-    const again = await open(directory);
-    expect(await again.scan().nextMany(9)).toHaveLength(4);
-    await again.close();
+    const reopened = await open(directory);
+    expect(await reopened.scan().nextMany(9)).toHaveLength(4);
+    await reopened.close();
   }
 });
 
 test("close aborts a running compaction with CLOSED", async () => {
   const engine = await open();
   for (let i = 0; i < 40; i++) await engine.put(`key-${i % 7}`, value);
-  const merge = engine.compact();
+  const compaction = engine.compact();
   const closing = engine.close();
-  await expect(merge).rejects.toMatchObject({ code: "CLOSED" });
+  await expect(compaction).rejects.toMatchObject({ code: "CLOSED" });
   await closing;
 });
 
@@ -59,22 +59,22 @@ test("no subcompaction starts after close is called", async () => {
   const counts = { l0Trigger: 4, l0SlowAt: 90, l0StopAt: 99, growth: 9 };
   const limits = { ...counts, baseBytes: 1 << 20, tableBytes: 256 };
   const inner = inlineWorkers(disk, new ModelClock());
-  let begun = 0;
-  let goOn = () => {};
+  let started = 0;
+  let resume = () => {};
   const run: Workers["run"] = async (job) => {
-    if (job.kind === "compaction" && ++begun === 1) {
+    if (job.kind === "compaction" && ++started === 1) {
       await new Promise<void>((resolve) => {
-        goOn = resolve;
+        resume = resolve;
       });
     }
     return inner.run(job);
   };
   const engine = await open("/db", { limits }, { run });
-  for (let i = 0; begun === 0; i++) await engine.put(`key-${i % 7}`, value);
+  for (let i = 0; started === 0; i++) await engine.put(`key-${i % 7}`, value);
   const closing = engine.close();
-  goOn();
+  resume();
   await closing;
-  expect(begun).toBe(1);
+  expect(started).toBe(1);
   const { levels, compactions, backgroundError } = engine.stats();
   expect({ compactions, backgroundError }).toEqual({ compactions: 0, backgroundError: undefined });
   // The output of the first subcompaction must be deleted.
@@ -88,16 +88,16 @@ test("a full disk does not hang close or a pending flush", async () => {
   // Leave space for the WAL seal and the manifest, but not for a table.
   disk.capacityBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 700);
   const flush = engine.flush();
-  await turn();
+  await nextTurn();
   const closing = engine.close();
   await expect(flush).rejects.toMatchObject({ code: "IO" });
   await closing;
   disk.capacityBytes = 1 << 20;
   // The close was clean despite the failed flush, so all writes are durable.
   disk = disk.crash({ survival: 0 });
-  const again = await open();
-  expect(await again.scan().nextMany(9)).toHaveLength(3);
-  await again.close();
+  const reopened = await open();
+  expect(await reopened.scan().nextMany(9)).toHaveLength(3);
+  await reopened.close();
 });
 
 test("close on a full disk rejects stalled writes and persists accepted writes", async () => {
@@ -110,13 +110,13 @@ test("close on a full disk rejects stalled writes and persists accepted writes",
     engine.put("finds no room", new Uint8Array(850)),
     engine.put("waits behind it", "value"),
   ]);
-  await turn();
+  await nextTurn();
   await engine.close();
   const refused = { status: "rejected", reason: { code: "DISK_FULL", applied: "no" } };
   expect(await waiting).toMatchObject([refused, refused]);
   disk.capacityBytes = 1 << 20;
   disk = disk.crash({ survival: 0 });
-  const again = await open();
-  expect(await again.scan().nextMany(9)).toHaveLength(2);
-  await again.close();
+  const reopened = await open();
+  expect(await reopened.scan().nextMany(9)).toHaveLength(2);
+  await reopened.close();
 });

@@ -15,8 +15,8 @@ const tables = 6;
 const keyOf = (i: number) => `key${String(i).padStart(4, "0")}`;
 
 test.each([
-  ["gets", async (engine: Engine) => Promise.all(all((i) => engine.get(keyOf(i))))],
-  ["getMany", async (engine: Engine) => engine.getMany(all(keyOf))],
+  ["gets", async (engine: Engine) => Promise.all(mapEntries((i) => engine.get(keyOf(i))))],
+  ["getMany", async (engine: Engine) => engine.getMany(mapEntries(keyOf))],
   ["a scan", async (engine: Engine) => (await engine.scan().nextMany(1000)).map(([, v]) => v)],
   [
     "a reverse scan",
@@ -27,14 +27,16 @@ test.each([
     "a scan with a lower bound",
     async (engine: Engine) => {
       const found = await engine.scan({ gte: keyOf(30) }).nextMany(1000);
-      const before = await engine.getMany(all(keyOf).slice(0, 30));
+      const before = await engine.getMany(mapEntries(keyOf).slice(0, 30));
       return [...before, ...found.map(([, value]) => value)];
     },
   ],
 ])("unopened tables block the event loop only once during %s", async (_, read) => {
-  const { engine, counted } = await reopened();
+  const { engine, counted } = await reopenOnSlowDisk();
   const values = await read(engine);
-  expect(values.map((value) => Buffer.from(value!).toString())).toEqual(all((i) => `value ${i}`));
+  expect(values.map((value) => Buffer.from(value!).toString())).toEqual(
+    mapEntries((i) => `value ${i}`),
+  );
   // Opening a table takes two reads: the footer, then the remaining metadata.
   expect(counted.blocking).toBeLessThanOrEqual(2);
   expect(counted.awaited).toBeGreaterThanOrEqual(tables);
@@ -43,9 +45,9 @@ test.each([
 
 test("a close while tables are being opened leaves no file open", async () => {
   for (let steps = 0; steps < 60; steps += 4) {
-    const { engine, counted } = await reopened();
+    const { engine, counted } = await reopenOnSlowDisk();
     const scan = engine.scan();
-    const settled = Promise.allSettled([engine.getMany(all(keyOf)), scan.nextMany(1000)]);
+    const settled = Promise.allSettled([engine.getMany(mapEntries(keyOf)), scan.nextMany(1000)]);
     for (let i = 0; i < steps; i++) await undefined;
     await engine.close();
     const [many] = await settled;
@@ -54,18 +56,19 @@ test("a close while tables are being opened leaves no file open", async () => {
   }
 });
 
-const all = <T>(of: (i: number) => T): T[] => Array.from({ length: 10 * tables }, (_, i) => of(i));
+const mapEntries = <T>(of: (i: number) => T): T[] =>
+  Array.from({ length: 10 * tables }, (_, i) => of(i));
 
 /** Creates a database with several tables and reopens it on a slow disk. */
-async function reopened() {
+async function reopenOnSlowDisk() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const counted = { blocking: 0, awaited: 0, open: new Set<DiskFile>(), isOn: false };
   const open = () => {
-    const slow = slowed(disk, clock, counted);
-    const world = { disk: slow, clock, workers: inlineWorkers(slow, clock) };
+    const slow = withSlowReads(disk, clock, counted);
+    const env = { disk: slow, clock, workers: inlineWorkers(slow, clock) };
     const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
-    return openWithEnv(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity });
+    return openWithEnv(env, "/db", {}, { memoryBytes: 1 << 26, newIdentity });
   };
   const first = await open();
   for (let i = 0; i < 10 * tables; i++) {
@@ -78,7 +81,7 @@ async function reopened() {
   return { engine, counted };
 }
 
-function slowed(
+function withSlowReads(
   disk: Disk,
   clock: ModelClock,
   counted: {

@@ -7,12 +7,12 @@ export function bytes(content: string): Uint8Array {
   return new TextEncoder().encode(content);
 }
 
-export function text(content: Uint8Array): string {
+export function bytesToText(content: Uint8Array): string {
   return new TextDecoder().decode(content);
 }
 
-export function textAt(disk: MemoryDisk, path: string): string {
-  return text(disk.bytesOf(path));
+export function readFileText(disk: MemoryDisk, path: string): string {
+  return bytesToText(disk.bytesOf(path));
 }
 
 export function append(file: DiskFile, content: string): void {
@@ -20,18 +20,18 @@ export function append(file: DiskFile, content: string): void {
 }
 
 /** Creates an empty file and syncs its directory entry. */
-export function durableFile(disk: MemoryDisk, path: string): DiskFile {
+export function createDurableFile(disk: MemoryDisk, path: string): DiskFile {
   const file = disk.openSync(path, "create");
   disk.syncDirectorySync(path.slice(0, path.lastIndexOf("/")));
   return file;
 }
 
-export function coded(code: string): unknown {
+export function errorWithCode(code: string): unknown {
   return expect.objectContaining({ code });
 }
 
 /** Returns a mulberry32 generator of numbers in [0, 1). */
-export function seeded(seed: number): () => number {
+export function seededFloats(seed: number): () => number {
   let state = seed;
   return () => {
     state = (state + 0x6d2b79f5) | 0;

@@ -30,7 +30,7 @@ export interface Operation {
 }
 
 /** Encodes operations into a memtable arena. `offsets[i]` is the offset of `operations[i]`. */
-export function filled(
+export function buildArena(
   operations: readonly Operation[],
   options: { readonly firstSequence: number },
 ): { readonly arena: Uint8Array; readonly end: number; readonly offsets: readonly number[] } {
@@ -67,15 +67,15 @@ export function filled(
 }
 
 export const directory = "/db";
-const frame = { directory, format, snapshots: [], now: 0 };
+const jobDefaults = { directory, format, snapshots: [], now: 0 };
 
 /** A memory disk that counts open files. */
 export class CountingDisk extends MemoryDisk {
   openFiles = 0;
-  openFilesMost = 0;
+  peakOpenFiles = 0;
 
-  override openSync(...asked: Parameters<MemoryDisk["openSync"]>) {
-    const file = super.openSync(...asked);
+  override openSync(...args: Parameters<MemoryDisk["openSync"]>) {
+    const file = super.openSync(...args);
     let open = true;
     const close = file.closeSync.bind(file);
     file.closeSync = () => {
@@ -84,18 +84,18 @@ export class CountingDisk extends MemoryDisk {
       close();
     };
     this.openFiles++;
-    this.openFilesMost = Math.max(this.openFilesMost, this.openFiles);
+    this.peakOpenFiles = Math.max(this.peakOpenFiles, this.openFiles);
     return file;
   }
 }
 
-export function newDisk(): CountingDisk {
+export function newCountingDisk(): CountingDisk {
   const disk = new CountingDisk();
   disk.makeDirectorySync(directory);
   return disk;
 }
 
-export function run(disk: MemoryDisk, job: Job): JobResult {
+export function runJobSync(disk: MemoryDisk, job: Job): JobResult {
   const steps = runJob(disk, job);
   for (;;) {
     const step = steps.next();
@@ -108,8 +108,8 @@ export function flushJob(
   fields: Partial<FlushJob> = {},
 ): FlushJob {
   const firstSequence = fields.firstSequence ?? 1000;
-  const { arena, end } = filled(operations, { firstSequence });
-  return { kind: "flush", ...frame, number: 1, arena, end, firstSequence, ...fields };
+  const { arena, end } = buildArena(operations, { firstSequence });
+  return { kind: "flush", ...jobDefaults, number: 1, arena, end, firstSequence, ...fields };
 }
 
 export function compactionJob(
@@ -119,7 +119,7 @@ export function compactionJob(
   const numbers = Array.from({ length: 100 }, (_, i) => 100 + i);
   return {
     kind: "compaction",
-    ...frame,
+    ...jobDefaults,
     runs,
     numbers,
     tableBytes: 1 << 20,
@@ -147,7 +147,7 @@ export function del(key: string): Operation {
 }
 
 /** Returns every entry of a table, including old versions and tombstones. */
-export function entriesOf(disk: MemoryDisk, info: TableInfo): Entry[] {
+export function readTableEntries(disk: MemoryDisk, info: TableInfo): Entry[] {
   const table = openTable(disk, info);
   const cursor = table.cursor({ skip: 0, mayRead: () => true });
   const entries: Entry[] = [];

@@ -16,7 +16,7 @@ const kills = Number(process.env["KILLS"] ?? sized({ short: 12, long: 50 }));
 /** Writes before the kill timer starts, so that a short run on a slow machine still compacts. */
 const writesMin = sized({ short: 50, long: 0 });
 /** Maximum delay of the kill timer. */
-const lifeMsMax = 250;
+const killDelayMsMax = 250;
 const child = fileURLToPath(new URL("../support/kill-child.mjs", import.meta.url));
 
 test(
@@ -27,33 +27,33 @@ test(
     try {
       let acknowledged = 0;
       let recovered = 0;
-      let whileOpening = 0;
+      let killsDuringOpen = 0;
       for (let i = 0; i < kills; i++) {
         const workers = pick(random, 2) === 0 ? "on" : "off";
         // One kill in six is timed from process start, so it may interrupt recovery.
         const isEarly = pick(random, 6) === 0;
-        const lifeMs = pick(random, lifeMsMax);
-        const life = await runAndKill([directory, String(acknowledged), "1e9", workers], {
+        const lifeMs = pick(random, killDelayMsMax);
+        const result = await runAndKill([directory, String(acknowledged), "1e9", workers], {
           isEarly,
           lifeMs,
         });
-        expect(life.complaint, `kill ${i}, SEED=${seed}`).toBe("");
-        if (life.found === undefined) {
-          whileOpening += 1;
+        expect(result.stderr, `kill ${i}, SEED=${seed}`).toBe("");
+        if (result.recovered === undefined) {
+          killsDuringOpen += 1;
           continue;
         }
-        recovered = life.found;
-        acknowledged = Math.max(recovered, life.newest + 1);
+        recovered = result.recovered;
+        acknowledged = Math.max(recovered, result.lastAcknowledged + 1);
       }
       const last = await runAndKill([directory, String(acknowledged), "1e9", "check"], {});
-      expect(last.complaint).toBe("");
-      expect(last.found).toBeGreaterThanOrEqual(acknowledged);
-      const { levels, report } = JSON.parse(last.rest) as {
+      expect(last.stderr).toBe("");
+      expect(last.recovered).toBeGreaterThanOrEqual(acknowledged);
+      const { levels, report } = JSON.parse(last.otherOutput) as {
         levels: { level: number; tables: number }[];
         report: { ok: boolean };
       };
       expect(report.ok).toBe(true);
-      expect(whileOpening).toBeLessThan(kills / 2);
+      expect(killsDuringOpen).toBeLessThan(kills / 2);
       expect(acknowledged).toBeGreaterThan(10 * kills);
       const deep = levels.filter(({ level }) => level > 0);
       expect(deep.reduce((sum, { tables }) => sum + tables, 0)).toBeGreaterThan(0);
@@ -64,54 +64,59 @@ test(
   60_000 + kills * 2000,
 );
 
-interface Life {
+interface ChildResult {
   /** Number of operations recovered, or undefined if the child died while opening the database. */
-  found: number | undefined;
+  recovered: number | undefined;
   /** Index of the last acknowledged operation. */
-  newest: number;
-  rest: string;
-  complaint: string;
+  lastAcknowledged: number;
+  otherOutput: string;
+  stderr: string;
 }
 
 function runAndKill(
   args: readonly string[],
-  fate: { readonly isEarly?: boolean; readonly lifeMs?: number },
-): Promise<Life> {
+  killPlan: { readonly isEarly?: boolean; readonly lifeMs?: number },
+): Promise<ChildResult> {
   return new Promise((resolve, reject) => {
-    const life: Life = { found: undefined, newest: -1, rest: "", complaint: "" };
+    const result: ChildResult = {
+      recovered: undefined,
+      lastAcknowledged: -1,
+      otherOutput: "",
+      stderr: "",
+    };
     const running = spawn(process.execPath, [child, ...args], {
       stdio: ["ignore", "pipe", "pipe"],
     });
     const kill = (): void => {
       running.kill("SIGKILL");
     };
-    if (fate.isEarly === true) setTimeout(kill, 30 + (fate.lifeMs ?? 0));
+    if (killPlan.isEarly === true) setTimeout(kill, 30 + (killPlan.lifeMs ?? 0));
     let timer: NodeJS.Timeout | undefined;
     const scheduleKill = (): void => {
-      const written = Math.max(0, life.newest + 1 - (life.found ?? 0));
-      if (fate.lifeMs === undefined || written < writesMin) return;
-      timer ??= setTimeout(kill, fate.lifeMs);
+      const written = Math.max(0, result.lastAcknowledged + 1 - (result.recovered ?? 0));
+      if (killPlan.lifeMs === undefined || written < writesMin) return;
+      timer ??= setTimeout(kill, killPlan.lifeMs);
     };
     let line = "";
     running.stdout.setEncoding("utf8").on("data", (chunk: string) => {
       const lines = (line + chunk).split("\n");
       line = lines.pop() ?? "";
-      for (const said of lines) {
-        if (said.startsWith("found ")) {
-          life.found = Number(said.slice(6));
+      for (const outputLine of lines) {
+        if (outputLine.startsWith("found ")) {
+          result.recovered = Number(outputLine.slice(6));
           scheduleKill();
-        } else if (/^\d+$/.test(said)) {
-          life.newest = Number(said);
+        } else if (/^\d+$/.test(outputLine)) {
+          result.lastAcknowledged = Number(outputLine);
           scheduleKill();
         } else {
-          life.rest += said;
+          result.otherOutput += outputLine;
         }
       }
     });
     running.stderr.setEncoding("utf8").on("data", (chunk: string) => {
-      life.complaint += chunk;
+      result.stderr += chunk;
     });
     running.on("error", reject);
-    running.on("close", () => resolve(life));
+    running.on("close", () => resolve(result));
   });
 }

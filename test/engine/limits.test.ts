@@ -17,16 +17,16 @@ let engine: Engine;
 
 function open(
   options: EngineOptions = {},
-  where: { readonly directory?: string; readonly tuning?: Partial<EngineTuning> } = {},
+  overrides: { readonly directory?: string; readonly tuning?: Partial<EngineTuning> } = {},
 ): Promise<Engine> {
   return openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
-    where.directory ?? "/db",
+    overrides.directory ?? "/db",
     options,
     {
       memoryBytes: 1 << 26,
       newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
-      ...(where.tuning === undefined ? {} : { tuning: where.tuning }),
+      ...(overrides.tuning === undefined ? {} : { tuning: overrides.tuning }),
     },
   );
 }
@@ -39,7 +39,7 @@ beforeEach(async () => {
 
 afterEach(() => engine.close());
 
-const refusal = (code: string, ...said: (string | number)[]) =>
+const engineError = (code: string, ...said: (string | number)[]) =>
   expect.objectContaining({
     name: "EngineError",
     code,
@@ -64,16 +64,16 @@ describe("keys", () => {
 
   test("one byte over the limit are rejected by every method", async () => {
     for (const key of [new Uint8Array(keyBytesMax + 1), "k".repeat(keyBytesMax + 1)]) {
-      const refused = refusal("KEY_TOO_LARGE", keyBytesMax + 1, keyBytesMax);
-      await expect(engine.get(key)).rejects.toEqual(refused);
-      await expect(engine.has(key)).rejects.toEqual(refused);
-      await expect(engine.getMany(["fine", key])).rejects.toEqual(refused);
-      await expect(engine.put(key, "v")).rejects.toEqual(refused);
-      await expect(engine.delete(key)).rejects.toEqual(refused);
-      await expect(engine.batch([{ type: "del", key }])).rejects.toEqual(refused);
-      expect(() => engine.getSync(key)).toThrow(refused);
-      expect(() => engine.scan({ gte: key })).toThrow(refused);
-      await expect(engine.compact({ lt: key })).rejects.toEqual(refused);
+      const expectedError = engineError("KEY_TOO_LARGE", keyBytesMax + 1, keyBytesMax);
+      await expect(engine.get(key)).rejects.toEqual(expectedError);
+      await expect(engine.has(key)).rejects.toEqual(expectedError);
+      await expect(engine.getMany(["fine", key])).rejects.toEqual(expectedError);
+      await expect(engine.put(key, "v")).rejects.toEqual(expectedError);
+      await expect(engine.delete(key)).rejects.toEqual(expectedError);
+      await expect(engine.batch([{ type: "del", key }])).rejects.toEqual(expectedError);
+      expect(() => engine.getSync(key)).toThrow(expectedError);
+      expect(() => engine.scan({ gte: key })).toThrow(expectedError);
+      await expect(engine.compact({ lt: key })).rejects.toEqual(expectedError);
     }
   });
 
@@ -82,13 +82,15 @@ describe("keys", () => {
     await engine.put(longest, "v");
     expect(text(await engine.get(Buffer.from(longest)))).toBe("v");
     await expect(engine.put(`${longest}é`, "v")).rejects.toEqual(
-      refusal("KEY_TOO_LARGE", keyBytesMax + 2, keyBytesMax),
+      engineError("KEY_TOO_LARGE", keyBytesMax + 2, keyBytesMax),
     );
   });
 
   test("with a lone surrogate are rejected", async () => {
-    await expect(engine.put("\ud800", "v")).rejects.toEqual(refusal("KEY_ENCODING", "surrogate"));
-    await expect(engine.get("a\udc00")).rejects.toEqual(refusal("KEY_ENCODING", "surrogate"));
+    await expect(engine.put("\ud800", "v")).rejects.toEqual(
+      engineError("KEY_ENCODING", "surrogate"),
+    );
+    await expect(engine.get("a\udc00")).rejects.toEqual(engineError("KEY_ENCODING", "surrogate"));
   });
 });
 
@@ -109,9 +111,9 @@ describe("values", () => {
 
   test("one byte over the limit are rejected", async () => {
     const value = new Uint8Array(valueBytesMax + 1);
-    const refused = refusal("VALUE_TOO_LARGE", valueBytesMax + 1, valueBytesMax);
-    await expect(engine.put("k", value)).rejects.toEqual(refused);
-    await expect(engine.batch([{ type: "put", key: "k", value }])).rejects.toEqual(refused);
+    const expectedError = engineError("VALUE_TOO_LARGE", valueBytesMax + 1, valueBytesMax);
+    await expect(engine.put("k", value)).rejects.toEqual(expectedError);
+    await expect(engine.batch([{ type: "put", key: "k", value }])).rejects.toEqual(expectedError);
     expect(await engine.get("k")).toBeUndefined();
   });
 });
@@ -124,7 +126,7 @@ describe("batches", () => {
       key: `${i}`,
       value,
     }));
-    const said = refusal("BATCH_TOO_LARGE", batchBytesMax);
+    const said = engineError("BATCH_TOO_LARGE", batchBytesMax);
     await expect(engine.batch(batch)).rejects.toEqual(said);
     expect(await engine.scan().nextMany(1)).toEqual([]);
   });
@@ -167,8 +169,11 @@ describe("wrong types", () => {
   );
 
   test.each([0, -1, Number.NaN, 1e15, "7", null])("a ttl of %s is refused", async (ttlMs) => {
-    const refused = typeof ttlMs === "number" ? { code: "TTL_INVALID" } : { name: "TypeError" };
-    await expect(engine.put("k", "v", { ttlMs: ttlMs as number })).rejects.toMatchObject(refused);
+    const expectedError =
+      typeof ttlMs === "number" ? { code: "TTL_INVALID" } : { name: "TypeError" };
+    await expect(engine.put("k", "v", { ttlMs: ttlMs as number })).rejects.toMatchObject(
+      expectedError,
+    );
   });
 
   test.each([0, -1, 1.5, "7", undefined])("nextMany(%s) is refused", async (count) => {
@@ -199,7 +204,7 @@ describe("options", () => {
   ];
   test.each(bad)("%s: %j fails with an error that names the option", async (name, value) => {
     await expect(open({ [name]: value }, { directory: "/other" })).rejects.toEqual(
-      refusal("OPTION_INVALID", name),
+      engineError("OPTION_INVALID", name),
     );
     expect(disk.existsSync("/other")).toBe(false);
   });
@@ -259,7 +264,7 @@ describe("closed, locked and read-only engines", () => {
     const snapshot = engine.snapshot();
     await engine.close();
     await engine.close();
-    const closed = refusal("CLOSED");
+    const closed = engineError("CLOSED");
     await expect(engine.get("k")).rejects.toEqual(closed);
     await expect(engine.has("k")).rejects.toEqual(closed);
     await expect(engine.getMany(["k"])).rejects.toEqual(closed);
@@ -284,14 +289,14 @@ describe("closed, locked and read-only engines", () => {
     expect(() => engine.scan({ snapshot: foreign })).toThrow(TypeError);
     await expect(engine.get("k", { snapshot: {} as never })).rejects.toThrow(TypeError);
     await other.close();
-    const mine = engine.snapshot();
-    await mine.close();
-    await mine.close();
-    await expect(engine.get("k", { snapshot: mine })).rejects.toEqual(refusal("CLOSED"));
+    const ownSnapshot = engine.snapshot();
+    await ownSnapshot.close();
+    await ownSnapshot.close();
+    await expect(engine.get("k", { snapshot: ownSnapshot })).rejects.toEqual(engineError("CLOSED"));
   });
 
   test("a second writer is refused while the first is open", async () => {
-    await expect(open()).rejects.toEqual(refusal("LOCKED"));
+    await expect(open()).rejects.toEqual(engineError("LOCKED"));
     await engine.put("k", "still writable");
     await engine.close();
     engine = await open();
@@ -301,13 +306,13 @@ describe("closed, locked and read-only engines", () => {
   test("a read-only engine rejects writes and stays readable after the writer closes", async () => {
     await engine.put("k", "v");
     const reader = await open({ readOnly: true });
-    const refused = refusal("READ_ONLY");
-    await expect(reader.put("k", "w")).rejects.toEqual(refused);
-    await expect(reader.delete("k")).rejects.toEqual(refused);
-    await expect(reader.batch([])).rejects.toEqual(refused);
-    await expect(reader.flush()).rejects.toEqual(refused);
-    await expect(reader.compact()).rejects.toEqual(refused);
-    await expect(reader.checkpoint("/copy")).rejects.toEqual(refused);
+    const expectedError = engineError("READ_ONLY");
+    await expect(reader.put("k", "w")).rejects.toEqual(expectedError);
+    await expect(reader.delete("k")).rejects.toEqual(expectedError);
+    await expect(reader.batch([])).rejects.toEqual(expectedError);
+    await expect(reader.flush()).rejects.toEqual(expectedError);
+    await expect(reader.compact()).rejects.toEqual(expectedError);
+    await expect(reader.checkpoint("/copy")).rejects.toEqual(expectedError);
     await engine.close();
     expect(text(await reader.get("k"))).toBe("v");
     await reader.close();
@@ -321,7 +326,7 @@ describe("a nearly full disk", () => {
     const tuning = { reserveBytes: 64 << 10 };
     engine = await open({ memtableBytes: 8 << 10 }, { tuning });
     const value = new Uint8Array(500);
-    const full = refusal("DISK_FULL", "reserve");
+    const full = engineError("DISK_FULL", "reserve");
     let written = 0;
     await expect(
       (async () => {
@@ -350,7 +355,7 @@ describe("a nearly full disk", () => {
     engine = await open({}, { tuning: { reserveBytes: 64 << 10 } });
     for (let i = 0; i < 50; i++) await engine.put(`key-${i}`, new Uint8Array(1000));
     await engine.flush();
-    const leave = async (bytes: number) => {
+    const setFreeBytes = async (bytes: number) => {
       disk.replace("/of-others", new Uint8Array(0));
       const used = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
       disk.replace("/of-others", new Uint8Array(disk.capacityBytes - used - bytes));
@@ -359,8 +364,8 @@ describe("a nearly full disk", () => {
         await engine.put("key-0", "looks").catch(() => {});
       }
     };
-    await leave(60 << 10);
-    const full = refusal("DISK_FULL", "reserve");
+    await setFreeBytes(60 << 10);
+    const full = engineError("DISK_FULL", "reserve");
     const put = { type: "put", key: "a", value: "b" } as const;
     const deletions = Array.from(
       { length: 49 },
@@ -371,7 +376,7 @@ describe("a nearly full disk", () => {
     await engine.delete("key-49");
     await engine.compact();
     expect(engine.stats().levels.every(({ bytes }) => bytes === 0)).toBe(true);
-    await leave(20 << 10);
+    await setFreeBytes(20 << 10);
     await expect(engine.delete("key-0")).rejects.toEqual(full);
   });
 
@@ -387,7 +392,7 @@ describe("a nearly full disk", () => {
     };
     await putAll();
     disk.replace("/of-others", new Uint8Array(150 << 10));
-    await expect(putAll()).rejects.toEqual(refusal("DISK_FULL", "reserve"));
+    await expect(putAll()).rejects.toEqual(engineError("DISK_FULL", "reserve"));
   });
 });
 

@@ -16,16 +16,16 @@ import {
   writeRecordHeader,
 } from "../../native-free-engine/wal/record.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
-import { paperTable, versionOf } from "./version-fixture.ts";
+import { fakeTable, versionOf } from "./version-fixture.ts";
 
 export const directory = "/db";
 export const number = 12;
 export const path = "/db/MANIFEST-000012";
 
-export const firstState: ManifestState = {
+export const initialManifestState: ManifestState = {
   databaseId: "00112233445566778899aabbccddeeff",
   hashSeed: 7,
-  version: versionOf([], [paperTable(3, "a", "m")]),
+  version: versionOf([], [fakeTable(3, "a", "m")]),
   nextFile: 13,
   lastSequence: 100,
   logNumber: 5,
@@ -33,39 +33,39 @@ export const firstState: ManifestState = {
 };
 
 /** Edit k adds a table, removes the table of edit k - 1, and increments every counter. */
-export function editOf(k: number): VersionEdit {
-  const added = [{ level: 0, table: paperTable(100 + k, "c", "x") }];
+export function numberedEdit(k: number): VersionEdit {
+  const added = [{ level: 0, table: fakeTable(100 + k, "c", "x") }];
   const removed = k > 1 ? [{ level: 0, number: 99 + k }] : [];
   return { added, removed, nextFile: 13 + k, lastSequence: 100 + k, logNumber: 5 + k };
 }
 
 export function stateAfter(edits: number): ManifestState {
-  let state = firstState;
+  let state = initialManifestState;
   for (let k = 1; k <= edits; k++) {
-    const { lastSequence = 0, logNumber = 0, nextFile = 0, ...edit } = editOf(k);
+    const { lastSequence = 0, logNumber = 0, nextFile = 0, ...edit } = numberedEdit(k);
     const version = applyEdit(state.version, edit);
     state = { ...state, version, lastSequence, logNumber, nextFile };
   }
   return state;
 }
 
-export async function newDisk(): Promise<MemoryDisk> {
+export async function newManifestDisk(): Promise<MemoryDisk> {
   await loadHash();
   const disk = new MemoryDisk({ journal: true });
   disk.makeDirectorySync(directory);
   return disk;
 }
 
-export function create(disk: MemoryDisk): Promise<ManifestWriter> {
-  return ManifestWriter.create({ disk, directory, number, state: firstState });
+export function createTestManifest(disk: MemoryDisk): Promise<ManifestWriter> {
+  return ManifestWriter.create({ disk, directory, number, state: initialManifestState });
 }
 
-export function read(disk: MemoryDisk) {
+export function readTestManifest(disk: MemoryDisk) {
   return readManifest({ disk, directory, number });
 }
 
 /** Encodes arbitrary payloads as a manifest with valid checksums and seals. */
-export function manifestOf(payloads: readonly string[]): Uint8Array {
+export function encodeRawManifest(payloads: readonly string[]): Uint8Array {
   const file: number[] = [];
   const header = new Uint8Array(fileHeaderBytes);
   const fields = { firstSequence: 0, previousNumber: 0, previousEnd: 0 };

@@ -20,7 +20,7 @@ export interface Entry {
 export const path = "/db/000007.sst";
 export const number = 7;
 export const format: TableFormat = { hashSeed: 0x5eed, blockBytes: 512, compression: "none" };
-export const everything = Number.MAX_SAFE_INTEGER;
+export const latestSequence = Number.MAX_SAFE_INTEGER;
 
 export function text(string: string): Uint8Array {
   return new Uint8Array(Buffer.from(string));
@@ -42,14 +42,14 @@ export function newDisk(): MemoryDisk {
   return disk;
 }
 
-export type Built = TableInfo & Pick<BuiltTable, "metadata">;
+export type TestTable = TableInfo & Pick<BuiltTable, "metadata">;
 
-export function build(
+export function buildTable(
   disk: MemoryDisk,
   entries: readonly Entry[],
-  shaped: Partial<TableFormat> = {},
-): Built {
-  const writer = new TableWriter({ disk, path, number, format: { ...format, ...shaped } });
+  overrides: Partial<TableFormat> = {},
+): TestTable {
+  const writer = new TableWriter({ disk, path, number, format: { ...format, ...overrides } });
   for (const { key, value, kind, sequence, expiry } of entries) {
     writer.addFields(key, 0, key.length, value, 0, value.length, kind, sequence, expiry);
   }
@@ -58,22 +58,22 @@ export function build(
 }
 
 /** Returns the offset at which the data blocks end and the table metadata begins. */
-export function dataBytesOf(built: Built): number {
+export function dataBytesOf(built: TestTable): number {
   return built.metadata.offsets.at(-1)!;
 }
 
-export function optionsFor(disk: MemoryDisk, built: Built, cacheBytes = 1 << 20) {
+export function optionsFor(disk: MemoryDisk, built: TestTable, cacheBytes = 1 << 20) {
   const cache = new BlockCache(cacheBytes);
   const options: TableOptions = { disk, path, info: built, hashSeed: format.hashSeed, cache };
   return options;
 }
 
-export function open(disk: MemoryDisk, built: Built, cacheBytes?: number): Table {
+export function open(disk: MemoryDisk, built: TestTable, cacheBytes?: number): Table {
   return Table.open(optionsFor(disk, built, cacheBytes));
 }
 
 /** Returns a mulberry32 generator of integers in [0, below). */
-export function seeded(seed: number): (below: number) => number {
+export function seededIntegers(seed: number): (below: number) => number {
   let state = seed >>> 0;
   return (below) => {
     state = (state + 0x6d2b79f5) >>> 0;

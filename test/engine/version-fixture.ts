@@ -11,7 +11,7 @@ export function key(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-export function paperTable(
+export function fakeTable(
   number: number,
   smallest: string,
   largest: string,
@@ -39,6 +39,6 @@ export function versionOf(...levels: readonly (readonly TableInfo[])[]) {
   return applyEdit(emptyVersion, { added, removed: [] });
 }
 
-export function numbersOf(tables: readonly TableInfo[]): number[] {
+export function fileNumbers(tables: readonly TableInfo[]): number[] {
   return tables.map((table) => table.number);
 }

@@ -13,7 +13,7 @@ afterEach(async () => {
   for (const directory of directories.splice(0)) rmSync(directory, { recursive: true });
 });
 
-export function freshDirectory(): string {
+export function createLevelDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), "everwrite-level-"));
   directories.push(directory);
   return directory;
@@ -22,7 +22,7 @@ export function freshDirectory(): string {
 /** Opens a database at `location`, by default in a new temporary directory. */
 export async function openLevel<K = string, V = string>(
   options: DatabaseOptions<K, V> = {},
-  location = join(freshDirectory(), "db"),
+  location = join(createLevelDirectory(), "db"),
 ): Promise<EverwriteLevel<K, V>> {
   const db = new EverwriteLevel<K, V>(location, options);
   opened.push(db as unknown as EverwriteLevel<never, never>);
@@ -31,7 +31,7 @@ export async function openLevel<K = string, V = string>(
 }
 
 /** Returns the rejection's error code, followed by the cause's code for a failed open. */
-export async function codeOf(failing: Promise<unknown>): Promise<string> {
+export async function levelErrorCode(failing: Promise<unknown>): Promise<string> {
   try {
     await failing;
   } catch (error) {

@@ -2,18 +2,18 @@
 import { describe, expect, test } from "vitest";
 import type { EverwriteIterator } from "../../../native-free-engine/abstract-level/resources.ts";
 import type { EverwriteLevel } from "../../../native-free-engine/level.ts";
-import { codeOf, openLevel } from "./fixture.ts";
+import { levelErrorCode, openLevel } from "./fixture.ts";
 
 /** Exposes the iterator's `cached` count. */
-type Iterating = EverwriteIterator<EverwriteLevel, string, string>;
+type InternalIterator = EverwriteIterator<EverwriteLevel, string, string>;
 
-async function openFour(): Promise<EverwriteLevel> {
+async function openWithFourKeys(): Promise<EverwriteLevel> {
   const db = await openLevel();
   await db.batch().put("a", "0").put("b", "1").put("c", "2").put("d", "3").write();
   return db;
 }
 
-async function openNumbers(count: number): Promise<EverwriteLevel> {
+async function openWithNumberedKeys(count: number): Promise<EverwriteLevel> {
   const db = await openLevel();
   await db.batch(
     Array.from({ length: count }, (_, i) => ({
@@ -27,18 +27,18 @@ async function openNumbers(count: number): Promise<EverwriteLevel> {
 
 describe("highWaterMarkBytes", () => {
   test("ends nextv() once it is exceeded, not when it is met", async () => {
-    const db = await openFour();
-    const taken = async (highWaterMarkBytes: number) => {
+    const db = await openWithFourKeys();
+    const firstBatchKeys = async (highWaterMarkBytes: number) => {
       const iterator = db.iterator({ highWaterMarkBytes });
       const entries = await iterator.nextv(1000);
       await iterator.close();
       return entries.map(([key]) => key).join("");
     };
-    expect(await taken(0)).toBe("a");
-    expect(await taken(1)).toBe("a");
-    expect(await taken(2)).toBe("ab");
-    expect(await taken(Number.POSITIVE_INFINITY)).toBe("a");
-    expect(await taken(100)).toBe("abcd");
+    expect(await firstBatchKeys(0)).toBe("a");
+    expect(await firstBatchKeys(1)).toBe("a");
+    expect(await firstBatchKeys(2)).toBe("ab");
+    expect(await firstBatchKeys(Number.POSITIVE_INFINITY)).toBe("a");
+    expect(await firstBatchKeys(100)).toBe("abcd");
   });
 
   test("counts only keys for keys() and only values for values()", async () => {
@@ -64,15 +64,15 @@ describe("highWaterMarkBytes", () => {
   });
 
   test("does not apply to all()", async () => {
-    const db = await openFour();
+    const db = await openWithFourKeys();
     expect(await db.keys({ highWaterMarkBytes: 0 }).all()).toEqual(["a", "b", "c", "d"]);
   });
 });
 
 describe("prefetching", () => {
   test("begins with the second next(), and again after a seek", async () => {
-    const db = await openFour();
-    const iterator = db.iterator() as Iterating;
+    const db = await openWithFourKeys();
+    const iterator = db.iterator() as InternalIterator;
     expect(await iterator.next()).toEqual(["a", "0"]);
     expect(iterator.cached).toBe(0);
     expect(await iterator.next()).toEqual(["b", "1"]);
@@ -87,21 +87,21 @@ describe("prefetching", () => {
   });
 
   test("stays within the high-water mark", async () => {
-    const db = await openNumbers(500);
-    const aheadWith = async (highWaterMarkBytes: number) => {
-      const iterator = db.iterator({ highWaterMarkBytes }) as Iterating;
+    const db = await openWithNumberedKeys(500);
+    const countPrefetched = async (highWaterMarkBytes: number) => {
+      const iterator = db.iterator({ highWaterMarkBytes }) as InternalIterator;
       await iterator.next();
       await iterator.next();
       const ahead = iterator.cached;
       await iterator.close();
       return ahead;
     };
-    expect(await aheadWith(0)).toBe(0);
-    expect(await aheadWith(60)).toBe(10);
+    expect(await countPrefetched(0)).toBe(0);
+    expect(await countPrefetched(60)).toBe(10);
   });
 
   test("serves nextv() and all() from prefetched entries first", async () => {
-    const db = await openFour();
+    const db = await openWithFourKeys();
     const iterator = db.keys();
     await iterator.next();
     await iterator.next();
@@ -115,7 +115,7 @@ describe("prefetching", () => {
   });
 
   test("does not count entries discarded by a seek toward the limit", async () => {
-    const db = await openNumbers(50);
+    const db = await openWithNumberedKeys(50);
     const iterator = db.keys({ limit: 6 });
     await iterator.next();
     await iterator.next();
@@ -126,75 +126,75 @@ describe("prefetching", () => {
 
 describe("seek", () => {
   test("to a target outside the range ends the iterator until the next seek", async () => {
-    const db = await openFour();
-    const soughtIn = async (options: object, ...targets: readonly string[]) => {
+    const db = await openWithFourKeys();
+    const keyAfterSeeks = async (options: object, ...targets: readonly string[]) => {
       const iterator = db.keys(options);
       for (const target of targets) iterator.seek(target);
       const key = await iterator.next();
       await iterator.close();
       return key;
     };
-    expect(await soughtIn({ gt: "b" }, "a")).toBe(undefined);
-    expect(await soughtIn({ gt: "b" }, "b")).toBe(undefined);
-    expect(await soughtIn({ gt: "b" }, "b", "bb")).toBe("c");
-    expect(await soughtIn({ gte: "b" }, "b")).toBe("b");
-    expect(await soughtIn({ lte: "b" }, "b")).toBe("b");
-    expect(await soughtIn({ lt: "c", reverse: true }, "d")).toBe(undefined);
-    expect(await soughtIn({ lt: "c", reverse: true }, "c")).toBe(undefined);
-    expect(await soughtIn({ lt: "c", reverse: true }, "bb")).toBe("b");
-    expect(await soughtIn({ lte: "c", reverse: true }, "c")).toBe("c");
+    expect(await keyAfterSeeks({ gt: "b" }, "a")).toBe(undefined);
+    expect(await keyAfterSeeks({ gt: "b" }, "b")).toBe(undefined);
+    expect(await keyAfterSeeks({ gt: "b" }, "b", "bb")).toBe("c");
+    expect(await keyAfterSeeks({ gte: "b" }, "b")).toBe("b");
+    expect(await keyAfterSeeks({ lte: "b" }, "b")).toBe("b");
+    expect(await keyAfterSeeks({ lt: "c", reverse: true }, "d")).toBe(undefined);
+    expect(await keyAfterSeeks({ lt: "c", reverse: true }, "c")).toBe(undefined);
+    expect(await keyAfterSeeks({ lt: "c", reverse: true }, "bb")).toBe("b");
+    expect(await keyAfterSeeks({ lte: "c", reverse: true }, "c")).toBe("c");
   });
 });
 
 describe("the event loop", () => {
   /** Returns how many times a 1 ms interval timer fires while `reads` runs. */
-  async function breathsDuring(reads: () => Promise<void>): Promise<number> {
-    let breaths = 0;
-    const timer = setInterval(() => (breaths += 1), 1);
+  async function countTimerTicks(reads: () => Promise<void>): Promise<number> {
+    let ticks = 0;
+    const timer = setInterval(() => (ticks += 1), 1);
     await reads();
     clearInterval(timer);
-    return breaths;
+    return ticks;
   }
 
   test("keeps running during a loop of next() calls", async () => {
-    const db = await openNumbers(20_000);
+    const db = await openWithNumberedKeys(20_000);
     let entries = 0;
-    const breaths = await breathsDuring(async () => {
+    const ticks = await countTimerTicks(async () => {
       const iterator = db.iterator({ highWaterMarkBytes: 2 ** 30 });
       while ((await iterator.next()) !== undefined) entries += 1;
       await iterator.close();
     });
     expect(entries).toBe(20_000);
-    expect(breaths).toBeGreaterThan(3);
+    expect(ticks).toBeGreaterThan(3);
   });
 
   test("keeps running during a loop of seek() and next() calls", async () => {
-    const db = await openNumbers(1000);
+    const db = await openWithNumberedKeys(1000);
     const iterator = db.iterator();
-    const breaths = await breathsDuring(async () => {
+    const ticks = await countTimerTicks(async () => {
       for (let i = 0; i < 20_000; i++) {
         iterator.seek(String(i % 1000).padStart(6, "0"));
         await iterator.next();
       }
     });
-    expect(breaths).toBeGreaterThan(3);
+    expect(ticks).toBeGreaterThan(3);
   });
 
   test("keeps running during clear() and hasMany()", async () => {
-    const db = await openNumbers(20_000);
+    const db = await openWithNumberedKeys(20_000);
     const keys = await db.keys().all();
-    const breaths = await breathsDuring(async () => {
-      expect((await db.hasMany([...keys, "x"])).filter((isThere) => !isThere)).toEqual([false]);
+    const ticks = await countTimerTicks(async () => {
+      expect((await db.hasMany([...keys, "x"])).filter((exists) => !exists)).toEqual([false]);
       await db.clear();
     });
-    expect(breaths).toBeGreaterThan(3);
+    expect(ticks).toBeGreaterThan(3);
     expect(await db.keys({ limit: 1 }).all()).toEqual([]);
   });
 });
 
 describe("closing", () => {
   test("a database closes with iterators in every state", async () => {
-    const db = await openNumbers(300);
+    const db = await openWithNumberedKeys(300);
     const reads: Promise<unknown>[] = [];
     for (let i = 0; i < 50; i++) {
       db.iterator();
@@ -209,20 +209,20 @@ describe("closing", () => {
   });
 
   test("a loop over an iterator ends with LEVEL_ITERATOR_NOT_OPEN", async () => {
-    const db = await openNumbers(3000);
+    const db = await openWithNumberedKeys(3000);
     const iterator = db.iterator({ highWaterMarkBytes: 0 });
     const reading = (async () => {
       while ((await iterator.next()) !== undefined);
     })();
-    const end = codeOf(reading);
+    const end = levelErrorCode(reading);
     await db.close();
     expect(await end).toBe("LEVEL_ITERATOR_NOT_OPEN");
   });
 
   test("closed iterators and snapshots retain no engine memory", async () => {
-    const db = await openNumbers(3000);
-    const open = () => db.getProperty("leveldb.approximate-memory-usage");
-    const before = open();
+    const db = await openWithNumberedKeys(3000);
+    const memoryUsage = () => db.getProperty("leveldb.approximate-memory-usage");
+    const before = memoryUsage();
     for (let i = 0; i < 200; i++) {
       const snapshot = db.snapshot();
       const iterator = db.iterator({ snapshot });
@@ -231,13 +231,13 @@ describe("closing", () => {
       await snapshot.close();
       for await (const key of db.keys()) if (key > "000010") break;
     }
-    expect(open()).toBe(before);
+    expect(memoryUsage()).toBe(before);
   });
 });
 
 describe("abort", () => {
   test("rejects a pending next() or all()", async () => {
-    const db = await openNumbers(20_000);
+    const db = await openWithNumberedKeys(20_000);
     for (const method of ["next", "all"] as const) {
       const controller = new AbortController();
       const iterator = db.iterator({ signal: controller.signal });
@@ -388,7 +388,7 @@ describe("a snapshot", () => {
   });
 
   test("can be closed during a long read", async () => {
-    const db = await openNumbers(5000);
+    const db = await openWithNumberedKeys(5000);
     const keys = await db.keys().all();
     const snapshot = db.snapshot();
     const reading = db.hasMany(keys, { snapshot });

@@ -4,19 +4,23 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
 import { describe, expect, test } from "vitest";
-import { freshDirectory, openLevel } from "./fixture.ts";
+import { createLevelDirectory, openLevel } from "./fixture.ts";
 
-const built = new URL("../../../dist/native-free-engine/level.js", import.meta.url).href;
+const moduleUrl = new URL("../../../dist/native-free-engine/level.js", import.meta.url).href;
 
-interface Ended {
+interface ExitResult {
   readonly code: number | null;
   readonly signal: string | null;
   readonly output: string;
 }
 
 /** Runs `script` in a child process with `EverwriteLevel` and `location` in scope. */
-async function run(script: string, location: string, flags: string[] = []): Promise<Ended> {
-  const source = `import { EverwriteLevel } from "${built}";
+async function runInChild(
+  script: string,
+  location: string,
+  flags: string[] = [],
+): Promise<ExitResult> {
+  const source = `import { EverwriteLevel } from "${moduleUrl}";
     const location = ${JSON.stringify(location)};
     ${script}`;
   const child: ChildProcess = spawn(
@@ -58,8 +62,8 @@ describe("a process exits", () => {
   };
   for (const [name, script] of Object.entries(scripts)) {
     test(name, async () => {
-      const location = join(freshDirectory(), "db");
-      expect(await run(`${script} console.log("done")`, location)).toEqual({
+      const location = join(createLevelDirectory(), "db");
+      expect(await runInChild(`${script} console.log("done")`, location)).toEqual({
         code: 0,
         signal: null,
         output: "done",
@@ -68,14 +72,14 @@ describe("a process exits", () => {
   }
 
   test("with pending writes, and acknowledged writes survive", async () => {
-    const location = join(freshDirectory(), "db");
+    const location = join(createLevelDirectory(), "db");
     const script = `
       const db = new EverwriteLevel(location);
       await db.put("acknowledged", "1");
       for (let i = 0; i < 1000; i++) db.put("pending" + i, "1", { sync: true });
       db.flush();
       process.exit(0);`;
-    expect(await run(script, location)).toEqual({ code: 0, signal: null, output: "" });
+    expect(await runInChild(script, location)).toEqual({ code: 0, signal: null, output: "" });
     const db = await openLevel({}, location);
     expect(await db.get("acknowledged")).toBe("1");
   });
@@ -89,17 +93,17 @@ describe("a second open", () => {
 
   test("in another process fails with LEVEL_LOCKED", async () => {
     const db = await openLevel();
-    const { output } = await run(open, db.location);
+    const { output } = await runInChild(open, db.location);
     expect(output).toBe("LEVEL_DATABASE_NOT_OPEN LEVEL_LOCKED");
     await db.close();
-    expect((await run(open, db.location)).output).toBe("undefined undefined");
+    expect((await runInChild(open, db.location)).output).toBe("undefined undefined");
   });
 
   test("in another thread fails with LEVEL_LOCKED until the first instance closes", async () => {
     const db = await openLevel();
     const script = `
       const { parentPort } = require("node:worker_threads");
-      import(${JSON.stringify(built)}).then(({ EverwriteLevel }) => {
+      import(${JSON.stringify(moduleUrl)}).then(({ EverwriteLevel }) => {
         const db = new EverwriteLevel(${JSON.stringify(db.location)}, { multithreading: true });
         parentPort.on("message", async () => {
           const failure = await db.open().catch((error) => error);
@@ -108,13 +112,13 @@ describe("a second open", () => {
         });
       });`;
     const worker = new Worker(script, { eval: true });
-    const ask = async () => {
+    const openInWorker = async () => {
       worker.postMessage("open");
       return (await once(worker, "message"))[0];
     };
-    expect(await ask()).toBe("LEVEL_LOCKED");
+    expect(await openInWorker()).toBe("LEVEL_LOCKED");
     await db.close();
-    expect(await ask()).toBe("opened");
+    expect(await openInWorker()).toBe("opened");
     await worker.terminate();
     await db.open();
     expect(await db.get("from")).toBe("a thread");
@@ -150,7 +154,7 @@ test("reading, iterating and reopening do not leak memory", async () => {
     for (let i = 0; i < 5; i++) await reopen();
     console.log(used() - before);
     process.exit(0);`;
-  const { output } = await run(script, join(freshDirectory(), "db"), ["--expose-gc"]);
+  const { output } = await runInChild(script, join(createLevelDirectory(), "db"), ["--expose-gc"]);
   const growth = output.split("\n").map(Number);
   expect(growth.length).toBe(2);
   for (const bytes of growth) expect(bytes).toBeLessThan(512 << 10);

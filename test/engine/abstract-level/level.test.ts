@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { openEngine } from "../../../native-free-engine/index.ts";
 import { EverwriteLevel, type LevelError } from "../../../native-free-engine/level.ts";
-import { codeOf, freshDirectory, openLevel } from "./fixture.ts";
+import { createLevelDirectory, levelErrorCode, openLevel } from "./fixture.ts";
 
 describe("location", () => {
   test("must be a non-empty string", () => {
@@ -17,19 +17,19 @@ describe("location", () => {
   });
 
   test("is not normalized", async () => {
-    const location = join(freshDirectory(), "a", "..", "b");
+    const location = join(createLevelDirectory(), "a", "..", "b");
     const db = await openLevel({}, location);
     expect(db.location).toBe(location);
   });
 
   test("is created with its parent directories", async () => {
-    const location = join(freshDirectory(), "beep", "boop");
+    const location = join(createLevelDirectory(), "beep", "boop");
     await openLevel({}, location);
     expect(existsSync(location)).toBe(true);
   });
 
   test("is not created if createIfMissing is false", async () => {
-    const location = join(freshDirectory(), "beep", "boop");
+    const location = join(createLevelDirectory(), "beep", "boop");
     const db = new EverwriteLevel(location, { createIfMissing: false });
     const failure = await db.open().catch((error) => error);
     expect(failure.code).toBe("LEVEL_DATABASE_NOT_OPEN");
@@ -52,7 +52,7 @@ describe("one writer", () => {
   test("a second instance fails with LEVEL_LOCKED until the first closes", async () => {
     const first = await openLevel();
     const second = new EverwriteLevel(first.location, { multithreading: true });
-    expect(await codeOf(second.open())).toBe("LEVEL_DATABASE_NOT_OPEN < LEVEL_LOCKED");
+    expect(await levelErrorCode(second.open())).toBe("LEVEL_DATABASE_NOT_OPEN < LEVEL_LOCKED");
     await first.close();
     await second.open();
     await second.close();
@@ -63,15 +63,15 @@ describe("one writer", () => {
     await writer.put("a", "1");
     const reader = await openLevel({ readOnly: true }, writer.location);
     expect(await reader.get("a")).toBe("1");
-    expect(await codeOf(reader.put("a", "2"))).toBe("LEVEL_READONLY");
+    expect(await levelErrorCode(reader.put("a", "2"))).toBe("LEVEL_READONLY");
   });
 
   test("operations fail after close", async () => {
     const db = await openLevel();
     await db.close();
-    expect(await codeOf(db.flush())).toMatch(/^LEVEL_DATABASE_NOT_OPEN/);
-    expect(await codeOf(db.compactRange("a", "b"))).toMatch(/^LEVEL_DATABASE_NOT_OPEN/);
-    expect(await codeOf(db.approximateSize("a", "b"))).toMatch(/^LEVEL_DATABASE_NOT_OPEN/);
+    expect(await levelErrorCode(db.flush())).toMatch(/^LEVEL_DATABASE_NOT_OPEN/);
+    expect(await levelErrorCode(db.compactRange("a", "b"))).toMatch(/^LEVEL_DATABASE_NOT_OPEN/);
+    expect(await levelErrorCode(db.approximateSize("a", "b"))).toMatch(/^LEVEL_DATABASE_NOT_OPEN/);
     expect(() => db.getProperty("leveldb.stats")).toThrow(/not open/);
   });
 });
@@ -116,7 +116,7 @@ describe("approximateSize and compactRange", () => {
   });
 
   test("wait for the database to open", async () => {
-    const db = new EverwriteLevel(join(freshDirectory(), "db"));
+    const db = new EverwriteLevel(join(createLevelDirectory(), "db"));
     expect(db.status).toBe("opening");
     const results = await Promise.all([db.approximateSize("a", "b"), db.compactRange("a", "b")]);
     expect(results).toEqual([0, undefined]);
@@ -134,12 +134,12 @@ describe("approximateSize and compactRange", () => {
       },
       decode: (key: string) => key,
     };
-    const own = await openLevel({ keyEncoding });
-    await own.approximateSize("a", "b");
-    await own.compactRange("c", "d");
-    const given = await openLevel();
-    await given.approximateSize("e", "f", { keyEncoding });
-    await given.compactRange("g", "h", { keyEncoding });
+    const customEncodingDb = await openLevel({ keyEncoding });
+    await customEncodingDb.approximateSize("a", "b");
+    await customEncodingDb.compactRange("c", "d");
+    const defaultEncodingDb = await openLevel();
+    await defaultEncodingDb.approximateSize("e", "f", { keyEncoding });
+    await defaultEncodingDb.compactRange("g", "h", { keyEncoding });
     expect(seen.join("")).toBe("abcdefgh");
   });
 
@@ -226,13 +226,13 @@ describe("getProperty", () => {
 describe("destroy", () => {
   test("requires a location and accepts a nonexistent one", async () => {
     await expect(EverwriteLevel.destroy("")).rejects.toThrow(TypeError);
-    const absent = join(freshDirectory(), "1", "2");
+    const absent = join(createLevelDirectory(), "1", "2");
     await EverwriteLevel.destroy(absent);
     expect(existsSync(join(absent, ".."))).toBe(false);
   });
 
   test("keeps unrelated files", async () => {
-    const directory = freshDirectory();
+    const directory = createLevelDirectory();
     writeFileSync(join(directory, "foo"), "FOO");
     await EverwriteLevel.destroy(directory);
     expect(readdirSync(directory)).toEqual(["foo"]);
@@ -255,7 +255,7 @@ describe("destroy", () => {
   test("rejects an open database and leaves it usable", async () => {
     const db = await openLevel();
     await db.put("a", "1");
-    expect(await codeOf(EverwriteLevel.destroy(db.location))).toBe("LEVEL_LOCKED");
+    expect(await levelErrorCode(EverwriteLevel.destroy(db.location))).toBe("LEVEL_LOCKED");
     expect(await db.get("a")).toBe("1");
   });
 });
@@ -266,8 +266,8 @@ describe("repair", () => {
   });
 
   test("rejects a nonexistent location", async () => {
-    const absent = join(freshDirectory(), "1", "2");
-    expect(await codeOf(EverwriteLevel.repair(absent))).toMatch(/^LEVEL_/);
+    const absent = join(createLevelDirectory(), "1", "2");
+    expect(await levelErrorCode(EverwriteLevel.repair(absent))).toMatch(/^LEVEL_/);
   });
 
   test("recovers a database with a corrupt CURRENT file", async () => {
@@ -277,7 +277,7 @@ describe("repair", () => {
     await db.put("b", "2");
     await db.close();
     writeFileSync(join(db.location, "CURRENT"), "nonsense");
-    expect(await codeOf(db.open())).toBe("LEVEL_DATABASE_NOT_OPEN < LEVEL_CORRUPTION");
+    expect(await levelErrorCode(db.open())).toBe("LEVEL_DATABASE_NOT_OPEN < LEVEL_CORRUPTION");
     await EverwriteLevel.repair(db.location);
     await db.open();
     expect(await db.iterator().all()).toEqual([
@@ -294,13 +294,15 @@ describe("errors", () => {
     expect(failure.code).toBe("LEVEL_INVALID_KEY");
     expect(failure.cause).toMatchObject({ name: "EngineError", code: "KEY_TOO_LARGE" });
     expect(() => db.getSync("k".repeat(70_000))).toThrow(/limit/);
-    expect(await codeOf(db.iterator({ gt: "k".repeat(70_000) }).next())).toBe("LEVEL_INVALID_KEY");
-    expect(await codeOf(db.put("k", "v", { ttlMs: -1 }))).toBe("LEVEL_INVALID_OPTION");
+    expect(await levelErrorCode(db.iterator({ gt: "k".repeat(70_000) }).next())).toBe(
+      "LEVEL_INVALID_KEY",
+    );
+    expect(await levelErrorCode(db.put("k", "v", { ttlMs: -1 }))).toBe("LEVEL_INVALID_OPTION");
   });
 
   test("name an option that has the wrong type", async () => {
     const options = { cacheSize: "8 MB" as unknown as number };
-    const db = new EverwriteLevel(join(freshDirectory(), "db"), options);
+    const db = new EverwriteLevel(join(createLevelDirectory(), "db"), options);
     const failure = await db.open().catch((error) => error);
     expect(failure.cause.code).toBe("LEVEL_INVALID_OPTION");
     expect(failure.cause.message).toMatch(/cacheBytes/);
@@ -333,7 +335,7 @@ describe("extensions to classic-level", () => {
   test("a checkpoint opens as an independent database", async () => {
     const db = await openLevel();
     await db.put("a", "1");
-    const copy = join(freshDirectory(), "copy");
+    const copy = join(createLevelDirectory(), "copy");
     await db.checkpoint(copy);
     await db.put("a", "2");
     const restored = await openLevel({}, copy);

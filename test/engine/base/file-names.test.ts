@@ -34,7 +34,7 @@ test("a temporary file is recognized only if its base name is an engine file", (
 });
 
 test("non-canonical names are not recognized as engine files", () => {
-  const strangers = [
+  const foreignNames = [
     "",
     "33.sst",
     "0000033.sst",
@@ -55,7 +55,7 @@ test("non-canonical names are not recognized as engine files", () => {
     "lock",
     "٠٠٠٠٣٣.sst",
   ];
-  for (const name of strangers)
+  for (const name of foreignNames)
     expect(parseFileName(name), name).toEqual({ kind: "other", number: 0 });
 });
 

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { checksum, checksumChunkBytes, loadHash } from "../../../native-free-engine/base/hash.ts";
 
 const bytes = new Uint8Array(3 * checksumChunkBytes);
-const grow = vi.spyOn(memoryOfWasm(), "grow");
+const grow = vi.spyOn(wasmMemoryPrototype(), "grow");
 
 afterAll(() => grow.mockRestore());
 
@@ -32,7 +32,7 @@ test("checksums do not grow WebAssembly memory, which would deoptimize compiled 
 });
 
 /** Node's type declarations do not include WebAssembly. */
-function memoryOfWasm(): { grow(pages: number): number } {
+function wasmMemoryPrototype(): { grow(pages: number): number } {
   const { WebAssembly } = globalThis as unknown as {
     WebAssembly: { Memory: { prototype: { grow(pages: number): number } } };
   };

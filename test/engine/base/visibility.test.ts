@@ -25,13 +25,13 @@ interface Version {
 type Sources = readonly (readonly Version[])[];
 
 /** Reference read: the newest version at or below the read sequence, unless deleted or expired. */
-function seenBy(viewer: SnapshotMark, sources: Sources): number | undefined {
+function referenceRead(readPoint: SnapshotMark, sources: Sources): number | undefined {
   for (const source of sources) {
-    const newest = source.find((version) => version.sequence <= viewer.sequence);
+    const newest = source.find((version) => version.sequence <= readPoint.sequence);
     if (newest === undefined) continue;
-    const gone = newest.kind === kindTombstone;
-    const expired = newest.kind === kindExpiring && newest.expiry <= viewer.time;
-    return gone || expired ? undefined : newest.id;
+    const isDeleted = newest.kind === kindTombstone;
+    const expired = newest.kind === kindExpiring && newest.expiry <= readPoint.time;
+    return isDeleted || expired ? undefined : newest.id;
   }
   return undefined;
 }
@@ -64,7 +64,7 @@ const forms = [
   { kind: kindExpiring, expiry: 4 },
 ];
 const times = [1, 3, 5];
-const everything = Number.MAX_SAFE_INTEGER;
+const latestSequence = Number.MAX_SAFE_INTEGER;
 
 /** All histories of one to three versions, at sequences 10, 20 and 30. */
 function histories(): Version[][] {
@@ -98,7 +98,7 @@ const deeperSources: { readonly deeper: boolean; readonly below: readonly Versio
 describe("retention over all short histories and small snapshot sets", () => {
   const sets = snapshotSets();
   /** Visits all 84 × 190 × 3 × 4 combinations. */
-  function each(
+  function forEachCase(
     visit: (
       versions: readonly Version[],
       state: {
@@ -121,32 +121,37 @@ describe("retention over all short histories and small snapshot sets", () => {
   }
 
   test("preserves the result of every snapshot read and future read", () => {
-    each((versions, state, below) => {
+    forEachCase((versions, state, below) => {
       const after = rewrite(versions, state);
-      const later = [state.now, state.now + 1, 9].map((time) => ({ sequence: everything, time }));
-      for (const viewer of [...state.snapshots, ...later]) {
-        const expected = seenBy(viewer, [versions, below]);
-        if (seenBy(viewer, [after, below]) === expected) continue;
-        throw new Error(JSON.stringify({ versions, state, below, viewer, expected, after }));
+      const later = [state.now, state.now + 1, 9].map((time) => ({
+        sequence: latestSequence,
+        time,
+      }));
+      for (const readPoint of [...state.snapshots, ...later]) {
+        const expected = referenceRead(readPoint, [versions, below]);
+        if (referenceRead(readPoint, [after, below]) === expected) continue;
+        throw new Error(
+          JSON.stringify({ versions, state, below, viewer: readPoint, expected, after }),
+        );
       }
     });
   });
 
   test("keeps at most one version between two snapshots, and stores them newest first", () => {
-    each((versions, state) => {
+    forEachCase((versions, state) => {
       const after = rewrite(versions, state);
       const stripes = after.map(
         ({ sequence }) => state.snapshots.filter((mark) => mark.sequence < sequence).length,
       );
-      const falls = stripes.every((stripe, i) => i === 0 || stripe < stripes[i - 1]!);
+      const stripesDescend = stripes.every((stripe, i) => i === 0 || stripe < stripes[i - 1]!);
       const sorted = after.every(({ sequence }, i) => i === 0 || sequence < after[i - 1]!.sequence);
-      if (!falls || !sorted) throw new Error(JSON.stringify({ versions, state, after }));
+      if (!stripesDescend || !sorted) throw new Error(JSON.stringify({ versions, state, after }));
     });
   });
 
   test("stores a sequence number only if an older snapshot is open", () => {
-    each((versions, state) => {
-      const oldest = state.snapshots[0]?.sequence ?? everything;
+    forEachCase((versions, state) => {
+      const oldest = state.snapshots[0]?.sequence ?? latestSequence;
       for (const { sequence } of rewrite(versions, state)) {
         if (sequence === 0 || sequence > oldest) continue;
         throw new Error(JSON.stringify({ versions, state, sequence }));
@@ -155,27 +160,27 @@ describe("retention over all short histories and small snapshot sets", () => {
   });
 
   test("drops deleted and expired versions at the bottom level if no snapshot is open", () => {
-    each((versions, state) => {
+    forEachCase((versions, state) => {
       if (state.deeper || state.snapshots.length > 0) return;
       const { kind, expiry } = versions[0]!;
-      const lives = !isHidden(kind, expiry, state.now);
-      expect(rewrite(versions, state).length, JSON.stringify(versions)).toBe(lives ? 1 : 0);
+      const isVisible = !isHidden(kind, expiry, state.now);
+      expect(rewrite(versions, state).length, JSON.stringify(versions)).toBe(isVisible ? 1 : 0);
     });
   });
 });
 
 test("all reads match the model throughout 300 random histories", () => {
   for (let start = seed; start < seed + 300; start++) {
-    const life = new Life(randomFrom(start));
+    const model = new SingleKeyModel(randomFrom(start));
     for (let step = 0; step < 120; step++) {
-      life.step();
-      expect(life.mistakes(), `seed ${start}, step ${step}`).toEqual([]);
+      model.step();
+      expect(model.findMismatches(), `seed ${start}, step ${step}`).toEqual([]);
     }
   }
 });
 
 /** Models the memtable, tables and snapshots of an engine that holds one key. */
-class Life {
+class SingleKeyModel {
   readonly #random: () => number;
   /** Reference history of all writes, newest first. */
   #written: Version[] = [];
@@ -192,19 +197,20 @@ class Life {
   step(): void {
     const random = this.#random;
     this.#now += pick(random, 2);
-    const dice = pick(random, 10);
-    if (dice < 4) this.#write();
-    else if (dice < 6) this.#snapshots.push({ sequence: this.#sequence, time: this.#now });
-    else if (dice < 7) this.#snapshots.splice(pick(random, this.#snapshots.length + 1), 1);
-    else if (dice < 8) this.#job(0, 1);
+    const choice = pick(random, 10);
+    if (choice < 4) this.#write();
+    else if (choice < 6) this.#snapshots.push({ sequence: this.#sequence, time: this.#now });
+    else if (choice < 7) this.#snapshots.splice(pick(random, this.#snapshots.length + 1), 1);
+    else if (choice < 8) this.#rewriteSources(0, 1);
     else this.#compact();
   }
 
   /** Returns the read points at which the sources disagree with the reference history. */
-  mistakes(): unknown[] {
+  findMismatches(): unknown[] {
     const now = { sequence: this.#sequence, time: this.#now };
     return [...this.#snapshots, now].filter(
-      (viewer) => seenBy(viewer, this.#sources) !== seenBy(viewer, [this.#written]),
+      (readPoint) =>
+        referenceRead(readPoint, this.#sources) !== referenceRead(readPoint, [this.#written]),
     );
   }
 
@@ -222,11 +228,11 @@ class Life {
     const tables = this.#sources.length - 1;
     if (tables < 1) return;
     const from = 1 + pick(this.#random, tables);
-    this.#job(from, from + 1 + pick(this.#random, tables - from + 1));
+    this.#rewriteSources(from, from + 1 + pick(this.#random, tables - from + 1));
   }
 
   /** Rewrites sources [from, to) into one. */
-  #job(from: number, to: number): void {
+  #rewriteSources(from: number, to: number): void {
     const isFlush = from === 0;
     const deeper = isFlush || this.#sources.slice(to).some((source) => source.length > 0);
     const inputs = this.#sources.slice(from, to).flat();
@@ -244,7 +250,7 @@ describe("an entry", () => {
   });
 
   test("without an expiry is hidden only if it is a tombstone", () => {
-    expect(isHidden(kindValue, 0, everything)).toBe(false);
+    expect(isHidden(kindValue, 0, latestSequence)).toBe(false);
     expect(isHidden(kindTombstone, 0, 0)).toBe(true);
   });
 });

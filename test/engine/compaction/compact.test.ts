@@ -8,7 +8,7 @@ import { openWithEnv } from "../../../native-free-engine/open.ts";
 import type { EngineTuning } from "../../../native-free-engine/options.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
-import { seeded } from "../table-fixture.ts";
+import { seededIntegers } from "../table-fixture.ts";
 
 function open(
   disk: MemoryDisk,
@@ -17,8 +17,8 @@ function open(
   options: EngineOptions = {},
 ) {
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
-  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  return openWithEnv(world, "/db", options, { memoryBytes: 1 << 26, newIdentity, tuning });
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
+  return openWithEnv(env, "/db", options, { memoryBytes: 1 << 26, newIdentity, tuning });
 }
 
 test("compaction drops old versions after their snapshots close", async () => {
@@ -115,7 +115,7 @@ test("a database that packing makes smaller than its cache stays packed", async 
 });
 
 test("values of any length and compressibility survive repeated compactions", async () => {
-  const random = seeded(8);
+  const random = seededIntegers(8);
   const lengths = [20, 900, 4080, 30_000, 65_480, 65_503, 65_510, 65_519, 65_530, 70_000];
   const values = lengths.flatMap((length) =>
     [0, 1, 2].map((noise) => {

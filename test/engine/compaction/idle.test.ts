@@ -13,9 +13,9 @@ function open(
   disk: MemoryDisk,
   clock: ModelClock,
   tuning: Partial<EngineTuning> = {},
-  change: Partial<Workers> = {},
+  overrides: Partial<Workers> = {},
 ) {
-  const workers = { ...inlineWorkers(disk, clock), ...change };
+  const workers = { ...inlineWorkers(disk, clock), ...overrides };
   const context = {
     memoryBytes: 1 << 26,
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
@@ -27,34 +27,34 @@ function open(
 test("idle compaction starts after writes stop, not in the gap between two flushes", async () => {
   const clock = new ModelClock();
   const engine = await open(new MemoryDisk(), clock);
-  const merges = () => engine.stats().compactions + engine.stats().trivialMoves;
+  const compactionCount = () => engine.stats().compactions + engine.stats().trivialMoves;
   // Filling a memtable takes about 60 puts, or three times `idleMs`.
   for (let i = 0; i < 200; i++) {
     await engine.put(`key-${i % 50}`, value);
     await clock.sleep(idleMs / 20);
   }
   expect(engine.stats().flushes).toBeGreaterThan(2);
-  expect(merges()).toBe(0);
+  expect(compactionCount()).toBe(0);
   await clock.sleep(20 * idleMs);
   while (engine.stats().backgroundJobs > 0) await clock.sleep(idleMs);
-  expect(merges()).toBeGreaterThan(0);
+  expect(compactionCount()).toBeGreaterThan(0);
   expect(engine.stats().levels[0]?.tables).toBe(0);
   await engine.close();
 });
 
-for (const [place, isParallel, most] of [
+for (const [mode, isParallel, concurrency] of [
   ["with inline workers", false, 1],
   ["with worker threads", true, 2],
 ] as const) {
-  test(`${place}, subcompactions run ${most} at a time`, async () => {
+  test(`${mode}, subcompactions run ${concurrency} at a time`, async () => {
     const disk = new MemoryDisk();
     const clock = new ModelClock();
     const inner = inlineWorkers(disk, clock);
     let running = 0;
-    let runningMost = 0;
+    let peakRunning = 0;
     const run: Workers["run"] = async (job) => {
       if (job.kind === "flush") return inner.run(job);
-      runningMost = Math.max(runningMost, ++running);
+      peakRunning = Math.max(peakRunning, ++running);
       return inner.run(job).finally(() => running--);
     };
     const limits = { l0Trigger: 8, l0SlowAt: 16, l0StopAt: 32, baseBytes: 1 << 20, growth: 10 };
@@ -62,7 +62,7 @@ for (const [place, isParallel, most] of [
     const engine = await open(disk, clock, tuning, { isParallel, run });
     for (let i = 0; i < 200; i++) await engine.put(`key-${i}`, value);
     while (engine.stats().compactions === 0) await clock.sleep(idleMs);
-    expect(runningMost).toBe(most);
+    expect(peakRunning).toBe(concurrency);
     await engine.close();
   });
 }

@@ -7,7 +7,14 @@ import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { isEngineError } from "../../../native-free-engine/errors.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
-import { compactionJob, entriesOf, flushJob, newDisk, put, run } from "../job-fixture.ts";
+import {
+  compactionJob,
+  flushJob,
+  newCountingDisk,
+  put,
+  readTableEntries,
+  runJobSync,
+} from "../job-fixture.ts";
 
 beforeAll(async () => {
   await loadHash();
@@ -18,10 +25,10 @@ describe("a failed job", () => {
   const operations = Array.from({ length: 400 }, (_, i) => put(`key ${1000 + i}`, `value ${i}`));
 
   /** Returns a disk with two tables and a job that compacts them into several outputs. */
-  function scene() {
-    const disk = newDisk();
-    const older = run(disk, flushJob(operations));
-    const newer = run(disk, flushJob(operations, { number: 2, firstSequence: 500_000 }));
+  function setUpCompaction() {
+    const disk = newCountingDisk();
+    const older = runJobSync(disk, flushJob(operations));
+    const newer = runJobSync(disk, flushJob(operations, { number: 2, firstSequence: 500_000 }));
     return { disk, job: compactionJob([newer.tables, older.tables], { tableBytes: 4000 }) };
   }
 
@@ -29,25 +36,25 @@ describe("a failed job", () => {
     test(`cleans up after ${fault} at any operation and can be retried`, () => {
       for (const kind of ["flush", "compaction"] as const) {
         for (let operation = 1; ; operation++) {
-          const { disk, job: compaction } = scene();
+          const { disk, job: compaction } = setUpCompaction();
           const files = disk.files();
           const job = kind === "flush" ? flushJob(operations, { number: 3 }) : compaction;
           disk.failAt(disk.operations + operation, fault);
-          const planned = disk.operations + operation;
+          const faultIndex = disk.operations + operation;
           let failure: unknown;
           try {
-            run(disk, job);
+            runJobSync(disk, job);
           } catch (error) {
             failure = error;
           }
           expect(disk.openFiles, `operation ${operation}`).toBe(0);
-          if (disk.operations < planned) break;
+          if (disk.operations < faultIndex) break;
           // The job can succeed after a short write if space is available for the remainder.
           if (failure === undefined) continue;
           expect(failure).toMatchObject({ code: fault });
           expect(disk.files(), `operation ${operation}`).toEqual(files);
           disk.heal();
-          expect(run(disk, job).entriesOut).toBe(400);
+          expect(runJobSync(disk, job).entriesOut).toBe(400);
         }
       }
     });
@@ -55,25 +62,25 @@ describe("a failed job", () => {
 
   test("cleans up after a read error", () => {
     for (let read = 1; ; read++) {
-      const { disk, job } = scene();
+      const { disk, job } = setUpCompaction();
       const files = disk.files();
-      const planned = disk.reads + read;
-      disk.failReadAt(planned, "EIO");
+      const faultIndex = disk.reads + read;
+      disk.failReadAt(faultIndex, "EIO");
       let failure: unknown;
       try {
-        run(disk, job);
+        runJobSync(disk, job);
       } catch (error) {
         failure = error;
       }
       expect(disk.openFiles, `read ${read}`).toBe(0);
-      if (disk.reads < planned) break;
+      if (disk.reads < faultIndex) break;
       expect(failure).toMatchObject({ code: "IO" });
       expect(disk.files()).toEqual(files);
     }
   });
 
   test("names the corrupt input table and cleans up", () => {
-    const { disk, job } = scene();
+    const { disk, job } = setUpCompaction();
     const files = disk.files();
     const path = "/db/000001.sst";
     const intact = disk.bytesOf(path);
@@ -83,7 +90,7 @@ describe("a failed job", () => {
       disk.replace(path, damaged);
       let failure: unknown;
       try {
-        run(disk, job);
+        runJobSync(disk, job);
       } catch (error) {
         failure = error;
       }
@@ -95,29 +102,29 @@ describe("a failed job", () => {
   });
 
   test("reports an unsorted run as CORRUPTION and leaves no output", () => {
-    const { disk } = scene();
+    const { disk } = setUpCompaction();
     const [first, second] = ["a", "b"].map((key, i) =>
-      run(disk, flushJob([put(key)], { number: 10 + i })),
+      runJobSync(disk, flushJob([put(key)], { number: 10 + i })),
     );
     const files = disk.files();
     const job = compactionJob([[...second!.tables, ...first!.tables]]);
     const refused = expect.objectContaining({ code: "CORRUPTION" });
-    expect(() => run(disk, job)).toThrow(refused);
+    expect(() => runJobSync(disk, job)).toThrow(refused);
     expect(disk.files()).toEqual(files);
     expect(disk.openFiles).toBe(0);
   });
 
   test("names the missing input table", () => {
-    const { disk, job } = scene();
+    const { disk, job } = setUpCompaction();
     disk.removeSync("/db/000001.sst");
-    expect(() => run(disk, job)).toThrow(/000001\.sst/);
+    expect(() => runJobSync(disk, job)).toThrow(/000001\.sst/);
     expect(disk.openFiles).toBe(0);
   });
 });
 
 describe("inline workers", () => {
   test("yield to the event loop between time slices and write every entry", async () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     const operations = Array.from({ length: 5000 }, (_, i) => put(`key ${i}`, "value"));
     let elapsed = 0;
     let turns = 0;
@@ -132,13 +139,13 @@ describe("inline workers", () => {
     const workers = inlineWorkers(disk, clock);
     const { tables } = await workers.run(flushJob(operations));
     expect(turns).toBeGreaterThan(2);
-    run(disk, flushJob(operations, { number: 2 }));
-    expect(entriesOf(disk, tables[0]!)).toHaveLength(5000);
+    runJobSync(disk, flushJob(operations, { number: 2 }));
+    expect(readTableEntries(disk, tables[0]!)).toHaveLength(5000);
     await workers.close();
   });
 
   test("reject with the job's error", async () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     disk.failAt(disk.operations + 1, "EIO");
     const clock = { now: () => 0, elapsed: () => 0, sleep: () => Promise.resolve() };
     const running = inlineWorkers(disk, clock).run(flushJob([put("a")]));

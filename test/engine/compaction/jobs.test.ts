@@ -27,18 +27,18 @@ import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { pick, randomBytes, randomFrom, seed } from "../../support/random.ts";
 import { keyAt, valueAt } from "../array-cursor.ts";
 import {
+  buildArena,
   compactionJob,
   del,
-  entriesOf,
-  filled,
   flushJob,
-  newDisk,
+  newCountingDisk,
   type Operation,
   openTable,
   put,
-  run,
+  readTableEntries,
+  runJobSync,
 } from "../job-fixture.ts";
-import { type Entry, everything, text } from "../table-fixture.ts";
+import { type Entry, latestSequence, text } from "../table-fixture.ts";
 
 beforeAll(async () => {
   await loadHash();
@@ -46,8 +46,8 @@ beforeAll(async () => {
 });
 
 /** Scans the runs at a read point and checks that a reverse scan returns the same entries. */
-function shownTo(
-  viewer: SnapshotMark,
+function scanRuns(
+  readPoint: SnapshotMark,
   disk: MemoryDisk,
   runs: readonly (readonly TableInfo[])[],
 ): string[] {
@@ -63,23 +63,23 @@ function shownTo(
     });
     return new LevelIterator(run, { skip: 0, mayRead: () => true });
   });
-  const read = (walk: ForwardMergingIterator | ReverseMergingIterator): string[] => {
-    const shown: string[] = [];
-    for (walk.start(); walk.state === atEntry; walk.next()) {
-      const key = Buffer.from(keyAt(walk.current)).toString("hex");
-      shown.push(`${key}=${Buffer.from(valueAt(walk.current)).toString()}`);
+  const read = (iterator: ForwardMergingIterator | ReverseMergingIterator): string[] => {
+    const entries: string[] = [];
+    for (iterator.start(); iterator.state === atEntry; iterator.next()) {
+      const key = Buffer.from(keyAt(iterator.current)).toString("hex");
+      entries.push(`${key}=${Buffer.from(valueAt(iterator.current)).toString()}`);
     }
-    return shown;
+    return entries;
   };
-  const forward = cursors.length === 0 ? [] : read(new ForwardMergingIterator(cursors, viewer));
-  const backward = cursors.length === 0 ? [] : read(new ReverseMergingIterator(cursors, viewer));
+  const forward = cursors.length === 0 ? [] : read(new ForwardMergingIterator(cursors, readPoint));
+  const backward = cursors.length === 0 ? [] : read(new ReverseMergingIterator(cursors, readPoint));
   for (const cursor of cursors) cursor.close();
   for (const table of opened) table.release();
   expect(backward.reverse()).toEqual(forward);
   return forward;
 }
 
-function summary(entries: readonly Entry[]): string[] {
+function formatEntries(entries: readonly Entry[]): string[] {
   return entries.map(({ key, value, kind }) => {
     const name = Buffer.from(key).toString();
     return kind === kindTombstone ? `-${name}` : `${name}=${Buffer.from(value).toString()}`;
@@ -104,12 +104,12 @@ describe("a flush", () => {
         newest.set(Buffer.from(key).toString("hex"), operation);
         return operation;
       });
-      const disk = newDisk();
-      const result = run(disk, flushJob(operations));
+      const disk = newCountingDisk();
+      const result = runJobSync(disk, flushJob(operations));
       const expected = [...newest.values()]
         .sort((a, b) => compare(a.key, b.key))
         .map((one) => ({ ...one, sequence: 0 }));
-      expect(entriesOf(disk, result.tables[0]!), `seed ${start}`).toEqual(expected);
+      expect(readTableEntries(disk, result.tables[0]!), `seed ${start}`).toEqual(expected);
       expect(result.entriesIn).toBe(operations.length);
       expect(result.entriesOut).toBe(expected.length);
       expect(disk.openFiles).toBe(0);
@@ -117,46 +117,52 @@ describe("a flush", () => {
   });
 
   test("keeps tombstones and converts expired entries to tombstones", () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     const operations = [put("a", "1"), del("a"), put("b", "2", 10), put("c", "3", 11)];
-    const { tables } = run(disk, flushJob(operations, { now: 10 }));
-    expect(summary(entriesOf(disk, tables[0]!))).toEqual(["-a", "-b", "c=3"]);
+    const { tables } = runJobSync(disk, flushJob(operations, { now: 10 }));
+    expect(formatEntries(readTableEntries(disk, tables[0]!))).toEqual(["-a", "-b", "c=3"]);
   });
 
   test("keeps an old version that a snapshot needs", () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     const operations = [put("k", "old"), put("k", "seen"), put("k", "new")];
-    const { offsets } = filled(operations, { firstSequence: 1000 });
+    const { offsets } = buildArena(operations, { firstSequence: 1000 });
     const snapshots = [{ sequence: 1000 + offsets[1]!, time: 0 }];
-    const { tables } = run(disk, flushJob(operations, { snapshots }));
-    const kept = entriesOf(disk, tables[0]!);
-    expect(summary(kept)).toEqual(["k=new", "k=seen"]);
+    const { tables } = runJobSync(disk, flushJob(operations, { snapshots }));
+    const kept = readTableEntries(disk, tables[0]!);
+    expect(formatEntries(kept)).toEqual(["k=new", "k=seen"]);
     expect(kept.map(({ sequence }) => sequence)).toEqual([1000 + offsets[2]!, 0]);
   });
 
   test("of an empty memtable creates no file", () => {
-    const disk = newDisk();
-    expect(run(disk, flushJob([]))).toMatchObject({ tables: [], entriesIn: 0, entriesOut: 0 });
+    const disk = newCountingDisk();
+    expect(runJobSync(disk, flushJob([]))).toMatchObject({
+      tables: [],
+      entriesIn: 0,
+      entriesOut: 0,
+    });
     expect(disk.files()).toEqual([]);
     expect(disk.openFiles).toBe(0);
   });
 
   test("yields at least once every 1,000 entries", () => {
     const operations = Array.from({ length: 5000 }, (_, i) => put(`key ${i}`));
-    const steps = [...flush(newDisk(), flushJob(operations))];
+    const steps = [...flush(newCountingDisk(), flushJob(operations))];
     expect(steps.length).toBeGreaterThanOrEqual(5);
   });
 
   test("syncs the table's contents before returning", () => {
-    const disk = newDisk();
-    const { tables } = run(disk, flushJob([put("a", "1")]));
+    const disk = newCountingDisk();
+    const { tables } = runJobSync(disk, flushJob([put("a", "1")]));
     disk.syncDirectorySync("/db");
-    expect(summary(entriesOf(disk.crash({ survival: 0 }), tables[0]!))).toEqual(["a=1"]);
+    expect(formatEntries(readTableEntries(disk.crash({ survival: 0 }), tables[0]!))).toEqual([
+      "a=1",
+    ]);
   });
 });
 
 /** Flushes two to five random memtables. Returns the runs, newest first, and random snapshots. */
-function randomPast(random: () => number, disk: MemoryDisk) {
+function flushRandomRuns(random: () => number, disk: MemoryDisk) {
   const snapshots: SnapshotMark[] = [];
   const runs: TableInfo[][] = [];
   let firstSequence = 1000;
@@ -168,13 +174,13 @@ function randomPast(random: () => number, disk: MemoryDisk) {
       const value = randomBytes(random, kind === kindTombstone ? 0 : pick(random, 40));
       return { key, value, kind, expiry: kind === kindExpiring ? 1 + pick(random, 60) : 0 };
     });
-    const { offsets, end } = filled(operations, { firstSequence });
+    const { offsets, end } = buildArena(operations, { firstSequence });
     for (const offset of offsets) {
       if (pick(random, 40) > 0) continue;
       snapshots.push({ sequence: firstSequence + offset, time: pick(random, 60) });
     }
     const fields = { number: 1 + i, firstSequence, snapshots: [...snapshots], now: i };
-    runs.unshift([...run(disk, flushJob(operations, fields)).tables]);
+    runs.unshift([...runJobSync(disk, flushJob(operations, fields)).tables]);
     firstSequence += end;
   }
   return { runs, snapshots };
@@ -184,22 +190,22 @@ describe("a compaction", () => {
   test("preserves the result of every read and counts every entry", () => {
     for (let start = seed; start < seed + 30; start++) {
       const random = randomFrom(start);
-      const disk = newDisk();
-      const { runs, snapshots } = randomPast(random, disk);
+      const disk = newCountingDisk();
+      const { runs, snapshots } = flushRandomRuns(random, disk);
       // The oldest runs may be left out of the compaction to act as deeper levels.
       const inputs = runs.slice(0, 1 + pick(random, runs.length));
       const below = runs.slice(inputs.length);
-      const alive = snapshots.filter(() => pick(random, 3) > 0);
+      const openSnapshots = snapshots.filter(() => pick(random, 3) > 0);
       const now = 20 + pick(random, 50);
-      const deeper = ascending(below.flat());
+      const deeper = coalesceRanges(below.flat());
       const tableBytes = 1 + pick(random, 4000);
-      const state = { snapshots: alive, now, deeper, tableBytes };
-      const result = run(disk, compactionJob(inputs, state));
+      const state = { snapshots: openSnapshots, now, deeper, tableBytes };
+      const result = runJobSync(disk, compactionJob(inputs, state));
       expect(disk.openFiles, `seed ${start}`).toBe(0);
-      const later = [now, now + 1, 99].map((time) => ({ sequence: everything, time }));
-      for (const viewer of [...alive, ...later]) {
-        const before = shownTo(viewer, disk, [...inputs, ...below]);
-        const after = shownTo(viewer, disk, [result.tables, ...below]);
+      const later = [now, now + 1, 99].map((time) => ({ sequence: latestSequence, time }));
+      for (const readPoint of [...openSnapshots, ...later]) {
+        const before = scanRuns(readPoint, disk, [...inputs, ...below]);
+        const after = scanRuns(readPoint, disk, [result.tables, ...below]);
         expect(after, `seed ${start}`).toEqual(before);
       }
       const countIn = inputs.flat().reduce((sum, table) => sum + table.entries, 0);
@@ -217,16 +223,17 @@ describe("a compaction", () => {
   test("writes the same entries with and without subcompactions", () => {
     for (let start = seed; start < seed + 30; start++) {
       const random = randomFrom(start);
-      const disk = newDisk();
-      const { runs, snapshots } = randomPast(random, disk);
+      const disk = newCountingDisk();
+      const { runs, snapshots } = flushRandomRuns(random, disk);
       const state = { snapshots, now: 30, tableBytes: 1 + pick(random, 4000) };
-      const whole = run(disk, compactionJob(runs, state));
+      const whole = runJobSync(disk, compactionJob(runs, state));
       const count = 1 + pick(random, 5);
       const parts = Array.from({ length: count }, (_, index) => {
         const numbers = Array.from({ length: 100 }, (_, i) => 1000 * (1 + index) + i);
-        return run(disk, compactionJob(runs, { ...state, numbers, part: { index, count } }));
+        return runJobSync(disk, compactionJob(runs, { ...state, numbers, part: { index, count } }));
       });
-      const all = (tables: readonly TableInfo[]) => tables.flatMap((one) => entriesOf(disk, one));
+      const all = (tables: readonly TableInfo[]) =>
+        tables.flatMap((one) => readTableEntries(disk, one));
       const got = all(parts.flatMap(({ tables }) => tables));
       expect(got, `seed ${start}`).toEqual(all(whole.tables));
       expect(parts.reduce((sum, part) => sum + part.entriesIn, 0)).toBe(whole.entriesIn);
@@ -235,16 +242,16 @@ describe("a compaction", () => {
   });
 
   test("splits output at the target size, never between versions of one key", () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     const operations = Array.from({ length: 2000 }, (_, i) =>
       put(`key ${String(i % 500).padStart(4, "0")}`, `value ${i} ${"x".repeat(40)}`),
     );
-    const { offsets } = filled(operations, { firstSequence: 1000 });
+    const { offsets } = buildArena(operations, { firstSequence: 1000 });
     const snapshots = [499, 999, 1499].map((i) => ({ sequence: 1000 + offsets[i]!, time: 0 }));
-    const flushed = run(disk, flushJob(operations, { snapshots }));
+    const flushed = runJobSync(disk, flushJob(operations, { snapshots }));
     expect(flushed.entriesOut).toBe(2000);
     const tableBytes = 20_000;
-    const result = run(disk, compactionJob([flushed.tables], { snapshots, tableBytes }));
+    const result = runJobSync(disk, compactionJob([flushed.tables], { snapshots, tableBytes }));
     expect(result.tables.length).toBeGreaterThan(5);
     for (const [i, table] of result.tables.entries()) {
       // Allow 10%: four versions of a key take about 300 bytes, and metadata size is estimated.
@@ -258,90 +265,93 @@ describe("a compaction", () => {
   });
 
   test("writes all remaining entries to the last table when file numbers run out", () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     const operations = Array.from({ length: 500 }, (_, i) => put(`key ${1000 + i}`, "value"));
-    const flushed = run(disk, flushJob(operations));
+    const flushed = runJobSync(disk, flushJob(operations));
     const job = compactionJob([flushed.tables], { tableBytes: 800, numbers: [100, 101, 102] });
-    const [first, second, last] = run(disk, job).tables;
+    const [first, second, last] = runJobSync(disk, job).tables;
     expect(second!.bytes).toBeLessThan(2 * first!.bytes);
     expect(first!.entries + second!.entries + last!.entries).toBe(500);
   });
 
   test("keeps only the tombstones that overlap a deeper level", () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     const keys = ["a", "b", "c", "d", "e", "f"];
-    const { tables } = run(disk, flushJob(keys.map(del)));
+    const { tables } = runJobSync(disk, flushJob(keys.map(del)));
     const deeper = [
       { smallest: text("aa"), largest: text("b") },
       { smallest: text("d"), largest: text("e") },
     ];
-    const result = run(disk, compactionJob([tables], { deeper }));
-    expect(summary(entriesOf(disk, result.tables[0]!))).toEqual(["-b", "-d", "-e"]);
+    const result = runJobSync(disk, compactionJob([tables], { deeper }));
+    expect(formatEntries(readTableEntries(disk, result.tables[0]!))).toEqual(["-b", "-d", "-e"]);
   });
 
   test("keeps values intact when one output block spans megabytes of dropped input", () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     const names = Array.from({ length: 8000 }, (_, i) => `k${String(i).padStart(5, "0")}`);
     const kept = (i: number): boolean => i % 100 === 7;
     const value = (name: string, i: number): string => name.repeat(kept(i) ? 1 : 60);
-    const older = run(disk, flushJob(names.map((name, i) => put(name, value(name, i)))));
-    const gone = names.filter((_, i) => !kept(i)).map(del);
-    const newer = run(disk, flushJob(gone, { number: 2, firstSequence: 9_000_000 }));
-    const result = run(disk, compactionJob([newer.tables, older.tables]));
+    const older = runJobSync(disk, flushJob(names.map((name, i) => put(name, value(name, i)))));
+    const deletions = names.filter((_, i) => !kept(i)).map(del);
+    const newer = runJobSync(disk, flushJob(deletions, { number: 2, firstSequence: 9_000_000 }));
+    const result = runJobSync(disk, compactionJob([newer.tables, older.tables]));
     expect(older.bytesWritten).toBeGreaterThan(2 << 20);
     expect(result.tables).toHaveLength(1);
-    expect(summary(entriesOf(disk, result.tables[0]!))).toEqual(
+    expect(formatEntries(readTableEntries(disk, result.tables[0]!))).toEqual(
       names.filter((_, i) => kept(i)).map((name) => `${name}=${name}`),
     );
   });
 
   test("handles the empty key", () => {
-    const disk = newDisk();
-    const older = run(disk, flushJob([put("", "old"), put("\0", "zero")]));
-    const newer = run(disk, flushJob([put("", "new")], { number: 2, firstSequence: 5000 }));
-    const { tables } = run(disk, compactionJob([newer.tables, older.tables]));
-    expect(summary(entriesOf(disk, tables[0]!))).toEqual(["=new", "\0=zero"]);
+    const disk = newCountingDisk();
+    const older = runJobSync(disk, flushJob([put("", "old"), put("\0", "zero")]));
+    const newer = runJobSync(disk, flushJob([put("", "new")], { number: 2, firstSequence: 5000 }));
+    const { tables } = runJobSync(disk, compactionJob([newer.tables, older.tables]));
+    expect(formatEntries(readTableEntries(disk, tables[0]!))).toEqual(["=new", "\0=zero"]);
   });
 
   test("that drops every entry creates no file", () => {
-    const disk = newDisk();
-    const older = run(disk, flushJob([put("a", "1"), put("b", "2")]));
-    const newer = run(disk, flushJob([del("a"), del("b")], { number: 2, firstSequence: 5000 }));
-    const result = run(disk, compactionJob([newer.tables, older.tables]));
+    const disk = newCountingDisk();
+    const older = runJobSync(disk, flushJob([put("a", "1"), put("b", "2")]));
+    const newer = runJobSync(
+      disk,
+      flushJob([del("a"), del("b")], { number: 2, firstSequence: 5000 }),
+    );
+    const result = runJobSync(disk, compactionJob([newer.tables, older.tables]));
     expect(result).toMatchObject({ tables: [], entriesIn: 4, entriesOut: 0, bytesWritten: 0 });
     expect(disk.files()).toEqual(["/db/000001.sst", "/db/000002.sst"]);
   });
 
   test("syncs its outputs and gives them the sequence range of its inputs", () => {
-    const disk = newDisk();
-    const older = run(disk, flushJob([put("a", "1")]));
-    const newer = run(disk, flushJob([put("b", "2")], { number: 2, firstSequence: 5000 }));
-    const { tables } = run(disk, compactionJob([newer.tables, older.tables]));
+    const disk = newCountingDisk();
+    const older = runJobSync(disk, flushJob([put("a", "1")]));
+    const newer = runJobSync(disk, flushJob([put("b", "2")], { number: 2, firstSequence: 5000 }));
+    const { tables } = runJobSync(disk, compactionJob([newer.tables, older.tables]));
     expect(tables[0]).toMatchObject({
       minSequence: 1000,
       maxSequence: newer.tables[0]!.maxSequence,
     });
     disk.syncDirectorySync("/db");
-    expect(entriesOf(disk.crash({ survival: 0 }), tables[0]!)).toHaveLength(2);
+    expect(readTableEntries(disk.crash({ survival: 0 }), tables[0]!)).toHaveLength(2);
   });
 
   test("holds one table of a run open at a time", () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     const operations = Array.from({ length: 500 }, (_, i) => put(`key ${1000 + i}`, "value"));
-    const flushed = run(disk, flushJob(operations));
-    const { tables } = run(disk, compactionJob([flushed.tables], { tableBytes: 800 }));
+    const flushed = runJobSync(disk, flushJob(operations));
+    const { tables } = runJobSync(disk, compactionJob([flushed.tables], { tableBytes: 800 }));
     expect(tables.length).toBeGreaterThan(8);
     const numbers = Array.from({ length: 100 }, (_, i) => 500 + i);
-    disk.openFilesMost = 0;
+    disk.peakOpenFiles = 0;
     const half = tables.length >> 1;
-    run(disk, compactionJob([tables.slice(0, half), tables.slice(half)], { numbers }));
+    runJobSync(disk, compactionJob([tables.slice(0, half), tables.slice(half)], { numbers }));
     // One table from each of the two runs, plus the output.
-    expect(disk.openFilesMost).toBe(3);
+    expect(disk.peakOpenFiles).toBe(3);
   });
 });
 
 /** Sorts ranges and merges overlapping ones, as `CompactionJob.deeper` requires. */
-function ascending(ranges: readonly KeyRange[]): KeyRange[] {
+function coalesceRanges(ranges: readonly KeyRange[]): KeyRange[] {
   const joined: KeyRange[] = [];
   for (const range of [...ranges].sort((a, b) => compare(a.smallest, b.smallest))) {
     const last = joined.at(-1);

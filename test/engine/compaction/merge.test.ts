@@ -25,7 +25,7 @@ import { BlockColumns } from "../../../native-free-engine/sstable/block-columns.
 import { seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
 import { ArrayCursor, keyAt, valueAt } from "../array-cursor.ts";
-import { type Entry, entry, everything, seeded, text } from "../table-fixture.ts";
+import { type Entry, entry, latestSequence, seededIntegers, text } from "../table-fixture.ts";
 
 type Random = (below: number) => number;
 
@@ -64,44 +64,44 @@ function withoutSequences(source: readonly Entry[]): Entry[] {
 }
 
 /** Reference scan: returns the entries visible at a read point, in key order. */
-function shownBy(sight: ReadPoint, sources: readonly (readonly Entry[])[]): Entry[] {
+function referenceScan(readPoint: ReadPoint, sources: readonly (readonly Entry[])[]): Entry[] {
   const keys = new Map(sources.flat().map(({ key }) => [Buffer.from(key).toString("hex"), key]));
   const shown: Entry[] = [];
   for (const key of [...keys.values()].sort(compare)) {
     for (const source of sources) {
       const versions = source.filter((one) => compare(one.key, key) === 0);
-      const newest = versions.find(({ sequence }) => sequence <= sight.sequence);
+      const newest = versions.find(({ sequence }) => sequence <= readPoint.sequence);
       if (newest === undefined) continue;
-      if (!isHidden(newest.kind, newest.expiry, sight.time)) shown.push(newest);
+      if (!isHidden(newest.kind, newest.expiry, readPoint.time)) shown.push(newest);
       break;
     }
   }
   return shown;
 }
 
-async function settled(walk: MergingIterator): Promise<void> {
+async function loadUntilReady(walk: MergingIterator): Promise<void> {
   for (let loads = 0; walk.state === blocked; loads++) {
     if (loads === 1000) throw new Error("iterator is still blocked after 1000 loads");
     await walk.load();
   }
 }
 
-function labelOf(one: Entry): string {
+function formatEntry(one: Entry): string {
   return `${Buffer.from(one.key).toString("hex")}=${Buffer.from(one.value).toString()}`;
 }
 
-async function shownNow(walk: MergingIterator): Promise<string | undefined> {
-  await settled(walk);
+async function readCurrentEntry(walk: MergingIterator): Promise<string | undefined> {
+  await loadUntilReady(walk);
   if (walk.state === atEnd) return undefined;
   expect(walk.state).toBe(atEntry);
   const { current } = walk;
-  return labelOf({ ...entry(keyAt(current)), value: valueAt(current) });
+  return formatEntry({ ...entry(keyAt(current)), value: valueAt(current) });
 }
 
-async function rest(walk: MergingIterator): Promise<string[]> {
+async function readRemaining(walk: MergingIterator): Promise<string[]> {
   const labels: string[] = [];
   for (;;) {
-    const label = await shownNow(walk);
+    const label = await readCurrentEntry(walk);
     if (label === undefined) return labels;
     labels.push(label);
     walk.next();
@@ -117,7 +117,11 @@ const seeds = Array.from({ length: sized({ short: 50, long: 250 }) }, (_, i) => 
 const prefixes = ["", "k", "a long beginning"];
 
 /** Returns a merge source with at most `entriesMax` entries per block. */
-function blocksOf(entries: readonly Entry[], skip: number, entriesMax: number): MergeSource {
+function createBlockSource(
+  entries: readonly Entry[],
+  skip: number,
+  entriesMax: number,
+): MergeSource {
   const columns = new BlockColumns();
   let next = 0;
   const nextBlock = (): boolean => {
@@ -143,7 +147,7 @@ function blocksOf(entries: readonly Entry[], skip: number, entriesMax: number): 
 test("a merge yields every entry once, ordered by key and then by newest source", () => {
   const key = new Uint8Array(100);
   for (const start of seeds) {
-    const random = seeded(start);
+    const random = seededIntegers(start);
     const prefix = prefixes[random(3)]!;
     const sources = randomSources(random, prefix);
     const expected = sources
@@ -151,7 +155,7 @@ test("a merge yields every entry once, ordered by key and then by newest source"
       .sort((a, b) => compare(a.one.key, b.one.key) || a.rank - b.rank || a.i - b.i);
     const skip = random(prefix.length + 1);
     const merge = new LoserTreeMerge(
-      sources.map((source) => blocksOf(source, skip, 1 + random(20))),
+      sources.map((source) => createBlockSource(source, skip, 1 + random(20))),
       skip,
     );
     const got: string[] = [];
@@ -159,42 +163,42 @@ test("a merge yields every entry once, ordered by key and then by newest source"
       const { columns, at } = merge;
       const from = columns.valueAt[at]!;
       const value = columns.bytes.slice(from, from + columns.valueLength[at]!);
-      got.push(labelOf({ ...entry(key.slice(0, columns.copyKey(at, key))), value }));
+      got.push(formatEntry({ ...entry(key.slice(0, columns.copyKey(at, key))), value }));
     }
-    expect(got, `seed ${start}`).toEqual(expected.map(({ one }) => labelOf(one)));
+    expect(got, `seed ${start}`).toEqual(expected.map(({ one }) => formatEntry(one)));
   }
 });
 
 for (const reverse of [false, true]) {
   describe(reverse ? "a reverse merging iterator" : "a forward merging iterator", () => {
     /** Builds random sources, an iterator over them and its expected output. */
-    function scene(start: number) {
-      const random = seeded(start);
+    function setUpIterator(start: number) {
+      const random = seededIntegers(start);
       const prefix = prefixes[random(3)]!;
       const sources = randomSources(random, prefix);
       const last = Math.max(0, ...sources.flat().map(({ sequence }) => sequence));
-      const sequence = random(3) === 0 ? everything : random(last + 2);
-      const sight = { sequence, time: random(110) };
+      const sequence = random(3) === 0 ? latestSequence : random(last + 2);
+      const readPoint = { sequence, time: random(110) };
       const cursors = cursorsOver(sources, random, random(prefix.length + 1));
       const walk = reverse
-        ? new ReverseMergingIterator(cursors, sight)
-        : new ForwardMergingIterator(cursors, sight);
-      const shown = shownBy(sight, sources);
+        ? new ReverseMergingIterator(cursors, readPoint)
+        : new ForwardMergingIterator(cursors, readPoint);
+      const shown = referenceScan(readPoint, sources);
       if (reverse) shown.reverse();
       return { random, prefix, sources, cursors, walk, shown };
     }
 
     test("returns the visible version of each key", async () => {
       for (const start of seeds) {
-        const { walk, shown } = scene(start);
+        const { walk, shown } = setUpIterator(start);
         walk.start();
-        expect(await rest(walk), `seed ${start}`).toEqual(shown.map(labelOf));
+        expect(await readRemaining(walk), `seed ${start}`).toEqual(shown.map(formatEntry));
       }
     });
 
     test("seeks to present and absent keys and continues from there", async () => {
       for (const start of seeds) {
-        const { walk, shown, random, prefix } = scene(start);
+        const { walk, shown, random, prefix } = setUpIterator(start);
         for (let i = 0; i < 12; i++) {
           const key = randomKey(random, prefix);
           // Forward iterators support only inclusive seeks.
@@ -203,36 +207,36 @@ for (const reverse of [false, true]) {
           const side = (one: Entry) => compare(one.key, key) * (reverse ? -1 : 1);
           const expected = shown.filter((one) => side(one) > 0 || (orEqual && side(one) === 0));
           for (const one of expected.slice(0, random(6))) {
-            expect(await shownNow(walk), `seed ${start}`).toBe(labelOf(one));
+            expect(await readCurrentEntry(walk), `seed ${start}`).toBe(formatEntry(one));
             walk.next();
           }
           if (random(4) > 0) continue;
           walk.seek(key, 0, key.length, orEqual);
-          expect(await rest(walk), `seed ${start}`).toEqual(expected.map(labelOf));
+          expect(await readRemaining(walk), `seed ${start}`).toEqual(expected.map(formatEntry));
         }
       }
     });
 
     test("reads each entry once", async () => {
       for (const start of seeds) {
-        const { walk, cursors, sources } = scene(start);
+        const { walk, cursors, sources } = setUpIterator(start);
         walk.start();
-        await rest(walk);
+        await readRemaining(walk);
         const moves = cursors.map((cursor) => cursor.moves);
         expect(moves, `seed ${start}`).toEqual(sources.map((source) => source.length + 1));
       }
     });
 
     test("returns no entries from empty sources", async () => {
-      const random = seeded(1);
+      const random = seededIntegers(1);
       const empty = () => new ArrayCursor([], { skip: 0, random, blocksOnceIn: 0 });
-      const sight = { sequence: everything, time: 0 };
+      const readPoint = { sequence: latestSequence, time: 0 };
       const cursors = [empty(), empty()];
       const walk = reverse
-        ? new ReverseMergingIterator(cursors, sight)
-        : new ForwardMergingIterator(cursors, sight);
+        ? new ReverseMergingIterator(cursors, readPoint)
+        : new ForwardMergingIterator(cursors, readPoint);
       walk.start();
-      expect(await rest(walk)).toEqual([]);
+      expect(await readRemaining(walk)).toEqual([]);
     });
   });
 }

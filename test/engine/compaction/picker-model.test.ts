@@ -34,29 +34,29 @@ const limits: LevelLimits = {
   tableBytes: 200,
 };
 const entryBytes = 10;
-const blank = { bytes: 1, tombstones: 0, minSequence: 0, maxSequence: 0, firstExpiry: 0 };
-const everything = { low: undefined, high: undefined };
+const tableDefaults = { bytes: 1, tombstones: 0, minSequence: 0, maxSequence: 0, firstExpiry: 0 };
+const unbounded = { low: undefined, high: undefined };
 
 /** `undefined` represents a tombstone. */
-type Content = ReadonlyMap<string, number | undefined>;
+type TableEntries = ReadonlyMap<string, number | undefined>;
 
-class PaperTree {
+class ModelTree {
   version: Version = emptyVersion;
   nextFile = 1;
-  readonly truth = new Map<string, number>();
-  readonly #contents = new Map<number, Content>();
+  readonly expected = new Map<string, number>();
+  readonly #contents = new Map<number, TableEntries>();
 
-  flush(entries: Content): void {
+  flush(entries: TableEntries): void {
     for (const [name, value] of entries) {
-      if (value === undefined) this.truth.delete(name);
-      else this.truth.set(name, value);
+      if (value === undefined) this.expected.delete(name);
+      else this.expected.set(name, value);
     }
-    const table = this.#table([...entries].sort(byName));
+    const table = this.#createTable([...entries].sort(byName));
     this.#edit({ added: [{ level: 0, table }], removed: [] });
   }
 
   /** Keeps the newest version of each key and drops tombstones that overlap no deeper level. */
-  carryOut(plan: CompactionPlan): void {
+  applyPlan(plan: CompactionPlan): void {
     if (plan.kind === "move") {
       const removed = [{ level: plan.from, number: plan.table.number }];
       this.#edit({ added: [{ level: plan.to, table: plan.table }], removed });
@@ -75,7 +75,7 @@ class PaperTree {
       .filter(([name, value]) => value !== undefined || isWithin(name, plan.deeper));
     const added: { level: number; table: TableInfo }[] = [];
     for (let at = 0; at < kept.length; at += limits.tableBytes / entryBytes) {
-      const table = this.#table(kept.slice(at, at + limits.tableBytes / entryBytes));
+      const table = this.#createTable(kept.slice(at, at + limits.tableBytes / entryBytes));
       added.push({ level: plan.to, table });
     }
     this.#edit({ added, removed: plan.removed });
@@ -97,7 +97,7 @@ class PaperTree {
     return this.version.levels.flat().reduce((sum, table) => sum + table.tombstones, 0);
   }
 
-  #table(entries: readonly (readonly [string, number | undefined])[]): TableInfo {
+  #createTable(entries: readonly (readonly [string, number | undefined])[]): TableInfo {
     const number = this.nextFile++;
     this.#contents.set(number, new Map(entries));
     return {
@@ -119,13 +119,13 @@ class PaperTree {
 }
 
 /** Generates one memtable of uniform, clustered or ascending keys. */
-function randomEntries(random: () => number, round: number): Content {
+function randomEntries(random: () => number, round: number): TableEntries {
   const entries = new Map<string, number | undefined>();
   const style = pick(random, 3);
-  const corner = pick(random, 1900);
+  const clusterStart = pick(random, 1900);
   const count = 1 + pick(random, 30);
   for (let i = 0; i < count; i++) {
-    const scattered = style === 0 ? pick(random, 2000) : corner + pick(random, 100);
+    const scattered = style === 0 ? pick(random, 2000) : clusterStart + pick(random, 100);
     const name = style === 2 ? `${5000 + 40 * round + i}` : `${1000 + scattered}`;
     entries.set(name, pick(random, 4) === 0 ? undefined : round * 100 + i);
   }
@@ -133,11 +133,14 @@ function randomEntries(random: () => number, round: number): Content {
 }
 
 /** Applies plans until `next` returns none. Returns the number applied. */
-function settle(tree: PaperTree, next: (version: Version) => CompactionPlan | undefined): number {
+function compactUntilDone(
+  tree: ModelTree,
+  next: (version: Version) => CompactionPlan | undefined,
+): number {
   for (let steps = 0; steps < 1000; steps++) {
     const plan = next(tree.version);
     if (plan === undefined) return steps;
-    tree.carryOut(plan);
+    tree.applyPlan(plan);
   }
   throw new Error(`seed ${seed}: the picker still returns plans after 1000 compactions`);
 }
@@ -145,24 +148,24 @@ function settle(tree: PaperTree, next: (version: Version) => CompactionPlan | un
 test("every kind of compaction terminates and preserves the data", () => {
   const random = randomFrom(seed);
   const kinds = { merge: 0, move: 0 };
-  for (let world = 0; world < 4; world++) {
-    const tree = new PaperTree();
+  for (let trial = 0; trial < 4; trial++) {
+    const tree = new ModelTree();
     const state = { cursors: [] };
     for (let round = 0; round < 120; round++) {
       tree.flush(randomEntries(random, round));
       const choice = pick(random, 12);
       const before = tree.nextFile++;
       const low = key(String(1000 + pick(random, 6000)));
-      const bounds = choice === 0 ? everything : { low, high: key(`${1000 + pick(random, 6000)}`) };
-      settle(tree, (version) => {
+      const bounds = choice === 0 ? unbounded : { low, high: key(`${1000 + pick(random, 6000)}`) };
+      compactUntilDone(tree, (version) => {
         let plan = pickCompaction(version, limits, state);
         if (choice === 1) plan ??= pickIdle(version);
         if (choice === 0 || choice === 2) plan ??= pickRange(version, bounds, { now: 0, before });
         if (plan !== undefined) kinds[plan.kind] += 1;
         return plan;
       });
-      const context = `seed ${seed}, trial ${world}, round ${round}`;
-      expect(tree.read(), context).toEqual(tree.truth);
+      const context = `seed ${seed}, trial ${trial}, round ${round}`;
+      expect(tree.read(), context).toEqual(tree.expected);
       for (let level = 0; level < levelCount - 1; level++) {
         expect(compactionScore(tree.version, level, limits), context).toBeLessThan(1);
       }
@@ -174,50 +177,57 @@ test("every kind of compaction terminates and preserves the data", () => {
 
 test("a full compaction leaves one level and no tombstones", () => {
   const random = randomFrom(seed + 1);
-  for (let world = 0; world < 10; world++) {
-    const tree = new PaperTree();
+  for (let trial = 0; trial < 10; trial++) {
+    const tree = new ModelTree();
     const state = { cursors: [] };
     for (let round = 0; round < 60; round++) {
       tree.flush(randomEntries(random, round));
-      if (pick(random, 2) === 0) settle(tree, (version) => pickCompaction(version, limits, state));
+      if (pick(random, 2) === 0)
+        compactUntilDone(tree, (version) => pickCompaction(version, limits, state));
     }
     const before = tree.nextFile++;
-    settle(tree, (version) => pickRange(version, everything, { now: 0, before }));
+    compactUntilDone(tree, (version) => pickRange(version, unbounded, { now: 0, before }));
     expect(tree.version.levels.filter((tables) => tables.length > 0)).toHaveLength(1);
-    expect(tree.tombstones, `seed ${seed}, trial ${world}`).toBe(0);
-    expect(tree.read()).toEqual(tree.truth);
+    expect(tree.tombstones, `seed ${seed}, trial ${trial}`).toBe(0);
+    expect(tree.read()).toEqual(tree.expected);
   }
 });
 
 test("a range compaction covers all earlier tables and terminates despite new writes", () => {
   const random = randomFrom(seed + 2);
-  const tree = new PaperTree();
+  const tree = new ModelTree();
   for (let round = 0; round < 40; round++) tree.flush(randomEntries(random, round));
   const before = tree.nextFile++;
   let round = 40;
-  settle(tree, (version) => {
+  compactUntilDone(tree, (version) => {
     tree.flush(randomEntries(random, round++));
-    return pickRange(version, everything, { now: 0, before });
+    return pickRange(version, unbounded, { now: 0, before });
   });
   expect(tree.version.levels[0]!.every((table) => table.number > before)).toBe(true);
   expect(tree.version.levels.slice(1).filter((tables) => tables.length > 0)).toHaveLength(1);
-  expect(tree.read()).toEqual(tree.truth);
+  expect(tree.read()).toEqual(tree.expected);
 });
 
 test("compacting an empty range does nothing", () => {
-  const tree = new PaperTree();
+  const tree = new ModelTree();
   tree.flush(new Map([["m", 1]]));
   const bounds = { low: key("a"), high: key("b") };
   expect(pickRange(tree.version, bounds, { now: 0, before: 99 })).toBeUndefined();
-  expect(pickRange(emptyVersion, everything, { now: 0, before: 99 })).toBeUndefined();
+  expect(pickRange(emptyVersion, unbounded, { now: 0, before: 99 })).toBeUndefined();
 });
 
 test("a range compaction rewrites, rather than moves, tables with tombstones or expired entries", () => {
-  const table = { ...blank, number: 200, smallest: key("a"), largest: key("b"), entries: 9 };
+  const table = {
+    ...tableDefaults,
+    number: 200,
+    smallest: key("a"),
+    largest: key("b"),
+    entries: 9,
+  };
   const lowest = { ...table, number: 1, smallest: key("x"), largest: key("z") };
   const plan = (fields: Partial<TableInfo>) => {
     const levels = [[], [{ ...table, ...fields }], [lowest], [], [], [], []];
-    return pickRange({ levels }, everything, { now: 0, before: 99 })?.kind;
+    return pickRange({ levels }, unbounded, { now: 0, before: 99 })?.kind;
   };
   expect(plan({})).toBe("move");
   expect(plan({ tombstones: 1 })).toBe("merge");
@@ -225,14 +235,14 @@ test("a range compaction rewrites, rather than moves, tables with tombstones or 
 });
 
 test("a bottom-level table is rewritten once, and only if it has expired entries", () => {
-  const tree = new PaperTree();
+  const tree = new ModelTree();
   tree.flush(new Map([["m", 1]]));
-  settle(tree, (version) => pickRange(version, everything, { now: 0, before: 99 }));
+  compactUntilDone(tree, (version) => pickRange(version, unbounded, { now: 0, before: 99 }));
   const [table] = tree.version.levels[1]!;
   const at = (firstExpiry: number, before: number) => {
     const expiring = { levels: tree.version.levels.map((tables) => [...tables]) };
     expiring.levels[1] = [{ ...table!, firstExpiry }];
-    return pickRange(expiring, everything, { now: 50, before });
+    return pickRange(expiring, unbounded, { now: 50, before });
   };
   expect(at(50, 99)).toMatchObject({ kind: "merge", from: 1, to: 1 });
   expect(at(51, 99)).toBeUndefined();

@@ -19,7 +19,7 @@ import { applyEdit, overlaps, type Version } from "../../../native-free-engine/m
 import type { LevelLimits } from "../../../native-free-engine/options.ts";
 import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
-import { key, numbersOf, paperTable, versionOf } from "../version-fixture.ts";
+import { fakeTable, fileNumbers, key, versionOf } from "../version-fixture.ts";
 
 const limits: LevelLimits = {
   l0Trigger: 4,
@@ -30,8 +30,8 @@ const limits: LevelLimits = {
   tableBytes: 2000,
 };
 
-const everything = { low: undefined, high: undefined };
-const fresh = (): PickState => ({ cursors: [] });
+const unbounded = { low: undefined, high: undefined };
+const newPickState = (): PickState => ({ cursors: [] });
 
 function inputsOf(plan: CompactionPlan): { level: number; number: number }[] {
   if (plan.kind === "merge") return [...plan.removed];
@@ -54,7 +54,7 @@ describe("a plan on any tree", () => {
         const firstExpiry = pick(random, 6) === 0 ? 1 + pick(random, 200) : 0;
         const bytes = 100 + pick(random, 3000);
         const fields = { bytes, tombstones, firstExpiry };
-        tables.push(paperTable(++number, digits(at), digits(end), fields));
+        tables.push(fakeTable(++number, digits(at), digits(end), fields));
         at = end + 1 + pick(random, width);
       }
       levels.unshift(tables);
@@ -65,7 +65,7 @@ describe("a plan on any tree", () => {
   /** Returns the size-triggered, idle and manual compaction plans for a version. */
   function plansFor(version: Version, random: () => number): CompactionPlan[] {
     const low = digits(pick(random, 9000));
-    const bounds = pick(random, 3) === 0 ? everything : { low: key(low), high: key(`${low}~`) };
+    const bounds = pick(random, 3) === 0 ? unbounded : { low: key(low), high: key(`${low}~`) };
     const before = pick(random, 2) === 0 ? Number.MAX_SAFE_INTEGER : 1 + pick(random, 100);
     return [
       pickCompaction(version, limits, { cursors: [] }),
@@ -75,7 +75,7 @@ describe("a plan on any tree", () => {
   }
 
   /** Checks a property on 300 random trees. A failure reports the seed and round. */
-  function holds(claim: (version: Version, plan: CompactionPlan) => void): void {
+  function forAllPlans(check: (version: Version, plan: CompactionPlan) => void): void {
     const random = randomFrom(seed);
     const kinds = new Set<string>();
     for (let round = 0; round < 300; round++) {
@@ -83,7 +83,7 @@ describe("a plan on any tree", () => {
       for (const plan of plansFor(version, random)) {
         kinds.add(`${plan.kind} from ${plan.from === 0 ? "the top" : "below"}`);
         try {
-          claim(version, plan);
+          check(version, plan);
         } catch (cause) {
           throw new Error(`seed ${seed}, round ${round}: ${plan.kind} from ${plan.from}`, {
             cause,
@@ -95,23 +95,23 @@ describe("a plan on any tree", () => {
   }
 
   test("uses distinct live tables and targets the same or the next level", () => {
-    holds((version, plan) => {
+    forAllPlans((version, plan) => {
       const inputs = inputsOf(plan);
       expect(new Set(inputs.map(({ number }) => number)).size).toBe(inputs.length);
       for (const { level, number } of inputs) {
-        expect(numbersOf(version.levels[level]!)).toContain(number);
+        expect(fileNumbers(version.levels[level]!)).toContain(number);
         expect([plan.from, plan.to]).toContain(level);
       }
       expect(plan.to - plan.from).toBe(plan.from === plan.to ? 0 : 1);
       if (plan.kind === "merge") {
-        expect(numbersOf(plan.runs.flat()).sort()).toEqual(inputs.map((i) => i.number).sort());
+        expect(fileNumbers(plan.runs.flat()).sort()).toEqual(inputs.map((i) => i.number).sort());
       }
     });
   });
 
   test("keeps the output level disjoint for the widest possible output", () => {
-    holds((version, plan) => {
-      const { table } = widest(plan);
+    forAllPlans((version, plan) => {
+      const { table } = widestOutput(plan);
       const number = Number.MAX_SAFE_INTEGER;
       const removed = inputsOf(plan);
       applyEdit(version, { added: [{ level: plan.to, table: { ...table, number } }], removed });
@@ -119,20 +119,20 @@ describe("a plan on any tree", () => {
   });
 
   test("includes every older level 0 table that overlaps its inputs", () => {
-    holds((version, plan) => {
+    forAllPlans((version, plan) => {
       if (plan.from !== 0) return;
       const inputs = inputsOf(plan).filter(({ level }) => level === 0);
       const taken = version.levels[0]!.filter((t) => inputs.some((i) => i.number === t.number));
       for (const table of taken) {
         const older = version.levels[0]!.filter((t) => t.number < table.number);
         const shared = older.filter((t) => overlaps(t, table));
-        for (const other of shared) expect(numbersOf(taken)).toContain(other.number);
+        for (const other of shared) expect(fileNumbers(taken)).toContain(other.number);
       }
     });
   });
 
   test("lists sorted runs, newest first", () => {
-    holds((version, plan) => {
+    forAllPlans((version, plan) => {
       if (plan.kind === "move") return;
       for (const run of plan.runs) {
         expect(run.length).toBeGreaterThan(0);
@@ -153,9 +153,9 @@ describe("a plan on any tree", () => {
   });
 
   test("lists the key ranges of all overlapping tables in deeper levels", () => {
-    holds((version, plan) => {
+    forAllPlans((version, plan) => {
       if (plan.kind === "move") return;
-      const { smallest, largest } = widest(plan).table;
+      const { smallest, largest } = widestOutput(plan).table;
       for (let i = 1; i < plan.deeper.length; i++) {
         expect(compare(plan.deeper[i - 1]!.largest, plan.deeper[i]!.smallest)).toBeLessThan(0);
       }
@@ -175,43 +175,45 @@ describe("a plan on any tree", () => {
   });
 
   test("moves a table only if it overlaps no table in the target level", () => {
-    holds((version, plan) => {
+    forAllPlans((version, plan) => {
       if (plan.kind === "merge") return;
-      const met = version.levels[plan.to]!.filter((table) => overlaps(table, plan.table));
-      expect(numbersOf(met)).toEqual([]);
+      const overlapping = version.levels[plan.to]!.filter((table) => overlaps(table, plan.table));
+      expect(fileNumbers(overlapping)).toEqual([]);
     });
   });
 });
 
 describe("level 0", () => {
-  const wide = (number: number) => paperTable(number, "a", "z");
+  const wide = (number: number) => fakeTable(number, "a", "z");
 
   test("is compacted only when its table count reaches the trigger", () => {
-    expect(pickCompaction(versionOf([wide(1), wide(2), wide(3)]), limits, fresh())).toBeUndefined();
-    const plan = pickCompaction(versionOf([1, 2, 3, 4].map(wide)), limits, fresh());
+    expect(
+      pickCompaction(versionOf([wide(1), wide(2), wide(3)]), limits, newPickState()),
+    ).toBeUndefined();
+    const plan = pickCompaction(versionOf([1, 2, 3, 4].map(wide)), limits, newPickState());
     expect(plan).toMatchObject({ kind: "merge", from: 0, to: 1 });
-    expect(plan?.kind === "merge" && plan.runs.map(numbersOf)).toEqual([[4], [3], [2], [1]]);
+    expect(plan?.kind === "merge" && plan.runs.map(fileNumbers)).toEqual([[4], [3], [2], [1]]);
   });
 
   test("compacts only transitively overlapping tables together", () => {
     const tables = [
-      paperTable(5, "a", "e"),
-      paperTable(6, "x", "z"),
-      paperTable(7, "h", "l"),
-      paperTable(8, "d", "i"),
+      fakeTable(5, "a", "e"),
+      fakeTable(6, "x", "z"),
+      fakeTable(7, "h", "l"),
+      fakeTable(8, "d", "i"),
     ];
-    const plan = pickCompaction(versionOf(tables), limits, fresh());
-    expect(plan?.kind === "merge" && plan.runs.map(numbersOf)).toEqual([[8], [7], [5]]);
+    const plan = pickCompaction(versionOf(tables), limits, newPickState());
+    expect(plan?.kind === "merge" && plan.runs.map(fileNumbers)).toEqual([[8], [7], [5]]);
   });
 
   test("uses a trivial move for tables written in key order", () => {
-    const tables = ["ab", "cd", "ef", "gh"].map((name, i) => paperTable(i + 1, name[0]!, name[1]!));
-    const plan = pickCompaction(versionOf(tables), limits, fresh());
+    const tables = ["ab", "cd", "ef", "gh"].map((name, i) => fakeTable(i + 1, name[0]!, name[1]!));
+    const plan = pickCompaction(versionOf(tables), limits, newPickState());
     expect(plan).toMatchObject({ kind: "move", from: 0, to: 1, table: { number: 1 } });
   });
 
   test("is compacted when idle, even with a single table", () => {
-    const lower = paperTable(1, "c", "d");
+    const lower = fakeTable(1, "c", "d");
     const plan = pickIdle(versionOf([wide(2)], [lower]));
     expect(plan).toMatchObject({ kind: "merge", runs: [[{ number: 2 }], [{ number: 1 }]] });
     expect(pickIdle(versionOf([], [lower]))).toBeUndefined();
@@ -223,23 +225,23 @@ describe("deeper levels", () => {
 
   test("compact the table with the lowest ratio of overlap to size", () => {
     const upper = [
-      paperTable(10, "a", "c", { bytes: 3000 }),
-      paperTable(11, "d", "f", { bytes: 3000 }),
-      paperTable(12, "g", "i", { bytes: 3000 }),
+      fakeTable(10, "a", "c", { bytes: 3000 }),
+      fakeTable(11, "d", "f", { bytes: 3000 }),
+      fakeTable(12, "g", "i", { bytes: 3000 }),
     ];
     const lower = [
-      paperTable(1, "a", "b", { bytes: 4000 }),
-      paperTable(2, "e", "e", { bytes: 100 }),
-      paperTable(3, "f", "h", { bytes: 5000 }),
+      fakeTable(1, "a", "b", { bytes: 4000 }),
+      fakeTable(2, "e", "e", { bytes: 100 }),
+      fakeTable(3, "f", "h", { bytes: 5000 }),
     ];
-    const plan = pickCompaction(versionOf([], upper, lower), limits, fresh());
+    const plan = pickCompaction(versionOf([], upper, lower), limits, newPickState());
     expect(plan).toMatchObject({ from: 1, runs: [[{ number: 10 }], [{ number: 1 }]] });
   });
 
   test("break ties between tables round-robin", () => {
-    const upper = ["a", "b", "c"].map((name, i) => paperTable(10 + i, name, `${name}~`, big));
-    const lower = [paperTable(1, "a", "z", { bytes: 90 })];
-    const state = fresh();
+    const upper = ["a", "b", "c"].map((name, i) => fakeTable(10 + i, name, `${name}~`, big));
+    const lower = [fakeTable(1, "a", "z", { bytes: 90 })];
+    const state = newPickState();
     const picks = [0, 1, 2, 3].map(() => {
       const plan = pickCompaction(versionOf([], upper, lower), limits, state);
       return plan?.kind === "merge" ? plan.runs[0]![0]!.number : undefined;
@@ -249,38 +251,38 @@ describe("deeper levels", () => {
 
   test("score tombstone-heavy tables higher and compact them first", () => {
     const half = { bytes: 2500 };
-    const plain = ["a", "b"].map((name, i) => paperTable(10 + i, name, `${name}~`, half));
-    const dense = paperTable(12, "c", "c~", { ...half, tombstones: 4 });
-    const lower = [paperTable(1, "a", "z")];
+    const plain = ["a", "b"].map((name, i) => fakeTable(10 + i, name, `${name}~`, half));
+    const dense = fakeTable(12, "c", "c~", { ...half, tombstones: 4 });
+    const lower = [fakeTable(1, "a", "z")];
     const without = [...plain, { ...dense, tombstones: 3 }];
-    expect(pickCompaction(versionOf([], without, lower), limits, fresh())).toBeUndefined();
-    const plan = pickCompaction(versionOf([], [...plain, dense], lower), limits, fresh());
+    expect(pickCompaction(versionOf([], without, lower), limits, newPickState())).toBeUndefined();
+    const plan = pickCompaction(versionOf([], [...plain, dense], lower), limits, newPickState());
     expect(plan).toMatchObject({ kind: "merge", runs: [[{ number: 12 }], [{ number: 1 }]] });
   });
 
   test("rewrite, rather than move, a tombstone-heavy table that overlaps no deeper table", () => {
-    const dense = paperTable(5, "a", "b", { bytes: 9000, tombstones: 10 });
-    const plan = pickCompaction(versionOf([], [dense]), limits, fresh());
+    const dense = fakeTable(5, "a", "b", { bytes: 9000, tombstones: 10 });
+    const plan = pickCompaction(versionOf([], [dense]), limits, newPickState());
     expect(plan).toMatchObject({ kind: "merge", from: 1, to: 2, runs: [[{ number: 5 }]] });
     expect(plan?.kind === "merge" && plan.deeper).toEqual([]);
-    const below = versionOf([], [dense], [], [paperTable(1, "a", "z")]);
-    expect(pickCompaction(below, limits, fresh())).toMatchObject({ kind: "move", to: 2 });
+    const below = versionOf([], [dense], [], [fakeTable(1, "a", "z")]);
+    expect(pickCompaction(below, limits, newPickState())).toMatchObject({ kind: "move", to: 2 });
   });
 
   test("compact a tombstone-heavy table with overlapping tables when idle", () => {
-    const dense = paperTable(5, "c", "d", { tombstones: 5 });
-    const idle = pickIdle(versionOf([], [dense], [paperTable(1, "a", "z")]));
+    const dense = fakeTable(5, "c", "d", { tombstones: 5 });
+    const idle = pickIdle(versionOf([], [dense], [fakeTable(1, "a", "z")]));
     expect(idle).toMatchObject({
       kind: "merge",
       from: 1,
       runs: [[{ number: 5 }], [{ number: 1 }]],
     });
-    expect(pickIdle(versionOf([], [dense], [paperTable(1, "x", "z")]))).toBeUndefined();
+    expect(pickIdle(versionOf([], [dense], [fakeTable(1, "x", "z")]))).toBeUndefined();
   });
 
   test("never trigger a compaction out of the last level", () => {
-    const last = paperTable(1, "a", "z", { bytes: 1e12, tombstones: 10 });
-    expect(pickCompaction(versionOf([], [], [], [], [], [], [last]), limits, fresh())).toBe(
+    const last = fakeTable(1, "a", "z", { bytes: 1e12, tombstones: 10 });
+    expect(pickCompaction(versionOf([], [], [], [], [], [], [last]), limits, newPickState())).toBe(
       undefined,
     );
   });
@@ -289,23 +291,25 @@ describe("deeper levels", () => {
     const row = (from: number, count: number, bytes: number) =>
       Array.from({ length: count }, (_, i) => {
         const at = Math.floor((i * 100_000) / count);
-        return paperTable(from + i, String(at + 1e6), String(at + 1e6 + 9), { bytes });
+        return fakeTable(from + i, String(at + 1e6), String(at + 1e6 + 9), { bytes });
       });
     const version = versionOf([], row(1, 500, 100), row(1000, 2000, 100), row(9000, 8000, 100));
-    const began = process.cpuUsage();
-    for (let i = 0; i < 20; i++) expect(pickCompaction(version, limits, fresh())).toBeDefined();
-    const { user, system } = process.cpuUsage(began);
+    const cpuBefore = process.cpuUsage();
+    for (let i = 0; i < 20; i++)
+      expect(pickCompaction(version, limits, newPickState())).toBeDefined();
+    const { user, system } = process.cpuUsage(cpuBefore);
     // Measured at 0.4 ms per pick. The limit only catches quadratic behaviour.
     expect((user + system) / 20 / 1000).toBeLessThan(25);
   });
 });
 
 describe("write pressure", () => {
-  const piled = (count: number) =>
-    versionOf(Array.from({ length: count }, (_, i) => paperTable(i + 1, "a", "z")));
+  const versionWithLevel0Tables = (count: number) =>
+    versionOf(Array.from({ length: count }, (_, i) => fakeTable(i + 1, "a", "z")));
 
   test("is 0 below the level 0 slowdown threshold, then grows linearly to 1", () => {
-    const at = (count: number, waiting = 0) => writePressure(piled(count), limits, waiting);
+    const at = (count: number, waiting = 0) =>
+      writePressure(versionWithLevel0Tables(count), limits, waiting);
     expect([0, 4, 7].map((count) => at(count, 2))).toEqual([0, 0, 0]);
     expect(at(11)).toBeCloseTo(0.25);
     expect(at(11, 3)).toBeCloseTo(0.5);
@@ -314,7 +318,7 @@ describe("write pressure", () => {
 
   test("rises when a deeper level far exceeds its target size", () => {
     const debt = (bytes: number) =>
-      writePressure(versionOf([], [paperTable(1, "a", "z", { bytes })]), limits, 0);
+      writePressure(versionOf([], [fakeTable(1, "a", "z", { bytes })]), limits, 0);
     expect(debt(5 * limits.baseBytes)).toBe(0);
     expect(debt(21 * limits.baseBytes)).toBeCloseTo(0.5);
     expect(debt(1000 * limits.baseBytes)).toBe(1);
@@ -322,14 +326,14 @@ describe("write pressure", () => {
 });
 
 test("the compaction score is a level's size relative to its limit", () => {
-  const version = versionOf([paperTable(2, "a", "z")], [paperTable(1, "a", "z", { bytes: 6000 })]);
+  const version = versionOf([fakeTable(2, "a", "z")], [fakeTable(1, "a", "z", { bytes: 6000 })]);
   expect([0, 1, 2].map((level) => compactionScore(version, level, limits))).toEqual([
     0.25, 0.75, 0,
   ]);
 });
 
 /** Returns a table that spans all of the plan's inputs, which is the widest possible output. */
-function widest(plan: CompactionPlan): { readonly table: TableInfo } {
+function widestOutput(plan: CompactionPlan): { readonly table: TableInfo } {
   const tables = plan.kind === "move" ? [plan.table] : plan.runs.flat();
   let table = tables[0]!;
   for (const { smallest, largest } of tables) {

@@ -11,22 +11,28 @@ import { format } from "../table-fixture.ts";
 
 const tableBytes = 1000;
 
-function metaOf(number: number, bytes: number): TableInfo {
+function tableInfo(number: number, bytes: number): TableInfo {
   const [smallest, largest] = [Uint8Array.of(1), Uint8Array.of(2)];
   const counts = { entries: bytes, tombstones: 0, firstExpiry: 0 };
   return { number, bytes, ...counts, smallest, largest, minSequence: 0, maxSequence: 1 };
 }
 
 /** Splits a compaction of `bytes` one-byte entries. */
-function parts(bytes: number, partBytesMax?: number): readonly CompactionJob[] {
-  const frame = { kind: "compaction", directory: "/db", format, snapshots: [], now: 0 } as const;
+function createSubcompactions(bytes: number, partBytesMax?: number): readonly CompactionJob[] {
+  const jobDefaults = {
+    kind: "compaction",
+    directory: "/db",
+    format,
+    snapshots: [],
+    now: 0,
+  } as const;
   let number = 10;
-  const job = { ...frame, runs: [[metaOf(1, bytes)]], tableBytes, deeper: [] };
+  const job = { ...jobDefaults, runs: [[tableInfo(1, bytes)]], tableBytes, deeper: [] };
   return splitCompaction(job, () => number++, partBytesMax);
 }
 
 function resultOf(part: CompactionJob, entriesIn = tableBytes): JobResult {
-  const tables = [metaOf(part.numbers[0]!, entriesIn)];
+  const tables = [tableInfo(part.numbers[0]!, entriesIn)];
   return {
     tables,
     metadataByTable: new Map(),
@@ -38,45 +44,48 @@ function resultOf(part: CompactionJob, entriesIn = tableBytes): JobResult {
 }
 
 test("a compaction has one subcompaction per output table, up to eight", () => {
-  expect([1, 999, 1999, 2000, 5500, 90_000].map((bytes) => parts(bytes).length)).toEqual([
-    1, 1, 1, 2, 5, 8,
-  ]);
-  expect(parts(5500, 5500 / 2)).toHaveLength(5);
-  expect(parts(5500, 100), "with a limit on input bytes per subcompaction").toHaveLength(55);
-  const numbers = parts(5500).flatMap((part) => part.numbers);
+  expect(
+    [1, 999, 1999, 2000, 5500, 90_000].map((bytes) => createSubcompactions(bytes).length),
+  ).toEqual([1, 1, 1, 2, 5, 8]);
+  expect(createSubcompactions(5500, 5500 / 2)).toHaveLength(5);
+  expect(
+    createSubcompactions(5500, 100),
+    "with a limit on input bytes per subcompaction",
+  ).toHaveLength(55);
+  const numbers = createSubcompactions(5500).flatMap((part) => part.numbers);
   expect(new Set(numbers).size).toBe(numbers.length);
 });
 
-for (const [mayShare, most] of [
+for (const [isParallel, concurrency] of [
   [false, 1],
   [true, 2],
 ] as const) {
-  test(`subcompactions run ${most} at a time with parallelism ${mayShare ? "on" : "off"}`, async () => {
+  test(`subcompactions run ${concurrency} at a time with parallelism ${isParallel ? "on" : "off"}`, async () => {
     let running = 0;
-    let runningMost = 0;
-    const whole = await runSubcompactions(parts(5000), {
+    let peakRunning = 0;
+    const result = await runSubcompactions(createSubcompactions(5000), {
       run: async (part) => {
         running += 1;
-        runningMost = Math.max(runningMost, running);
+        peakRunning = Math.max(peakRunning, running);
         for (let turn = 0; turn < 5; turn++) await Promise.resolve();
         running -= 1;
         return resultOf(part);
       },
       shouldContinue: () => true,
-      mayRunInParallel: () => mayShare,
+      mayRunInParallel: () => isParallel,
       pause: () => new Promise(() => {}),
       discard: () => expect.unreachable(),
     });
-    expect(runningMost).toBe(most);
-    expect(whole).toMatchObject({ entriesIn: 5000, entriesOut: 5, bytesRead: 50 });
-    expect(whole?.tables).toHaveLength(5);
+    expect(peakRunning).toBe(concurrency);
+    expect(result).toMatchObject({ entriesIn: 5000, entriesOut: 5, bytesRead: 50 });
+    expect(result?.tables).toHaveLength(5);
   });
 }
 
 test("a second subcompaction starts as soon as parallelism is allowed", async () => {
-  let asked = 0;
+  let polls = 0;
   const ends: (() => void)[] = [];
-  const whole = runSubcompactions(parts(2000), {
+  const result = runSubcompactions(createSubcompactions(2000), {
     run: async (part) => {
       // The first subcompaction waits for the second to start.
       if (ends.length === 0) await new Promise<void>((resolve) => ends.push(resolve));
@@ -84,20 +93,20 @@ test("a second subcompaction starts as soon as parallelism is allowed", async ()
       return resultOf(part);
     },
     shouldContinue: () => true,
-    mayRunInParallel: () => ++asked > 3,
+    mayRunInParallel: () => ++polls > 3,
     pause: () => Promise.resolve(),
     discard: () => expect.unreachable(),
   });
-  expect((await whole)?.tables).toHaveLength(2);
+  expect((await result)?.tables).toHaveLength(2);
 });
 
 test("a failed subcompaction stops new ones and discards all output", async () => {
   const discarded: number[] = [];
-  const begun: number[] = [];
+  const started: number[] = [];
   const failure = new Error("full");
-  const whole = runSubcompactions(parts(5000), {
+  const result = runSubcompactions(createSubcompactions(5000), {
     run: async (part) => {
-      begun.push(part.part!.index);
+      started.push(part.part!.index);
       if (part.part!.index === 2) throw failure;
       for (let turn = 0; turn < 5; turn++) await Promise.resolve();
       return resultOf(part);
@@ -107,33 +116,33 @@ test("a failed subcompaction stops new ones and discards all output", async () =
     pause: () => new Promise(() => {}),
     discard: ({ tables }) => discarded.push(...tables.map(({ number }) => number)),
   });
-  await expect(whole).rejects.toBe(failure);
-  expect(begun.length).toBeLessThan(5);
-  expect(discarded).toHaveLength(begun.length - 1);
+  await expect(result).rejects.toBe(failure);
+  expect(started.length).toBeLessThan(5);
+  expect(discarded).toHaveLength(started.length - 1);
 });
 
 test("cancellation waits for running subcompactions and discards their output", async () => {
   const discarded: number[] = [];
-  let begun = 0;
-  const whole = await runSubcompactions(parts(5000), {
+  let started = 0;
+  const result = await runSubcompactions(createSubcompactions(5000), {
     run: async (part) => {
-      begun += 1;
+      started += 1;
       await Promise.resolve();
       return resultOf(part);
     },
-    shouldContinue: () => begun < 3,
+    shouldContinue: () => started < 3,
     mayRunInParallel: () => true,
     pause: () => new Promise(() => {}),
     discard: ({ tables }) => discarded.push(...tables.map(({ number }) => number)),
   });
-  expect(whole).toBeUndefined();
-  expect(begun).toBe(3);
+  expect(result).toBeUndefined();
+  expect(started).toBe(3);
   expect(discarded).toHaveLength(3);
 });
 
 test("an entry count mismatch fails with CORRUPTION and discards all output", async () => {
   let discarded = 0;
-  const whole = runSubcompactions(parts(3000), {
+  const result = runSubcompactions(createSubcompactions(3000), {
     run: async (part) => resultOf(part, part.part!.index === 1 ? tableBytes - 1 : tableBytes),
     shouldContinue: () => true,
     mayRunInParallel: () => false,
@@ -142,7 +151,7 @@ test("an entry count mismatch fails with CORRUPTION and discards all output", as
       discarded += 1;
     },
   });
-  const error = await whole.catch((cause) => cause);
+  const error = await result.catch((cause) => cause);
   expect(isEngineError(error, "CORRUPTION"), String(error)).toBe(true);
   expect(discarded).toBe(3);
 });

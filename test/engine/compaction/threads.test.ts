@@ -38,24 +38,24 @@ const workerThreads = createRequire(import.meta.url)("node:worker_threads");
 const { Worker: OriginalWorker } = workerThreads;
 
 /** Makes the Worker constructor throw. */
-let refusesThreads = false;
+let failThreadCreation = false;
 /** When set, messages to workers are queued here instead of being sent. */
-let waiting: (() => void)[] | undefined;
+let heldMessages: (() => void)[] | undefined;
 let directory: string;
 let opened: Workers[];
 
 beforeAll(() => {
   workerThreads.Worker = class extends OriginalWorker {
     constructor(...options: unknown[]) {
-      if (refusesThreads) throw new Error("injected thread creation failure");
+      if (failThreadCreation) throw new Error("injected thread creation failure");
       super(...options);
       threads.push(this as unknown as Worker);
     }
 
     postMessage(...message: unknown[]): void {
       const start = () => super.postMessage(...message);
-      if (waiting === undefined) start();
-      else waiting.push(start);
+      if (heldMessages === undefined) start();
+      else heldMessages.push(start);
     }
   };
 });
@@ -67,8 +67,8 @@ afterAll(() => {
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), "everwrite-threads-"));
   opened = [];
-  refusesThreads = false;
-  waiting = undefined;
+  failThreadCreation = false;
+  heldMessages = undefined;
 });
 
 afterEach(async () => {
@@ -87,23 +87,23 @@ function flushInto(number: number, fields: Partial<FlushJob> = {}): FlushJob {
 }
 
 /** Returns a compaction job with output file numbers starting at `from`. */
-function mergeInto(from: number, tables: readonly TableInfo[]): CompactionJob {
+function compactInto(from: number, tables: readonly TableInfo[]): CompactionJob {
   const numbers = Array.from({ length: 10 }, (_, i) => from + i);
   return compactionJob([tables], { directory, numbers });
 }
 
-function fileOf(number: number): string {
+function tablePath(number: number): string {
   return join(directory, `${String(number).padStart(6, "0")}.sst`);
 }
 
 describe("a job in a thread", () => {
   test("writes the same bytes and returns the same result as on the main thread", async () => {
-    const inside = mkdtempSync(join(tmpdir(), "everwrite-inline-"));
+    const inlineDirectory = mkdtempSync(join(tmpdir(), "everwrite-inline-"));
     try {
       const results = [];
       for (const [workers, place] of [
         [open(), directory],
-        [inlineWorkers(nodeDisk(), systemClock), inside],
+        [inlineWorkers(nodeDisk(), systemClock), inlineDirectory],
       ] as const) {
         const flushed = await workers.run(flushInto(1, { directory: place }));
         const job = compactionJob([flushed.tables], { directory: place, tableBytes: 20_000 });
@@ -113,27 +113,29 @@ describe("a job in a thread", () => {
       expect(results[0]![1]!.tables.length).toBeGreaterThan(2);
       for (const number of [1, 100, 101, 102]) {
         const name = `${String(number).padStart(6, "0")}.sst`;
-        const same = readFileSync(join(inside, name)).equals(readFileSync(join(directory, name)));
+        const same = readFileSync(join(inlineDirectory, name)).equals(
+          readFileSync(join(directory, name)),
+        );
         expect(same, name).toBe(true);
       }
     } finally {
-      rmSync(inside, { recursive: true });
+      rmSync(inlineDirectory, { recursive: true });
     }
   });
 
   test("returns table metadata in shared memory", async () => {
     const { metadataByTable } = await open().run(flushInto(1));
-    const tail = metadataByTable.get(1)!;
-    expect(tail.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
-    const file = readFileSync(fileOf(1)).subarray(tail.offsets.at(-1));
-    expect(Buffer.from(tail.filter.bits.buffer).equals(file)).toBe(true);
+    const metadata = metadataByTable.get(1)!;
+    expect(metadata.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
+    const file = readFileSync(tablePath(1)).subarray(metadata.offsets.at(-1));
+    expect(Buffer.from(metadata.filter.bits.buffer).equals(file)).toBe(true);
   });
 
   test("reports corruption with the file and offset", async () => {
     const workers = open();
     const { tables } = await workers.run(flushInto(1));
     const disk = nodeDisk();
-    const file = disk.openSync(fileOf(1), "reuse");
+    const file = disk.openSync(tablePath(1), "reuse");
     file.writeSync(Uint8Array.of(0xff, 0xff), 0, 2, 100);
     file.closeSync();
     const failure = await workers.run(compactionJob([tables], { directory })).catch((e) => e);
@@ -150,12 +152,12 @@ describe("a job in a thread", () => {
 
   test("preserves ENOSPC, even as the cause of another error", () => {
     const full = Object.assign(new Error("no space left"), { code: "ENOSPC" });
-    expect(deserializeError(sent(full))).toMatchObject({
+    expect(deserializeError(cloneAcrossThreads(full))).toMatchObject({
       code: "ENOSPC",
       message: "no space left",
     });
     const wrapped = deserializeError(
-      sent(ioError({ file: "000001.sst", offset: 8 }, "write", full)),
+      cloneAcrossThreads(ioError({ file: "000001.sst", offset: 8 }, "write", full)),
     );
     expect(isEngineError(wrapped, "IO")).toBe(true);
     expect(wrapped).toMatchObject({
@@ -163,7 +165,9 @@ describe("a job in a thread", () => {
       applied: "maybe",
       cause: { code: "ENOSPC" },
     });
-    expect(deserializeError(sent("no error at all"))).toMatchObject({ message: "no error at all" });
+    expect(deserializeError(cloneAcrossThreads("no error at all"))).toMatchObject({
+      message: "no error at all",
+    });
   });
 
   test("preserves the stack trace of an error", async () => {
@@ -193,7 +197,7 @@ describe("a job in a thread", () => {
   });
 });
 
-function sent(error: unknown): SerializedError {
+function cloneAcrossThreads(error: unknown): SerializedError {
   return structuredClone(serializeError(error));
 }
 
@@ -212,7 +216,7 @@ describe("the pool", () => {
     const workers = open();
     const { tables } = await workers.run(flushInto(1));
     const started = threads.length;
-    const merge = (from: number) => workers.run(mergeInto(from, tables));
+    const merge = (from: number) => workers.run(compactInto(from, tables));
     // A flush concurrent with one compaction must not start another thread.
     await Promise.all([merge(100), workers.run(flushInto(2))]);
     expect(threads.length - started).toBe(0);
@@ -225,15 +229,15 @@ describe("the pool", () => {
     const many = Array.from({ length: 30_000 }, (_, i) => put(`key ${100_000 + i}`, "value"));
     const { tables } = await workers.run(flushJob(many, { directory, number: 1 }));
     const held: (() => void)[] = [];
-    waiting = held;
+    heldMessages = held;
     let ended = 0;
     const merges = [100, 200].map(async (from) => {
-      await workers.run(mergeInto(from, tables));
+      await workers.run(compactInto(from, tables));
       ended += 1;
     });
     await workers.run(flushJob(operations.slice(0, 3), { directory, number: 2 }));
     expect(ended).toBe(0);
-    waiting = undefined;
+    heldMessages = undefined;
     for (const start of held) start();
     await Promise.all(merges);
   });
@@ -241,18 +245,18 @@ describe("the pool", () => {
   test("runs all compactions in one thread if a second cannot be created", async () => {
     const workers = open();
     const { tables } = await workers.run(flushInto(1));
-    refusesThreads = true;
-    const jobs = [100, 200, 300].map((from) => workers.run(mergeInto(from, tables)));
+    failThreadCreation = true;
+    const jobs = [100, 200, 300].map((from) => workers.run(compactInto(from, tables)));
     for (const { entriesOut } of await Promise.all(jobs)) expect(entriesOut).toBe(3000);
   });
 
   test("retries after failing to replace a dead thread", async () => {
     const workers = open();
     await workers.run(flushInto(1));
-    refusesThreads = true;
+    failThreadCreation = true;
     await threads.at(-1)!.terminate();
     await expect(workers.run(flushInto(2))).rejects.toMatchObject({ code: "WORKER" });
-    refusesThreads = false;
+    failThreadCreation = false;
     expect((await workers.run(flushInto(3))).entriesOut).toBe(3000);
   });
 
@@ -262,7 +266,7 @@ describe("the pool", () => {
     const started = threads.length;
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
     try {
-      await Promise.all([100, 200].map((from) => workers.run(mergeInto(from, tables))));
+      await Promise.all([100, 200].map((from) => workers.run(compactInto(from, tables))));
       const ends = threads.slice(started).map((thread) => once(thread, "exit"));
       vi.advanceTimersByTime(60_000);
       await Promise.all(ends);
@@ -308,34 +312,34 @@ describe("the pool", () => {
 });
 
 describe("the worker watchdog", () => {
-  function looked(guard: WorkerWatchdog, times: number): boolean {
-    let answer = false;
-    for (let i = 0; i < times; i++) answer = guard.check();
-    return answer;
+  function runChecks(watchdog: WorkerWatchdog, times: number): boolean {
+    let isHung = false;
+    for (let i = 0; i < times; i++) isHung = watchdog.check();
+    return isHung;
   }
 
   test("reports a hang after the maximum number of missed heartbeats", () => {
-    const guard = new WorkerWatchdog();
-    guard.onJobStart();
-    expect(looked(guard, missedHeartbeatsMax - 1)).toBe(false);
-    expect(guard.check()).toBe(true);
-    expect(guard.isHung).toBe(true);
+    const watchdog = new WorkerWatchdog();
+    watchdog.onJobStart();
+    expect(runChecks(watchdog, missedHeartbeatsMax - 1)).toBe(false);
+    expect(watchdog.check()).toBe(true);
+    expect(watchdog.isHung).toBe(true);
   });
 
   test("tolerates slow jobs that send heartbeats", () => {
-    const guard = new WorkerWatchdog();
-    guard.onJobStart();
+    const watchdog = new WorkerWatchdog();
+    watchdog.onJobStart();
     for (let i = 0; i < 5; i++) {
-      expect(looked(guard, missedHeartbeatsMax - 1)).toBe(false);
-      Atomics.add(guard.heartbeat, 0, 1);
+      expect(runChecks(watchdog, missedHeartbeatsMax - 1)).toBe(false);
+      Atomics.add(watchdog.heartbeat, 0, 1);
     }
   });
 
   test("expects no heartbeats while no job runs", () => {
-    const guard = new WorkerWatchdog();
-    guard.onJobStart();
-    guard.onJobEnd();
-    expect(looked(guard, 5 * missedHeartbeatsMax)).toBe(false);
+    const watchdog = new WorkerWatchdog();
+    watchdog.onJobStart();
+    watchdog.onJobEnd();
+    expect(runChecks(watchdog, 5 * missedHeartbeatsMax)).toBe(false);
   });
 
   test("receives heartbeats from a running job", async () => {
@@ -356,10 +360,10 @@ describe("a process", () => {
     let output = "";
     child.stdout.on("data", (data) => (output += data));
     child.stderr.on("data", (data) => (output += data));
-    const late = setTimeout(() => child.kill("SIGKILL"), 20_000);
+    const killTimer = setTimeout(() => child.kill("SIGKILL"), 20_000);
     return new Promise<{ code: number | null; output: string }>((resolve) => {
       child.on("close", (code) => {
-        clearTimeout(late);
+        clearTimeout(killTimer);
         resolve({ code, output });
       });
     });

@@ -8,7 +8,7 @@ import {
 import { withDirectorySyncGuard } from "../../../native-free-engine/env/directory-sync-guard.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ScriptClock } from "../../support/script-clock.ts";
-import { flushJob, newDisk, put } from "../job-fixture.ts";
+import { flushJob, newCountingDisk, put } from "../job-fixture.ts";
 
 beforeAll(loadHash);
 
@@ -37,7 +37,7 @@ describe("a failed directory sync", () => {
 
 describe("a flush", () => {
   test("syncs the directory both before and after creating the table", async () => {
-    const disk = newDisk();
+    const disk = newCountingDisk();
     disk.openSync("/db/000009.log", "create").closeSync();
     const workers = withDirectorySyncs(disk, inlineWorkers(disk, new ScriptClock()));
     disk.failAt(disk.operations + 2, "EIO");

@@ -12,10 +12,10 @@ import {
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { bytes, coded, text } from "../disk-texts.ts";
+import { bytes, bytesToText, errorWithCode } from "../disk-texts.ts";
 
 let scratch = "";
-let made = 0;
+let directoryCount = 0;
 
 beforeAll(() => {
   scratch = fs.mkdtempSync(join(os.tmpdir(), "everwrite-disk-"));
@@ -24,7 +24,7 @@ beforeAll(() => {
 afterAll(() => fs.rmSync(scratch, { recursive: true, force: true }));
 
 const disks = [
-  { name: "node disk", make: nodeDisk, root: () => join(scratch, `${made++}`) },
+  { name: "node disk", make: nodeDisk, root: () => join(scratch, `${directoryCount++}`) },
   { name: "memory disk", make: () => new MemoryDisk(), root: () => "/db" },
 ];
 
@@ -75,9 +75,9 @@ for (const { name, make, root } of disks) {
             ? file.read(target, at, length, position)
             : file.readSync(target, at, length, position);
         expect(await run(2, 3, 4)).toBe(3);
-        expect(text(target)).toBe("..456.....");
+        expect(bytesToText(target)).toBe("..456.....");
         expect(await run(0, 5, 8)).toBe(2);
-        expect(text(target)).toBe("89456.....");
+        expect(bytesToText(target)).toBe("89456.....");
         expect(await run(0, 5, 10)).toBe(0);
         expect(await run(0, 5, 99)).toBe(0);
       }
@@ -112,17 +112,17 @@ for (const { name, make, root } of disks) {
       await file.write(shared, 4, 4, 4);
       expect(file.readSync(back, 0, 6, 0)).toBe(6);
       expect(await file.read(back, 6, 2, 6)).toBe(2);
-      expect(text(back.slice(0, 8))).toBe("AAAAAAAA");
+      expect(bytesToText(back.slice(0, 8))).toBe("AAAAAAAA");
       expect(back[8]).toBe(0);
       file.closeSync();
     });
 
     test("create mode requires a new file; reuse and read modes require an existing one", () => {
       write("a", "old");
-      expect(() => disk.openSync(path("a"), "create")).toThrow(coded("EEXIST"));
-      expect(() => disk.openSync(path("b"), "reuse")).toThrow(coded("ENOENT"));
-      expect(() => disk.openSync(path("b"), "read")).toThrow(coded("ENOENT"));
-      expect(() => disk.openSync(path("no/b"), "create")).toThrow(coded("ENOENT"));
+      expect(() => disk.openSync(path("a"), "create")).toThrow(errorWithCode("EEXIST"));
+      expect(() => disk.openSync(path("b"), "reuse")).toThrow(errorWithCode("ENOENT"));
+      expect(() => disk.openSync(path("b"), "read")).toThrow(errorWithCode("ENOENT"));
+      expect(() => disk.openSync(path("no/b"), "create")).toThrow(errorWithCode("ENOENT"));
       const file = disk.openSync(path("a"), "reuse");
       file.writeSync(bytes("b"), 0, 1, 1);
       file.closeSync();
@@ -132,7 +132,7 @@ for (const { name, make, root } of disks) {
     test("a file opened to read cannot be written", () => {
       write("a", "old");
       const file = disk.openSync(path("a"), "read");
-      expect(() => file.writeSync(bytes("x"), 0, 1, 0)).toThrow(coded("EBADF"));
+      expect(() => file.writeSync(bytes("x"), 0, 1, 0)).toThrow(errorWithCode("EBADF"));
       file.closeSync();
     });
 
@@ -141,13 +141,13 @@ for (const { name, make, root } of disks) {
       file.closeSync();
       file.closeSync();
       const target = new Uint8Array(4);
-      expect(() => file.readSync(target, 0, 4, 0)).toThrow(coded("EBADF"));
-      expect(() => file.writeSync(target, 0, 4, 0)).toThrow(coded("EBADF"));
-      expect(() => file.syncSync()).toThrow(coded("EBADF"));
-      expect(() => file.bytesSync()).toThrow(coded("EBADF"));
-      await expect(file.read(target, 0, 4, 0)).rejects.toThrow(coded("EBADF"));
-      await expect(file.write(target, 0, 4, 0)).rejects.toThrow(coded("EBADF"));
-      await expect(file.sync()).rejects.toThrow(coded("EBADF"));
+      expect(() => file.readSync(target, 0, 4, 0)).toThrow(errorWithCode("EBADF"));
+      expect(() => file.writeSync(target, 0, 4, 0)).toThrow(errorWithCode("EBADF"));
+      expect(() => file.syncSync()).toThrow(errorWithCode("EBADF"));
+      expect(() => file.bytesSync()).toThrow(errorWithCode("EBADF"));
+      await expect(file.read(target, 0, 4, 0)).rejects.toThrow(errorWithCode("EBADF"));
+      await expect(file.write(target, 0, 4, 0)).rejects.toThrow(errorWithCode("EBADF"));
+      await expect(file.sync()).rejects.toThrow(errorWithCode("EBADF"));
     });
 
     test("pending calls complete on the original file after it is closed", async () => {
@@ -180,14 +180,14 @@ for (const { name, make, root } of disks) {
       for (const file of ["b", "000010.log", "a", "000009.log"]) write(file, "");
       disk.makeDirectorySync(path("sub"));
       expect(disk.listSync(directory)).toEqual(["000009.log", "000010.log", "a", "b"]);
-      expect(() => disk.listSync(path("none"))).toThrow(coded("ENOENT"));
+      expect(() => disk.listSync(path("none"))).toThrow(errorWithCode("ENOENT"));
     });
 
     test("a directory that contains only a subdirectory is not empty", () => {
       disk.makeDirectorySync(path("sub/deeper"));
       expect(disk.isEmptySync(path("sub"))).toBe(false);
       expect(disk.isEmptySync(path("sub/deeper"))).toBe(true);
-      expect(() => disk.isEmptySync(path("none"))).toThrow(coded("ENOENT"));
+      expect(() => disk.isEmptySync(path("none"))).toThrow(errorWithCode("ENOENT"));
     });
 
     test("directory creation is recursive and idempotent", () => {
@@ -196,7 +196,9 @@ for (const { name, make, root } of disks) {
       expect(disk.existsSync(path("x/y/z"))).toBe(true);
       write("x/y/z/file", "deep");
       expect(read("x/y/z/file")).toBe("deep");
-      expect(() => disk.makeDirectorySync(path("x/y/z/file/more"))).toThrow(coded("ENOTDIR"));
+      expect(() => disk.makeDirectorySync(path("x/y/z/file/more"))).toThrow(
+        errorWithCode("ENOTDIR"),
+      );
     });
 
     test("a rename replaces its target without affecting open handles", () => {
@@ -208,7 +210,7 @@ for (const { name, make, root } of disks) {
       expect(disk.existsSync(path("a"))).toBe(false);
       expect(textOf(old)).toBe("old");
       old.closeSync();
-      expect(() => disk.renameSync(path("a"), path("c"))).toThrow(coded("ENOENT"));
+      expect(() => disk.renameSync(path("a"), path("c"))).toThrow(errorWithCode("ENOENT"));
     });
 
     test("a hard link shares the file's contents and survives removal of the original", () => {
@@ -220,9 +222,9 @@ for (const { name, make, root } of disks) {
       expect(read("b")).toBe("Same");
       disk.removeSync(path("a"));
       expect(read("b")).toBe("Same");
-      expect(() => disk.linkSync(path("a"), path("c"))).toThrow(coded("ENOENT"));
+      expect(() => disk.linkSync(path("a"), path("c"))).toThrow(errorWithCode("ENOENT"));
       write("c", "");
-      expect(() => disk.linkSync(path("b"), path("c"))).toThrow(coded("EEXIST"));
+      expect(() => disk.linkSync(path("b"), path("c"))).toThrow(errorWithCode("EEXIST"));
     });
 
     test("a removed file stays readable through open handles", async () => {
@@ -234,33 +236,33 @@ for (const { name, make, root } of disks) {
       expect(disk.listSync(directory)).toEqual([]);
       expect(textOf(file)).toBe("kept");
       file.closeSync();
-      expect(() => disk.removeSync(path("a"))).toThrow(coded("ENOENT"));
-      await expect(disk.remove(path("b"))).rejects.toThrow(coded("ENOENT"));
+      expect(() => disk.removeSync(path("a"))).toThrow(errorWithCode("ENOENT"));
+      await expect(disk.remove(path("b"))).rejects.toThrow(errorWithCode("ENOENT"));
     });
 
     test("only an empty directory can be removed", () => {
       disk.makeDirectorySync(path("sub"));
       write("sub/a", "");
-      expect(() => disk.removeDirectorySync(path("sub"))).toThrow(coded("ENOTEMPTY"));
+      expect(() => disk.removeDirectorySync(path("sub"))).toThrow(errorWithCode("ENOTEMPTY"));
       disk.removeSync(path("sub/a"));
       disk.removeDirectorySync(path("sub"));
       expect(disk.existsSync(path("sub"))).toBe(false);
-      expect(() => disk.removeDirectorySync(path("sub"))).toThrow(coded("ENOENT"));
+      expect(() => disk.removeDirectorySync(path("sub"))).toThrow(errorWithCode("ENOENT"));
     });
 
     test("directories can be synced, and missing ones cannot", async () => {
       write("a", "x");
       disk.syncDirectorySync(directory);
       await disk.syncDirectory(directory);
-      expect(() => disk.syncDirectorySync(path("none"))).toThrow(coded("ENOENT"));
-      await expect(disk.syncDirectory(path("none"))).rejects.toThrow(coded("ENOENT"));
+      expect(() => disk.syncDirectorySync(path("none"))).toThrow(errorWithCode("ENOENT"));
+      await expect(disk.syncDirectory(path("none"))).rejects.toThrow(errorWithCode("ENOENT"));
     });
 
     test("free space is a positive number of bytes", async () => {
       const free = await disk.freeBytes(directory);
       expect(free).toBeGreaterThan(1 << 20);
       expect(Number.isFinite(free)).toBe(true);
-      await expect(disk.freeBytes(path("none"))).rejects.toThrow(coded("ENOENT"));
+      await expect(disk.freeBytes(path("none"))).rejects.toThrow(errorWithCode("ENOENT"));
     });
   });
 }
@@ -289,5 +291,5 @@ test("the system clock advances and sleeps for at least the requested time", asy
 function textOf(file: DiskFile): string {
   const content = new Uint8Array(file.bytesSync());
   expect(readFullySync(file, content, 0, content.length, 0)).toBe(content.length);
-  return text(content);
+  return bytesToText(content);
 }

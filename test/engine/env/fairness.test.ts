@@ -15,14 +15,14 @@ import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
 /** Maximum lateness of a 10 ms timer, in the best of `tries` runs. */
-const bound = { ms: 30, tries: 6 };
+const latenessLimit = { ms: 30, tries: 6 };
 const loadMs = 150;
 const entries = 60_000;
 const deleted = 400_000;
 const megabyte = new Uint8Array(1 << 20);
 
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-fairness-"));
-const small = join(scratch, "small");
+const emptyDbPath = join(scratch, "small");
 let engine: Engine;
 let deletions: Engine;
 let versions: Engine;
@@ -31,15 +31,15 @@ beforeAll(async () => {
   engine = await openEngine(join(scratch, "entries"));
   for (let from = 0; from < entries; from += 1000) {
     const value = "v".repeat(20);
-    await engine.batch(namesFrom(from, 1000).map((key) => ({ type: "put", key, value })));
+    await engine.batch(keysFrom(from, 1000).map((key) => ({ type: "put", key, value })));
   }
   await engine.flush();
   for (let i = 0; i < 8; i++) await engine.put(`large-${i}`, megabyte);
-  await (await openEngine(small)).close();
+  await (await openEngine(emptyDbPath)).close();
   // A large memtable prevents flushes from dropping the entries that the scans must skip.
   deletions = await openEngine(join(scratch, "deletions"), { memtableBytes: 64 << 20 });
   for (let from = 0; from < deleted; from += 1000) {
-    const keys = Array.from({ length: 1000 }, (_, k) => nameOf(from + k));
+    const keys = Array.from({ length: 1000 }, (_, k) => keyOf(from + k));
     await deletions.batch(keys.map((key) => ({ type: "del", key })));
   }
   versions = await openEngine(join(scratch, "versions"), { memtableBytes: 64 << 20 });
@@ -58,56 +58,56 @@ afterAll(async () => {
 
 describe("a timer fires on time", () => {
   const loops: Record<string, (i: number) => Promise<unknown>> = {
-    "get of a key in a table": (i) => engine.get(nameOf(i % entries)),
+    "get of a key in a table": (i) => engine.get(keyOf(i % entries)),
     "get of an absent key": (i) => engine.get(`absent-${i}`),
     "get of a value of 1 MiB": (i) => engine.get(`large-${i % 8}`),
-    has: (i) => engine.has(nameOf(i % entries)),
-    "getMany of 100 keys": (i) => engine.getMany(namesFrom(i * 100, 100)),
-    "getMany of 20,000 keys": (i) => engine.getMany(namesFrom(i * 1000, 20_000)),
+    has: (i) => engine.has(keyOf(i % entries)),
+    "getMany of 100 keys": (i) => engine.getMany(keysFrom(i * 100, 100)),
+    "getMany of 20,000 keys": (i) => engine.getMany(keysFrom(i * 1000, 20_000)),
     "getMany of values of 1 MiB": () =>
       engine.getMany(Array.from({ length: 64 }, (_, k) => `large-${k % 8}`)),
-    put: (i) => engine.put(nameOf(i % entries), "again"),
-    "put, synced": (i) => engine.put(nameOf(i % entries), "again", { sync: true }),
+    put: (i) => engine.put(keyOf(i % entries), "again"),
+    "put, synced": (i) => engine.put(keyOf(i % entries), "again", { sync: true }),
     "put of values of 1 MiB": (i) => engine.put(`large-${i % 8}`, megabyte),
     delete: (i) => engine.delete(`absent-${i}`),
     "batch of 1,000": (i) =>
-      engine.batch(namesFrom(i * 1000, 1000).map((key) => ({ type: "put", key, value: "b" }))),
+      engine.batch(keysFrom(i * 1000, 1000).map((key) => ({ type: "put", key, value: "b" }))),
     "snapshot and scan of one entry": async (i) => {
       const snapshot = engine.snapshot();
-      const scan = engine.scan({ snapshot, gte: nameOf(i % entries), limit: 1 });
+      const scan = engine.scan({ snapshot, gte: keyOf(i % entries), limit: 1 });
       await scan.nextMany(1);
       await scan.close();
       await snapshot.close();
     },
-    "read-only openEngine": async () => (await openEngine(small, { readOnly: true })).close(),
+    "read-only openEngine": async () => (await openEngine(emptyDbPath, { readOnly: true })).close(),
   };
   for (const [name, call] of Object.entries(loops)) {
     test(`during for (;;) await ${name}`, async () => {
-      const late = await bestLoopDelay(async () => {
+      const latenessMs = await bestLoopDelay(async () => {
         const until = performance.now() + loadMs;
         for (let i = 0; performance.now() < until; i++) await call(i);
-      }, bound);
-      expect(late).toBeLessThanOrEqual(bound.ms);
+      }, latenessLimit);
+      expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
     });
   }
 
-  const many: Record<string, (i: number) => Promise<unknown>> = {
-    put: (i) => engine.put(nameOf(i % entries), "many"),
+  const concurrentCalls: Record<string, (i: number) => Promise<unknown>> = {
+    put: (i) => engine.put(keyOf(i % entries), "many"),
     "scan 100 entries": async (i) => {
-      const scan = engine.scan({ gte: nameOf(i % entries), limit: 100 });
+      const scan = engine.scan({ gte: keyOf(i % entries), limit: 100 });
       await scan.nextMany(100);
       await scan.close();
     },
   };
-  test.each(Object.keys(many))("while many callers %s at once", async (name) => {
-    const late = await bestLoopDelay(async () => {
+  test.each(Object.keys(concurrentCalls))("while many callers %s at once", async (name) => {
+    const latenessMs = await bestLoopDelay(async () => {
       const until = performance.now() + loadMs;
       const caller = async (from: number): Promise<void> => {
-        for (let i = from; performance.now() < until; i++) await many[name]?.(i * 97);
+        for (let i = from; performance.now() < until; i++) await concurrentCalls[name]?.(i * 97);
       };
       await Promise.all(Array.from({ length: 128 }, (_, from) => caller(from)));
-    }, bound);
-    expect(late).toBeLessThanOrEqual(bound.ms);
+    }, latenessLimit);
+    expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
   });
 
   const scans: Record<string, () => Promise<number>> = {
@@ -126,54 +126,54 @@ describe("a timer fires on time", () => {
   };
   for (const [name, scan] of Object.entries(scans)) {
     test(`during a long scan by ${name}`, async () => {
-      const late = await bestLoopDelay(async () => {
+      const latenessMs = await bestLoopDelay(async () => {
         expect(await scan()).toBeGreaterThanOrEqual(entries);
-      }, bound);
-      expect(late).toBeLessThanOrEqual(bound.ms);
+      }, latenessLimit);
+      expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
     });
   }
 
   for (const reverse of [false, true]) {
     test(`while a ${reverse ? "reverse" : "forward"} scan skips tombstones`, async () => {
-      const late = await bestLoopDelay(async () => {
+      const latenessMs = await bestLoopDelay(async () => {
         expect(await deletions.scan({ reverse }).nextMany(10)).toEqual([]);
-      }, bound);
-      expect(late).toBeLessThanOrEqual(bound.ms);
+      }, latenessLimit);
+      expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
     });
 
     test(`while a ${reverse ? "reverse" : "forward"} scan skips versions of one key`, async () => {
-      const late = await bestLoopDelay(async () => {
+      const latenessMs = await bestLoopDelay(async () => {
         expect(await versions.scan({ reverse }).nextMany(10)).toHaveLength(1);
-      }, bound);
-      expect(late).toBeLessThanOrEqual(bound.ms);
+      }, latenessLimit);
+      expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
     });
   }
 });
 
 describe("sorting a full memtable", () => {
-  const firsts: Record<string, (engine: Engine) => Promise<unknown>> = {
+  const firstReads: Record<string, (engine: Engine) => Promise<unknown>> = {
     "a scan": (fresh) => fresh.scan().nextMany(1),
     "a reverse scan": (fresh) => fresh.scan({ reverse: true }).nextMany(1),
     "a seek": (fresh) => {
       const scan = fresh.scan();
-      scan.seek(nameOf(77));
+      scan.seek(keyOf(77));
       return scan.nextMany(1);
     },
   };
-  for (const [name, first] of Object.entries(firsts)) {
+  for (const [name, first] of Object.entries(firstReads)) {
     test(`for ${name} yields to the event loop repeatedly`, async () => {
-      const { fresh, clock } = await filledEngine();
+      const { fresh, clock } = await openWithFullMemtable();
       // Each clock read advances 2 ms, which quickly exhausts the event-loop budget.
       clock.stepMs = 2;
       let turns = 0;
-      let isOver = false;
+      let isDone = false;
       const turn = (): void => {
         turns += 1;
-        if (!isOver) setImmediate(turn);
+        if (!isDone) setImmediate(turn);
       };
       setImmediate(turn);
       await first(fresh);
-      isOver = true;
+      isDone = true;
       expect(turns).toBeGreaterThan(entries / 2048);
       await fresh.close();
     });
@@ -181,45 +181,45 @@ describe("sorting a full memtable", () => {
 });
 
 test("concurrent low-priority scans sort the memtable serially and pause between slices", async () => {
-  const { fresh, clock } = await filledEngine();
-  const tookMs = async (): Promise<number> => {
+  const { fresh, clock } = await openWithFullMemtable();
+  const measureScansMs = async (): Promise<number> => {
     const before = clock.elapsed();
     const scans = [0, 1, 2, 3].map((i) =>
-      fresh.scan({ gte: nameOf(i * 100), [i < 2 ? "lowPriority" : "patient"]: true }),
+      fresh.scan({ gte: keyOf(i * 100), [i < 2 ? "lowPriority" : "patient"]: true }),
     );
-    const firsts = await Promise.all(scans.map((scan) => scan.nextMany(1)));
-    expect(firsts.flat().map(([key]) => Buffer.from(key).toString())).toEqual(
-      [0, 1, 2, 3].map((i) => nameOf(i * 100)),
+    const firstReads = await Promise.all(scans.map((scan) => scan.nextMany(1)));
+    expect(firstReads.flat().map(([key]) => Buffer.from(key).toString())).toEqual(
+      [0, 1, 2, 3].map((i) => keyOf(i * 100)),
     );
     for (const scan of scans) await scan.close();
     return clock.elapsed() - before;
   };
   // Each slice of 1,024 keys adds a 2 ms pause. Four scans pausing in parallel would average 0.5
   // ms.
-  expect(await tookMs()).toBeGreaterThan(entries / 1024);
-  expect(await tookMs()).toBeLessThan(10);
+  expect(await measureScansMs()).toBeGreaterThan(entries / 1024);
+  expect(await measureScansMs()).toBeLessThan(10);
   await fresh.close();
 });
 
 describe("on a disk whose reads take 5 ms", () => {
   const reads: Record<string, (slow: Engine) => Promise<unknown>> = {
     get: async (slow) => {
-      for (let i = 0; i < 50; i++) await slow.get(nameOf(i * 20));
+      for (let i = 0; i < 50; i++) await slow.get(keyOf(i * 20));
     },
     has: async (slow) => {
-      for (let i = 0; i < 50; i++) await slow.has(nameOf(i * 20));
+      for (let i = 0; i < 50; i++) await slow.has(keyOf(i * 20));
     },
-    getMany: (slow) => slow.getMany(namesFrom(0, 60)),
+    getMany: (slow) => slow.getMany(keysFrom(0, 60)),
     "a scan": (slow) => slow.scan().nextMany(500),
     "a reverse scan": (slow) => slow.scan({ reverse: true }).nextMany(500),
     "a burst of concurrent gets": (slow) =>
-      Promise.all(namesFrom(0, 50).map((key) => slow.get(key))),
+      Promise.all(keysFrom(0, 50).map((key) => slow.get(key))),
   };
   for (const [name, read] of Object.entries(reads)) {
     test(`${name} blocks the loop once`, async () => {
-      const { slow, blockedMs, makeSlow } = await slowEngine();
+      const { slow, blockedMs, makeSlow } = await openOnSlowDisk();
       // Start with fast reads so that the engine switches to synchronous reads.
-      for (let i = 0; i < 20; i++) await slow.get(nameOf(i));
+      for (let i = 0; i < 20; i++) await slow.get(keyOf(i));
       makeSlow();
       await read(slow);
       expect(blockedMs()).toBeLessThanOrEqual(5);
@@ -229,7 +229,7 @@ describe("on a disk whose reads take 5 ms", () => {
 });
 
 /** Opens an engine with all entries in a memtable that is not yet sorted. */
-async function filledEngine() {
+async function openWithFullMemtable() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const fresh = await openWithEnv(
@@ -242,14 +242,14 @@ async function filledEngine() {
     },
   );
   for (let from = 0; from < entries; from += 1000) {
-    const puts = namesFrom(from, 1000).map((key) => ({ type: "put" as const, key, value: "" }));
+    const puts = keysFrom(from, 1000).map((key) => ({ type: "put" as const, key, value: "" }));
     await fresh.batch(puts);
   }
   return { fresh, clock };
 }
 
 /** Opens an uncached engine on a disk that can be slowed, and measures time in blocking reads. */
-async function slowEngine() {
+async function openOnSlowDisk() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   let blocked = 0;
@@ -268,15 +268,15 @@ async function slowEngine() {
       tuning: { blockBytes: 512 },
     },
   );
-  for (const key of namesFrom(0, 1000)) await slow.put(key, "v".repeat(50));
+  for (const key of keysFrom(0, 1000)) await slow.put(key, "v".repeat(50));
   await slow.compact();
   return { slow, blockedMs: () => blocked, makeSlow: () => disk.slowReads(5, clock) };
 }
 
-function nameOf(i: number): string {
+function keyOf(i: number): string {
   return `key-${String(i).padStart(7, "0")}`;
 }
 
-function namesFrom(from: number, count: number): string[] {
-  return Array.from({ length: count }, (_, k) => nameOf((from + k) % entries));
+function keysFrom(from: number, count: number): string[] {
+  return Array.from({ length: count }, (_, k) => keyOf((from + k) % entries));
 }

@@ -17,7 +17,7 @@ import { copyFiles, findNonRegularFile } from "../../../src/server/operations/ch
 import { buildReleased } from "../../compat/released.mjs";
 // @ts-expect-error: a script without type declarations.
 import { cachedNode, lockTestVersions } from "../../support/nodes.mjs";
-import { coded } from "../disk-texts.ts";
+import { errorWithCode } from "../disk-texts.ts";
 
 const root = join(import.meta.dirname, "../../..");
 const childScript = join(root, "test/support/lock-child.mjs");
@@ -58,7 +58,7 @@ describe("in one process", () => {
     const alias = `${directory}-alias`;
     fs.symlinkSync(directory, alias);
     for (const path of [directory, `${directory}/`, alias]) {
-      await expect(lockDirectory(path)).rejects.toThrow(coded("LOCKED"));
+      await expect(lockDirectory(path)).rejects.toThrow(errorWithCode("LOCKED"));
       await expect(lockDirectory(path)).rejects.toThrow(`this process (${process.pid})`);
     }
     await lock.release();
@@ -78,7 +78,7 @@ describe("in one process", () => {
     cleanups.push(await hold());
     await lock.release();
     expect(readRecord()).toMatchObject({ pid: process.pid, hostname: os.hostname() });
-    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+    await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
   });
 
   test("destroy keeps the record of the next holder", async () => {
@@ -91,7 +91,7 @@ describe("in one process", () => {
     fs.writeFileSync(join(directory, "file"), "");
     for (const path of ["none", "file", "file/none"]) {
       await expect(lockDirectory(join(directory, path))).rejects.toThrow(
-        coded("DIRECTORY_INVALID"),
+        errorWithCode("DIRECTORY_INVALID"),
       );
     }
   });
@@ -107,13 +107,13 @@ describe("in one process", () => {
   test("a record that cannot be read is not replaced", async () => {
     fs.writeFileSync(lockPath(), "{");
     vi.spyOn(fs, "readSync").mockImplementation(() => fail("EIO"));
-    await expect(lockDirectory(directory)).rejects.toThrow(coded("IO"));
+    await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("IO"));
     expect(lockFiles()).toEqual(["LOCK"]);
   });
 
   test("a descriptor shortage fails the open, and a retry succeeds", async () => {
     vi.spyOn(fs, "readFileSync").mockImplementationOnce(() => fail("EMFILE"));
-    await expect(lockDirectory(directory)).rejects.toThrow(coded("IO"));
+    await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("IO"));
     await expectLockable();
   });
 
@@ -133,7 +133,7 @@ describe.runIf(isLinux)("takeover", () => {
       await expectLockable();
     }
     await leaveRecord({ ...noSockets, namespace: fs.readlinkSync("/proc/self/ns/net") });
-    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+    await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
   });
 
   test("a new hostname and boot ID need no manual step on a local file system", async () => {
@@ -183,7 +183,7 @@ describe.runIf(isLinux)("takeover", () => {
       await expectLockable();
     }
     const descriptor = fs.openSync(directory, flag);
-    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+    await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
     fs.closeSync(descriptor);
   });
 });
@@ -312,7 +312,7 @@ describe.runIf(hasContainers)("between containers", () => {
     await child.send("pauseBeforeRename", gate);
     const opening = child.open();
     await vi.waitUntil(() => fs.existsSync(gate), { timeout: 60_000 });
-    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+    await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
     fs.unlinkSync(gate);
     expect(await opening).toBe("OK");
   });
@@ -323,7 +323,7 @@ describe.runIf(hasContainers)("between containers", () => {
       useDirectory("long".repeat(20));
       const child = start({ container: "app", isReleased: true });
       expect(await child.open()).toBe("OK");
-      await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+      await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
       await child.crash();
       await expectLockable();
     },

@@ -2,10 +2,10 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { writeFullySync } from "../../../native-free-engine/env/disk.ts";
 import { type AdvanceableClock, DiskCrashed, MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { append, bytes, coded, durableFile, textAt } from "../disk-texts.ts";
+import { append, bytes, createDurableFile, errorWithCode, readFileText } from "../disk-texts.ts";
 
-const nothing = { survival: 0 };
-const everything = { survival: 1 };
+const loseUnsynced = { survival: 0 };
+const keepUnsynced = { survival: 1 };
 
 let disk: MemoryDisk;
 
@@ -16,7 +16,7 @@ beforeEach(() => {
 
 describe("faults", () => {
   test("operations are counted and journalled, and reads are counted separately", () => {
-    const file = durableFile(disk, "/db/000003.log");
+    const file = createDurableFile(disk, "/db/000003.log");
     append(file, "x");
     file.syncSync();
     file.readSync(new Uint8Array(1), 0, 1, 0);
@@ -38,7 +38,7 @@ describe("faults", () => {
   });
 
   test("a crash keeps the state before the operation and fails all later calls", async () => {
-    const file = durableFile(disk, "/db/a");
+    const file = createDurableFile(disk, "/db/a");
     append(file, "data");
     disk.failAt(disk.operations + 1, "crash");
     const message = `crash at operation ${disk.operations + 1}: sync a`;
@@ -50,128 +50,128 @@ describe("faults", () => {
     await expect(disk.remove("/db/a")).rejects.toThrow(DiskCrashed);
     await expect(disk.lock("/db")).rejects.toThrow(DiskCrashed);
     file.closeSync();
-    expect(textAt(disk.crash(nothing), "/db/a")).toBe("");
-    expect(textAt(disk.crash(everything), "/db/a")).toBe("data");
+    expect(readFileText(disk.crash(loseUnsynced), "/db/a")).toBe("");
+    expect(readFileText(disk.crash(keepUnsynced), "/db/a")).toBe("data");
   });
 
   test("a crash during a write keeps the configured fraction of the data", () => {
-    for (const [torn, left] of [
+    for (const [torn, expected] of [
       [0, ""],
       [0.5, "wri"],
       [1, "write!"],
     ] as const) {
-      const torned = new MemoryDisk();
-      torned.failAt(2, "crash", { torn });
-      const file = torned.openSync("/a", "create");
+      const tornDisk = new MemoryDisk();
+      tornDisk.failAt(2, "crash", { torn });
+      const file = tornDisk.openSync("/a", "create");
       expect(() => append(file, "write!")).toThrow(DiskCrashed);
-      expect(textAt(torned.crash(everything), "/a")).toBe(left);
+      expect(readFileText(tornDisk.crash(keepUnsynced), "/a")).toBe(expected);
     }
   });
 
   test("a crash can be injected at every kind of operation", () => {
-    const script = (on: MemoryDisk): void => {
-      on.makeDirectorySync("/db/x");
-      const file = on.openSync("/db/a", "create");
+    const script = (target: MemoryDisk): void => {
+      target.makeDirectorySync("/db/x");
+      const file = target.openSync("/db/a", "create");
       append(file, "a");
       file.syncSync();
-      on.linkSync("/db/a", "/db/b");
-      on.renameSync("/db/b", "/db/c");
-      on.removeSync("/db/a");
-      on.removeDirectorySync("/db/x");
-      on.syncDirectorySync("/db");
+      target.linkSync("/db/a", "/db/b");
+      target.renameSync("/db/b", "/db/c");
+      target.removeSync("/db/a");
+      target.removeDirectorySync("/db/x");
+      target.syncDirectorySync("/db");
     };
-    const whole = disk.clone();
-    script(whole);
-    expect(whole.operations).toBe(9);
-    for (let n = 1; n <= whole.operations; n++) {
+    const healthy = disk.clone();
+    script(healthy);
+    expect(healthy.operations).toBe(9);
+    for (let n = 1; n <= healthy.operations; n++) {
       const broken = disk.clone();
       broken.failAt(n, "crash");
-      expect(() => script(broken)).toThrow(whole.journal[n - 1]);
+      expect(() => script(broken)).toThrow(healthy.journal[n - 1]);
       expect(broken.operations).toBe(n);
     }
   });
 
   test("data covered by a failed sync is lost in a crash, even after a later sync", () => {
-    const file = durableFile(disk, "/db/a");
+    const file = createDurableFile(disk, "/db/a");
     append(file, "kept,");
     file.syncSync();
     append(file, "doomed,");
     disk.failAt(disk.operations + 1, "EIO");
-    expect(() => file.syncSync()).toThrow(coded("EIO"));
+    expect(() => file.syncSync()).toThrow(errorWithCode("EIO"));
     file.syncSync();
-    expect(textAt(disk, "/db/a")).toBe("kept,doomed,");
-    expect(textAt(disk.crash(everything), "/db/a")).toBe("kept,");
+    expect(readFileText(disk, "/db/a")).toBe("kept,doomed,");
+    expect(readFileText(disk.crash(keepUnsynced), "/db/a")).toBe("kept,");
     append(file, "later");
     file.syncSync();
-    expect(textAt(disk.crash(nothing), "/db/a")).toBe(`kept,${"\0".repeat(7)}later`);
+    expect(readFileText(disk.crash(loseUnsynced), "/db/a")).toBe(`kept,${"\0".repeat(7)}later`);
   });
 
   test("entries covered by a failed directory sync are lost in a crash", () => {
     disk.openSync("/db/a", "create").closeSync();
     disk.failAt(disk.operations + 1, "EIO");
-    expect(() => disk.syncDirectorySync("/db")).toThrow(coded("EIO"));
+    expect(() => disk.syncDirectorySync("/db")).toThrow(errorWithCode("EIO"));
     disk.syncDirectorySync("/db");
     expect(disk.files()).toEqual(["/db/a"]);
-    expect(disk.crash(everything).files()).toEqual([]);
+    expect(disk.crash(keepUnsynced).files()).toEqual([]);
   });
 
   test("EIO fails one operation, and EIO-sticky persists until heal()", () => {
-    const file = durableFile(disk, "/db/a");
+    const file = createDurableFile(disk, "/db/a");
     disk.failAt(disk.operations + 1, "EIO");
-    expect(() => append(file, "x")).toThrow(coded("EIO"));
+    expect(() => append(file, "x")).toThrow(errorWithCode("EIO"));
     append(file, "y");
     disk.failAt(disk.operations + 1, "EIO-sticky");
-    expect(() => append(file, "z")).toThrow(coded("EIO"));
-    expect(() => append(file, "z")).toThrow(coded("EIO"));
-    expect(() => disk.removeSync("/db/a")).toThrow(coded("EIO"));
-    expect(textAt(disk, "/db/a")).toBe("y");
+    expect(() => append(file, "z")).toThrow(errorWithCode("EIO"));
+    expect(() => append(file, "z")).toThrow(errorWithCode("EIO"));
+    expect(() => disk.removeSync("/db/a")).toThrow(errorWithCode("EIO"));
+    expect(readFileText(disk, "/db/a")).toBe("y");
     disk.heal();
     append(file, "z");
-    expect(textAt(disk, "/db/a")).toBe("yz");
+    expect(readFileText(disk, "/db/a")).toBe("yz");
   });
 
   test("ENOSPC is a short write first, then an error", () => {
-    const file = durableFile(disk, "/db/a");
+    const file = createDurableFile(disk, "/db/a");
     disk.failAt(disk.operations + 1, "ENOSPC");
     expect(file.writeSync(bytes("123456"), 0, 6, 0)).toBe(3);
-    expect(() => file.writeSync(bytes("456"), 0, 3, 3)).toThrow(coded("ENOSPC"));
+    expect(() => file.writeSync(bytes("456"), 0, 3, 3)).toThrow(errorWithCode("ENOSPC"));
     expect(file.writeSync(bytes("456"), 0, 3, 3)).toBe(3);
     disk.failAt(disk.operations + 1, "ENOSPC");
-    expect(() => file.writeSync(bytes("7"), 0, 1, 6)).toThrow(coded("ENOSPC"));
+    expect(() => file.writeSync(bytes("7"), 0, 1, 6)).toThrow(errorWithCode("ENOSPC"));
   });
 
   test("ENOSPC-sticky fails writes and creates but allows syncs and removals", () => {
-    const file = durableFile(disk, "/db/a");
+    const file = createDurableFile(disk, "/db/a");
     disk.failAt(disk.operations + 1, "ENOSPC-sticky");
-    expect(() => writeFullySync(file, bytes("1234"), 0, 4, 0)).toThrow(coded("ENOSPC"));
-    expect(() => append(file, "5")).toThrow(coded("ENOSPC"));
-    expect(() => disk.openSync("/db/b", "create")).toThrow(coded("ENOSPC"));
+    expect(() => writeFullySync(file, bytes("1234"), 0, 4, 0)).toThrow(errorWithCode("ENOSPC"));
+    expect(() => append(file, "5")).toThrow(errorWithCode("ENOSPC"));
+    expect(() => disk.openSync("/db/b", "create")).toThrow(errorWithCode("ENOSPC"));
     file.syncSync();
-    expect(textAt(disk.crash(nothing), "/db/a")).toBe("12");
+    expect(readFileText(disk.crash(loseUnsynced), "/db/a")).toBe("12");
     disk.removeSync("/db/a");
     disk.heal();
     disk.openSync("/db/b", "create").closeSync();
   });
 
   test("a short write stores half the data, and writeFullySync completes it", async () => {
-    const file = durableFile(disk, "/db/a");
+    const file = createDurableFile(disk, "/db/a");
     disk.failAt(disk.operations + 1, "short");
     expect(await file.write(bytes("123456"), 0, 6, 0)).toBe(3);
     disk.failAt(disk.operations + 1, "short");
     writeFullySync(file, bytes("123456"), 0, 6, 0);
-    expect(textAt(disk, "/db/a")).toBe("123456");
+    expect(readFileText(disk, "/db/a")).toBe("123456");
   });
 
   test("failReadAt injects read faults", async () => {
-    const file = durableFile(disk, "/db/a");
+    const file = createDurableFile(disk, "/db/a");
     append(file, "x");
     const target = new Uint8Array(1);
     disk.failReadAt(1, "EIO");
-    expect(() => file.readSync(target, 0, 1, 0)).toThrow(coded("EIO"));
+    expect(() => file.readSync(target, 0, 1, 0)).toThrow(errorWithCode("EIO"));
     expect(file.readSync(target, 0, 1, 0)).toBe(1);
     disk.failReadAt(3, "EIO-sticky");
-    await expect(file.read(target, 0, 1, 0)).rejects.toThrow(coded("EIO"));
-    await expect(file.read(target, 0, 1, 0)).rejects.toThrow(coded("EIO"));
+    await expect(file.read(target, 0, 1, 0)).rejects.toThrow(errorWithCode("EIO"));
+    await expect(file.read(target, 0, 1, 0)).rejects.toThrow(errorWithCode("EIO"));
     disk.heal();
     disk.failReadAt(5, "crash");
     expect(() => file.readSync(target, 0, 1, 0)).toThrow(DiskCrashed);
@@ -179,13 +179,13 @@ describe("faults", () => {
 
   test("the quota truncates writes, counts hard links once and is freed by removal", async () => {
     disk.capacityBytes = 10;
-    const file = durableFile(disk, "/db/a");
+    const file = createDurableFile(disk, "/db/a");
     expect(file.writeSync(bytes("12345678"), 0, 8, 0)).toBe(8);
     expect(await disk.freeBytes("/db")).toBe(2);
     disk.linkSync("/db/a", "/db/b");
     expect(await disk.freeBytes("/db")).toBe(2);
     expect(file.writeSync(bytes("9abc"), 0, 4, 8)).toBe(2);
-    expect(() => file.writeSync(bytes("bc"), 0, 2, 10)).toThrow(coded("ENOSPC"));
+    expect(() => file.writeSync(bytes("bc"), 0, 2, 10)).toThrow(errorWithCode("ENOSPC"));
     expect(file.writeSync(bytes("87654321"), 0, 8, 0)).toBe(8);
     disk.removeSync("/db/a");
     disk.removeSync("/db/b");
@@ -210,10 +210,10 @@ describe("scheduling and locking", () => {
     });
     const file = held.openSync("/a", "create");
     const writing = file.write(bytes("late"), 0, 4, 0);
-    expect(textAt(held, "/a")).toBe("");
+    expect(readFileText(held, "/a")).toBe("");
     waiting.shift()?.();
     expect(await writing).toBe(4);
-    expect(textAt(held, "/a")).toBe("late");
+    expect(readFileText(held, "/a")).toBe("late");
   });
 
   test("slow synchronous reads advance the clock, and asynchronous reads sleep", async () => {
@@ -229,7 +229,7 @@ describe("scheduling and locking", () => {
         slept.push(ms);
       },
     };
-    const file = durableFile(disk, "/db/a");
+    const file = createDurableFile(disk, "/db/a");
     append(file, "x");
     disk.slowReads(7, clock);
     file.readSync(new Uint8Array(1), 0, 1, 0);
@@ -243,14 +243,14 @@ describe("scheduling and locking", () => {
 
   test("the lock is exclusive and is freed by release or a crash", async () => {
     const lock = await disk.lock("/db");
-    await expect(disk.lock("/db/")).rejects.toThrow(coded("LOCKED"));
+    await expect(disk.lock("/db/")).rejects.toThrow(errorWithCode("LOCKED"));
     await expect(disk.lock("/db")).rejects.toThrow(`this process (${process.pid})`);
-    await (await disk.crash(nothing).lock("/db")).release();
+    await (await disk.crash(loseUnsynced).lock("/db")).release();
     await lock.release();
     const next = await disk.lock("/db");
     await lock.release();
-    await expect(disk.lock("/db")).rejects.toThrow(coded("LOCKED"));
+    await expect(disk.lock("/db")).rejects.toThrow(errorWithCode("LOCKED"));
     await next.release();
-    await expect(disk.lock("/none")).rejects.toThrow(coded("DIRECTORY_INVALID"));
+    await expect(disk.lock("/none")).rejects.toThrow(errorWithCode("DIRECTORY_INVALID"));
   });
 });

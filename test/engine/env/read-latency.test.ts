@@ -14,25 +14,25 @@ class FakeClock implements Clock {
   sleep(): Promise<void> {
     return Promise.resolve();
   }
-  pass(ms: number): void {
+  advance(ms: number): void {
     this.#time += ms;
   }
 }
 
-function make(startsSlow = false) {
+function createMonitor(startsSlow = false) {
   const clock = new FakeClock();
   const pace = new ReadLatencyMonitor(clock, { startsSlow });
   const readSync = (ms: number) => {
-    const begun = pace.beginSyncRead();
-    clock.pass(ms);
-    pace.endSyncRead(begun);
+    const startedAt = pace.beginSyncRead();
+    clock.advance(ms);
+    pace.endSyncRead(startedAt);
   };
-  const read = (ms: number) => pace.timeAsyncRead(async () => clock.pass(ms));
+  const read = (ms: number) => pace.timeAsyncRead(async () => clock.advance(ms));
   return { clock, pace, readSync, read };
 }
 
 test("reads stay synchronous until one takes over 2 ms", () => {
-  const { pace, readSync } = make();
+  const { pace, readSync } = createMonitor();
   for (let i = 0; i < 10; i++) readSync(1.9);
   expect(pace.allowsSyncReads()).toBe(true);
   readSync(2.1);
@@ -40,7 +40,7 @@ test("reads stay synchronous until one takes over 2 ms", () => {
 });
 
 test("three consecutive fast reads re-enable synchronous reads", async () => {
-  const { pace, readSync, read } = make();
+  const { pace, readSync, read } = createMonitor();
   readSync(5);
   for (const ms of [0.1, 0.1, 3, 0.1, 0.1]) {
     await read(ms);
@@ -51,26 +51,26 @@ test("three consecutive fast reads re-enable synchronous reads", async () => {
 });
 
 test("a cold open starts asynchronous and turns synchronous if the first read is fast", async () => {
-  const { pace, read } = make(true);
+  const { pace, read } = createMonitor(true);
   expect(pace.allowsSyncReads()).toBe(false);
   await read(8);
   expect(pace.allowsSyncReads()).toBe(false);
   for (let i = 0; i < 3; i++) await read(0.1);
   expect(pace.allowsSyncReads()).toBe(true);
-  const warm = make(true);
+  const warm = createMonitor(true);
   await warm.read(0.1);
   expect(warm.pace.allowsSyncReads()).toBe(true);
 });
 
 test("time queued in the thread pool does not count as disk latency", async () => {
-  const { clock, pace, readSync } = make();
+  const { clock, pace, readSync } = createMonitor();
   readSync(5);
   const releases: (() => void)[] = [];
   const reads = Array.from({ length: 12 }, () =>
     pace.timeAsyncRead(() => new Promise<void>((resolve) => releases.push(resolve))),
   );
   // The pool has four threads, so the next four reads may spend up to 1 ms in the queue.
-  clock.pass(1.5);
+  clock.advance(1.5);
   for (const release of releases.slice(4, 7)) release();
   await Promise.all(reads.slice(4, 7));
   expect(pace.allowsSyncReads()).toBe(true);
@@ -79,14 +79,14 @@ test("time queued in the thread pool does not count as disk latency", async () =
 });
 
 test("concurrent reads do not make a slow disk appear fast", async () => {
-  const { clock, pace, readSync } = make();
+  const { clock, pace, readSync } = createMonitor();
   readSync(5);
   const releases: (() => void)[] = [];
   const reads = Array.from({ length: 40 }, () =>
     pace.timeAsyncRead(() => new Promise<void>((resolve) => releases.push(resolve))),
   );
   for (let wave = 0; wave < 10; wave++) {
-    clock.pass(5);
+    clock.advance(5);
     for (const release of releases.slice(4 * wave, 4 * wave + 4)) release();
     await Promise.all(reads.slice(4 * wave, 4 * wave + 4));
     expect(pace.allowsSyncReads()).toBe(false);
@@ -94,7 +94,7 @@ test("concurrent reads do not make a slow disk appear fast", async () => {
 });
 
 test("a failed read propagates its error and is not sampled", async () => {
-  const { pace, readSync } = make();
+  const { pace, readSync } = createMonitor();
   readSync(5);
   for (let i = 0; i < 5; i++) {
     await expect(pace.timeAsyncRead(() => Promise.reject(new Error("EIO")))).rejects.toThrow("EIO");

@@ -16,8 +16,8 @@ function open(disk: MemoryDisk): Promise<Engine> {
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
     tuning: { blockBytes: 256 },
   };
-  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  return openWithEnv(world, "/db", { cacheBytes: 0 }, context);
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
+  return openWithEnv(env, "/db", { cacheBytes: 0 }, context);
 }
 
 /** Four tables, each with blocks of a few entries. */
@@ -33,7 +33,7 @@ async function filledDisk(): Promise<MemoryDisk> {
 }
 
 /** Drains the scan and returns its error, if any. */
-async function failureOf(scan: Scan): Promise<unknown> {
+async function drainAndCatch(scan: Scan): Promise<unknown> {
   try {
     while ((await scan.nextMany(30)).length > 0);
     return undefined;
@@ -55,7 +55,7 @@ test.each([
     await engine.scan({ lt: keyOf(9) }).nextMany(9);
     const scan = engine.scan({ reverse });
     disk.failReadAt(disk.reads + read, "EIO");
-    const error = await failureOf(scan);
+    const error = await drainAndCatch(scan);
     if (error !== undefined) {
       failures += 1;
       await expect(scan.nextMany(30), `read ${read}`).rejects.toBe(error);

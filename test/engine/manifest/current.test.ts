@@ -16,7 +16,7 @@ function newDisk(): MemoryDisk {
   return disk;
 }
 
-function withContent(content: string): MemoryDisk {
+function diskWithCurrent(content: string): MemoryDisk {
   const disk = newDisk();
   disk.replace(path, Buffer.from(content, "latin1"));
   return disk;
@@ -53,13 +53,13 @@ test("a switch is atomic under crashes and durable once it returns", async () =>
       expect((error as Error).cause).toBeInstanceOf(DiskCrashed);
     }
     for (const survival of [0, 1, ...Array.from({ length: 30 }, () => 0.5)]) {
-      const left = disk.crash({ survival, random });
+      const crashedDisk = disk.crash({ survival, random });
       const context = `seed ${seed}, ${disk.journal.at(-1)}, survival ${survival}`;
-      const found = readCurrent(left, "/db");
+      const found = readCurrent(crashedDisk, "/db");
       const allowed = done ? [13] : [12, 13];
       expect(found.kind === "ok" && allowed.includes(found.number), context).toBe(true);
-      await switchCurrent(left, "/db", 14);
-      expect(readCurrent(left, "/db"), context).toEqual({ kind: "ok", number: 14 });
+      await switchCurrent(crashedDisk, "/db", 14);
+      expect(readCurrent(crashedDisk, "/db"), context).toEqual({ kind: "ok", number: 14 });
     }
   }
 });
@@ -70,10 +70,10 @@ test("any changed byte or truncation is detected", () => {
     for (let flip = 1; flip < 256; flip++) {
       const bytes = Buffer.from(content, "latin1");
       bytes[at]! ^= flip;
-      const found = readCurrent(withContent(bytes.toString("latin1")), "/db");
+      const found = readCurrent(diskWithCurrent(bytes.toString("latin1")), "/db");
       expect(found.kind, `byte ${at} ^ ${flip}`).toBe("damaged");
     }
-    expect(readCurrent(withContent(content.slice(0, at)), "/db").kind).toBe("damaged");
+    expect(readCurrent(diskWithCurrent(content.slice(0, at)), "/db").kind).toBe("damaged");
   }
 });
 
@@ -93,7 +93,7 @@ test("non-canonical contents are rejected", () => {
     "CURRENT 00000000\n",
   ];
   for (const other of others) {
-    const found = readCurrent(withContent(other), "/db");
+    const found = readCurrent(diskWithCurrent(other), "/db");
     expect(found, JSON.stringify(other)).toMatchObject({ kind: "damaged" });
   }
 });

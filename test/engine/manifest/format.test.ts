@@ -14,8 +14,8 @@ import {
 } from "../../../native-free-engine/manifest/version.ts";
 import { formatVersion } from "../../../native-free-engine/wal/record.ts";
 import { bytesInPage, hex } from "../../support/format-page.ts";
-import { directory, newDisk } from "../manifest-fixture.ts";
-import { paperTable, versionOf } from "../version-fixture.ts";
+import { directory, newManifestDisk } from "../manifest-fixture.ts";
+import { fakeTable, versionOf } from "../version-fixture.ts";
 
 const number = 12;
 const path = "/db/MANIFEST-000012";
@@ -23,7 +23,7 @@ const path = "/db/MANIFEST-000012";
 const state: ManifestState = {
   databaseId: "00112233445566778899aabbccddeeff",
   hashSeed: 7,
-  version: versionOf([], [paperTable(3, "ant", "dog")]),
+  version: versionOf([], [fakeTable(3, "ant", "dog")]),
   nextFile: 13,
   lastSequence: 4096,
   logNumber: 11,
@@ -34,12 +34,12 @@ const edit: VersionEdit = {
   nextFile: 15,
   logNumber: 14,
   lastSequence: 8192,
-  added: [{ level: 0, table: paperTable(13, "cat", "emu", { tombstones: 1 }) }],
+  added: [{ level: 0, table: fakeTable(13, "cat", "emu", { tombstones: 1 }) }],
   removed: [],
 };
 
 test("the writer produces the documented manifest", async () => {
-  const disk = await newDisk();
+  const disk = await newManifestDisk();
   const writer = await ManifestWriter.create({ disk, directory, number, state });
   await writer.append(edit);
   await writer.finish();
@@ -47,7 +47,7 @@ test("the writer produces the documented manifest", async () => {
 });
 
 test("the reader decodes the documented manifest", async () => {
-  const disk = await newDisk();
+  const disk = await newManifestDisk();
   disk.replace(path, bytesInPage("manifest-12"));
   const { nextFile = 0, logNumber = 0, lastSequence = 0 } = edit;
   const version = applyEdit(state.version, edit);
@@ -60,7 +60,7 @@ test("the reader decodes the documented manifest", async () => {
 });
 
 test("CURRENT is written and read as documented", async () => {
-  const disk = await newDisk();
+  const disk = await newManifestDisk();
   await switchCurrent(disk, directory, number);
   expect(hex(bytesInPage("current"))).toBe(hex(disk.bytesOf("/db/CURRENT")));
   disk.replace("/db/CURRENT", bytesInPage("current"));
@@ -69,12 +69,12 @@ test("CURRENT is written and read as documented", async () => {
 
 test("the format version and checksum seeds match the documentation", () => {
   expect(formatVersion).toBe(1);
-  const said = (file: number, offset: number) => {
+  const documentedSeed = (file: number, offset: number) => {
     const high = BigInt(Math.floor(offset / 2 ** 32));
     const mixed = (BigInt(file) * 0x9e3779b1n) ^ (BigInt(offset) * 0x85ebca77n) ^ high;
     return Number(mixed & 0xffffffffn);
   };
   for (const offset of [0, 64, 0x7fffffff, 0x80000000, 2 ** 32 + 8, 2 ** 40]) {
-    expect(locationSeed(12, offset)).toBe(said(12, offset));
+    expect(locationSeed(12, offset)).toBe(documentedSeed(12, offset));
   }
 });

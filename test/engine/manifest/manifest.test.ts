@@ -12,25 +12,25 @@ import {
 import { DiskCrashed, type MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { randomFrom, seed } from "../../support/random.ts";
 import {
-  create,
+  createTestManifest,
   directory,
-  editOf,
-  firstState,
-  manifestOf,
-  newDisk,
+  encodeRawManifest,
+  initialManifestState,
+  newManifestDisk,
   number,
+  numberedEdit,
   path,
-  read,
+  readTestManifest,
   stateAfter,
 } from "../manifest-fixture.ts";
 
 const edits = 4;
 
 /** Writes a manifest with four edits, and closes it cleanly if `finished` is true. */
-async function written(finished: boolean): Promise<MemoryDisk> {
-  const disk = await newDisk();
-  const writer = await create(disk);
-  for (let k = 1; k <= edits; k++) await writer.append(editOf(k));
+async function writeManifest(finished: boolean): Promise<MemoryDisk> {
+  const disk = await newManifestDisk();
+  const writer = await createTestManifest(disk);
+  for (let k = 1; k <= edits; k++) await writer.append(numberedEdit(k));
   if (finished) await writer.finish();
   else writer.close();
   return disk;
@@ -38,53 +38,53 @@ async function written(finished: boolean): Promise<MemoryDisk> {
 
 describe("writing", () => {
   test("edits round-trip", async () => {
-    const disk = await newDisk();
-    const writer = await create(disk);
+    const disk = await newManifestDisk();
+    const writer = await createTestManifest(disk);
     for (let k = 0; k <= edits; k++) {
-      if (k > 0) await writer.append(editOf(k));
-      expect(read(disk)).toEqual({ kind: "ok", state: stateAfter(k), tornBytes: 0 });
+      if (k > 0) await writer.append(numberedEdit(k));
+      expect(readTestManifest(disk)).toEqual({ kind: "ok", state: stateAfter(k), tornBytes: 0 });
     }
     await writer.append({ added: [], removed: [], sealedLogs: [{ number: 9, end: 4096 }] });
     const sealedLogs = [{ number: 9, end: 4096 }];
-    expect(read(disk)).toMatchObject({ state: { ...stateAfter(edits), sealedLogs } });
+    expect(readTestManifest(disk)).toMatchObject({ state: { ...stateAfter(edits), sealedLogs } });
     expect(disk.bytesOf(path)).toHaveLength(writer.bytes);
   });
 
   test("concurrent appends are stored in call order", async () => {
-    const disk = await newDisk();
-    const writer = await create(disk);
-    await Promise.all([1, 2, 3].map((k) => writer.append(editOf(k))));
-    expect(read(disk)).toMatchObject({ state: stateAfter(3), tornBytes: 0 });
+    const disk = await newManifestDisk();
+    const writer = await createTestManifest(disk);
+    await Promise.all([1, 2, 3].map((k) => writer.append(numberedEdit(k))));
+    expect(readTestManifest(disk)).toMatchObject({ state: stateAfter(3), tornBytes: 0 });
   });
 
   test("short writes are completed", async () => {
-    const disk = await newDisk();
-    const writer = await create(disk);
+    const disk = await newManifestDisk();
+    const writer = await createTestManifest(disk);
     disk.failAt(disk.operations + 1, "short");
-    await writer.append(editOf(1));
-    expect(read(disk)).toMatchObject({ state: stateAfter(1) });
+    await writer.append(numberedEdit(1));
+    expect(readTestManifest(disk)).toMatchObject({ state: stateAfter(1) });
   });
 
   test("after a failed write or sync, every call fails with the original error", async () => {
     for (const operation of [1, 2, 3]) {
-      const disk = await newDisk();
-      const writer = await create(disk);
+      const disk = await newManifestDisk();
+      const writer = await createTestManifest(disk);
       disk.failAt(disk.operations + operation, "EIO");
-      const first = await writer.append(editOf(1)).catch((error: unknown) => error);
+      const first = await writer.append(numberedEdit(1)).catch((error: unknown) => error);
       expect(first).toMatchObject({ code: "IO", cause: { code: "EIO" } });
       const before = disk.operations;
-      await expect(writer.append(editOf(2))).rejects.toBe(first);
+      await expect(writer.append(numberedEdit(2))).rejects.toBe(first);
       await expect(writer.finish()).rejects.toBe(first);
       expect(writer.failure).toBe(first);
       expect(disk.operations, "no disk operation follows the failure").toBe(before);
-      expect([0, 1]).toContain(editsIn(disk));
+      expect([0, 1]).toContain(countEdits(disk));
     }
   });
 
   test("the manifest rolls over when it is much larger than its initial state", async () => {
-    const writer = await create(await newDisk());
+    const writer = await createTestManifest(await newManifestDisk());
     expect(writer.shouldRoll(1)).toBe(false);
-    for (let k = 1; !writer.shouldRoll(1); k++) await writer.append(editOf(k));
+    for (let k = 1; !writer.shouldRoll(1); k++) await writer.append(numberedEdit(k));
     expect(writer.bytes).toBeGreaterThan(5 * 512);
     expect(writer.shouldRoll(1 << 20)).toBe(false);
   });
@@ -95,20 +95,20 @@ describe("a crash", () => {
     const random = randomFrom(seed);
     let states = 0;
     for (let operation = 1; ; operation++) {
-      const disk = await newDisk();
+      const disk = await newManifestDisk();
       const progress = { issued: -1, acknowledged: -1 };
       disk.failAt(disk.operations + operation, "crash", { torn: random() });
-      const crashed = await script(disk, progress);
+      const crashed = await writeUntilCrash(disk, progress);
       for (const survival of [0, 1, ...Array.from({ length: 20 }, () => 0.5)]) {
-        const left = disk.crash({ survival, random });
+        const crashedDisk = disk.crash({ survival, random });
         const context = `seed ${seed}, ${disk.journal.at(-1)}, survival ${survival}`;
-        const current = readCurrent(left, directory);
+        const current = readCurrent(crashedDisk, directory);
         if (current.kind === "missing") {
           expect(progress.acknowledged, context).toBe(-1);
           continue;
         }
         expect(current, context).toEqual({ kind: "ok", number });
-        const kept = editsIn(left, context);
+        const kept = countEdits(crashedDisk, context);
         expect(kept, context).toBeGreaterThanOrEqual(progress.acknowledged);
         expect(kept, context).toBeLessThanOrEqual(Math.max(0, progress.issued));
         states += 1;
@@ -119,37 +119,37 @@ describe("a crash", () => {
   });
 
   test("that loses a seal but not the following edit keeps that edit", async () => {
-    const disk = await written(false);
+    const disk = await writeManifest(false);
     const bytes = disk.bytesOf(path);
     const before = bytes.length - 24 - 512;
     bytes.fill(0, before, before + 10);
     const withoutLastSeal = bytes.subarray(0, bytes.length - 24);
     disk.replace(path, withoutLastSeal);
-    expect(editsIn(disk)).toBe(edits);
+    expect(countEdits(disk)).toBe(edits);
     // A torn last edit was never acknowledged, so recovery stops at the previous edit.
     disk.replace(path, withoutLastSeal.subarray(0, withoutLastSeal.length - 8));
-    expect(editsIn(disk)).toBe(edits - 1);
+    expect(countEdits(disk)).toBe(edits - 1);
   });
 
   test("that leaves trailing zeros loses no edit", async () => {
-    const disk = await written(true);
+    const disk = await writeManifest(true);
     disk.replace(path, Buffer.concat([disk.bytesOf(path), new Uint8Array(4096)]));
-    expect(read(disk)).toEqual({ kind: "ok", state: stateAfter(edits), tornBytes: 0 });
+    expect(readTestManifest(disk)).toEqual({ kind: "ok", state: stateAfter(edits), tornBytes: 0 });
   });
 
   /** Returns true if a crash interrupted the writes. */
-  async function script(
+  async function writeUntilCrash(
     disk: MemoryDisk,
     progress: { issued: number; acknowledged: number },
   ): Promise<boolean> {
     try {
-      const writer = await create(disk);
+      const writer = await createTestManifest(disk);
       progress.issued = 0;
       await switchCurrent(disk, directory, number);
       progress.acknowledged = 0;
       for (let k = 1; k <= edits; k++) {
         progress.issued = k;
-        await writer.append(editOf(k));
+        await writer.append(numberedEdit(k));
         progress.acknowledged = k;
       }
       await writer.finish();
@@ -165,9 +165,9 @@ describe("corruption", () => {
   const last = stateAfter(edits);
 
   /** Expects either a corruption report (returns true) or the correct state (returns false). */
-  function expectNoLie(disk: MemoryDisk, bytes: Uint8Array, context: string): boolean {
+  function expectDetectedOrIntact(disk: MemoryDisk, bytes: Uint8Array, context: string): boolean {
     disk.replace(path, bytes);
-    const found = read(disk);
+    const found = readTestManifest(disk);
     if (found.kind === "damaged") {
       expect(found.place.file, context).toBe("MANIFEST-000012");
       expect(found.place.offset, context).toBeLessThanOrEqual(bytes.length);
@@ -178,80 +178,85 @@ describe("corruption", () => {
   }
 
   test("of any byte is detected, including in the last edit", async () => {
-    const disk = await written(true);
-    const whole = disk.bytesOf(path);
-    const lastSeal = whole.length - 24;
-    for (let at = 0; at < whole.length; at++) {
+    const disk = await writeManifest(true);
+    const intact = disk.bytesOf(path);
+    const lastSeal = intact.length - 24;
+    for (let at = 0; at < intact.length; at++) {
       for (const flip of [0x01, 0x80, 0xff]) {
-        const bytes = whole.slice();
+        const bytes = intact.slice();
         bytes[at]! ^= flip;
-        expect(expectNoLie(disk, bytes, `byte ${at} ^ ${flip}`)).toBe(at < lastSeal);
+        expect(expectDetectedOrIntact(disk, bytes, `byte ${at} ^ ${flip}`)).toBe(at < lastSeal);
       }
     }
   });
 
   test("by a zeroed, overwritten or misplaced sector is detected", async () => {
-    const disk = await written(true);
-    const whole = disk.bytesOf(path);
-    for (let at = 0; at < whole.length; at += 512) {
-      const end = Math.min(at + 512, whole.length);
-      const fill = (value: number) => whole.slice().fill(value, at, end);
-      const lastSealOnly = at >= whole.length - 24;
-      expect(expectNoLie(disk, fill(0), `zeros at ${at}`)).toBe(!lastSealOnly);
-      expect(expectNoLie(disk, fill(0xff), `ones at ${at}`)).toBe(!lastSealOnly);
-      const misplaced = whole.slice();
-      const from = (at + 1024) % (whole.length - 512);
+    const disk = await writeManifest(true);
+    const intact = disk.bytesOf(path);
+    for (let at = 0; at < intact.length; at += 512) {
+      const end = Math.min(at + 512, intact.length);
+      const fill = (value: number) => intact.slice().fill(value, at, end);
+      const lastSealOnly = at >= intact.length - 24;
+      expect(expectDetectedOrIntact(disk, fill(0), `zeros at ${at}`)).toBe(!lastSealOnly);
+      expect(expectDetectedOrIntact(disk, fill(0xff), `ones at ${at}`)).toBe(!lastSealOnly);
+      const misplaced = intact.slice();
+      const from = (at + 1024) % (intact.length - 512);
       misplaced.copyWithin(at, from, from + end - at);
-      expectNoLie(disk, misplaced, `misplaced at ${at}`);
+      expectDetectedOrIntact(disk, misplaced, `misplaced at ${at}`);
     }
   });
 
   test("by truncation is detected or yields an earlier valid state", async () => {
-    const disk = await written(true);
-    const whole = disk.bytesOf(path);
+    const disk = await writeManifest(true);
+    const intact = disk.bytesOf(path);
     const states = Array.from({ length: edits + 1 }, (_, k) => stateAfter(k));
     let prefixes = 0;
-    for (let length = 0; length < whole.length; length++) {
-      disk.replace(path, whole.slice(0, length));
-      const found = read(disk);
+    for (let length = 0; length < intact.length; length++) {
+      disk.replace(path, intact.slice(0, length));
+      const found = readTestManifest(disk);
       expect(["ok", "damaged"]).toContain(found.kind);
       if (found.kind === "ok") {
-        expect(found.state).toEqual(states[found.state.lastSequence - firstState.lastSequence]);
+        expect(found.state).toEqual(
+          states[found.state.lastSequence - initialManifestState.lastSequence],
+        );
         prefixes += 1;
       } else {
         expect(length, "the first edit is always needed").toBeLessThan(512);
       }
     }
-    expect(prefixes).toBe(whole.length - 512);
+    expect(prefixes).toBe(intact.length - 512);
   });
 
   test("by renaming another manifest is detected", async () => {
-    const disk = await written(true);
+    const disk = await writeManifest(true);
     disk.replace("/db/MANIFEST-000013", disk.bytesOf(path));
     const found = readManifest({ disk, directory, number: 13 });
     expect(found).toMatchObject({ kind: "damaged", place: { file: "MANIFEST-000013", offset: 0 } });
   });
 
   test("is distinguished from a missing file", async () => {
-    expect(read(await newDisk())).toEqual({ kind: "missing" });
+    expect(readTestManifest(await newManifestDisk())).toEqual({ kind: "missing" });
   });
 });
 
 describe("a payload with a valid checksum", () => {
-  const good = JSON.parse(encodeState(firstState)) as Record<string, unknown>;
+  const good = JSON.parse(encodeState(initialManifestState)) as Record<string, unknown>;
   const [table] = good["added"] as Record<string, unknown>[];
 
   async function found(...payloads: unknown[]) {
-    const disk = await newDisk();
+    const disk = await newManifestDisk();
     const texts = payloads.map((p) => (typeof p === "string" ? p : JSON.stringify(p)));
-    disk.replace(path, manifestOf(texts));
-    return read(disk);
+    disk.replace(path, encodeRawManifest(texts));
+    return readTestManifest(disk);
   }
 
   test("may contain unknown optional fields", async () => {
     const state = { ...good, colour: "red", must: ["added", "nextFile"] };
-    expect(await found(state)).toMatchObject({ kind: "ok", state: firstState });
-    expect(await found(good, { added: [] })).toMatchObject({ kind: "ok", state: firstState });
+    expect(await found(state)).toMatchObject({ kind: "ok", state: initialManifestState });
+    expect(await found(good, { added: [] })).toMatchObject({
+      kind: "ok",
+      state: initialManifestState,
+    });
   });
 
   test("is reported as too new if it requires an unknown field", async () => {
@@ -262,7 +267,7 @@ describe("a payload with a valid checksum", () => {
     expect(await found(good, { added: [], must: ["x", "y"] })).toMatchObject({ kind: "tooNew" });
   });
 
-  const wrong: [string, unknown][] = [
+  const invalidPayloads: [string, unknown][] = [
     ["the comparator", { ...good, comparator: "reverse" }],
     ["databaseId", { ...good, databaseId: "00" }],
     ["hashSeed", { ...good, hashSeed: 2 ** 32 }],
@@ -299,7 +304,7 @@ describe("a payload with a valid checksum", () => {
     return { ...good, added: [{ ...table, ...fields }] };
   }
 
-  test.each(wrong)("is refused: %s", async (what, payload) => {
+  test.each(invalidPayloads)("is refused: %s", async (what, payload) => {
     const first = await found(payload);
     expect(first).toMatchObject({ kind: "damaged", place: { offset: 64 } });
     expect(first.kind === "damaged" && first.what).toContain(what);
@@ -314,10 +319,10 @@ describe("a payload with a valid checksum", () => {
 });
 
 /** Returns the number of edits in the manifest. Throws if the manifest is invalid. */
-function editsIn(disk: MemoryDisk, context = ""): number {
-  const found = read(disk);
+function countEdits(disk: MemoryDisk, context = ""): number {
+  const found = readTestManifest(disk);
   if (found.kind !== "ok") throw new Error(`${context}: ${JSON.stringify(found)}`);
-  const count = found.state.lastSequence - firstState.lastSequence;
+  const count = found.state.lastSequence - initialManifestState.lastSequence;
   expect(found.state, context).toEqual(stateAfter(count));
   return count;
 }

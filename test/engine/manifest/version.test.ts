@@ -13,9 +13,9 @@ import {
 } from "../../../native-free-engine/manifest/version.ts";
 import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
-import { key, numbersOf, paperTable, versionOf } from "../version-fixture.ts";
+import { fakeTable, fileNumbers, key, versionOf } from "../version-fixture.ts";
 
-function refusal(version: typeof emptyVersion, edit: Partial<VersionEdit>): string {
+function rejectionReason(version: typeof emptyVersion, edit: Partial<VersionEdit>): string {
   const edited = tryApplyEdit(version, { added: [], removed: [], ...edit });
   return edited.kind === "refused" ? edited.what : "accepted";
 }
@@ -23,10 +23,10 @@ function refusal(version: typeof emptyVersion, edit: Partial<VersionEdit>): stri
 describe("an edit", () => {
   test("orders level 0 by age and deeper levels by key", () => {
     const version = versionOf(
-      [paperTable(9, "a", "z"), paperTable(11, "a", "c"), paperTable(10, "b", "y")],
-      [paperTable(3, "m", "p"), paperTable(5, "a", "c"), paperTable(4, "d", "d")],
+      [fakeTable(9, "a", "z"), fakeTable(11, "a", "c"), fakeTable(10, "b", "y")],
+      [fakeTable(3, "m", "p"), fakeTable(5, "a", "c"), fakeTable(4, "d", "d")],
     );
-    expect(version.levels.map(numbersOf).slice(0, 2)).toEqual([
+    expect(version.levels.map(fileNumbers).slice(0, 2)).toEqual([
       [11, 10, 9],
       [5, 4, 3],
     ]);
@@ -34,58 +34,66 @@ describe("an edit", () => {
   });
 
   test("does not modify the base version", () => {
-    const before = versionOf([], [paperTable(1, "a", "b")]);
-    const added = [{ level: 1, table: paperTable(2, "c", "d") }];
+    const before = versionOf([], [fakeTable(1, "a", "b")]);
+    const added = [{ level: 1, table: fakeTable(2, "c", "d") }];
     const after = applyEdit(before, { added, removed: [{ level: 1, number: 1 }] });
-    expect(numbersOf(before.levels[1]!)).toEqual([1]);
-    expect(numbersOf(after.levels[1]!)).toEqual([2]);
+    expect(fileNumbers(before.levels[1]!)).toEqual([1]);
+    expect(fileNumbers(after.levels[1]!)).toEqual([2]);
     expect(emptyVersion.levels.flat()).toEqual([]);
   });
 
   test("may move a table from one level to the next", () => {
-    const table = paperTable(1, "a", "b");
+    const table = fakeTable(1, "a", "b");
     const edit = { added: [{ level: 2, table }], removed: [{ level: 1, number: 1 }] };
     const { levels } = applyEdit(versionOf([], [table]), edit);
     expect([levels[1], levels[2]]).toEqual([[], [table]]);
   });
 
   test("is rejected if it removes a table that is not in the level", () => {
-    const version = versionOf([paperTable(1, "a", "b")]);
+    const version = versionOf([fakeTable(1, "a", "b")]);
     const what = "removes table 2, which is not at level 0";
-    expect(refusal(version, { removed: [{ level: 0, number: 2 }] })).toBe(what);
-    expect(refusal(version, { removed: [{ level: 1, number: 1 }] })).toMatch(/not at level 1/);
+    expect(rejectionReason(version, { removed: [{ level: 0, number: 2 }] })).toBe(what);
+    expect(rejectionReason(version, { removed: [{ level: 1, number: 1 }] })).toMatch(
+      /not at level 1/,
+    );
   });
 
   test("is rejected if it adds a table that exists in any level", () => {
-    const twice = paperTable(1, "x", "y");
-    const version = versionOf([paperTable(1, "a", "b")]);
-    expect(refusal(version, { added: [{ level: 3, table: twice }] })).toMatch(/adds table 1/);
+    const duplicate = fakeTable(1, "x", "y");
+    const version = versionOf([fakeTable(1, "a", "b")]);
+    expect(rejectionReason(version, { added: [{ level: 3, table: duplicate }] })).toMatch(
+      /adds table 1/,
+    );
     const added = [
-      { level: 1, table: twice },
-      { level: 2, table: twice },
+      { level: 1, table: duplicate },
+      { level: 2, table: duplicate },
     ];
-    expect(refusal(emptyVersion, { added })).toMatch(/adds table 1/);
+    expect(rejectionReason(emptyVersion, { added })).toMatch(/adds table 1/);
   });
 
   test("is rejected if tables below level 0 would overlap", () => {
-    const version = versionOf([], [paperTable(1, "a", "c"), paperTable(2, "f", "h")]);
+    const version = versionOf([], [fakeTable(1, "a", "c"), fakeTable(2, "f", "h")]);
     for (const [smallest, largest] of [
       ["c", "d"],
       ["d", "f"],
       ["b", "b"],
       ["", "zz"],
     ] as const) {
-      const added = [{ level: 1, table: paperTable(3, smallest, largest) }];
-      expect(refusal(version, { added })).toMatch(/tables \d and \d overlap at level 1/);
-      expect(refusal(version, { added: [{ level: 0, table: added[0]!.table }] })).toBe("accepted");
+      const added = [{ level: 1, table: fakeTable(3, smallest, largest) }];
+      expect(rejectionReason(version, { added })).toMatch(/tables \d and \d overlap at level 1/);
+      expect(rejectionReason(version, { added: [{ level: 0, table: added[0]!.table }] })).toBe(
+        "accepted",
+      );
     }
-    const added = [{ level: 1, table: paperTable(3, "d", "e") }];
-    expect(refusal(version, { added })).toBe("accepted");
+    const added = [{ level: 1, table: fakeTable(3, "d", "e") }];
+    expect(rejectionReason(version, { added })).toBe("accepted");
   });
 
   test("is rejected if it names a nonexistent level", () => {
     for (const level of [-1, levelCount, 1.5]) {
-      expect(refusal(emptyVersion, { removed: [{ level, number: 1 }] })).toMatch(/no level/);
+      expect(rejectionReason(emptyVersion, { removed: [{ level, number: 1 }] })).toMatch(
+        /no level/,
+      );
     }
   });
 
@@ -101,7 +109,7 @@ describe("ranges", () => {
     const tables: TableInfo[] = [];
     for (let at = pick(random, 30); at < 970; at += 1 + pick(random, 40)) {
       const end = at + pick(random, 25);
-      tables.push(paperTable(tables.length + 1, digits(at), digits(end)));
+      tables.push(fakeTable(tables.length + 1, digits(at), digits(end)));
       at = end;
     }
     return tables;
@@ -115,14 +123,14 @@ describe("ranges", () => {
       const smallest = pick(random, 8) === 0 ? undefined : key(digits(from));
       const largest = pick(random, 8) === 0 ? undefined : key(digits(from + pick(random, 200)));
       const bounds = { smallest, largest };
-      const asked = tables.filter((table) => overlaps(table, bounds));
+      const expected = tables.filter((table) => overlaps(table, bounds));
       const found = overlappingTables(tables, smallest, largest);
-      expect(numbersOf(found), `seed ${seed}, round ${round}`).toEqual(numbersOf(asked));
+      expect(fileNumbers(found), `seed ${seed}, round ${round}`).toEqual(fileNumbers(expected));
     }
   });
 
   test("have inclusive bounds", () => {
-    const table = paperTable(1, "d", "f");
+    const table = fakeTable(1, "d", "f");
     expect(overlaps(table, { smallest: key("f"), largest: key("k") })).toBe(true);
     expect(overlaps(table, { smallest: key("a"), largest: key("d") })).toBe(true);
     expect(overlaps(table, { smallest: key("f\0") })).toBe(false);
@@ -131,7 +139,7 @@ describe("ranges", () => {
   });
 
   test("with reversed bounds select no tables", () => {
-    const tables = [paperTable(1, "a", "b"), paperTable(2, "x", "y")];
+    const tables = [fakeTable(1, "a", "b"), fakeTable(2, "x", "y")];
     expect(overlappingTables(tables, key("m"), key("c"))).toEqual([]);
   });
 });
@@ -142,21 +150,23 @@ test("a version keeps its invariants and matches a model through random edits", 
   let version = emptyVersion;
   for (let number = 1; number <= 2000; number++) {
     const from = pick(random, 9000);
-    const table = paperTable(number, String(from + 1000), String(from + 1000 + pick(random, 40)));
+    const table = fakeTable(number, String(from + 1000), String(from + 1000 + pick(random, 40)));
     const level = pick(random, 4);
-    const gone = [...model].filter(() => random() < 2 / (model.size + 1));
-    const removed = gone.map(([old, at]) => ({ level: at, number: old }));
+    const toRemove = [...model].filter(() => random() < 2 / (model.size + 1));
+    const removed = toRemove.map(([old, at]) => ({ level: at, number: old }));
     const edited = tryApplyEdit(version, { added: [{ level, table }], removed });
-    const left = version.levels[level]!.filter((other) => !gone.some(([n]) => n === other.number));
-    const clash = level > 0 && left.some((other) => overlaps(other, table));
-    expect(edited.kind, `seed ${seed}, table ${number}`).toBe(clash ? "refused" : "version");
+    const remaining = version.levels[level]!.filter(
+      (other) => !toRemove.some(([n]) => n === other.number),
+    );
+    const hasOverlap = level > 0 && remaining.some((other) => overlaps(other, table));
+    expect(edited.kind, `seed ${seed}, table ${number}`).toBe(hasOverlap ? "refused" : "version");
     if (edited.kind === "refused") continue;
     version = edited.version;
-    for (const [old] of gone) model.delete(old);
+    for (const [old] of toRemove) model.delete(old);
     model.set(number, level);
   }
   const listed = version.levels.flatMap((tables, level) =>
-    numbersOf(tables).map((number) => [number, level] as const),
+    fileNumbers(tables).map((number) => [number, level] as const),
   );
   expect(new Map(listed)).toEqual(new Map(model));
   for (const tables of version.levels.slice(1)) {

@@ -16,7 +16,7 @@ type Random = () => number;
 type KeyMaker = (random: Random, i: number) => Uint8Array;
 
 /** Key distributions that stress bucket boundaries, common prefixes and ties in leading bytes. */
-const shapes: Readonly<Record<string, KeyMaker>> = {
+const keyDistributions: Readonly<Record<string, KeyMaker>> = {
   "random bytes": (random) => randomBytes(random, pick(random, 9)),
   "ascending digits": (_, i) => Buffer.from(String(i).padStart(16, "0")),
   "descending digits": (_, i) => Buffer.from(String(1e6 - i).padStart(16, "0")),
@@ -27,7 +27,7 @@ const shapes: Readonly<Record<string, KeyMaker>> = {
   "keys that are prefixes of each other": (random) => Buffer.alloc(pick(random, 3000), 0),
 };
 
-class Written {
+class TrackedMemtable {
   readonly memtable = new Memtable({
     logNumber: 3,
     firstSequence: 1024,
@@ -50,7 +50,7 @@ class Written {
   }
 
   /** Returns each key with its latest sequence number, in key order. */
-  now(): [string, number][] {
+  sortedEntries(): [string, number][] {
     return [...this.#newest].sort(([a], [b]) => (a < b ? -1 : 1));
   }
 }
@@ -59,71 +59,73 @@ function hexOf(key: Uint8Array): string {
   return Buffer.from(key).toString("hex");
 }
 
-function shown(cursor: MemtableCursor): [string, number] | undefined {
+function currentEntry(cursor: MemtableCursor): [string, number] | undefined {
   if (cursor.state !== atEntry) return undefined;
   const { bytes, suffixAt, suffixLength, sequence } = cursor;
   return [hexOf(bytes.slice(suffixAt, suffixAt + suffixLength)), sequence];
 }
 
 /** A point-in-time cursor that is compared with a sorted list after each move. */
-class Watched {
+class CheckedCursor {
   readonly #list: readonly [string, number][];
   readonly #cursor: MemtableCursor;
   #at = -1;
 
-  constructor(written: Written) {
-    this.#list = written.now();
-    const { memtable } = written;
+  constructor(tracked: TrackedMemtable) {
+    this.#list = tracked.sortedEntries();
+    const { memtable } = tracked;
     this.#cursor = new MemtableCursor(memtable, { limit: memtable.end, skip: 0 });
   }
 
   move(random: Random, key: Uint8Array): void {
     const draw = pick(random, 20);
-    if (draw === 0) this.#to(0, () => this.#cursor.first());
-    else if (draw === 1) this.#to(this.#list.length - 1, () => this.#cursor.last());
+    if (draw === 0) this.#moveTo(0, () => this.#cursor.first());
+    else if (draw === 1) this.#moveTo(this.#list.length - 1, () => this.#cursor.last());
     else if (draw === 2 || this.#at < 0) this.#seek(key, pick(random, 3));
     else this.#run(draw % 2 === 0 ? 1 : -1, pick(random, 400));
-    expect(shown(this.#cursor)).toEqual(this.#list[this.#at]);
+    expect(currentEntry(this.#cursor)).toEqual(this.#list[this.#at]);
   }
 
-  #seek(key: Uint8Array, way: number): void {
+  #seek(key: Uint8Array, mode: number): void {
     const hex = hexOf(key);
-    const above = this.#list.findIndex(([other]) => (way === 1 ? other > hex : other >= hex));
+    const above = this.#list.findIndex(([other]) => (mode === 1 ? other > hex : other >= hex));
     const count = above < 0 ? this.#list.length : above;
-    if (way === 2) this.#to(count, () => this.#cursor.seek(key, 0, key.length));
-    else this.#to(count - 1, () => this.#cursor.seekBelow(key, 0, key.length, way === 1));
+    if (mode === 2) this.#moveTo(count, () => this.#cursor.seek(key, 0, key.length));
+    else this.#moveTo(count - 1, () => this.#cursor.seekBelow(key, 0, key.length, mode === 1));
   }
 
   #run(step: number, steps: number): void {
     for (let i = 0; i < steps && this.#at >= 0; i++) {
-      this.#to(this.#at + step, () => (step > 0 ? this.#cursor.next() : this.#cursor.previous()));
-      if (shown(this.#cursor)?.[0] !== this.#list[this.#at]?.[0]) return;
+      this.#moveTo(this.#at + step, () =>
+        step > 0 ? this.#cursor.next() : this.#cursor.previous(),
+      );
+      if (currentEntry(this.#cursor)?.[0] !== this.#list[this.#at]?.[0]) return;
     }
   }
 
-  #to(at: number, move: () => void): void {
+  #moveTo(at: number, move: () => void): void {
     move();
     this.#at = at < this.#list.length ? at : -1;
   }
 }
 
 describe("memtable key order", () => {
-  for (const [name, keyOf] of Object.entries(shapes)) {
+  for (const [name, keyOf] of Object.entries(keyDistributions)) {
     test(`is stable for open cursors during puts: ${name} (seed ${seed})`, () => {
       const random = randomFrom(seed);
-      const written = new Written();
-      const cursors: Watched[] = [];
+      const tracked = new TrackedMemtable();
+      const cursors: CheckedCursor[] = [];
       const keys: Uint8Array[] = [];
       for (let i = 0; keys.length < 5000; ) {
         for (let burst = pick(random, 2) === 0 ? 1 : pick(random, 300); burst > 0; burst--) {
-          const again = pick(random, 8) === 0 ? keys[pick(random, keys.length)] : undefined;
-          const key = again ?? keyOf(random, i++);
+          const existingKey = pick(random, 8) === 0 ? keys[pick(random, keys.length)] : undefined;
+          const key = existingKey ?? keyOf(random, i++);
           keys.push(key);
-          written.put(key);
+          tracked.put(key);
         }
         // Simulate another reader that has partly sorted the memtable.
-        if (pick(random, 4) === 0) written.memtable.advanceOrder(written.memtable.end);
-        if (pick(random, 4) === 0) cursors.push(new Watched(written));
+        if (pick(random, 4) === 0) tracked.memtable.advanceOrder(tracked.memtable.end);
+        if (pick(random, 4) === 0) cursors.push(new CheckedCursor(tracked));
         if (cursors.length > 6) cursors.splice(pick(random, cursors.length), 1);
         for (const cursor of cursors) cursor.move(random, keyOf(random, pick(random, 5000)));
       }
@@ -132,55 +134,57 @@ describe("memtable key order", () => {
 
   test("includes all 20,000 keys on the first scan in each direction", () => {
     const random = randomFrom(seed + 1);
-    const written = new Written();
-    for (let i = 0; i < 20_000; i++) written.put(randomBytes(random, 6));
-    const limits = { limit: written.memtable.end, skip: 0 };
+    const tracked = new TrackedMemtable();
+    for (let i = 0; i < 20_000; i++) tracked.put(randomBytes(random, 6));
+    const limits = { limit: tracked.memtable.end, skip: 0 };
     const forward: unknown[] = [];
     const backward: unknown[] = [];
-    const up = new MemtableCursor(written.memtable, limits);
-    for (up.first(); up.state === atEntry; up.next()) forward.push(shown(up));
-    const down = new MemtableCursor(written.memtable, limits);
-    for (down.last(); down.state === atEntry; down.previous()) backward.push(shown(down));
-    expect(forward).toEqual(written.now());
+    const up = new MemtableCursor(tracked.memtable, limits);
+    for (up.first(); up.state === atEntry; up.next()) forward.push(currentEntry(up));
+    const down = new MemtableCursor(tracked.memtable, limits);
+    for (down.last(); down.state === atEntry; down.previous()) backward.push(currentEntry(down));
+    expect(forward).toEqual(tracked.sortedEntries());
     expect(backward.reverse()).toEqual(forward);
   });
 
-  for (const [name, keyOf] of Object.entries(shapes)) {
+  for (const [name, keyOf] of Object.entries(keyDistributions)) {
     test(`is correct when built incrementally between puts: ${name}`, () => {
       const random = randomFrom(seed + 3);
-      const written = new Written();
-      for (let i = 0; i < 12_000; i++) written.put(keyOf(random, i));
-      const limit = written.memtable.end;
-      const expected = written.now();
+      const tracked = new TrackedMemtable();
+      for (let i = 0; i < 12_000; i++) tracked.put(keyOf(random, i));
+      const limit = tracked.memtable.end;
+      const expected = tracked.sortedEntries();
       let slices = 1;
-      for (; !written.memtable.advanceOrder(limit); slices++) {
-        for (let i = 0; i < 100; i++) written.put(keyOf(random, 12_000 + 100 * slices + i));
+      for (; !tracked.memtable.advanceOrder(limit); slices++) {
+        for (let i = 0; i < 100; i++) tracked.put(keyOf(random, 12_000 + 100 * slices + i));
       }
-      const distinct = written.memtable.keyCount;
+      const distinct = tracked.memtable.keyCount;
       expect(slices).toBeGreaterThanOrEqual(Math.floor(Math.min(expected.length, distinct) / 1024));
-      const shownKeys: unknown[] = [];
-      const cursor = new MemtableCursor(written.memtable, { limit, skip: 0 });
-      for (cursor.first(); cursor.state === atEntry; cursor.next()) shownKeys.push(shown(cursor));
-      expect(shownKeys).toEqual(expected);
+      const scanned: unknown[] = [];
+      const cursor = new MemtableCursor(tracked.memtable, { limit, skip: 0 });
+      for (cursor.first(); cursor.state === atEntry; cursor.next())
+        scanned.push(currentEntry(cursor));
+      expect(scanned).toEqual(expected);
     });
   }
 
-  for (const [name, keyOf] of Object.entries(shapes)) {
+  for (const [name, keyOf] of Object.entries(keyDistributions)) {
     test(`is correct for a snapshot that predates most keys: ${name}`, () => {
       for (const early of [1, 700]) {
         const random = randomFrom(seed + 4);
-        const written = new Written();
-        for (let i = 0; i < early; i++) written.put(keyOf(random, i));
-        const limits = { limit: written.memtable.end, skip: 0 };
-        const expected = written.now();
-        for (let i = early; i < 6000; i++) written.put(keyOf(random, i));
-        const cursor = new MemtableCursor(written.memtable, limits);
+        const tracked = new TrackedMemtable();
+        for (let i = 0; i < early; i++) tracked.put(keyOf(random, i));
+        const limits = { limit: tracked.memtable.end, skip: 0 };
+        const expected = tracked.sortedEntries();
+        for (let i = early; i < 6000; i++) tracked.put(keyOf(random, i));
+        const cursor = new MemtableCursor(tracked.memtable, limits);
         const forward: unknown[] = [];
-        for (cursor.first(); cursor.state === atEntry; cursor.next()) forward.push(shown(cursor));
+        for (cursor.first(); cursor.state === atEntry; cursor.next())
+          forward.push(currentEntry(cursor));
         expect(forward).toEqual(expected);
         const backward: unknown[] = [];
         for (cursor.last(); cursor.state === atEntry; cursor.previous())
-          backward.push(shown(cursor));
+          backward.push(currentEntry(cursor));
         expect(backward.reverse()).toEqual(expected);
       }
     });
@@ -188,14 +192,14 @@ describe("memtable key order", () => {
 
   test("gives the fraction of keys in a range", () => {
     const random = randomFrom(seed + 2);
-    const written = new Written();
+    const tracked = new TrackedMemtable();
     const hex = new Set<string>();
     for (let i = 0; i < 8000; i++) {
       const key = randomBytes(random, 4);
-      written.put(key);
+      tracked.put(key);
       hex.add(hexOf(key));
     }
-    const cursor = new MemtableCursor(written.memtable, { limit: written.memtable.end, skip: 0 });
+    const cursor = new MemtableCursor(tracked.memtable, { limit: tracked.memtable.end, skip: 0 });
     for (let i = 0; i < 50; i++) {
       const [low, high] = [randomBytes(random, 4), randomBytes(random, 4)];
       const within = [...hex].filter((key) => key >= hexOf(low) && key < hexOf(high)).length;

@@ -19,7 +19,7 @@ beforeAll(loadHash);
 
 const hashSeed = 7;
 
-function memtableOf(bytesMax: number): Memtable {
+function createMemtable(bytesMax: number): Memtable {
   return new Memtable({
     logNumber: 3,
     firstSequence: 1024,
@@ -57,7 +57,7 @@ function read(memtable: Memtable, key: Uint8Array, limit = memtable.end) {
 
 describe("a memtable", () => {
   test("returns the newest version below the offset limit", () => {
-    const memtable = memtableOf(1 << 20);
+    const memtable = createMemtable(1 << 20);
     const key = new TextEncoder().encode("k");
     const one = write(memtable, kindValue, "k", "one");
     const two = write(memtable, kindTombstone, "k", "");
@@ -72,7 +72,7 @@ describe("a memtable", () => {
   });
 
   test("round-trips strings and byte arrays of any length", () => {
-    const memtable = memtableOf(64 << 20);
+    const memtable = createMemtable(64 << 20);
     const random = randomFrom(seed);
     const lengths = [0, 1, 5, 23, 24, 25, 39, 40, 41, 1000, 65536];
     for (const length of lengths) {
@@ -87,7 +87,7 @@ describe("a memtable", () => {
   });
 
   test("grows to bytesMax and then reports that it is full", () => {
-    const memtable = memtableOf(256 << 10);
+    const memtable = createMemtable(256 << 10);
     let count = 0;
     while (
       memtable.ensureCapacity(checkedOperationBytes(kindValue, `key-${count}`, "v".repeat(100)))
@@ -103,7 +103,7 @@ describe("a memtable", () => {
 
   test("iterates in byte order and hides writes made after the cursor was created", () => {
     const random = randomFrom(seed + 1);
-    const memtable = memtableOf(4 << 20);
+    const memtable = createMemtable(4 << 20);
     const model = new Map<string, string>();
     const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
     for (let round = 0; round < 30; round++) {
@@ -153,7 +153,7 @@ describe("a memtable", () => {
   });
 
   test("rebuilt from a WAL equals the original", () => {
-    const memtable = memtableOf(1 << 20);
+    const memtable = createMemtable(1 << 20);
     for (let i = 0; i < 500; i++) write(memtable, kindValue, `key-${i % 100}`, `value-${i}`);
     const arena = new Uint8Array(new SharedArrayBuffer(memtable.arena.length));
     arena.set(memtable.arena);

@@ -5,17 +5,17 @@ import { operationHeaderBytes } from "../../../native-free-engine/wal/operation.
 import { pick, randomFrom, seed } from "../../support/random.ts";
 
 const random = randomFrom(seed);
-const below = (bound: number) => pick(random, bound);
+const randomInt = (bound: number) => pick(random, bound);
 const bytes = (length: number, of: () => number) => Buffer.from(Array.from({ length }, of));
 
 test.each<[string, (i: number) => Buffer]>([
   ["decimal digits", (i) => Buffer.from(String((i * 7919) % 100_003).padStart(16, "0"))],
-  ["hexadecimal digits", () => Buffer.from(below(2 ** 31).toString(16))],
-  ["random bytes", () => bytes(1 + below(20), () => below(256))],
-  ["bytes of one or two values", () => bytes(below(24) + 1, () => 0x80 * below(2))],
+  ["hexadecimal digits", () => Buffer.from(randomInt(2 ** 31).toString(16))],
+  ["random bytes", () => bytes(1 + randomInt(20), () => randomInt(256))],
+  ["bytes of one or two values", () => bytes(randomInt(24) + 1, () => 0x80 * randomInt(2))],
   // A key sorts before any longer key that it prefixes, even if the extra bytes are zeros.
-  ["trailing zeros", () => Buffer.concat([Buffer.from("k"), bytes(below(60), () => 0)])],
-  ["zeros and ones", () => bytes(1 + below(12), () => below(2))],
+  ["trailing zeros", () => Buffer.concat([Buffer.from("k"), bytes(randomInt(60), () => 0)])],
+  ["zeros and ones", () => bytes(1 + randomInt(12), () => randomInt(2))],
   ["identical keys", () => Buffer.from("the same")],
   [
     "a common prefix and suffix",
@@ -33,8 +33,8 @@ test.each<[string, (i: number) => Buffer]>([
 
 /** Builds an arena with only the fields that the sort reads: kind, key length and key. */
 function arenaOf(keys: readonly Buffer[]) {
-  const room = keys.reduce((sum, key) => sum + operationHeaderBytes + key.length + 8, 64);
-  const arena = new Uint8Array((room + 7) & ~7);
+  const capacity = keys.reduce((sum, key) => sum + operationHeaderBytes + key.length + 8, 64);
+  const arena = new Uint8Array((capacity + 7) & ~7);
   const words = new Int32Array(arena.buffer);
   const offsets = new Int32Array(keys.length);
   const byOffset = new Map<number, Buffer>();

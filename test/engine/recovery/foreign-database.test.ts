@@ -50,7 +50,7 @@ test("a corrupt CURRENT file does not make an Everwrite database look like Level
   disk.replace(path, Buffer.from(`${name}\n`));
   await expect(openFrozen(disk)).rejects.toMatchObject({ code: "CORRUPTION" });
   await salvageDatabase(disk, frozenClock, directory, newIdentity);
-  const again = await openFrozen(disk);
-  expect(Buffer.from(again.getSync("key") ?? []).toString()).toBe("value");
-  await again.close();
+  const reopened = await openFrozen(disk);
+  expect(Buffer.from(reopened.getSync("key") ?? []).toString()).toBe("value");
+  await reopened.close();
 });

@@ -6,11 +6,11 @@ import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
 const value = new Uint8Array(100);
-const never: Workers["run"] = () => new Promise(() => undefined);
+const hangForever: Workers["run"] = () => new Promise(() => undefined);
 
-function open(disk: MemoryDisk, memtableBytes: number, change: Partial<Workers> = {}) {
+function open(disk: MemoryDisk, memtableBytes: number, overrides: Partial<Workers> = {}) {
   const clock = new ModelClock();
-  const workers = { ...inlineWorkers(disk, clock), ...change };
+  const workers = { ...inlineWorkers(disk, clock), ...overrides };
   const context = {
     memoryBytes: 1 << 26,
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
@@ -22,9 +22,9 @@ function open(disk: MemoryDisk, memtableBytes: number, change: Partial<Workers> 
 const isLog = (path: string): boolean => path.endsWith(".log");
 
 /** Writes `keys` keys, overwrites every tenth, and returns the disk as a kill would leave it. */
-async function diskAfter(keys: number, change: Partial<Workers> = {}): Promise<MemoryDisk> {
+async function diskAfterKill(keys: number, overrides: Partial<Workers> = {}): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
-  const engine = await open(disk, 64 << 10, change);
+  const engine = await open(disk, 64 << 10, overrides);
   for (let i = 0; i < keys; i++) await engine.put(`key-${i}`, value);
   for (let i = 0; i < keys; i += 10) await engine.put(`key-${i}`, `new ${i}`);
   return disk.clone();
@@ -32,13 +32,13 @@ async function diskAfter(keys: number, change: Partial<Workers> = {}): Promise<M
 
 async function expectAll(engine: Awaited<ReturnType<typeof open>>, keys: number): Promise<void> {
   for (let i = 0; i < keys; i++) {
-    const wanted = i % 10 === 0 ? Buffer.from(`new ${i}`) : Buffer.from(value);
-    expect(Buffer.from((await engine.get(`key-${i}`)) ?? []), `key-${i}`).toEqual(wanted);
+    const expected = i % 10 === 0 ? Buffer.from(`new ${i}`) : Buffer.from(value);
+    expect(Buffer.from((await engine.get(`key-${i}`)) ?? []), `key-${i}`).toEqual(expected);
   }
 }
 
 test("a WAL that fits in a memtable is not flushed during open", async () => {
-  const disk = await diskAfter(300);
+  const disk = await diskAfterKill(300);
   const engine = await open(disk, 64 << 10);
   expect(engine.stats().recovery.entries).toBe(330);
   expect(engine.stats().levels[0]?.tables).toBe(0);
@@ -50,24 +50,24 @@ test("a WAL that fits in a memtable is not flushed during open", async () => {
 });
 
 test("a short WAL is recovered into the memtable, and later writes supersede its entries", async () => {
-  const disk = await diskAfter(50);
+  const disk = await diskAfterKill(50);
   const engine = await open(disk, 64 << 10);
   expect(engine.stats().memtableBytes).toBeGreaterThan(5000);
   await engine.put("key-1", "newest");
-  const again = await open(disk.clone(), 64 << 10);
-  expect(Buffer.from((await again.get("key-1")) ?? []).toString()).toBe("newest");
-  await Promise.all([engine.close(), again.close()]);
+  const reopened = await open(disk.clone(), 64 << 10);
+  expect(Buffer.from((await reopened.get("key-1")) ?? []).toString()).toBe("newest");
+  await Promise.all([engine.close(), reopened.close()]);
 });
 
 test("a WAL larger than the memtable is flushed during open", async () => {
-  const engine = await open(await diskAfter(300), 16 << 10);
+  const engine = await open(await diskAfterKill(300), 16 << 10);
   expect(engine.stats().levels[0]?.tables).toBe(1);
   await expectAll(engine, 300);
   await engine.close();
 });
 
 test("all WAL files except the newest are flushed during open", async () => {
-  const disk = await diskAfter(1000, { run: never });
+  const disk = await diskAfterKill(1000, { run: hangForever });
   const logs = disk.files().filter(isLog);
   expect(logs.length).toBeGreaterThan(1);
   const engine = await open(disk, 64 << 10);
@@ -78,20 +78,22 @@ test("all WAL files except the newest are flushed during open", async () => {
 
 test("corruption in a WAL rewritten by recovery is detected", async () => {
   for (const keys of [50, 300]) {
-    const disk = await diskAfter(keys);
-    await open(disk, 64 << 10, { run: never });
-    const left = disk.crash({ survival: 0 });
+    const disk = await diskAfterKill(keys);
+    await open(disk, 64 << 10, { run: hangForever });
+    const crashedDisk = disk.crash({ survival: 0 });
     // Deleted WAL files may reappear after the crash.
-    const log = left.files().findLast((path) => isLog(path) && left.bytesOf(path).length > 1000);
-    const bytes = left.bytesOf(log as string);
+    const log = crashedDisk
+      .files()
+      .findLast((path) => isLog(path) && crashedDisk.bytesOf(path).length > 1000);
+    const bytes = crashedDisk.bytesOf(log as string);
     bytes[200]! ^= 1;
-    left.replace(log as string, bytes);
-    await expect(open(left, 64 << 10)).rejects.toMatchObject({ code: "CORRUPTION" });
+    crashedDisk.replace(log as string, bytes);
+    await expect(open(crashedDisk, 64 << 10)).rejects.toMatchObject({ code: "CORRUPTION" });
   }
 });
 
 test("a failed open leaves no new WAL file", async () => {
-  const disk = await diskAfter(300);
+  const disk = await diskAfterKill(300);
   const before = disk.files().filter(isLog);
   let failures = 0;
   for (let operation = 1; operation < 8; operation++) {

@@ -4,7 +4,7 @@ import { tableName } from "../../../native-free-engine/base/file-names.ts";
 import { directory, openFrozen } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 
-async function closedDatabase(): Promise<MemoryDisk> {
+async function createClosedDatabase(): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   const engine = await openFrozen(disk);
   for (let i = 0; i < 8; i++) await engine.put(`key ${i}`, `value ${i}`);
@@ -13,16 +13,16 @@ async function closedDatabase(): Promise<MemoryDisk> {
   return disk;
 }
 
-function tablesOn(disk: MemoryDisk): readonly string[] {
+function listTables(disk: MemoryDisk): readonly string[] {
   return disk.files().filter((path) => path.endsWith(".sst"));
 }
 
 test("a missing table causes a CORRUPTION error that names the file", async () => {
-  const disk = await closedDatabase();
-  const [table = ""] = tablesOn(disk);
+  const disk = await createClosedDatabase();
+  const [table = ""] = listTables(disk);
   disk.removeSync(table);
   const name = table.slice(directory.length + 1);
-  const told = { code: "CORRUPTION", message: expect.stringContaining(name) };
+  const expectedError = { code: "CORRUPTION", message: expect.stringContaining(name) };
   await expect(
     (async () => {
       const engine = await openFrozen(disk);
@@ -32,12 +32,12 @@ test("a missing table causes a CORRUPTION error that names the file", async () =
         await engine.close();
       }
     })(),
-  ).rejects.toMatchObject(told);
+  ).rejects.toMatchObject(expectedError);
 });
 
 test("open removes orphaned tables and keeps unrelated files", async () => {
-  const disk = await closedDatabase();
-  const [table = ""] = tablesOn(disk);
+  const disk = await createClosedDatabase();
+  const [table = ""] = listTables(disk);
   // Simulate a crash between writing a table and adding it to the manifest.
   const stray = `${directory}/${tableName(900)}`;
   disk.replace(stray, disk.bytesOf(table));

@@ -16,10 +16,10 @@ import { sized } from "../../support/test-size.ts";
 
 interface Sweep extends SampleShape {
   /** Open modes and bit masks to test, by file kind. */
-  readonly kinds: Readonly<Record<string, readonly Way[]>>;
+  readonly kinds: Readonly<Record<string, readonly FlipMode[]>>;
 }
 
-interface Way {
+interface FlipMode {
   readonly readOnly: boolean | ((at: number) => boolean);
   readonly mask: (at: number) => number;
 }
@@ -28,13 +28,15 @@ interface Way {
 const stride = sized({ short: 17, long: 1 });
 const oneBit = (at: number) => 1 << (at % 8);
 const allBits = () => 0xff;
-const reader = { readOnly: true, mask: oneBit };
-const readerOfAll = { readOnly: true, mask: allBits };
-const writer = { readOnly: false, mask: allBits };
+const readOnlyOneBit = { readOnly: true, mask: oneBit };
+const readOnlyAllBits = { readOnly: true, mask: allBits };
+const writableAllBits = { readOnly: false, mask: allBits };
 /** Alternates read-only and writable opens by offset. Parities 0 and 1 together cover both. */
-const inTurns = (turn: number): Sweep["kinds"] => {
-  const ways = [{ readOnly: (at: number) => at % 2 === turn, mask: turn === 0 ? oneBit : allBits }];
-  return { log: ways, manifest: ways, current: [reader, writer] };
+const alternatingModes = (parity: number): Sweep["kinds"] => {
+  const modes = [
+    { readOnly: (at: number) => at % 2 === parity, mask: parity === 0 ? oneBit : allBits },
+  ];
+  return { log: modes, manifest: modes, current: [readOnlyOneBit, writableAllBits] };
 };
 
 const sweeps: readonly Sweep[] = [
@@ -43,19 +45,43 @@ const sweeps: readonly Sweep[] = [
     closes: true,
     syncs: "never",
     logs: true,
-    kinds: { table: [reader], ...inTurns(0) },
+    kinds: { table: [readOnlyOneBit], ...alternatingModes(0) },
   },
   {
     name: "killed",
     closes: false,
     syncs: "often",
     logs: true,
-    kinds: { table: [readerOfAll], ...inTurns(1) },
+    kinds: { table: [readOnlyAllBits], ...alternatingModes(1) },
   },
-  { name: "closed, one sync", closes: true, syncs: "once", logs: true, kinds: { log: [writer] } },
-  { name: "killed, no sync", closes: false, syncs: "never", logs: true, kinds: { log: [reader] } },
-  { name: "killed, one sync", closes: false, syncs: "once", logs: true, kinds: { log: [writer] } },
-  { name: "flushed", closes: true, syncs: "never", logs: false, kinds: { manifest: [reader] } },
+  {
+    name: "closed, one sync",
+    closes: true,
+    syncs: "once",
+    logs: true,
+    kinds: { log: [writableAllBits] },
+  },
+  {
+    name: "killed, no sync",
+    closes: false,
+    syncs: "never",
+    logs: true,
+    kinds: { log: [readOnlyOneBit] },
+  },
+  {
+    name: "killed, one sync",
+    closes: false,
+    syncs: "once",
+    logs: true,
+    kinds: { log: [writableAllBits] },
+  },
+  {
+    name: "flushed",
+    closes: true,
+    syncs: "never",
+    logs: false,
+    kinds: { manifest: [readOnlyOneBit] },
+  },
 ];
 
 const { stackTraceLimit } = Error;
@@ -81,29 +107,30 @@ test("the closed and killed samples have identical tables, so both masks cover t
 });
 
 for (const sweep of sweeps) {
-  for (const [kind, ways] of Object.entries(sweep.kinds)) {
+  for (const [kind, modes] of Object.entries(sweep.kinds)) {
     test(`a flipped byte in a ${kind} file never causes a wrong result (${sweep.name})`, async () => {
       const sample = await buildSample(sweep);
-      const flipped = await flipAll(sample, kind, ways);
+      const flipped = await flipAll(sample, kind, modes);
       expect(flipped.findings).toEqual([]);
       expect(flipped.flips).toBeGreaterThan(kind === "current" ? 40 : 1000 / stride);
     }, 300_000);
   }
 }
 
-async function flipAll(sample: Sample, kind: string, ways: readonly Way[]) {
+async function flipAll(sample: Sample, kind: string, modes: readonly FlipMode[]) {
   const records = readWalRecords(sample.disk);
   const findings: string[] = [];
   let flips = 0;
   for (const { file, kind: found, bytes } of filesOf(sample.disk)) {
     if (found !== kind) continue;
     for (let at = 0; at < bytes.length; at += kind === "current" ? 1 : stride) {
-      for (const { readOnly, mask } of ways) {
+      for (const { readOnly, mask } of modes) {
         const damage = flip(file, bytes, at, mask(at));
         const isReader = typeof readOnly === "function" ? readOnly(at) : readOnly;
-        const own = await checkCorruption(sample, records, damage, { readOnly: isReader });
+        const violations = await checkCorruption(sample, records, damage, { readOnly: isReader });
         flips += 1;
-        for (const what of own) findings.push(`${file} byte ${at} ^ ${mask(at)}: ${what}`);
+        for (const violation of violations)
+          findings.push(`${file} byte ${at} ^ ${mask(at)}: ${violation}`);
         if (findings.length > 20) return { findings, flips };
       }
     }

@@ -6,17 +6,18 @@ import { directory, now } from "../../support/frozen-env.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 
 const shape = { name: "killed", closes: false, syncs: "often", logs: true } as const;
-const damageOf = (described: FileDescription) => ("damage" in described ? described.damage : []);
+const damageOf = (description: FileDescription) =>
+  "damage" in description ? description.damage : [];
 
 test("inspection describes every file and its entries", async () => {
   const { disk, keys } = await buildSample(shape);
   const seen = new Set<string>();
   for (const { file, kind, bytes } of filesOf(disk)) {
-    const described = await describeFileOn(disk, `${directory}/${file}`);
-    expect(described).toMatchObject({ kind, file, bytes: bytes.length });
-    expect(damageOf(described)).toEqual([]);
-    expect(JSON.parse(JSON.stringify(described))).toEqual(described);
-    for (const { key } of entriesOf(described)) if ("text" in key) seen.add(key.text);
+    const description = await describeFileOn(disk, `${directory}/${file}`);
+    expect(description).toMatchObject({ kind, file, bytes: bytes.length });
+    expect(damageOf(description)).toEqual([]);
+    expect(JSON.parse(JSON.stringify(description))).toEqual(description);
+    for (const { key } of entriesOf(description)) if ("text" in key) seen.add(key.text);
   }
   expect([...seen].sort()).toEqual(keys.filter((key) => !["never", "zz"].includes(key)).sort());
 });
@@ -69,24 +70,24 @@ test("inspection reports corruption without throwing", async () => {
     for (let at = 0; at < bytes.length; at += 13) {
       const flipped = bytes.slice();
       flipped[at] = (flipped[at] ?? 0) ^ 0x81;
-      expect(await damaged(disk, file, flipped), `${file} byte ${at}`).not.toEqual([]);
-      const cut = await damaged(disk, file, bytes.slice(0, at));
+      expect(await inspectCorrupted(disk, file, flipped), `${file} byte ${at}`).not.toEqual([]);
+      const cut = await inspectCorrupted(disk, file, bytes.slice(0, at));
       if (kind === "table" || kind === "current") expect(cut).not.toEqual([]);
     }
   }
 });
 
-async function damaged(disk: MemoryDisk, file: string, bytes: Uint8Array) {
+async function inspectCorrupted(disk: MemoryDisk, file: string, bytes: Uint8Array) {
   const copy = disk.clone();
   copy.replace(`${directory}/${file}`, bytes);
   return damageOf(await describeFileOn(copy, `${directory}/${file}`));
 }
 
-function entriesOf(described: FileDescription) {
-  if ("entries" in described) return described.entries;
-  return "records" in described ? described.records.flatMap((r) => r.operations ?? []) : [];
+function entriesOf(description: FileDescription) {
+  if ("entries" in description) return description.entries;
+  return "records" in description ? description.records.flatMap((r) => r.operations ?? []) : [];
 }
 
-function countOf(described: FileDescription): number {
-  return entriesOf(described).length;
+function countOf(description: FileDescription): number {
+  return entriesOf(description).length;
 }

@@ -12,40 +12,40 @@ import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 
 test("contents survive the loss of every manifest, as long as no order was inferred", async () => {
-  let certain = 0;
+  let checkedRuns = 0;
   for (let run = 0; run < 60; run++) {
     const random = randomFrom(seed + run);
     const disk = new MemoryDisk();
     disk.makeDirectorySync(directory);
     const engine = await openFrozen(disk);
     const contents = await writeTree(engine, random);
-    const left = disk.clone();
-    for (const { file, kind } of filesOf(left)) {
-      if (kind === "manifest" || kind === "current") left.removeSync(`${directory}/${file}`);
+    const copy = disk.clone();
+    for (const { file, kind } of filesOf(copy)) {
+      if (kind === "manifest" || kind === "current") copy.removeSync(`${directory}/${file}`);
     }
-    const { orderInferred } = await salvageDatabase(left, frozenClock, directory, newIdentity);
+    const { orderInferred } = await salvageDatabase(copy, frozenClock, directory, newIdentity);
     if (orderInferred) continue;
-    certain += 1;
-    expect(await contentsOf(left), `SEED=${seed + run}`).toEqual(contents);
+    checkedRuns += 1;
+    expect(await contentsOf(copy), `SEED=${seed + run}`).toEqual(contents);
   }
-  expect(certain).toBeGreaterThan(20);
+  expect(checkedRuns).toBeGreaterThan(20);
 });
 
 test("the table with higher sequence numbers is newer, regardless of level", () => {
-  const moved = aged({ number: 5, level: 0, sequences: [0, 100] });
-  const merged = aged({ number: 9, level: 1, sequences: [100, 300] });
+  const moved = tableAge({ number: 5, level: 0, sequences: [0, 100] });
+  const merged = tableAge({ number: 9, level: 1, sequences: [100, 300] });
   expect(orderOf([moved, merged])).toEqual({ numbers: [9, 5], inferred: false });
 });
 
 test("if sequence ranges overlap, the table from the shallower level is newer", () => {
-  const shallow = aged({ number: 7, level: 1, sequences: [150, 200] });
-  const deep = aged({ number: 9, level: 2, sequences: [0, 300] });
+  const shallow = tableAge({ number: 7, level: 1, sequences: [150, 200] });
+  const deep = tableAge({ number: 9, level: 2, sequences: [0, 300] });
   expect(orderOf([deep, shallow])).toEqual({ numbers: [7, 9], inferred: true });
 });
 
 test("tables with disjoint key ranges form one run", () => {
-  const first = aged({ number: 3, level: 2, sequences: [0, 50], keys: ["a", "c"] });
-  const second = aged({ number: 4, level: 0, sequences: [50, 60], keys: ["d", "f"] });
+  const first = tableAge({ number: 3, level: 2, sequences: [0, 50], keys: ["a", "c"] });
+  const second = tableAge({ number: 4, level: 0, sequences: [50, 60], keys: ["d", "f"] });
   const { runs, inferred } = orderByAge([second, first]);
   expect(runs.map((run) => run.map(({ number }) => number))).toEqual([[3, 4]]);
   expect(inferred).toBe(false);
@@ -70,12 +70,12 @@ async function writeTree(
       }
     }
     if (pick(random, 2) === 0) await engine.flush();
-    if (pick(random, 3) === 0) await engine.compact(rangeOf(random));
+    if (pick(random, 3) === 0) await engine.compact(randomRange(random));
   }
   return contents;
 }
 
-function rangeOf(random: () => number) {
+function randomRange(random: () => number) {
   const from = pick(random, 60);
   const key = (i: number) => `key ${String(i).padStart(3, "0")}`;
   return { gte: key(from), lt: key(from + pick(random, 30)) };
@@ -91,13 +91,13 @@ async function contentsOf(disk: MemoryDisk): Promise<ReadonlyMap<string, string>
   return new Map([...found].sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-function aged(about: {
+function tableAge(fields: {
   readonly number: number;
   readonly level: number;
   readonly sequences: readonly [number, number];
   readonly keys?: readonly [string, string];
 }): TableAge {
-  const { number, level, sequences, keys = ["a", "z"] } = about;
+  const { number, level, sequences, keys = ["a", "z"] } = fields;
   const info = {
     number,
     bytes: 1000,

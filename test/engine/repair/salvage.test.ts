@@ -26,11 +26,11 @@ const shapes = [
 for (const shape of shapes) {
   test(`salvage recovers all data after manifest or CURRENT damage (${shape.name})`, async () => {
     const sample = await buildSample(shape);
-    for (const [name, spoil] of Object.entries(spoilers)) {
+    for (const [name, injectFault] of Object.entries(metadataFaults)) {
       const disk = sample.disk.clone();
-      spoil(disk);
+      injectFault(disk);
       const report = await salvage(disk);
-      expect(wrongIn(sample, await contentsOf(disk)), name).toEqual([]);
+      expect(findWrongKeys(sample, await contentsOf(disk)), name).toEqual([]);
       expect(report, name).toMatchObject({ bytesLost: 0, recordsSkipped: 0, tablesLost: 0 });
     }
   });
@@ -44,7 +44,9 @@ for (const shape of shapes) {
         const flipped = bytes.slice();
         flipped[at] = (flipped[at] ?? 0) ^ 0x55;
         disk.replace(`${directory}/${file}`, at % 2 === 0 ? flipped : bytes.slice(0, at));
-        findings.push(...(await damageDone(sample, disk)).map((what) => `${file}, ${at}: ${what}`));
+        findings.push(
+          ...(await checkSalvage(sample, disk)).map((what) => `${file}, ${at}: ${what}`),
+        );
       }
     }
     expect(findings).toEqual([]);
@@ -59,7 +61,7 @@ test("repeated salvage of an intact database preserves its contents", async () =
     const report = await salvage(disk);
     if (i === 0) expect(report).toMatchObject({ tablesKept: tables, tablesRewritten: 0 });
     expect(report).toMatchObject({ filesMoved: [], lost: [], orderInferred: false });
-    expect(wrongIn(sample, await contentsOf(disk.clone()))).toEqual([]);
+    expect(findWrongKeys(sample, await contentsOf(disk.clone()))).toEqual([]);
   }
 });
 
@@ -67,14 +69,14 @@ test("corrupt files are moved to lost/ unchanged", async () => {
   const sample = await buildSample(shapes[1]);
   const disk = sample.disk.clone();
   const kinds = ["table", "log"];
-  const spoiled = filesOf(disk).filter(({ kind }) => kinds.includes(kind));
-  for (const { file, bytes } of spoiled) {
+  const corrupted = filesOf(disk).filter(({ kind }) => kinds.includes(kind));
+  for (const { file, bytes } of corrupted) {
     bytes[80] = (bytes[80] ?? 0) ^ 1;
     disk.replace(`${directory}/${file}`, bytes);
   }
   const { filesMoved } = await salvage(disk);
-  expect(filesMoved).toEqual(spoiled.map(({ file }) => file).sort());
-  for (const { file, bytes } of spoiled) {
+  expect(filesMoved).toEqual(corrupted.map(({ file }) => file).sort());
+  for (const { file, bytes } of corrupted) {
     expect(disk.bytesOf(`${directory}/lost/${file}`)).toEqual(bytes);
   }
 });
@@ -87,7 +89,7 @@ test("plain and compressed blocks are recovered from a table with truncated meta
     disk.replace(`${directory}/${file}`, bytes.slice(0, bytes.length - 1));
     const { tablesLost } = await salvage(disk);
     expect(tablesLost).toBe(0);
-    expect(wrongIn(sample, await contentsOf(disk)), file).toEqual([]);
+    expect(findWrongKeys(sample, await contentsOf(disk)), file).toEqual([]);
   }
 });
 
@@ -112,9 +114,9 @@ test("salvage can be rerun after a crash at any operation", async () => {
   const random = randomFrom(seed);
   for (const shape of shapes) {
     const sample = await buildSample(shape);
-    for (const [name, spoil] of Object.entries(spoilers)) {
+    for (const [name, injectFault] of Object.entries(metadataFaults)) {
       const start = sample.disk.clone();
-      spoil(start);
+      injectFault(start);
       for (let operation = 1; ; operation += sized({ short: 5, long: 1 })) {
         const disk = start.clone();
         disk.failAt(operation, "crash");
@@ -128,9 +130,9 @@ test("salvage can be rerun after a crash at any operation", async () => {
         );
         if (done) break;
         for (const survival of [0, 0.5, 1]) {
-          const left = disk.crash({ survival, random });
-          await salvage(left);
-          const wrong = wrongIn(sample, await contentsOf(left));
+          const crashedDisk = disk.crash({ survival, random });
+          await salvage(crashedDisk);
+          const wrong = findWrongKeys(sample, await contentsOf(crashedDisk));
           expect(wrong, `${name}, operation ${operation}, seed ${seed}`).toEqual([]);
         }
       }
@@ -139,7 +141,7 @@ test("salvage can be rerun after a crash at any operation", async () => {
 });
 
 /** Faults that affect only the manifest or CURRENT, so every entry is recoverable. */
-const spoilers: Readonly<Record<string, (disk: MemoryDisk) => void>> = {
+const metadataFaults: Readonly<Record<string, (disk: MemoryDisk) => void>> = {
   nothing: () => {},
   "CURRENT is missing": (disk) => disk.removeSync(`${directory}/CURRENT`),
   "CURRENT is damaged": (disk) => disk.replace(`${directory}/CURRENT`, Buffer.from("MANIFEST-1\n")),
@@ -180,7 +182,7 @@ async function contentsOf(disk: MemoryDisk): Promise<Contents> {
 }
 
 /** Returns the keys that do not have their last written value. */
-function wrongIn(sample: Sample, contents: Contents): readonly string[] {
+function findWrongKeys(sample: Sample, contents: Contents): readonly string[] {
   const full = sample.states.at(-1) ?? new Map();
   return sample.keys.filter((key) => contents.get(key) !== full.get(key));
 }
@@ -188,7 +190,7 @@ function wrongIn(sample: Sample, contents: Contents): readonly string[] {
 /**
  * Salvages and returns any violations. One flip or truncation may lose at most one file's entries.
  */
-async function damageDone(sample: Sample, disk: MemoryDisk): Promise<readonly string[]> {
+async function checkSalvage(sample: Sample, disk: MemoryDisk): Promise<readonly string[]> {
   const report = await salvage(disk);
   const contents = await contentsOf(disk);
   const findings: string[] = [];
@@ -196,7 +198,7 @@ async function damageDone(sample: Sample, disk: MemoryDisk): Promise<readonly st
     if (!sample.states.some((state) => state.get(key) === value))
       findings.push(`value was never written: ${key}`);
   }
-  const wrong = wrongIn(sample, contents);
+  const wrong = findWrongKeys(sample, contents);
   // Truncation of an unsealed WAL at a record boundary is undetectable.
   const isTail = !sample.isClosed && report.logEntries > 0;
   if (wrong.length > 0 && report.lost.length === 0 && !isTail) {

@@ -26,18 +26,18 @@ const samples = [
   { name: "flushed and killed", closes: false, syncs: "often", logs: false, kinds: ["manifest"] },
 ] as const;
 
-for (const { kinds, ...how } of samples) {
+for (const { kinds, ...shape } of samples) {
   for (const kind of kinds) {
-    test(`a truncated ${kind} file never causes a wrong result (${how.name})`, async () => {
-      const sample = await buildSample(how);
-      const cut = await cutAll(sample, kind);
-      expect(cut.findings).toEqual([]);
-      expect(cut.cuts).toBeGreaterThan(kind === "current" ? 20 : 1000 / stride);
+    test(`a truncated ${kind} file never causes a wrong result (${shape.name})`, async () => {
+      const sample = await buildSample(shape);
+      const result = await checkTruncations(sample, kind);
+      expect(result.findings).toEqual([]);
+      expect(result.cuts).toBeGreaterThan(kind === "current" ? 20 : 1000 / stride);
     }, 300_000);
   }
 }
 
-async function cutAll(sample: Sample, kind: string) {
+async function checkTruncations(sample: Sample, kind: string) {
   const records = readWalRecords(sample.disk);
   const findings: string[] = [];
   let cuts = 0;
@@ -46,9 +46,10 @@ async function cutAll(sample: Sample, kind: string) {
     for (let length = 0; length < bytes.length; length += kind === "current" ? 1 : stride) {
       const damage = { file, bytes: bytes.slice(0, length), from: length, to: bytes.length };
       const readOnly = length % 2 === 0;
-      const own = await checkCorruption(sample, records, damage, { readOnly });
+      const violations = await checkCorruption(sample, records, damage, { readOnly });
       cuts += 1;
-      for (const what of own) findings.push(`${file} cut to ${length} bytes: ${what}`);
+      for (const violation of violations)
+        findings.push(`${file} cut to ${length} bytes: ${violation}`);
       if (findings.length > 20) return { findings, cuts };
     }
   }

@@ -23,20 +23,20 @@ test("verification counts the files of an intact database without modifying them
 
 test("every corrupt block of every table is reported", async () => {
   const { disk } = await buildSample(closed);
-  const places: string[] = [];
+  const locations: string[] = [];
   for (const { file, kind } of filesOf(disk)) {
     if (kind !== "table") continue;
     const described = await describeFileOn(disk, `${directory}/${file}`);
     if (described.kind !== "table") throw new Error(`${file} is a ${described.kind}`);
     for (const { offset } of described.blocks) {
       flip(disk, file, offset + 9);
-      places.push(`${file} at ${offset}`);
+      locations.push(`${file} at ${offset}`);
     }
   }
   const report = await verifyDatabase(disk, directory);
   expect(report.ok).toBe(false);
   expect(report.problems.map(({ file, offset }) => `${file} at ${offset}`).sort()).toEqual(
-    places.sort(),
+    locations.sort(),
   );
 });
 
@@ -88,35 +88,35 @@ test("a concurrent flush is not reported as corruption", async () => {
 test("verify and read-only open succeed while a writer repeatedly replaces the WAL", async () => {
   const disk = new MemoryDisk();
   const writer = await openFrozen(disk);
-  const moments: MemoryDisk[] = [];
+  const states: MemoryDisk[] = [];
   for (let i = 0; i < 15; i++) {
     await writer.put(`key-${i}`, "value", { sync: true });
-    moments.push(disk.clone());
+    states.push(disk.clone());
     await writer.flush();
   }
   await writer.close();
-  expect(await verifyDatabase(hurried(moments), directory)).toMatchObject({
+  expect(await verifyDatabase(createRacingDisk(states), directory)).toMatchObject({
     ok: true,
     problems: [],
   });
-  const reader = await openFrozen(hurried(moments), { readOnly: true });
+  const reader = await openFrozen(createRacingDisk(states), { readOnly: true });
   expect(await reader.has("key-14")).toBe(true);
   await reader.close();
 });
 
 /** Returns a disk that advances to the next state on each WAL open, so that the open fails. */
-function hurried(moments: readonly MemoryDisk[]): MemoryDisk {
-  let [now, ...later] = moments;
-  return new Proxy(now!, {
+function createRacingDisk(states: readonly MemoryDisk[]): MemoryDisk {
+  let [current, ...later] = states;
+  return new Proxy(current!, {
     get(_, name) {
       if (name === "openSync") {
         return (...args: Parameters<MemoryDisk["openSync"]>) => {
-          if (args[0].endsWith(".log")) [now = now, ...later] = later;
-          return now!.openSync(...args);
+          if (args[0].endsWith(".log")) [current = current, ...later] = later;
+          return current!.openSync(...args);
         };
       }
-      const value = Reflect.get(now!, name, now);
-      return typeof value === "function" ? value.bind(now) : value;
+      const value = Reflect.get(current!, name, current);
+      return typeof value === "function" ? value.bind(current) : value;
     },
   });
 }

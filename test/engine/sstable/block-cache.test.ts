@@ -1,7 +1,7 @@
 /** Block cache capacity, eviction and admission. */
 import { describe, expect, test } from "vitest";
 import { BlockCache } from "../../../native-free-engine/sstable/block-cache.ts";
-import { seeded } from "../table-fixture.ts";
+import { seededIntegers } from "../table-fixture.ts";
 
 /** Returns deterministic contents for a block. */
 function body(table: number, block: number, length: number): Uint8Array {
@@ -18,7 +18,7 @@ describe("random operations match a map", () => {
   const sizes = [0, 1, 511, 512, 4096, 70_000, 600 << 10, 3 << 20, 11 << 20];
   for (const bytesMax of sizes) {
     test(`${bytesMax} bytes`, () => {
-      const random = seeded(bytesMax + 1);
+      const random = seededIntegers(bytesMax + 1);
       const cache = new BlockCache(bytesMax);
       const tables = Array.from({ length: 5 }, () => new Int32Array(200));
       const lengths = new Map<string, number>();
@@ -34,8 +34,8 @@ describe("random operations match a map", () => {
           expect(length).toBe(lengths.get(name));
           const at = cache.offsetAt(slot);
           const bytes = cache.bytesAt(slot);
-          const wanted = body(table, block, length);
-          expect(Buffer.compare(bytes.subarray(at, at + length), wanted), name).toBe(0);
+          const expected = body(table, block, length);
+          expect(Buffer.compare(bytes.subarray(at, at + length), expected), name).toBe(0);
         } else if (random(300) === 0) {
           cache.evictTable(slots);
           expect(slots.every((one) => one === 0)).toBe(true);

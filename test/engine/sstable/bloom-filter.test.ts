@@ -10,27 +10,27 @@ import {
   readFilter,
   writeFilter,
 } from "../../../native-free-engine/sstable/bloom-filter.ts";
-import { randomBytes, seeded } from "../table-fixture.ts";
+import { randomBytes, seededIntegers } from "../table-fixture.ts";
 
 const hashSeed = 0xabcdef01;
 
 beforeAll(loadFilterPackage);
 
 test("filter bits and lookup results match the library", () => {
-  const random = seeded(42);
+  const random = seededIntegers(42);
   for (const count of [1, 2, 3, 10, 257, 3000]) {
     const keys = Array.from({ length: count }, () => randomBytes(random, random(40)));
     const hashes = Int32Array.from(keys, (key) => hash32(key, 0, key.length, hashSeed));
-    const ours = buildFilter(hashes, count, hashSeed);
-    const theirs = createPackageFilter(count, hashSeed);
-    for (const key of keys) theirs.add(Buffer.from(key));
-    expect(ours.bits).toEqual(theirs._filter.array);
-    expect(ours.bitCount).toBe(theirs.size);
+    const inlined = buildFilter(hashes, count, hashSeed);
+    const reference = createPackageFilter(count, hashSeed);
+    for (const key of keys) reference.add(Buffer.from(key));
+    expect(inlined.bits).toEqual(reference._filter.array);
+    expect(inlined.bitCount).toBe(reference.size);
     for (let i = 0; i < 2000; i++) {
       const key = keys[i] ?? randomBytes(random, random(40));
       const hash = hash32(key, 0, key.length, hashSeed);
-      const answer = mayContain(ours.bits, ours.bitCount, ours.probes, hash);
-      expect(answer).toBe(theirs.has(Buffer.from(key)));
+      const answer = mayContain(inlined.bits, inlined.bitCount, inlined.probes, hash);
+      expect(answer).toBe(reference.has(Buffer.from(key)));
       if (i < count) expect(answer).toBe(true);
     }
   }
@@ -50,12 +50,12 @@ test("the false positive rate is about 1%", () => {
     count,
     hashSeed,
   );
-  let passed = 0;
+  let falsePositives = 0;
   for (let i = count; i < 10 * count; i++) {
-    if (mayContain(filter.bits, filter.bitCount, filter.probes, hashOf(i))) passed++;
+    if (mayContain(filter.bits, filter.bitCount, filter.probes, hashOf(i))) falsePositives++;
   }
-  expect(passed / (9 * count)).toBeGreaterThan(0.003);
-  expect(passed / (9 * count)).toBeLessThan(0.015);
+  expect(falsePositives / (9 * count)).toBeGreaterThan(0.003);
+  expect(falsePositives / (9 * count)).toBeLessThan(0.015);
 });
 
 test("a filter round-trips, and a malformed filter is rejected", () => {

@@ -8,7 +8,7 @@ import { describeTable } from "../../../native-free-engine/sstable/metadata.ts";
 import { emptyFound, present, Table } from "../../../native-free-engine/sstable/table.ts";
 import { TableWriter } from "../../../native-free-engine/sstable/writer.ts";
 import { bytesInPage, hex } from "../../support/format-page.ts";
-import { type Entry, everything, newDisk, text } from "../table-fixture.ts";
+import { type Entry, latestSequence, newDisk, text } from "../table-fixture.ts";
 
 const path = "/db/000033.sst";
 const number = 33;
@@ -48,7 +48,7 @@ test("the reader decodes the documented table", () => {
   const found = emptyFound();
   for (const { key, kind, sequence, expiry } of entries) {
     const hash = hash32(key, 0, key.length, hashSeed);
-    const limit = sequence === 0 ? everything : sequence;
+    const limit = sequence === 0 ? latestSequence : sequence;
     expect(table.find(key, 0, key.length, hash, limit, found, true)).toBe(present);
     expect(found).toMatchObject({ kind, sequence, expiry });
   }

@@ -2,12 +2,12 @@
 import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { encodeKeyIndex, KeyIndex } from "../../../native-free-engine/sstable/key-index.ts";
-import { randomBytes, seeded, text } from "../table-fixture.ts";
+import { randomBytes, seededIntegers, text } from "../table-fixture.ts";
 
 describe("floor finds the last key at or below the target", () => {
   for (let seed = 1; seed <= 30; seed++) {
     test(`seed ${seed}`, () => {
-      const random = seeded(seed);
+      const random = seededIntegers(seed);
       const prefix = ["", "k", "common/prefix/"][seed % 3] ?? "";
       const count = [0, 1, 2, 40][seed % 4] ?? 0;
       const keys: Uint8Array[] = [];
@@ -25,8 +25,8 @@ describe("floor finds the last key at or below the target", () => {
         const cut = base.slice(0, random(base.length + 1));
         const key = new Uint8Array([...cut, ...randomBytes(random, random(3))]);
         const padded = new Uint8Array([7, 7, ...key, 7]);
-        const wanted = keys.findLastIndex((one) => compare(one, key) <= 0);
-        expect(index.floor(padded, 2, key.length)).toBe(wanted);
+        const expected = keys.findLastIndex((one) => compare(one, key) <= 0);
+        expect(index.floor(padded, 2, key.length)).toBe(expected);
       }
     });
   }

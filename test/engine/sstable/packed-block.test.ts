@@ -26,13 +26,20 @@ import {
 } from "../../../native-free-engine/sstable/packed-block.ts";
 import { bytesInPage, hex } from "../../support/format-page.ts";
 import { sized } from "../../support/test-size.ts";
-import { type Entry, entry, everything, randomEntries, seeded, text } from "../table-fixture.ts";
+import {
+  type Entry,
+  entry,
+  latestSequence,
+  randomEntries,
+  seededIntegers,
+  text,
+} from "../table-fixture.ts";
 
 const hashSeed = 0x5eed;
 
 beforeAll(loadHash);
 
-function bodyOf(entries: readonly Entry[]): Uint8Array {
+function encodeBody(entries: readonly Entry[]): Uint8Array {
   const builder = new BlockBuilder(64 << 10);
   for (const { key, value, kind, sequence, expiry } of entries) {
     const shared = builder.n === 0 ? 0 : builder.sharedWithLast(key, 0, key.length);
@@ -44,15 +51,15 @@ function bodyOf(entries: readonly Entry[]): Uint8Array {
   return bytes.slice(0, builder.encode(bytes, 0));
 }
 
-function packedForm(body: Uint8Array): Uint8Array | undefined {
+function pack(body: Uint8Array): Uint8Array | undefined {
   return packBody(body, 0, body.length)?.bytes.slice();
 }
 
-function unpacked(bytes: Uint8Array, keeps = false): Uint8Array | undefined {
-  return unpackBody(bytes, 0, bytes.length, keeps)?.slice();
+function unpack(bytes: Uint8Array, keepPacked = false): Uint8Array | undefined {
+  return unpackBody(bytes, 0, bytes.length, keepPacked)?.slice();
 }
 
-function find(bytes: Uint8Array, key: Uint8Array, sequence = everything): Uint8Array {
+function find(bytes: Uint8Array, key: Uint8Array, sequence = latestSequence): Uint8Array {
   const found = newLookupResult();
   const hash = hash32(key, 0, key.length, hashSeed);
   const end = bytes.length;
@@ -71,56 +78,58 @@ function records(random: (below: number) => number, count: number): Entry[] {
   });
 }
 
-const page: Entry[] = [
+const documentedEntries: Entry[] = [
   entry("cat", '{"name":"Tom","legs":4}'),
   { ...entry("dog", '{"name":"Rex","legs":4}'), sequence: 0 },
   entry("eel", "abababababababababab"),
 ];
 
 test("packing produces the documented block body", () => {
-  expect(hex(packedForm(bodyOf(page)) ?? text(""))).toBe(hex(bytesInPage("packed-body")));
+  expect(hex(pack(encodeBody(documentedEntries)) ?? text(""))).toBe(
+    hex(bytesInPage("packed-body")),
+  );
 });
 
 describe("a packed body", () => {
   for (let seed = 1; seed <= sized({ short: 10, long: 40 }); seed++) {
     test(`round-trips as a whole and value by value (seed ${seed})`, () => {
-      const random = seeded(seed);
+      const random = seededIntegers(seed);
       const versions = seed % 3 === 0;
       const entries =
         seed % 2 === 0
           ? records(random, 1 + random(60))
           : randomEntries(random, { count: 40, versions });
-      const body = bodyOf(entries);
-      const bytes = packedForm(body);
+      const body = encodeBody(entries);
+      const bytes = pack(body);
       if (bytes === undefined) return;
       expect(isPacked(bytes, 0)).toBe(true);
       expect(bytes.length).toBeLessThanOrEqual((body.length * 7) / 8);
-      expect(hex(unpacked(bytes) ?? text(""))).toBe(hex(body));
+      expect(hex(unpack(bytes) ?? text(""))).toBe(hex(body));
       for (const { key, value, sequence } of entries) {
-        expect(hex(find(bytes, key, sequence === 0 ? everything : sequence))).toBe(hex(value));
+        expect(hex(find(bytes, key, sequence === 0 ? latestSequence : sequence))).toBe(hex(value));
       }
     });
   }
 
   test("is produced for similar records but not for random bytes", () => {
-    const random = seeded(7);
-    const body = bodyOf(records(random, 40));
-    expect(packedForm(body)?.length).toBeLessThan(0.6 * body.length);
+    const random = seededIntegers(7);
+    const body = encodeBody(records(random, 40));
+    expect(pack(body)?.length).toBeLessThan(0.6 * body.length);
     const noise = Array.from({ length: 30 }, (_, i) => {
       return entry(
         String(i + 10),
         Uint8Array.from({ length: 90 }, () => random(256)),
       );
     });
-    expect(packedForm(bodyOf(noise))).toBeUndefined();
+    expect(pack(encodeBody(noise))).toBeUndefined();
   });
 
   test("keeps values packed when compaction merges them into another block", () => {
-    const random = seeded(3);
-    const again = (i: number) => `${random(1e6)} `.repeat(3) + i;
-    const first = Array.from({ length: 20 }, (_, i) => entry(`a${10 + i}`, again(i)));
-    const bytes = packedForm(bodyOf(first));
-    const kept = unpacked(bytes ?? text(""), true) ?? text("");
+    const random = seededIntegers(3);
+    const repetitiveValue = (i: number) => `${random(1e6)} `.repeat(3) + i;
+    const first = Array.from({ length: 20 }, (_, i) => entry(`a${10 + i}`, repetitiveValue(i)));
+    const bytes = pack(encodeBody(first));
+    const kept = unpack(bytes ?? text(""), true) ?? text("");
     expect((kept[6] ?? 0) & flagPacked).toBe(flagPacked);
     const columns = new BlockColumns();
     expect(columns.decode(kept, 0, kept.length, 0)).toBeUndefined();
@@ -131,21 +140,21 @@ describe("a packed body", () => {
     });
     expect(merged.filter(({ kind }) => kind === (kindValue | packedBit)).length).toBe(19);
     // Start the block with a packed value, which must not be used as the compression reference.
-    const body = bodyOf([...merged.slice(1), ...second]);
+    const body = encodeBody([...merged.slice(1), ...second]);
     const packedAgain = packBody(body, 0, body.length);
     const out = packedAgain?.bytes.slice() ?? text("");
-    const plain = bodyOf([...first.slice(1), ...second]);
+    const plain = encodeBody([...first.slice(1), ...second]);
     expect(packedAgain?.rawBytes).toBe(plain.length);
-    expect(hex(unpacked(out) ?? text(""))).toBe(hex(plain));
+    expect(hex(unpack(out) ?? text(""))).toBe(hex(plain));
     for (const { key, value } of [...first.slice(1), ...second]) {
       expect(hex(find(out, key))).toBe(hex(value));
     }
   });
 
   test("unpacks values that depend on the block's reference value before compaction", () => {
-    const entries = records(seeded(4), 30);
-    const bytes = packedForm(bodyOf(entries)) ?? text("");
-    const kept = unpacked(bytes, true) ?? text("");
+    const entries = records(seededIntegers(4), 30);
+    const bytes = pack(encodeBody(entries)) ?? text("");
+    const kept = unpack(bytes, true) ?? text("");
     const columns = new BlockColumns();
     expect(columns.decode(kept, 0, kept.length, 0)).toBeUndefined();
     for (const [i, { value }] of entries.entries()) {
@@ -159,17 +168,19 @@ describe("a packed body", () => {
   });
 
   test("is rejected if an entry is marked as packed but its block is not", () => {
-    const body = bodyOf([entry("a", new Uint8Array(140_000))].map((one) => ({ ...one, kind: 3 })));
+    const body = encodeBody(
+      [entry("a", new Uint8Array(140_000))].map((one) => ({ ...one, kind: 3 })),
+    );
     const found = newLookupResult();
     const key = text("a");
     const hash = hash32(key, 0, 1, hashSeed);
-    const answer = searchBlock(body, 0, body.length, key, 0, 1, hash, everything, found);
+    const answer = searchBlock(body, 0, body.length, key, 0, 1, hash, latestSequence, found);
     expect(answer).toBe(present);
     expect(unpackLookupResult(found, body, 0)).toBe(false);
   });
 
   test("is rejected if its trailer says that it is uncompressed", () => {
-    const body = packedForm(bodyOf(records(seeded(6), 20))) ?? text("");
+    const body = pack(encodeBody(records(seededIntegers(6), 20))) ?? text("");
     const block = new Uint8Array(body.length + trailerBytes);
     block.set(body);
     block[body.length] = codecNone;
@@ -178,16 +189,16 @@ describe("a packed body", () => {
   });
 
   test("that is corrupt is rejected or decodes to the entry count in its header", () => {
-    const random = seeded(5);
-    const good = packedForm(bodyOf(records(random, 30))) ?? text("");
+    const random = seededIntegers(5);
+    const good = pack(encodeBody(records(random, 30))) ?? text("");
     const columns = new BlockColumns();
     for (let i = 0; i < 20_000; i++) {
       const bad = good.slice(0, random(4) === 0 ? 1 + random(good.length) : good.length);
       for (let flips = random(3); flips >= 0; flips--) bad[random(bad.length)] = random(256);
-      const body = unpacked(bad, random(2) === 0);
+      const body = unpack(bad, random(2) === 0);
       if (body === undefined) continue;
-      const what = columns.decode(body, 0, body.length, 0);
-      if (what !== undefined) continue;
+      const problem = columns.decode(body, 0, body.length, 0);
+      if (problem !== undefined) continue;
       expect(columns.n).toBe(bad[0]! + 256 * bad[1]!);
       for (let j = 0; j < columns.n; j++) expect(columns.kind[j]! & kindBits).toBeLessThan(3);
     }

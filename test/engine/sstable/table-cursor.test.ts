@@ -8,17 +8,17 @@ import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import { emptyFound } from "../../../native-free-engine/sstable/table.ts";
 import {
-  build,
+  buildTable,
   dataBytesOf,
   type Entry,
   entry,
-  everything,
   format,
+  latestSequence,
   newDisk,
   open,
   randomBytes,
   randomEntries,
-  seeded,
+  seededIntegers,
   text,
 } from "../table-fixture.ts";
 
@@ -27,7 +27,7 @@ beforeAll(async () => {
   await loadFilterPackage();
 });
 
-function shown(cursor: Cursor): Entry | undefined {
+function currentEntry(cursor: Cursor): Entry | undefined {
   if (cursor.state === atEnd) return undefined;
   expect(cursor.state).toBe(atEntry);
   const { bytes, kind, sequence, expiry } = cursor;
@@ -40,28 +40,28 @@ function shown(cursor: Cursor): Entry | undefined {
 describe("random moves agree with a sorted array", () => {
   for (let seed = 1; seed <= 12; seed++) {
     test(`seed ${seed}`, async () => {
-      const random = seeded(seed);
+      const random = seededIntegers(seed);
       const prefix = ["", "abc", "a long common beginning "][seed % 3] ?? "";
       const entries = randomEntries(random, { count: 150, versions: seed % 2 === 0, prefix });
       const disk = newDisk();
       const compression = (["deflate", "none", "values"] as const)[seed % 4] ?? "none";
-      const built = build(disk, entries, { compression, blockBytes: 200 + 100 * random(10) });
+      const built = buildTable(disk, entries, { compression, blockBytes: 200 + 100 * random(10) });
       const table = open(disk, built, [0, 3000, 1 << 20][random(3)]);
       // Synchronous reads are allowed always (0), at random (1) or never (2).
-      const mood = random(3);
+      const syncReadMode = random(3);
       const skip = random(prefix.length + 1);
       const cursor = table.cursor({
         skip,
-        mayRead: () => mood === 0 || (mood === 1 && random(2) > 0),
+        mayRead: () => syncReadMode === 0 || (syncReadMode === 1 && random(2) > 0),
       });
       let at = -1;
       for (let step = 0; step < 600; step++) {
-        at = move(cursor, entries, at, random);
+        at = moveRandomly(cursor, entries, at, random);
         while ((cursor.state as number) === blocked) await cursor.load();
-        const wanted = entries[at];
-        expect(shown(cursor)).toEqual(wanted);
-        if (wanted === undefined) at = -1;
-        else expect(cursor.head).toBe(keyHead(wanted.key, skip, wanted.key.length - skip));
+        const expected = entries[at];
+        expect(currentEntry(cursor)).toEqual(expected);
+        if (expected === undefined) at = -1;
+        else expect(cursor.head).toBe(keyHead(expected.key, skip, expected.key.length - skip));
       }
       cursor.close();
       table.release();
@@ -70,7 +70,7 @@ describe("random moves agree with a sorted array", () => {
 });
 
 /** Makes a random move and returns the expected index, which is out of bounds at either end. */
-function move(
+function moveRandomly(
   cursor: Cursor,
   entries: readonly Entry[],
   at: number,
@@ -125,7 +125,7 @@ describe("readahead", () => {
   test("takes few reads for a long scan, in both directions", () => {
     const disk = newDisk();
     const entries = manyEntries(8000);
-    const built = build(disk, entries, { blockBytes: 4096 });
+    const built = buildTable(disk, entries, { blockBytes: 4096 });
     const table = open(disk, built, 0);
     for (const forward of [true, false]) {
       const before = disk.reads;
@@ -143,13 +143,13 @@ describe("readahead", () => {
 
   test("does not evict blocks cached by point lookups", () => {
     const disk = newDisk();
-    const built = build(disk, manyEntries(8000), { blockBytes: 4096 });
+    const built = buildTable(disk, manyEntries(8000), { blockBytes: 4096 });
     const table = open(disk, built, 16 << 10);
     const cursor = table.cursor({ skip: 0, mayRead: () => true });
     const key = text("0000000000");
     const hash = hash32(key, 0, key.length, format.hashSeed);
     const find = (mayRead: boolean) =>
-      table.find(key, 0, key.length, hash, everything, emptyFound(), mayRead);
+      table.find(key, 0, key.length, hash, latestSequence, emptyFound(), mayRead);
     expect(find(true)).toBe(1);
     for (cursor.first(); cursor.state === atEntry; cursor.next());
     cursor.close();
@@ -159,8 +159,8 @@ describe("readahead", () => {
 
   test("returns values that stay valid after cursor moves and cache evictions", () => {
     const disk = newDisk();
-    const entries = randomEntries(seeded(21), { count: 400, versions: false });
-    const table = open(disk, build(disk, entries), 1 << 12);
+    const entries = randomEntries(seededIntegers(21), { count: 400, versions: false });
+    const table = open(disk, buildTable(disk, entries), 1 << 12);
     const views: Uint8Array[] = [];
     for (let round = 0; round < 2; round++) {
       const cursor = table.cursor({ skip: 0, mayRead: () => true });
@@ -179,7 +179,7 @@ describe("readahead", () => {
 
 test("a cursor closed during a load releases its table when the load completes", async () => {
   const disk = newDisk();
-  const table = open(disk, build(disk, [entry("a"), entry("b")]));
+  const table = open(disk, buildTable(disk, [entry("a"), entry("b")]));
   const cursor = table.cursor({ skip: 0, mayRead: () => false });
   cursor.first();
   expect(cursor.state).toBe(blocked);
@@ -197,7 +197,7 @@ test("a cursor closed during a load releases its table when the load completes",
 test("a scan returns the entries before a corrupt block, then reports its file and offset", () => {
   const disk = newDisk();
   const entries = manyEntries(100);
-  const built = build(disk, entries, { blockBytes: 1024 });
+  const built = buildTable(disk, entries, { blockBytes: 1024 });
   const file = disk.bytesOf(`/db/000007.sst`).slice();
   const middle = Math.floor(dataBytesOf(built) / 2);
   file[middle] = (file[middle] ?? 0) ^ 4;

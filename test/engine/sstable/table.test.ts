@@ -16,12 +16,12 @@ import {
 } from "../../../native-free-engine/sstable/table.ts";
 import { TableWriter } from "../../../native-free-engine/sstable/writer.ts";
 import {
-  build,
+  buildTable,
   dataBytesOf,
   type Entry,
   entry,
-  everything,
   format,
+  latestSequence,
   newDisk,
   number,
   open,
@@ -29,7 +29,7 @@ import {
   path,
   randomBytes,
   randomEntries,
-  seeded,
+  seededIntegers,
   text,
 } from "../table-fixture.ts";
 
@@ -40,35 +40,35 @@ beforeAll(async () => {
   await loadFilterPackage();
 });
 
-function lookup(table: Table, key: Uint8Array, sequence = everything) {
+function lookup(table: Table, key: Uint8Array, sequence = latestSequence) {
   const found = emptyFound();
   const hash = hash32(key, 0, key.length, format.hashSeed);
   const answer = table.find(key, 0, key.length, hash, sequence, found, true);
   if (answer === absent) return undefined;
   expect(answer).toBe(present);
   const value = found.bytes.slice(found.at, found.at + found.length);
-  const { kind, sequence: own, expiry } = found;
-  return { key, value, kind, sequence: own, expiry };
+  const { kind, sequence: foundSequence, expiry } = found;
+  return { key, value, kind, sequence: foundSequence, expiry };
 }
 
 describe("a lookup", () => {
   for (const seed of [1, 2, 3, 4, 5, 6, 7, 8]) {
     const compression = codecs[Math.floor(seed / 3)] ?? "none";
     test(`finds every version at its sequence and nothing else (seed ${seed})`, () => {
-      const random = seeded(seed);
+      const random = seededIntegers(seed);
       const disk = newDisk();
       const prefix = seed % 3 === 0 ? "a shared beginning/" : "";
       const entries = randomEntries(random, { count: 200, versions: seed > 2, prefix });
-      const built = build(disk, entries, { compression, blockBytes: 256 << random(5) });
+      const built = buildTable(disk, entries, { compression, blockBytes: 256 << random(5) });
       const table = open(disk, built, random(3) === 0 ? 0 : 1 << 20);
       const newest = new Map<string, Entry>();
       for (const one of entries.toReversed()) newest.set(Buffer.from(one.key).toString("hex"), one);
-      for (const wanted of entries) {
-        expect(lookup(table, wanted.key, wanted.sequence)).toEqual(wanted);
-        expect(table.mayContain(hash32(wanted.key, 0, wanted.key.length, format.hashSeed))).toBe(
-          true,
-        );
-        const other = new Uint8Array([...wanted.key, random(256)]);
+      for (const expected of entries) {
+        expect(lookup(table, expected.key, expected.sequence)).toEqual(expected);
+        expect(
+          table.mayContain(hash32(expected.key, 0, expected.key.length, format.hashSeed)),
+        ).toBe(true);
+        const other = new Uint8Array([...expected.key, random(256)]);
         expect(lookup(table, other)).toEqual(newest.get(Buffer.from(other).toString("hex")));
       }
       expect(table.verify()).toEqual({ entries: entries.length });
@@ -79,7 +79,7 @@ describe("a lookup", () => {
   test("does not see versions above its sequence", () => {
     const disk = newDisk();
     const versions = [30, 20, 10].map((sequence) => ({ ...entry("k", `v${sequence}`), sequence }));
-    const table = open(disk, build(disk, [entry("a"), ...versions, entry("z")]));
+    const table = open(disk, buildTable(disk, [entry("a"), ...versions, entry("z")]));
     expect(lookup(table, text("k"))?.sequence).toBe(30);
     expect(lookup(table, text("k"), 29)?.sequence).toBe(20);
     expect(lookup(table, text("k"), 10)?.sequence).toBe(10);
@@ -89,7 +89,7 @@ describe("a lookup", () => {
 
   test("compares the full key even if the hash and suffix match", () => {
     const disk = newDisk();
-    const table = open(disk, build(disk, [entry("same/a"), entry("same/b"), entry("same/c")]));
+    const table = open(disk, buildTable(disk, [entry("same/a"), entry("same/b"), entry("same/c")]));
     const found = emptyFound();
     const hash = hash32(text("same/b"), 0, 6, format.hashSeed);
     for (const [key, answer] of [
@@ -99,7 +99,7 @@ describe("a lookup", () => {
       ["same/bb", absent],
     ] as const) {
       const bytes = text(key);
-      const got = table.find(bytes, 0, bytes.length, hash, everything, found, true);
+      const got = table.find(bytes, 0, bytes.length, hash, latestSequence, found, true);
       expect(got, key).toBe(answer);
     }
     table.release();
@@ -107,22 +107,22 @@ describe("a lookup", () => {
 
   test("returns needsDisk for an uncached block, which findAsync then loads", async () => {
     const disk = newDisk();
-    const table = open(disk, build(disk, [entry("a", "1"), entry("b", "2")]));
+    const table = open(disk, buildTable(disk, [entry("a", "1"), entry("b", "2")]));
     const key = text("b");
     const hash = hash32(key, 0, 1, format.hashSeed);
     const found = emptyFound();
-    expect(table.find(key, 0, 1, hash, everything, found, false)).toBe(needsDisk);
-    expect(await table.findAsync(key, 0, 1, hash, everything, found)).toBe(present);
+    expect(table.find(key, 0, 1, hash, latestSequence, found, false)).toBe(needsDisk);
+    expect(await table.findAsync(key, 0, 1, hash, latestSequence, found)).toBe(present);
     expect(Buffer.from(found.bytes.slice(found.at, found.at + found.length)).toString()).toBe("2");
-    expect(table.find(key, 0, 1, hash, everything, found, false)).toBe(present);
-    expect(await table.findAsync(key, 0, 1, hash, everything, found)).toBe(present);
+    expect(table.find(key, 0, 1, hash, latestSequence, found, false)).toBe(present);
+    expect(await table.findAsync(key, 0, 1, hash, latestSequence, found)).toBe(present);
     table.release();
   });
 });
 
 describe("sizes", () => {
   test("keys from 0 B to 64 KiB and values from 0 B to 1 MiB round-trip", () => {
-    const random = seeded(11);
+    const random = seededIntegers(11);
     const disk = newDisk();
     const long = randomBytes(random, 64 << 10);
     const sibling = long.slice();
@@ -139,10 +139,10 @@ describe("sizes", () => {
     ].sort((x, y) => compare(x.key, y.key));
     for (const compression of codecs) {
       const fresh = newDisk();
-      const table = open(fresh, build(fresh, entries, { compression, blockBytes: 4096 }));
-      for (const wanted of entries) {
-        const value = lookup(table, wanted.key)?.value ?? text("absent");
-        expect(compare(value, wanted.value)).toBe(0);
+      const table = open(fresh, buildTable(fresh, entries, { compression, blockBytes: 4096 }));
+      for (const expected of entries) {
+        const value = lookup(table, expected.key)?.value ?? text("absent");
+        expect(compare(value, expected.value)).toBe(0);
       }
       expect(table.verify()).toEqual({ entries: entries.length });
       table.release();
@@ -154,7 +154,7 @@ describe("sizes", () => {
     const disk = newDisk();
     const entries: Entry[] = [];
     for (let i = 70_000; i > 0; i--) entries.push({ ...entry("k".repeat(20)), sequence: i });
-    const table = open(disk, build(disk, entries));
+    const table = open(disk, buildTable(disk, entries));
     expect(lookup(table, text("k".repeat(20)), 3)?.sequence).toBe(3);
     expect(table.verify()).toEqual({ entries: 70_000 });
     table.release();
@@ -162,12 +162,12 @@ describe("sizes", () => {
 
   test("a stored block stays within blockBytes unless one key needs more", () => {
     const disk = newDisk();
-    const random = seeded(5);
+    const random = seededIntegers(5);
     const entries: Entry[] = [];
     for (let i = 0; i < 3000; i++) {
       entries.push(entry(String(i).padStart(8, "0"), randomBytes(random, random(120))));
     }
-    const built = build(disk, entries, { blockBytes: 4096 });
+    const built = buildTable(disk, entries, { blockBytes: 4096 });
     const file = disk.bytesOf(path);
     const word = (at: number) => Buffer.from(file).readUInt32LE(at);
     let blocks = 0;
@@ -181,13 +181,13 @@ describe("sizes", () => {
 describe("a table that was just built", () => {
   test("opens from the writer's metadata without a read and matches the file", () => {
     const disk = newDisk();
-    const entries = randomEntries(seeded(3), { count: 200, versions: true });
-    const built = build(disk, entries);
+    const entries = randomEntries(seededIntegers(3), { count: 200, versions: true });
+    const built = buildTable(disk, entries);
     disk.failReadAt(disk.reads + 1, "EIO");
     const table = Table.adopt(optionsFor(disk, built), built.metadata);
     disk.heal();
-    for (const wanted of entries)
-      expect(lookup(table, wanted.key, wanted.sequence)).toEqual(wanted);
+    for (const expected of entries)
+      expect(lookup(table, expected.key, expected.sequence)).toEqual(expected);
     const described = describeTable({ disk, path, number });
     const { metadata, ...info } = built;
     expect(described.info).toEqual(info);
@@ -222,9 +222,11 @@ describe("a table that was just built", () => {
 
   test("refuses keys out of order", () => {
     const disk = newDisk();
-    expect(() => build(disk, [entry("b"), entry("a")])).toThrow("table keys must ascend");
+    expect(() => buildTable(disk, [entry("b"), entry("a")])).toThrow("table keys must ascend");
     disk.removeSync(path);
-    expect(() => build(disk, [entry("a"), entry("a")])).toThrow("versions of a key must descend");
+    expect(() => buildTable(disk, [entry("a"), entry("a")])).toThrow(
+      "versions of a key must descend",
+    );
   });
 });
 
@@ -232,8 +234,8 @@ describe("corruption", () => {
   for (const compression of codecs) {
     test(`of any single byte is detected (${compression})`, () => {
       const disk = newDisk();
-      const entries = randomEntries(seeded(9), { count: 14, versions: true });
-      const built = build(disk, entries, { compression, blockBytes: 300 });
+      const entries = randomEntries(seededIntegers(9), { count: 14, versions: true });
+      const built = buildTable(disk, entries, { compression, blockBytes: 300 });
       const good = disk.bytesOf(path).slice();
       for (let at = 0; at < good.length; at++) {
         const bad = good.slice();
@@ -246,7 +248,7 @@ describe("corruption", () => {
 
   test("by truncation to any length is detected", () => {
     const disk = newDisk();
-    const built = build(disk, randomEntries(seeded(9), { count: 14, versions: true }));
+    const built = buildTable(disk, randomEntries(seededIntegers(9), { count: 14, versions: true }));
     const good = disk.bytesOf(path).slice();
     for (let length = 0; length < good.length; length++) {
       disk.replace(path, good.slice(0, length));
@@ -256,8 +258,8 @@ describe("corruption", () => {
 
   test("is reported with the file and block offset", () => {
     const disk = newDisk();
-    const entries = randomEntries(seeded(4), { count: 100, versions: false });
-    const built = build(disk, entries);
+    const entries = randomEntries(seededIntegers(4), { count: 100, versions: false });
+    const built = buildTable(disk, entries);
     const bad = disk.bytesOf(path).slice();
     bad[20] = (bad[20] ?? 0) ^ 1;
     disk.replace(path, bad);
@@ -274,7 +276,7 @@ describe("corruption", () => {
 
   test("by renaming a table or moving it to another database is detected", () => {
     const disk = newDisk();
-    const built = build(disk, [entry("a")]);
+    const built = buildTable(disk, [entry("a")]);
     const options = optionsFor(disk, built);
     disk.renameSync(path, "/db/000008.sst");
     const moved = { ...options, path: "/db/000008.sst", info: { ...built, number: 8 } };
@@ -288,7 +290,7 @@ describe("corruption", () => {
 
   test("is distinguished from a newer format version", () => {
     const disk = newDisk();
-    const built = build(disk, [entry("a")]);
+    const built = buildTable(disk, [entry("a")]);
     const file = disk.bytesOf(path).slice();
     const at = file.length - footerBytes;
     // Write a version 2 footer with the same layout and a valid checksum.
@@ -301,13 +303,13 @@ describe("corruption", () => {
 
   test("is distinguished from a disk error, which is reported as IO with its cause", async () => {
     const disk = newDisk();
-    const table = open(disk, build(disk, [entry("a", "1")]));
+    const table = open(disk, buildTable(disk, [entry("a", "1")]));
     const hash = hash32(text("a"), 0, 1, format.hashSeed);
     disk.failReadAt(disk.reads + 1, "EIO");
     const code = { code: "IO", cause: expect.objectContaining({ code: "EIO" }) };
     expect(() => lookup(table, text("a"))).toThrow(expect.objectContaining(code));
     disk.failReadAt(disk.reads + 1, "EIO");
-    const slow = table.findAsync(text("a"), 0, 1, hash, everything, emptyFound());
+    const slow = table.findAsync(text("a"), 0, 1, hash, latestSequence, emptyFound());
     await expect(slow).rejects.toMatchObject({ code: "IO" });
     table.release();
   });
@@ -315,7 +317,7 @@ describe("corruption", () => {
 
 test("a table stays open until its last reference is released", () => {
   const disk = newDisk();
-  const table = open(disk, build(disk, [entry("a")]));
+  const table = open(disk, buildTable(disk, [entry("a")]));
   const cursor = table.cursor({ skip: 0, mayRead: () => true });
   table.release();
   cursor.first();
@@ -327,8 +329,8 @@ test("a table stays open until its last reference is released", () => {
 
 test("offsets grow with keys, up to the size of the data", () => {
   const disk = newDisk();
-  const entries = randomEntries(seeded(8), { count: 300, versions: false });
-  const built = build(disk, entries);
+  const entries = randomEntries(seededIntegers(8), { count: 300, versions: false });
+  const built = buildTable(disk, entries);
   const table = open(disk, built);
   let last = 0;
   for (const { key } of entries) {
@@ -341,7 +343,7 @@ test("offsets grow with keys, up to the size of the data", () => {
   table.release();
 });
 
-function readAll(disk: ReturnType<typeof newDisk>, built: ReturnType<typeof build>): void {
+function readAll(disk: ReturnType<typeof newDisk>, built: ReturnType<typeof buildTable>): void {
   const options = { ...optionsFor(disk, built), cache: new BlockCache(0) };
   const table = Table.open(options);
   try {
@@ -351,12 +353,12 @@ function readAll(disk: ReturnType<typeof newDisk>, built: ReturnType<typeof buil
   }
 }
 
-function expectCorruption(run: () => void, what: string): void {
+function expectCorruption(run: () => void, label: string): void {
   let thrown: unknown;
   try {
     run();
   } catch (error) {
     thrown = error;
   }
-  expect(isEngineError(thrown, "CORRUPTION"), `${what}: ${String(thrown)}`).toBe(true);
+  expect(isEngineError(thrown, "CORRUPTION"), `${label}: ${String(thrown)}`).toBe(true);
 }

@@ -17,7 +17,7 @@ import { newDisk, text } from "../table-fixture.ts";
 
 const number = 34;
 const path = "/db/000034.log";
-const shape = { logNumber: number, firstSequence: 4096, hashSeed: 7 };
+const identity = { logNumber: number, firstSequence: 4096, hashSeed: 7 };
 
 type Write = readonly [kind: number, key: string, value: string, expiry: number];
 
@@ -35,10 +35,10 @@ beforeAll(loadHash);
 test("the writer produces the documented WAL", () => {
   const disk = newDisk();
   const previous = { number: 31, end: 1016 };
-  const memtable = new Memtable({ ...shape, previous, bytesMax: 4096, full: false });
-  group(memtable, first, 4096);
-  group(memtable, second, 4096 + 0x80);
-  record(memtable, memtable.beginRecord(), {
+  const memtable = new Memtable({ ...identity, previous, bytesMax: 4096, full: false });
+  writeGroup(memtable, first, 4096);
+  writeGroup(memtable, second, 4096 + 0x80);
+  finishRecord(memtable, memtable.beginRecord(), {
     type: recordTypeSeal,
     operations: 0,
     durable: 4096 + 0x80,
@@ -63,13 +63,13 @@ test("replay decodes the documented WAL", () => {
   if (log === undefined) throw new Error("no log was read");
   expect(log).toMatchObject({ records: 3, operations: 4, firstSequence: 4096 });
   expect([nextSequence, droppedBytes]).toEqual([4096 + log.end, 0]);
-  const places: number[] = [];
-  forEachOperation(log.arena, log.end, (at) => places.push(at));
-  expect(places).toEqual([0x58, 0x6c, 0x98, 0xb4]);
-  const memtable = Memtable.fromLog(shape, log);
+  const offsets: number[] = [];
+  forEachOperation(log.arena, log.end, (at) => offsets.push(at));
+  expect(offsets).toEqual([0x58, 0x6c, 0x98, 0xb4]);
+  const memtable = Memtable.fromLog(identity, log);
   const found = newLookupResult();
   const valueAt = (key: string, limit: number) => {
-    const hash = hash32(text(key), 0, key.length, shape.hashSeed);
+    const hash = hash32(text(key), 0, key.length, identity.hashSeed);
     expect(memtable.find(text(key), key.length, hash, limit, found)).toBe(true);
     return Buffer.from(found.bytes).toString("latin1", found.at, found.at + found.length);
   };
@@ -79,15 +79,15 @@ test("replay decodes the documented WAL", () => {
   expect(found).toMatchObject({ kind: kindExpiring, expiry: 1_700_000_000_000 });
 });
 
-function group(memtable: Memtable, writes: readonly Write[], durable: number): void {
+function writeGroup(memtable: Memtable, writes: readonly Write[], durable: number): void {
   const at = memtable.beginRecord();
   for (const [kind, key, value, expiry] of writes) {
     memtable.index(memtable.encode(kind, key, value, expiry));
   }
-  record(memtable, at, { type: recordTypeGroup, operations: writes.length, durable });
+  finishRecord(memtable, at, { type: recordTypeGroup, operations: writes.length, durable });
 }
 
-function record(
+function finishRecord(
   memtable: Memtable,
   at: number,
   fields: { readonly type: number; readonly operations: number; readonly durable: number },

@@ -23,8 +23,8 @@ test("a disk filled by another process is detected during a write stall", async 
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
     tuning: { limits, reserveBytes: 4 << 20 },
   };
-  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  const engine = await openWithEnv(world, "/db", {}, context);
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const engine = await openWithEnv(env, "/db", {}, context);
   await engine.put("key", "value");
   await engine.flush();
   // The value is large enough that every write stalls.
@@ -43,7 +43,7 @@ test("a disk filled by another process is detected during a write stall", async 
 });
 
 /** Writes distinct keys until the disk is full, and tracks the minimum free space. */
-async function openFull() {
+async function openAndFillDisk() {
   let lowest = Number.POSITIVE_INFINITY;
   const free = () =>
     disk.files().reduce((left, path) => left - disk.bytesOf(path).length, disk.capacityBytes);
@@ -58,8 +58,8 @@ async function openFull() {
     memoryBytes: 1 << 26,
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
   };
-  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  const engine = await openWithEnv(world, "/db", { memtableBytes: 16 << 10 }, context);
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const engine = await openWithEnv(env, "/db", { memtableBytes: 16 << 10 }, context);
   let keys = 0;
   const fill = async () => {
     for (;;) {
@@ -75,7 +75,7 @@ async function openFull() {
 const reserveBytes = 64 << 10;
 
 test("compactions leave half of the reserve for deletions and wait for free space", async () => {
-  const { disk, clock, engine, free, lowest } = await openFull();
+  const { disk, clock, engine, free, lowest } = await openAndFillDisk();
   await clock.sleep(5000);
   const before = disk.operations;
   await clock.sleep(20_000);
@@ -92,7 +92,7 @@ test("compactions leave half of the reserve for deletions and wait for free spac
 });
 
 test("a full disk can be emptied even if its tables are larger than the free space", async () => {
-  const { clock, engine, keys } = await openFull();
+  const { clock, engine, keys } = await openAndFillDisk();
   for (let i = 0; i < keys; i++) await engine.delete(`key ${i}`);
   await engine.compact();
   expect(engine.stats().levels.every(({ bytes }) => bytes === 0)).toBe(true);
@@ -106,11 +106,11 @@ test("a full disk can be emptied even if its tables are larger than the free spa
 test("opening and useReservedSpace writes succeed while half of the reserve is free", async () => {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
-  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
   const tuning = { reserveBytes: 1 << 20 };
-  const open = () => openWithEnv(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity, tuning });
-  const leave = (bytes: number) => {
+  const open = () => openWithEnv(env, "/db", {}, { memoryBytes: 1 << 26, newIdentity, tuning });
+  const setFreeBytes = (bytes: number) => {
     const used = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
     disk.capacityBytes = used + bytes;
   };
@@ -119,7 +119,7 @@ test("opening and useReservedSpace writes succeed while half of the reserve is f
   expect(before.stats().diskFull).toBe(false);
   await before.close();
 
-  leave(900 << 10);
+  setFreeBytes(900 << 10);
   const engine = await open();
   expect(engine.stats().diskFull).toBe(true);
   const full = { code: "DISK_FULL" };
@@ -128,7 +128,7 @@ test("opening and useReservedSpace writes succeed while half of the reserve is f
   await engine.batch([{ type: "put", key: "key", value: "next" }], { useReservedSpace: true });
   await engine.put("key", "deleted", { frees: true });
   await engine.batch([{ type: "put", key: "key", value: "gone" }], { frees: true });
-  leave(500 << 10);
+  setFreeBytes(500 << 10);
   // Without writes, stats() triggers the free-space check.
   for (let i = 0; i < 3; i++) {
     await clock.sleep(200);
@@ -137,13 +137,15 @@ test("opening and useReservedSpace writes succeed while half of the reserve is f
   await expect(engine.put("key", "late", { frees: true })).rejects.toMatchObject(full);
   await engine.close();
 
-  leave(10);
+  setFreeBytes(10);
   // Opening needs half of the reserve plus the size of the WAL.
-  const said = expect.stringMatching(/^cannot open \/db: the disk is full; 0\.6 MiB must be f/);
-  await expect(open()).rejects.toMatchObject({ ...full, message: said });
-  leave(700 << 10);
-  const again = await open();
-  expect(Buffer.from((await again.get("key")) ?? []).toString()).toBe("gone");
-  await again.delete("key");
-  await again.close();
+  const expectedMessage = expect.stringMatching(
+    /^cannot open \/db: the disk is full; 0\.6 MiB must be f/,
+  );
+  await expect(open()).rejects.toMatchObject({ ...full, message: expectedMessage });
+  setFreeBytes(700 << 10);
+  const reopened = await open();
+  expect(Buffer.from((await reopened.get("key")) ?? []).toString()).toBe("gone");
+  await reopened.delete("key");
+  await reopened.close();
 });

@@ -7,8 +7,8 @@ import { ModelClock } from "../../support/model-clock.ts";
 
 const intervalMs = 100;
 
-function open(disk: MemoryDisk, clock: ModelClock, change: Partial<Workers> = {}) {
-  const workers = { ...inlineWorkers(disk, clock), ...change };
+function open(disk: MemoryDisk, clock: ModelClock, overrides: Partial<Workers> = {}) {
+  const workers = { ...inlineWorkers(disk, clock), ...overrides };
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
   const context = { memoryBytes: 1 << 26, newIdentity };
   return openWithEnv({ disk, clock, workers }, "/db", { durability: "interval" }, context);
@@ -26,8 +26,8 @@ test("acknowledged writes are still synced after a flush fails", async () => {
   await expect(failing).rejects.toMatchObject({ code: "IO" });
   await large;
   await clock.sleep(intervalMs);
-  const again = await open(disk.crash({ survival: 0 }), clock);
-  expect(await again.scan().nextMany(9)).toHaveLength(2);
-  await again.close();
+  const reopened = await open(disk.crash({ survival: 0 }), clock);
+  expect(await reopened.scan().nextMany(9)).toHaveLength(2);
+  await reopened.close();
   await engine.close();
 });

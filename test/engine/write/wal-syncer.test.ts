@@ -5,7 +5,7 @@ import type { Segment } from "../../../native-free-engine/memtable/memtable.ts";
 import { type Deferred, defer, WalSyncer } from "../../../native-free-engine/write/wal-syncer.ts";
 
 /** Returns a segment with WAL syncs that the test completes manually. */
-function slowSegment(firstSequence: number) {
+function manualSegment(firstSequence: number) {
   const running: Deferred[] = [];
   const log = {
     writtenBytes: 0,
@@ -19,7 +19,7 @@ function slowSegment(firstSequence: number) {
   return { segment, log, running };
 }
 
-function world() {
+function createSyncer() {
   let durable = 0;
   const syncs = new WalSyncer({
     host: {
@@ -35,57 +35,57 @@ function world() {
       throw error;
     },
   });
-  const write = (of: ReturnType<typeof slowSegment>, bytes: number): Promise<void> => {
-    of.log.writtenBytes += bytes;
-    syncs.markUnsynced(of.segment);
+  const write = (target: ReturnType<typeof manualSegment>, bytes: number): Promise<void> => {
+    target.log.writtenBytes += bytes;
+    syncs.markUnsynced(target.segment);
     const deferred = defer();
-    syncs.requestSync(of.segment.memtable.firstSequence + of.log.writtenBytes, deferred);
+    syncs.requestSync(target.segment.memtable.firstSequence + target.log.writtenBytes, deferred);
     return deferred.promise;
   };
   return { syncs, write, durable: () => durable };
 }
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test("a write to a new WAL during a sync of the old WAL is acknowledged", async () => {
-  const { write, durable } = world();
-  const [old, next] = [slowSegment(0), slowSegment(100)];
+  const { write, durable } = createSyncer();
+  const [old, next] = [manualSegment(0), manualSegment(100)];
   const acknowledged: string[] = [];
-  const note = (name: string) => (): void => void acknowledged.push(name);
-  void write(old, 10).then(note("first"));
+  const recordAck = (name: string) => (): void => void acknowledged.push(name);
+  void write(old, 10).then(recordAck("first"));
   // The WAL fills and rotates during the first sync.
-  void write(old, 90).then(note("second"));
-  void write(next, 10).then(note("third"));
+  void write(old, 90).then(recordAck("second"));
+  void write(next, 10).then(recordAck("third"));
   old.running[0]?.resolve();
-  await turn();
+  await nextTurn();
   expect([acknowledged, durable()]).toEqual([["first"], 10]);
   // Both WAL files need a sync. This write arrives during the second sync of the old file.
-  void write(next, 10).then(note("fourth"));
+  void write(next, 10).then(recordAck("fourth"));
   old.running[1]?.resolve();
-  await turn();
+  await nextTurn();
   expect([acknowledged, durable()]).toEqual([["first", "second"], 100]);
   next.running[0]?.resolve();
-  await turn();
+  await nextTurn();
   expect([acknowledged, durable()]).toEqual([["first", "second", "third", "fourth"], 120]);
 });
 
 test("a write issued during a sync waits for the next sync", async () => {
-  const { write, durable } = world();
-  const log = slowSegment(0);
+  const { write, durable } = createSyncer();
+  const log = manualSegment(0);
   const acknowledged: string[] = [];
   void write(log, 10).then(() => acknowledged.push("first"));
   void write(log, 10).then(() => acknowledged.push("second"));
   log.running[0]?.resolve();
-  await turn();
+  await nextTurn();
   expect([acknowledged, durable()]).toEqual([["first"], 10]);
   log.running[1]?.resolve();
-  await turn();
+  await nextTurn();
   expect([acknowledged, durable()]).toEqual([["first", "second"], 20]);
 });
 
 test("a write that fails while waiting for its sync reports applied: maybe", async () => {
-  const { syncs, write } = world();
-  const waiting = write(slowSegment(0), 10);
+  const { syncs, write } = createSyncer();
+  const waiting = write(manualSegment(0), 10);
   syncs.fail(new EngineError("WORKER", "a flush thread died"));
   await expect(waiting).rejects.toMatchObject({ code: "WORKER", applied: "maybe" });
 });

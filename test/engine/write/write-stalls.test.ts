@@ -6,7 +6,7 @@ import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
 /** Number of disk operations at which a fault is injected, one per run. */
-const points = 40;
+const faultPoints = 40;
 const writes = 30;
 const value = new Uint8Array(300);
 
@@ -17,14 +17,14 @@ async function openSmall(disk: MemoryDisk, memtableBytes = 1 << 10) {
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
     tuning: { sealedMax: 1, reserveBytes: 0 },
   };
-  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  return openWithEnv(world, "/db", { memtableBytes }, context);
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
+  return openWithEnv(env, "/db", { memtableBytes }, context);
 }
 
 /** Issues concurrent puts, waits for them and closes the engine. Returns all outcomes. */
-async function writeAll(disk: MemoryDisk, fail: () => void) {
+async function writeAll(disk: MemoryDisk, injectFault: () => void) {
   const engine = await openSmall(disk);
-  fail();
+  injectFault();
   const puts = Array.from({ length: writes }, (_, i) =>
     engine.put(`key-${i}`, value, { sync: i % 3 === 0 }),
   );
@@ -34,14 +34,14 @@ async function writeAll(disk: MemoryDisk, fail: () => void) {
 }
 
 test("every write settles after a persistent disk failure at any operation", async () => {
-  const calm = new MemoryDisk();
+  const healthyDisk = new MemoryDisk();
   let before = 0;
-  await writeAll(calm, () => {
-    before = calm.operations;
+  await writeAll(healthyDisk, () => {
+    before = healthyDisk.operations;
   });
-  const after = calm.operations;
+  const after = healthyDisk.operations;
   let refused = 0;
-  const step = Math.ceil((after - before) / points);
+  const step = Math.ceil((after - before) / faultPoints);
   for (let n = before + 1; n <= after; n += step) {
     const disk = new MemoryDisk();
     const { answers } = await writeAll(disk, () => disk.failAt(n, "EIO-sticky"));
@@ -55,23 +55,23 @@ test("every write settles after a persistent disk failure at any operation", asy
     );
     expect(later).toEqual([]);
   }
-  expect(refused).toBeGreaterThan(points);
+  expect(refused).toBeGreaterThan(faultPoints);
 });
 
 test("a large synced write settles if a sync fails while it is being written", async () => {
-  const turn = () => new Promise((resolve) => setImmediate(resolve));
-  const slowly = async <T>(run: () => T): Promise<T> => {
-    await turn();
-    await turn();
+  const nextTurn = () => new Promise((resolve) => setImmediate(resolve));
+  const delayTwoTurns = async <T>(run: () => T): Promise<T> => {
+    await nextTurn();
+    await nextTurn();
     return run();
   };
   const large = new Uint8Array(2 << 20);
   for (let n = 1; n < 12; n++) {
-    const disk = new MemoryDisk({ schedule: slowly });
+    const disk = new MemoryDisk({ schedule: delayTwoTurns });
     const engine = await openSmall(disk, 16 << 20);
     disk.failAt(disk.operations + n, "EIO");
     const small = Promise.allSettled([engine.put("small", value, { sync: true })]);
-    await turn();
+    await nextTurn();
     const [answer] = await Promise.allSettled([engine.put("large", large, { sync: true })]);
     if (answer.status === "rejected") expect(answer.reason).toMatchObject({ code: "LOG_FAILED" });
     await small;
@@ -98,7 +98,7 @@ test("close completes stalled writes first", async () => {
   const puts = Array.from({ length: writes }, (_, i) => engine.put(`key-${i}`, value));
   const closing = engine.close();
   await Promise.all([...puts, closing]);
-  const again = await openSmall(disk);
-  expect(await again.scan().nextMany(2 * writes)).toHaveLength(writes);
-  await again.close();
+  const reopened = await openSmall(disk);
+  expect(await reopened.scan().nextMany(2 * writes)).toHaveLength(writes);
+  await reopened.close();
 });
