@@ -12,7 +12,7 @@ import {
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { bytes, bytesToText, errorWithCode } from "../disk-texts.ts";
+import { bytes, bytesToText, errorWithCode } from "../disk-fixture.ts";
 
 let scratch = "";
 let directoryCount = 0;

@@ -17,7 +17,7 @@ import { copyFiles, findNonRegularFile } from "../../../src/server/operations/ch
 import { buildReleased } from "../../compat/released.mjs";
 // @ts-expect-error: a script without type declarations.
 import { cachedNode, lockTestVersions } from "../../support/nodes.mjs";
-import { errorWithCode } from "../disk-texts.ts";
+import { errorWithCode } from "../disk-fixture.ts";
 
 const root = join(import.meta.dirname, "../../..");
 const childScript = join(root, "test/support/lock-child.mjs");

@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { writeFullySync } from "../../../native-free-engine/env/disk.ts";
 import { type AdvanceableClock, DiskCrashed, MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { append, bytes, createDurableFile, errorWithCode, readFileText } from "../disk-texts.ts";
+import { append, bytes, createDurableFile, errorWithCode, readFileText } from "../disk-fixture.ts";
 
 const loseUnsynced = { survival: 0 };
 const keepUnsynced = { survival: 1 };

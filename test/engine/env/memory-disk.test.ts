@@ -1,7 +1,7 @@
 /** The power-cut model of `MemoryDisk`, on which all simulated crash tests depend. */
 import { beforeEach, describe, expect, test } from "vitest";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { append, bytes, createDurableFile, readFileText, seededFloats } from "../disk-texts.ts";
+import { append, bytes, createDurableFile, readFileText, seededFloats } from "../disk-fixture.ts";
 
 const loseUnsynced = { survival: 0 };
 const keepUnsynced = { survival: 1 };
