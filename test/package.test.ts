@@ -189,7 +189,7 @@ describe("an installation without optional dependencies", () => {
   });
 
   test.each(entryPoints)("loads %s with import and with require", (entryPoint) => {
-    const names = "JSON.stringify(Object.keys(door).sort())";
+    const names = "JSON.stringify(Object.keys(api).sort())";
     const imported = node(
       `const api = await import("${entryPoint}"); console.log(${names})`,
       "module",

@@ -14,7 +14,7 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 const isolated = [
   "test/*.test.ts",
   "test/{bench,crash,fuzz,mutants,nemesis}/**/*.test.ts",
-  "test/**/{commit,data-directory,hash,mixed-versions,tripwire}.test.ts",
+  "test/**/{commit,data-directory,hash,mixed-versions,determinism-guard}.test.ts",
   "test/**/{adversary-f*,fairness,level-process,lock,threads}.test.ts",
 ];
 

@@ -29,21 +29,21 @@ describe("nemesis checker", () => {
 
   test("detects a lost acknowledged write", () => {
     expect(checkFinalState(finalStateOf([write("a"), write("b")], "b"))).toEqual([
-      `${key}: a was acknowledged, and is lost`,
+      `${key}: a was acknowledged but lost`,
     ]);
   });
 
   test("detects a resurrected value", () => {
     const writes = [write("a"), write(undefined, { knew: ["a"] })];
     expect(checkFinalState(finalStateOf(writes, "a"))).toEqual([
-      `${key}: a was superseded, and came back`,
+      `${key}: a was superseded but reappeared`,
     ]);
   });
 
   test("detects values that were rejected or never written", () => {
     const refused = write("a", { outcome: "failed" });
     expect(checkFinalState(finalStateOf([refused, write("b")], "a", "b"))).toEqual([
-      `${key}: a was refused, and is there`,
+      `${key}: a was rejected but is stored`,
     ]);
     expect(checkFinalState(finalStateOf([write("b")], "b", "c"))).toEqual([
       `${key}: c was never written`,
@@ -106,8 +106,8 @@ describe("nemesis checker", () => {
     const contents = new Map([1, 2, 3].map((id) => [id, new Map([["counter/0", entry]])]));
     const input = { api, writes: counted, ring: { owners, n: 3 }, contents, reads: new Map() };
     expect(checkFinalState(input)).toEqual([
-      "counter/0: c1=2 was superseded, and came back",
-      "counter/0: c1=5 was acknowledged, and is lost",
+      "counter/0: c1=2 was superseded but reappeared",
+      "counter/0: c1=5 was acknowledged but lost",
     ]);
   });
 });

@@ -30,11 +30,16 @@ function versionsOf(value: string, counter = 1, over: Versions = noVersions): Ve
 }
 
 function createMonitor(): InvariantMonitor {
-  return new InvariantMonitor({ partitions: 16, isFar: () => false });
+  return new InvariantMonitor({ partitions: 16, isCrossDc: () => false });
 }
 
 /** Reports a write that is durable at its coordinator. */
-function reportWrite(watch: InvariantMonitor, node: number, value: string, counter = 1): Versions {
+function reportWrite(
+  monitor: InvariantMonitor,
+  node: number,
+  value: string,
+  counter = 1,
+): Versions {
   const versions = versionsOf(value, counter);
   const operation = { at: 1, nonce: counter, retried: false };
   const work: StoreWork = {
@@ -45,8 +50,8 @@ function reportWrite(watch: InvariantMonitor, node: number, value: string, count
   };
   const context = contextOf(versions);
   const written = { kind: "written", versions, context, isDuplicate: false, round: 0 } as const;
-  watch.onStoreResult(node, work, written);
-  watch.onStoreResult(node, work, { kind: "durable" });
+  monitor.onStoreResult(node, work, written);
+  monitor.onStoreResult(node, work, { kind: "durable" });
   return versions;
 }
 
@@ -73,36 +78,36 @@ function foundWith(versions: Versions, values: readonly string[]): Result {
   };
 }
 
-function reportReply(watch: InvariantMonitor, command: Command, result: Result): void {
-  watch.onRequest(1, command, () => {})(result);
+function reportReply(monitor: InvariantMonitor, command: Command, result: Result): void {
+  monitor.onRequest(1, command, () => {})(result);
 }
 
 describe("the history checker", () => {
   const written = (
     value: string | undefined,
-    more: Partial<ObservedWrite> = {},
+    overrides: Partial<ObservedWrite> = {},
   ): ObservedWrite => ({
     key: "a",
     value,
     knew: [],
     outcome: "acked",
-    ...more,
+    ...overrides,
   });
-  const held = (...values: string[]) => new Map([["a", [{ values, versions: values.join() }]]]);
+  const replicas = (...values: string[]) => new Map([["a", [{ values, versions: values.join() }]]]);
   const bad: [string, ObservedWrite[], string[], RegExp][] = [
-    ["detects a lost write", [written("1")], [], /1 was acknowledged, and is lost/],
+    ["detects a lost write", [written("1")], [], /1 was acknowledged but lost/],
     ["detects a value that was never written", [written("1")], ["1", "2"], /2 was never written/],
     [
       "detects a rejected write that is stored",
       [written("1", { outcome: "failed" })],
       ["1"],
-      /refused, and is there/,
+      /rejected but is stored/,
     ],
     [
       "detects an expired value that is stored",
       [written("1", { expiresAt: 5 })],
       ["1"],
-      /1 expired, and is there/,
+      /1 expired but is stored/,
     ],
     [
       "detects a resurrected deleted value",
@@ -114,7 +119,7 @@ describe("the history checker", () => {
       "detects a resurrected value that was superseded transitively",
       [written("1"), written("2", { knew: ["1"] }), written("3", { knew: ["2"] })],
       ["1", "3"],
-      /1 was superseded, and came back/,
+      /1 was superseded but reappeared/,
     ],
     [
       "detects siblings that are not concurrent",
@@ -126,32 +131,32 @@ describe("the history checker", () => {
       "detects a lost write when its successor is missing too",
       [written("1"), written("2", { knew: ["1"], outcome: "maybe" })],
       [],
-      /1 was acknowledged, and is lost/,
+      /1 was acknowledged but lost/,
     ],
   ];
-  test.each(bad)("%s", (_name, history, values, wrong) => {
-    expect(checkHistory(history, held(...values)).join("\n")).toMatch(wrong);
+  test.each(bad)("%s", (_name, history, values, violation) => {
+    expect(checkHistory(history, replicas(...values)).join("\n")).toMatch(violation);
   });
 
   test("detects a lost write when its delete was never applied", () => {
     const later = written(undefined, { knew: ["1"], outcome: "maybe", operation: "1/1" });
     const history = [written("1"), later];
-    expect(checkHistory(history, held())).toEqual([]);
-    expect(checkHistory(history, held(), () => false)).toHaveLength(1);
+    expect(checkHistory(history, replicas())).toEqual([]);
+    expect(checkHistory(history, replicas(), () => false)).toHaveLength(1);
   });
 
   test("accepts the absence of an expired value and its predecessor", () => {
     const history = [written("1"), written("2", { knew: ["1"], expiresAt: 5 })];
-    expect(checkHistory(history, held())).toEqual([]);
+    expect(checkHistory(history, replicas())).toEqual([]);
   });
 
   test("accepts an expired value that masks an older one, unless it was superseded", () => {
     const history = [written("1"), written("2", { expiresAt: 5 })];
-    const copy = { values: ["1", "2"], covers: ["2"], versions: "" };
+    const copy = { values: ["1", "2"], masking: ["2"], versions: "" };
     expect(checkHistory(history, new Map([["a", [copy]]]))).toEqual([]);
     const later = written("3", { knew: ["2"], outcome: "acked" });
     const reported = checkHistory([...history, later], new Map([["a", [copy]]]));
-    expect(reported).toContain("a: 2 was superseded, and came back");
+    expect(reported).toContain("a: 2 was superseded but reappeared");
   });
 
   test("detects replicas that differ", () => {
@@ -163,18 +168,18 @@ describe("the history checker", () => {
 
 describe("the invariant monitor", () => {
   test("detects a dot that identifies two writes", () => {
-    const watch = createMonitor();
-    reportWrite(watch, 1, "milk");
-    reportWrite(watch, 2, "bread");
-    expect(watch.wrongs.join()).toMatch(/already used for/);
+    const monitor = createMonitor();
+    reportWrite(monitor, 1, "milk");
+    reportWrite(monitor, 2, "bread");
+    expect(monitor.violations.join()).toMatch(/already used for/);
   });
 
   test("detects conflicting epochs and invalid rings", () => {
-    const watch = createMonitor();
+    const monitor = createMonitor();
     const ring = buildInitialRing(resolveSimOptions({ seed: 1, nodes: 3 }));
-    watch.onRingInstalled(1, ring);
-    watch.onRingInstalled(2, { ...ring, n: 2 });
-    expect(watch.wrongs.join()).toMatch(/has a conflicting state/);
+    monitor.onRingInstalled(1, ring);
+    monitor.onRingInstalled(2, { ...ring, n: 2 });
+    expect(monitor.violations.join()).toMatch(/has a conflicting state/);
     expect(findRingViolations(ring)).toEqual([]);
     const [first = [], ...others] = ring.owners;
     const twice = { ...ring, owners: [[1, 1, 2], ...others] };
@@ -186,73 +191,73 @@ describe("the invariant monitor", () => {
   });
 
   test("detects more acknowledgements than durable copies", () => {
-    const watch = createMonitor();
-    const versions = reportWrite(watch, 1, "milk");
-    reportReply(watch, putOf("milk"), storedWith(versions, 2));
-    expect(watch.wrongs.join()).toMatch(/2 acknowledgements but 1 durable copies/);
+    const monitor = createMonitor();
+    const versions = reportWrite(monitor, 1, "milk");
+    reportReply(monitor, putOf("milk"), storedWith(versions, 2));
+    expect(monitor.violations.join()).toMatch(/2 acknowledgements but 1 durable copies/);
   });
 
   test("counts a hint that was delivered before the reply as a copy", () => {
-    const watch = createMonitor();
-    const versions = reportWrite(watch, 1, "milk");
+    const monitor = createMonitor();
+    const versions = reportWrite(monitor, 1, "milk");
     const entry = { key: cart, versions };
     const keeping = { kind: "keep-hints", targets: [3], entry } as const;
-    watch.onStoreResult(2, keeping, { kind: "durable" });
+    monitor.onStoreResult(2, keeping, { kind: "durable" });
     const merged = { kind: "merged", changed: 1, stale: 0 } as const;
-    watch.onStoreResult(3, { kind: "merge", entries: [entry], round: 0 }, merged);
+    monitor.onStoreResult(3, { kind: "merge", entries: [entry], round: 0 }, merged);
     const reading = { kind: "read-hints", target: 3, bytes: 9 } as const;
-    watch.onStoreResult(2, reading, { kind: "hints", entries: [entry], isLast: true });
+    monitor.onStoreResult(2, reading, { kind: "hints", entries: [entry], isLast: true });
     const dropped = { key: cart, digest: digestOf(versions) };
-    watch.onStoreResult(
+    monitor.onStoreResult(
       2,
       { kind: "drop-hints", target: 3, entries: [dropped] },
       { kind: "durable" },
     );
-    reportReply(watch, putOf("milk"), storedWith(versions, 3));
-    expect(watch.wrongs).toEqual([]);
+    reportReply(monitor, putOf("milk"), storedWith(versions, 3));
+    expect(monitor.violations).toEqual([]);
   });
 
   test("detects a dropped copy, but accepts the loss of a destroyed disk", () => {
     const [moved, destroyed] = [createMonitor(), createMonitor()];
-    for (const watch of [moved, destroyed]) {
-      const versions = reportWrite(watch, 1, "milk");
+    for (const monitor of [moved, destroyed]) {
+      const versions = reportWrite(monitor, 1, "milk");
       const entries = [{ key: cart, versions }];
       const merged = { kind: "merged", changed: 1, stale: 0 } as const;
-      watch.onStoreResult(2, { kind: "merge", entries, round: 0 }, merged);
-      reportReply(watch, putOf("milk"), storedWith(versions, 2));
-      expect(watch.wrongs).toEqual([]);
+      monitor.onStoreResult(2, { kind: "merge", entries, round: 0 }, merged);
+      reportReply(monitor, putOf("milk"), storedWith(versions, 2));
+      expect(monitor.violations).toEqual([]);
     }
     const { partition = 0 } = moved.durability.acknowledgedWrites(cart)[0] ?? {};
     moved.onStoreResult(2, { kind: "drop-partition", partition }, { kind: "durable" });
-    expect(moved.wrongs.join()).toMatch(/1 copies of milk are left/);
+    expect(moved.violations.join()).toMatch(/1 copies of milk are left/);
     destroyed.onDiskLost(2);
-    expect(destroyed.wrongs).toEqual([]);
+    expect(destroyed.violations).toEqual([]);
   });
 
   test("requires no more copies than owners after a move", () => {
-    const watch = createMonitor();
+    const monitor = createMonitor();
     const ring = buildInitialRing(resolveSimOptions({ seed: 1, nodes: 5 }));
-    for (const { id } of ring.members) watch.onRingInstalled(id, ring);
+    for (const { id } of ring.members) monitor.onRingInstalled(id, ring);
     const partition = partitionOf(cart, ring.owners.length);
     const owners = ring.owners[partition] ?? [];
     const before = ring.members.map(({ id }) => id).find((id) => !owners.includes(id)) ?? 0;
     const [first = 0, ...others] = owners;
-    const versions = reportWrite(watch, first, "milk");
+    const versions = reportWrite(monitor, first, "milk");
     const merged = { kind: "merged", changed: 1, stale: 0 } as const;
     const entries = [{ key: cart, versions }];
     for (const node of [...others, before]) {
-      watch.onStoreResult(node, { kind: "merge", entries, round: 0 }, merged);
+      monitor.onStoreResult(node, { kind: "merge", entries, round: 0 }, merged);
     }
-    reportReply(watch, putOf("milk"), storedWith(versions, 4));
-    watch.onStoreResult(before, { kind: "drop-partition", partition }, { kind: "durable" });
-    expect(watch.wrongs).toEqual([]);
-    watch.onRingInstalled(first, { ...ring, epoch: 2, owners: ring.owners.map(() => [before]) });
-    watch.onStoreResult(first, { kind: "drop-partition", partition }, { kind: "durable" });
-    expect(watch.wrongs.join()).toMatch(/2 copies of milk are left/);
+    reportReply(monitor, putOf("milk"), storedWith(versions, 4));
+    monitor.onStoreResult(before, { kind: "drop-partition", partition }, { kind: "durable" });
+    expect(monitor.violations).toEqual([]);
+    monitor.onRingInstalled(first, { ...ring, epoch: 2, owners: ring.owners.map(() => [before]) });
+    monitor.onStoreResult(first, { kind: "drop-partition", partition }, { kind: "durable" });
+    expect(monitor.violations.join()).toMatch(/2 copies of milk are left/);
   });
 
   test("detects a hint that is dropped before delivery", () => {
-    const watch = createMonitor();
+    const monitor = createMonitor();
     const versions = versionsOf("milk");
     const entry = { key: cart, versions };
     const work: StoreWork = {
@@ -268,14 +273,14 @@ describe("the invariant monitor", () => {
     };
     const context = contextOf(versions);
     const written = { kind: "written", versions, context, isDuplicate: false, round: 0 } as const;
-    watch.onStoreResult(2, work, written);
-    watch.onStoreResult(2, work, { kind: "durable" });
+    monitor.onStoreResult(2, work, written);
+    monitor.onStoreResult(2, work, { kind: "durable" });
     const reading = { kind: "read-hints", target: 3, bytes: 9 } as const;
-    watch.onStoreResult(2, reading, { kind: "hints", entries: [entry], isLast: true });
+    monitor.onStoreResult(2, reading, { kind: "hints", entries: [entry], isLast: true });
     const dropped = { key: cart, digest: digestOf(versions) };
     const dropping = { kind: "drop-hints", target: 3, entries: [dropped] } as const;
-    watch.onStoreResult(2, dropping, { kind: "durable" });
-    expect(watch.wrongs.join()).toMatch(/dropped a hint with the last copy of milk/);
+    monitor.onStoreResult(2, dropping, { kind: "durable" });
+    expect(monitor.violations.join()).toMatch(/dropped a hint with the last copy of milk/);
   });
 });
 
@@ -287,83 +292,83 @@ describe("the reply checker", () => {
   };
 
   test("detects a read context that does not cover a returned value", () => {
-    const watch = createMonitor();
-    reportWrite(watch, 1, "milk");
-    reportReply(watch, get, foundWith(noVersions, ["milk"]));
-    expect(watch.wrongs.join()).toMatch(/does not cover its value milk/);
+    const monitor = createMonitor();
+    reportWrite(monitor, 1, "milk");
+    reportReply(monitor, get, foundWith(noVersions, ["milk"]));
+    expect(monitor.violations.join()).toMatch(/does not cover its value milk/);
   });
 
   test("detects a write context that omits the request context or the new dot", () => {
-    const watch = createMonitor();
-    reportWrite(watch, 1, "milk");
+    const monitor = createMonitor();
+    reportWrite(monitor, 1, "milk");
     const { context } = { context: contextOf(versionsOf("milk")) };
-    reportReply(watch, { ...putOf("milk"), context }, storedWith(noVersions, 1));
-    expect(watch.wrongs.join()).toMatch(/does not include the request context/);
-    expect(watch.wrongs.join()).toMatch(/the write of milk does not cover it/);
+    reportReply(monitor, { ...putOf("milk"), context }, storedWith(noVersions, 1));
+    expect(monitor.violations.join()).toMatch(/does not include the request context/);
+    expect(monitor.violations.join()).toMatch(/the write of milk does not cover it/);
   });
 
   test("detects an acknowledged write that no store applied", () => {
-    const watch = createMonitor();
-    reportReply(watch, putOf("milk"), storedWith(noVersions, 1));
-    expect(watch.wrongs.join()).toMatch(/acknowledged but never applied/);
+    const monitor = createMonitor();
+    reportReply(monitor, putOf("milk"), storedWith(noVersions, 1));
+    expect(monitor.violations.join()).toMatch(/acknowledged but never applied/);
   });
 
   test("detects a stale strict read, unless a disk was lost", () => {
     const [healthy, withDiskLoss] = [createMonitor(), createMonitor()];
-    for (const watch of [healthy, withDiskLoss]) {
-      const versions = reportWrite(watch, 1, "milk");
-      reportReply(watch, putOf("milk", 1, true), storedWith(versions, 1));
-      if (watch === withDiskLoss) watch.onDiskLost(3);
-      reportReply(watch, get, foundWith(noVersions, []));
+    for (const monitor of [healthy, withDiskLoss]) {
+      const versions = reportWrite(monitor, 1, "milk");
+      reportReply(monitor, putOf("milk", 1, true), storedWith(versions, 1));
+      if (monitor === withDiskLoss) monitor.onDiskLost(3);
+      reportReply(monitor, get, foundWith(noVersions, []));
     }
-    expect(healthy.wrongs.join()).toMatch(/milk was acknowledged before a strict read/);
-    expect(withDiskLoss.wrongs).toEqual([]);
+    expect(healthy.violations.join()).toMatch(/milk was acknowledged before a strict read/);
+    expect(withDiskLoss.violations).toEqual([]);
   });
 
   test("detects a rejected write that is applied later", () => {
-    const watch = createMonitor();
+    const monitor = createMonitor();
     const refused = { code: "NO", message: "", applied: "no", retryAfterMs: 0 } as const;
-    reportReply(watch, putOf("milk"), { kind: "failed", ...refused });
-    expect(watch.wrongs).toEqual([]);
-    reportWrite(watch, 2, "milk");
-    expect(watch.wrongs.join()).toMatch(/reported as not applied, but node 2 applied it/);
+    reportReply(monitor, putOf("milk"), { kind: "failed", ...refused });
+    expect(monitor.violations).toEqual([]);
+    reportWrite(monitor, 2, "milk");
+    expect(monitor.violations.join()).toMatch(/reported as not applied, but node 2 applied it/);
   });
 });
 
 describe("the quiescence check", () => {
   test("reports hints until they are delivered", async () => {
-    const world = new SimCluster({ seed: 7, nodes: 4 });
-    await world.start();
-    expect(await checkQuiescence(world)).toEqual([]);
-    world.crash(3);
-    await world.run(6_000);
-    for (let i = 0; i < 12; i++) await put(world, 1, `key ${i}`, "kept");
-    expect((await checkQuiescence(world)).join("\n")).toMatch(/keeps \d+ hints for 3/);
-    await world.restart(3);
-    await world.run(60_000);
-    expect(await checkQuiescence(world)).toEqual([]);
+    const cluster = new SimCluster({ seed: 7, nodes: 4 });
+    await cluster.start();
+    expect(await checkQuiescence(cluster)).toEqual([]);
+    cluster.crash(3);
+    await cluster.run(6_000);
+    for (let i = 0; i < 12; i++) await put(cluster, 1, `key ${i}`, "kept");
+    expect((await checkQuiescence(cluster)).join("\n")).toMatch(/keeps \d+ hints for 3/);
+    await cluster.restart(3);
+    await cluster.run(60_000);
+    expect(await checkQuiescence(cluster)).toEqual([]);
   });
 
   test("uses the newest ring instead of the ring of a node that left", async () => {
-    const world = new SimCluster({ seed: 3, nodes: 3 });
-    await world.start();
-    await world.admin(2, "leave", { node: 1 });
-    const hasLeft = (): boolean => world.ringOf(1).members[0]?.state === "left";
-    expect(await world.runUntil(hasLeft)).toBe(true);
-    world.network.partition([1], [2, 3, 4]);
-    expect(await world.join(2)).toBe(4);
-    expect(await world.runUntil(() => world.isAtRest)).toBe(true);
-    expect(world.ringOf(1).epoch).toBeLessThan(world.ring.epoch);
-    const held = await readReplicas(world, ["cart"]);
-    expect(held.get("cart")).toHaveLength(3);
+    const cluster = new SimCluster({ seed: 3, nodes: 3 });
+    await cluster.start();
+    await cluster.admin(2, "leave", { node: 1 });
+    const hasLeft = (): boolean => cluster.ringOf(1).members[0]?.state === "left";
+    expect(await cluster.runUntil(hasLeft)).toBe(true);
+    cluster.network.partition([1], [2, 3, 4]);
+    expect(await cluster.join(2)).toBe(4);
+    expect(await cluster.runUntil(() => cluster.isStable)).toBe(true);
+    expect(cluster.ringOf(1).epoch).toBeLessThan(cluster.ring.epoch);
+    const replicas = await readReplicas(cluster, ["cart"]);
+    expect(replicas.get("cart")).toHaveLength(3);
   });
 
   test("detects a Merkle tree that does not match its store", async () => {
-    const world = new SimCluster({ seed: 8, nodes: 3 });
-    await world.start();
-    await put(world, 1, "a", "here");
-    await world.run(5_000);
-    const store = world.storeOf(2);
+    const cluster = new SimCluster({ seed: 8, nodes: 3 });
+    await cluster.start();
+    await put(cluster, 1, "a", "here");
+    await cluster.run(5_000);
+    const store = cluster.storeOf(2);
     const run = store.run.bind(store);
     store.run = (work, done) =>
       run(work, (outcome) => {
@@ -374,8 +379,8 @@ describe("the quiescence check", () => {
         const [first = { high: 0, low: 0 }, ...others] = outcome.hashes;
         done({ ...outcome, hashes: [{ ...first, low: first.low ^ 1 }, ...others] });
       });
-    const unrest = (await checkQuiescence(world)).join("\n");
-    expect(unrest).toMatch(/the tree of partition 0 at node 2 does not match its store/);
-    expect(unrest).toMatch(/the trees of partition 0 differ/);
+    const reasons = (await checkQuiescence(cluster)).join("\n");
+    expect(reasons).toMatch(/the tree of partition 0 at node 2 does not match its store/);
+    expect(reasons).toMatch(/the trees of partition 0 differ/);
   });
 });

@@ -26,8 +26,8 @@ export class MachineClock {
     return this.#timeline.now + this.#totalDriftMs();
   }
 
-  setOffset(aheadMs: number): void {
-    this.#offsetMs = aheadMs;
+  setOffset(offsetMs: number): void {
+    this.#offsetMs = offsetMs;
   }
 
   jump(byMs: number): void {

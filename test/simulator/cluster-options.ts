@@ -19,7 +19,7 @@ export interface SimClusterOptions {
   readonly partitions?: number;
   /** The cluster protocol at the start. Default: the newest. */
   readonly protocol?: number;
-  readonly weather?: NetworkConditions;
+  readonly conditions?: NetworkConditions;
   /** Maximum duration of a disk sync. */
   readonly diskMsMax?: number;
   /** Use a small value to produce SSTables from little data. */
@@ -34,7 +34,7 @@ export interface SimClusterOptions {
 
 export function resolveSimOptions(options: SimClusterOptions): Required<SimClusterOptions> {
   const dcOf = (): string => "dc1";
-  const defaults = { n: 3, r: 2, w: 2, partitions: 16, weather: healthyNetwork, diskMsMax: 0 };
+  const defaults = { n: 3, r: 2, w: 2, partitions: 16, conditions: healthyNetwork, diskMsMax: 0 };
   const engine = { memtableBytes: 256 << 10, tickMs: 50 };
   return { ...defaults, ...engine, cleanup: {}, protocol: protocolVersionMax, dcOf, ...options };
 }

@@ -35,7 +35,7 @@ export class SimCluster {
   readonly trace = new Trace();
   readonly network: Network;
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
-  readonly watch: InvariantMonitor;
+  readonly monitor: InvariantMonitor;
   /** Called before each effect. May crash the node, which discards its remaining effects. */
   beforeEffect: (node: NodeId, effect: Effect) => void = () => {};
   readonly #options: Required<SimClusterOptions>;
@@ -56,22 +56,22 @@ export class SimCluster {
     const resolved = resolveSimOptions(options);
     this.#options = resolved;
     this.#newDisk = createDiskFactory(this.timeline, resolved);
-    this.network = new Network(this.timeline, resolved.seed, resolved.weather);
+    this.network = new Network(this.timeline, resolved.seed, resolved.conditions);
     this.#initialRing = buildInitialRing(resolved);
     for (const { id } of this.#initialRing.members) this.#addHost(id);
-    this.network.isFar = (from, to) => this.#dcOf(from) !== this.#dcOf(to);
-    this.watch = new InvariantMonitor({
+    this.network.isCrossDc = (from, to) => this.#dcOf(from) !== this.#dcOf(to);
+    this.monitor = new InvariantMonitor({
       partitions: resolved.partitions,
-      isFar: this.network.isFar,
+      isCrossDc: this.network.isCrossDc,
     });
     this.#wire = new Wire(this);
     this.#driver = new SimDriver({
       timeline: this.timeline,
       trace: this.trace,
-      watch: this.watch,
+      monitor: this.monitor,
       tickMs: resolved.tickMs,
       beforeEffect: (node, effect) => this.beforeEffect(node, effect),
-      noticed: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
+      onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
       post: (from, to, message) => this.#post(from, to, message),
     });
   }
@@ -86,7 +86,7 @@ export class SimCluster {
   }
 
   get live(): readonly NodeId[] {
-    return this.ids.filter((id) => this.#host(id).life !== undefined);
+    return this.ids.filter((id) => this.#host(id).incarnation !== undefined);
   }
 
   /** Live nodes that serve clients according to their own ring. */
@@ -98,7 +98,7 @@ export class SimCluster {
   }
 
   get stopped(): readonly NodeId[] {
-    return this.ids.filter((id) => this.#host(id).life === undefined);
+    return this.ids.filter((id) => this.#host(id).incarnation === undefined);
   }
 
   /** Loads dependencies. This does real I/O, so call it before installing the determinism guard. */
@@ -144,11 +144,11 @@ export class SimCluster {
   /** Simulates a power cut. `survival` is the fraction of unsynced data that survives. */
   crash(id: NodeId, survival = 0.5): void {
     const host = this.#host(id);
-    if (host.life === undefined) return;
-    host.life.engineClock.isStopped = true;
-    host.life = undefined;
+    if (host.incarnation === undefined) return;
+    host.incarnation.engineClock.isStopped = true;
+    host.incarnation = undefined;
     host.backlog = undefined;
-    this.watch.onCrash(id);
+    this.monitor.onCrash(id);
     this.network.onCrash(id);
     host.image = this.#copyImage(host, survival);
     this.#setLinks(id, false);
@@ -179,8 +179,8 @@ export class SimCluster {
   /** Replaces the disk of a stopped node with a copy of `image`. */
   restore(id: NodeId, image: HostImage): void {
     const host = this.#host(id);
-    if (host.life !== undefined) throw new Error(`node ${id} is running`);
-    this.watch.onDiskLost(id);
+    if (host.incarnation !== undefined) throw new Error(`node ${id} is running`);
+    this.monitor.onDiskLost(id);
     host.image = { ...image, disk: image.disk.crash({ survival: 1 }) };
   }
 
@@ -208,30 +208,30 @@ export class SimCluster {
 
   async restart(id: NodeId): Promise<void> {
     const host = this.#host(id);
-    if (host.life !== undefined) return;
+    if (host.incarnation !== undefined) return;
     let opened: SimIncarnation | Error | undefined;
     const settle = (outcome: SimIncarnation | Error): void => {
       opened = outcome;
     };
     void this.#open(host).then(settle, settle);
     await this.runUntil(() => opened !== undefined, 60_000);
-    const life = opened as SimIncarnation | Error | undefined;
-    if (life === undefined || life instanceof Error) {
-      throw new Error(`node ${id} failed to start`, { cause: life });
+    const incarnation = opened as SimIncarnation | Error | undefined;
+    if (incarnation === undefined || incarnation instanceof Error) {
+      throw new Error(`node ${id} failed to start`, { cause: incarnation });
     }
-    host.life = life;
-    this.#driver.start(host, life);
+    host.incarnation = incarnation;
+    this.#driver.start(host, incarnation);
     this.#setLinks(id, true);
   }
 
   /** Adds a node through member `via`, starts it and returns its ID. */
   async join(
     via: NodeId,
-    more: Partial<JoinCandidate> & { stage?: boolean } = {},
+    overrides: Partial<JoinCandidate> & { stage?: boolean } = {},
     deadlineMs = 10_000,
   ): Promise<NodeId> {
     const address = `newcomer-${++this.#joined}:7400`;
-    const candidate = { address, dc: "dc1", rack: "r1", weight: 1, protocol: 2, ...more };
+    const candidate = { address, dc: "dc1", rack: "r1", weight: 1, protocol: 2, ...overrides };
     const reply = await this.admin(via, "join", candidate, deadlineMs);
     const { id, ring } = reply as { id: NodeId; ring: RingState };
     if (this.#hosts.has(id)) throw new Error(`node ${id} already exists`);
@@ -244,13 +244,13 @@ export class SimCluster {
   /** Permanently removes the machine and its disk, without changing the ring. */
   destroy(id: NodeId): void {
     this.crash(id);
-    this.watch.onDiskLost(id);
+    this.monitor.onDiskLost(id);
     this.#hosts.delete(id);
   }
 
   /** Runs an admin command. On failure, throws an error with the code in its message. */
-  async admin(via: NodeId, name: string, given: object, deadlineMs = 10_000): Promise<unknown> {
-    const text = JSON.stringify(given);
+  async admin(via: NodeId, name: string, args: object, deadlineMs = 10_000): Promise<unknown> {
+    const text = JSON.stringify(args);
     const result = await this.runRequest(via, { kind: "admin", name, arguments: text, deadlineMs });
     if (result?.kind === "answer") return JSON.parse(result.json);
     const why = result?.kind === "failed" ? `${result.code}: ${result.message}` : "no answer";
@@ -261,19 +261,19 @@ export class SimCluster {
    * Sends a client request. Resolves to undefined if the node is down or does not reply in time.
    */
   request(id: NodeId, command: Command): Promise<Result | undefined> {
-    const { life } = this.#hosts.get(id) ?? {};
-    if (life === undefined) return Promise.resolve(undefined);
+    const { incarnation } = this.#hosts.get(id) ?? {};
+    if (incarnation === undefined) return Promise.resolve(undefined);
     const request = ++this.#requests;
     return new Promise((resolve) => {
-      life.pendingReplies.set(request, this.watch.onRequest(id, command, resolve));
+      incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, resolve));
       // A crashed node never replies, so the client times out. The monitor still checks late
       // replies.
       this.timeline.afterSync(command.deadlineMs + 500, () => {
-        if (!life.pendingReplies.has(request)) return;
+        if (!incarnation.pendingReplies.has(request)) return;
         this.timeline.markAsyncWork();
         resolve(undefined);
       });
-      this.#driver.step(this.#host(id), life, { kind: "request", id: request, command });
+      this.#driver.step(this.#host(id), incarnation, { kind: "request", id: request, command });
     });
   }
 
@@ -288,9 +288,9 @@ export class SimCluster {
   }
 
   storeOf(id: NodeId): Store {
-    const { life } = this.#host(id);
-    if (life === undefined) throw new Error(`node ${id} is down`);
-    return life.store;
+    const { incarnation } = this.#host(id);
+    if (incarnation === undefined) throw new Error(`node ${id} is down`);
+    return incarnation.store;
   }
 
   /** The node's current disk. A crash replaces this object. */
@@ -299,7 +299,7 @@ export class SimCluster {
   }
 
   ringOf(id: NodeId): RingState {
-    return this.#host(id).life?.node.ring.state ?? this.#initialRing;
+    return this.#host(id).incarnation?.node.ring.state ?? this.#initialRing;
   }
 
   /** The newest ring that any live node has installed. */
@@ -312,11 +312,11 @@ export class SimCluster {
 
   /** Whether no live member is rebuilding a replica. */
   get isRebuilt(): boolean {
-    return this.watch.areRebuilt(this.#liveMembers);
+    return this.monitor.areRebuilt(this.#liveMembers);
   }
 
   /** Whether all live members have the newest ring and no move, leave or rebuild is in progress. */
-  get isAtRest(): boolean {
+  get isStable(): boolean {
     const { epoch, generation, moves, members } = this.ring;
     if (members.some(({ state }) => state === "leaving")) return false;
     const hasNewestRing = (id: NodeId): boolean => {
@@ -343,19 +343,21 @@ export class SimCluster {
   async #open(host: Host): Promise<SimIncarnation> {
     let opened: SimIncarnation | undefined;
     // Defer store callbacks until the node has finished starting.
-    const whenStarted = (callback: (life: SimIncarnation) => void): void =>
+    const whenStarted = (callback: (incarnation: SimIncarnation) => void): void =>
       this.timeline.after(opened === undefined ? 1 : 0, () => {
         if (opened === undefined) whenStarted(callback);
-        else if (host.life === opened) callback(opened);
+        else if (host.incarnation === opened) callback(opened);
       });
     opened = await openIncarnation(host, {
       ...this.#options,
       timeline: this.timeline,
-      life: ++this.#incarnationCounter,
+      incarnation: ++this.#incarnationCounter,
       ring: this.#joinRings.get(host.id) ?? this.#initialRing,
       onDamage: (partition) => {
         if (partition === undefined) return;
-        whenStarted((life) => this.#driver.step(host, life, { kind: "damage", partition }));
+        whenStarted((incarnation) =>
+          this.#driver.step(host, incarnation, { kind: "damage", partition }),
+        );
       },
       onFatal: () => whenStarted(() => this.crash(host.id)),
     });
@@ -370,8 +372,13 @@ export class SimCluster {
     const target = this.#hosts.get(to);
     if (target === undefined) return;
     this.#wire.send({ from, to, epoch: this.ringOf(from).epoch }, message, (arrived, epoch) => {
-      if (target.life === undefined) return;
-      this.#driver.step(target, target.life, { kind: "message", from, epoch, message: arrived });
+      if (target.incarnation === undefined) return;
+      this.#driver.step(target, target.incarnation, {
+        kind: "message",
+        from,
+        epoch,
+        message: arrived,
+      });
     });
   }
 
@@ -379,9 +386,9 @@ export class SimCluster {
   #setLinks(id: NodeId, up: boolean): void {
     for (const other of this.ids) {
       const host = this.#host(other);
-      const mine = this.#host(id).life;
-      if (other === id || host.life === undefined) continue;
-      this.#driver.step(host, host.life, { kind: "link", peer: id, up });
+      const mine = this.#host(id).incarnation;
+      if (other === id || host.incarnation === undefined) continue;
+      this.#driver.step(host, host.incarnation, { kind: "link", peer: id, up });
       if (up && mine !== undefined) {
         this.#driver.step(this.#host(id), mine, { kind: "link", peer: other, up });
       }

@@ -19,63 +19,63 @@ const gcRoundMs = 10_000;
 type ReplicasByKey = ReadonlyMap<string, readonly StoredKey[]>;
 
 export interface ConvergenceResult {
-  readonly held: ReplicasByKey;
+  readonly replicas: ReplicasByKey;
   /** Undefined if the replicas did not converge. */
   readonly tookMs: number | undefined;
-  readonly wrongs: readonly string[];
+  readonly violations: readonly string[];
 }
 
 export async function converge(
-  world: SimCluster,
+  cluster: SimCluster,
   keys: readonly string[],
 ): Promise<ConvergenceResult> {
-  const began = world.timeline.now;
+  const startedAt = cluster.timeline.now;
   for (;;) {
-    const held = await readReplicas(world, keys);
-    const reasons = await findDivergence(world, held);
-    const tookMs = world.timeline.now - began;
+    const replicas = await readReplicas(cluster, keys);
+    const reasons = await findDivergence(cluster, replicas);
+    const tookMs = cluster.timeline.now - startedAt;
     if (reasons.length === 0) {
-      await world.run(observationMs);
-      const later = await readAfterGcRound(world, keys);
-      const wrongs = [...changesBetween(held, later), ...findDuplicates(later)];
-      return { held: later, tookMs, wrongs };
+      await cluster.run(observationMs);
+      const later = await readAfterGcRound(cluster, keys);
+      const violations = [...changesBetween(replicas, later), ...findDuplicates(later)];
+      return { replicas: later, tookMs, violations };
     }
     if (tookMs >= convergenceMs) {
       return {
-        held,
+        replicas,
         tookMs: undefined,
-        wrongs: [`not converged after ${tookMs} ms: ${reasons.join("; ")}`],
+        violations: [`not converged after ${tookMs} ms: ${reasons.join("; ")}`],
       };
     }
-    await world.run(pollIntervalMs);
+    await cluster.run(pollIntervalMs);
   }
 }
 
 /** Waits out a GC round in progress, which strips version metadata one replica at a time. */
 async function readAfterGcRound(
-  world: SimCluster,
+  cluster: SimCluster,
   keys: readonly string[],
 ): Promise<ReplicasByKey> {
-  const until = world.timeline.now + gcRoundMs;
+  const until = cluster.timeline.now + gcRoundMs;
   for (;;) {
-    const held = await readReplicas(world, keys);
-    if (differencesIn(held).length === 0 || world.timeline.now >= until) return held;
-    await world.run(pollIntervalMs);
+    const replicas = await readReplicas(cluster, keys);
+    if (differencesIn(replicas).length === 0 || cluster.timeline.now >= until) return replicas;
+    await cluster.run(pollIntervalMs);
   }
 }
 
-function differencesIn(held: ReplicasByKey): string[] {
-  return [...held].flatMap(([key, copies]) => {
+function differencesIn(replicas: ReplicasByKey): string[] {
+  return [...replicas].flatMap(([key, copies]) => {
     const different = new Set(copies.map(({ versions }) => versions));
     return different.size > 1 ? [`${key} differs: ${[...different].join(" | ")}`] : [];
   });
 }
 
-async function findDivergence(world: SimCluster, held: ReplicasByKey): Promise<string[]> {
-  const reasons = differencesIn(held);
+async function findDivergence(cluster: SimCluster, replicas: ReplicasByKey): Promise<string[]> {
+  const reasons = differencesIn(replicas);
   if (reasons.length > 0) return reasons;
   // Former owners keep their data for a grace period, in case the move is reverted.
-  return (await checkQuiescence(world)).filter((reason) => !reason.endsWith("left over"));
+  return (await checkQuiescence(cluster)).filter((reason) => !reason.endsWith("left over"));
 }
 
 function changesBetween(before: ReplicasByKey, after: ReplicasByKey): string[] {
@@ -88,9 +88,9 @@ function changesBetween(before: ReplicasByKey, after: ReplicasByKey): string[] {
 }
 
 /** A write must be stored once, however often it was retried. */
-function findDuplicates(held: ReplicasByKey): string[] {
+function findDuplicates(replicas: ReplicasByKey): string[] {
   const hasDuplicate = ({ values }: StoredKey): boolean => new Set(values).size < values.length;
-  return [...held].flatMap(([key, copies]) => {
+  return [...replicas].flatMap(([key, copies]) => {
     const copy = copies.find(hasDuplicate);
     return copy === undefined ? [] : [`${key}: a write is stored twice: ${copy.values}`];
   });

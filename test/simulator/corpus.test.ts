@@ -11,7 +11,7 @@ const corpus = fileURLToPath(new URL("corpus", import.meta.url));
 for (const file of readdirSync(corpus).sort()) {
   const { why, run } = parseCorpusEntry(readFileSync(join(corpus, file), "utf8"));
   test(`${file.replace(".json", "")}: ${why}`, { timeout: 300_000 }, async () => {
-    const { wrongs, story } = await runSeed(run);
-    expect(wrongs, `${reproCommand(run)}\n${story}`).toEqual([]);
+    const { violations, report } = await runSeed(run);
+    expect(violations, `${reproCommand(run)}\n${report}`).toEqual([]);
   });
 }

@@ -2,12 +2,12 @@
 import { expect, test } from "vitest";
 import { systemClock } from "../../native-free-engine/env/system-clock.ts";
 import { newActor } from "../../src/server/clock.ts";
-import { TripwireError, withDeterminismGuard } from "./determinism-guard.ts";
-import * as temptations from "./forbidden-calls.ts";
+import { NondeterminismError, withDeterminismGuard } from "./determinism-guard.ts";
+import * as forbiddenCalls from "./forbidden-calls.ts";
 
-for (const [name, call] of Object.entries(temptations)) {
+for (const [name, call] of Object.entries(forbiddenCalls)) {
   test(`the guard rejects ${name}`, async () => {
-    await expect(withDeterminismGuard(async () => call())).rejects.toThrow(TripwireError);
+    await expect(withDeterminismGuard(async () => call())).rejects.toThrow(NondeterminismError);
     expect(call).not.toThrow();
   });
 }
@@ -17,9 +17,9 @@ test("the guard rejects the system clock and random actor IDs", async () => {
     /Date\.now|now is called/,
   );
   await expect(withDeterminismGuard(async () => systemClock.sleep(1))).rejects.toThrow(
-    TripwireError,
+    NondeterminismError,
   );
-  await expect(withDeterminismGuard(async () => newActor())).rejects.toThrow(TripwireError);
+  await expect(withDeterminismGuard(async () => newActor())).rejects.toThrow(NondeterminismError);
 });
 
 test("the guard allows calls from tests and restores the globals afterwards", async () => {

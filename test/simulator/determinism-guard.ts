@@ -9,8 +9,8 @@ import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
 import promisedTimers from "node:timers/promises";
 
-export class TripwireError extends Error {
-  override readonly name = "TripwireError";
+export class NondeterminismError extends Error {
+  override readonly name = "NondeterminismError";
 }
 
 type Holder = Record<string, unknown>;
@@ -60,12 +60,12 @@ export async function withDeterminismGuard<T>(run: () => Promise<T>): Promise<T>
   }
 }
 
-function trapFor(name: string, original: (...given: never[]) => unknown): unknown {
-  function trapped(this: unknown, ...given: never[]): unknown {
+function trapFor(name: string, original: (...args: never[]) => unknown): unknown {
+  function trapped(this: unknown, ...args: never[]): unknown {
     checkCaller(name);
     return new.target === undefined
-      ? original.apply(this, given)
-      : Reflect.construct(original, given);
+      ? original.apply(this, args)
+      : Reflect.construct(original, args);
   }
   // Preserve attached properties, such as the promisified form of `setTimeout`.
   return Object.defineProperties(trapped, Object.getOwnPropertyDescriptors(original));
@@ -75,9 +75,9 @@ function trapFor(name: string, original: (...given: never[]) => unknown): unknow
 function trapDate(): () => void {
   const original = Date;
   globalThis.Date = new Proxy(original, {
-    construct(target, given, newTarget) {
-      if (given.length === 0) checkCaller("new Date()");
-      return Reflect.construct(target, given, newTarget) as object;
+    construct(target, args, newTarget) {
+      if (args.length === 0) checkCaller("new Date()");
+      return Reflect.construct(target, args, newTarget) as object;
     },
     apply() {
       checkCaller("Date()");
@@ -95,11 +95,12 @@ function checkCaller(name: string): void {
   const { stack = "" } = new Error("trap");
   Error.stackTraceLimit = before;
   const caller = stack.split("\n").find(isProjectFrame);
-  if (caller !== undefined) throw new TripwireError(`${name} is called ${caller.trim()}`);
+  if (caller !== undefined) throw new NondeterminismError(`${name} is called ${caller.trim()}`);
 }
 
 function isProjectFrame(frame: string): boolean {
-  if (/^\s*at async /.test(frame) || /tripwire\.[jt]s|\.test\.ts/.test(frame)) return false;
+  if (/^\s*at async /.test(frame) || /determinism-guard\.[jt]s|\.test\.ts/.test(frame))
+    return false;
   return (
     projectFrame.test(frame) && (!frame.includes("node_modules") || compiledDirectory.test(frame))
   );

@@ -33,8 +33,10 @@ test("a data centre without serving members is ignored", () => {
 });
 
 test("a damaged disk blocks leaves unless the run allows data loss", () => {
-  const [within, beyond] = [false, true].map((isBeyond) => new DiskLossBudget({ isBeyond }));
+  const [within, beyond] = [false, true].map(
+    (allowsDataLoss) => new DiskLossBudget({ allowsDataLoss }),
+  );
   expect([within?.mayLeave, beyond?.mayLeave]).toEqual([true, true]);
-  for (const atlas of [within, beyond]) atlas?.damaged.add(6);
+  for (const lossBudget of [within, beyond]) lossBudget?.damaged.add(6);
   expect([within?.mayLeave, beyond?.mayLeave]).toEqual([false, true]);
 });

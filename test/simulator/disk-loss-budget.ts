@@ -7,28 +7,28 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import type { SimCluster } from "./cluster.ts";
 
 export class DiskLossBudget {
-  readonly isBeyond: boolean;
+  readonly allowsDataLoss: boolean;
   /** Nodes with a damaged disk that have not been replaced yet. */
   readonly damaged = new Set<NodeId>();
   #destroyed = 0;
 
-  constructor({ isBeyond }: { readonly isBeyond: boolean }) {
-    this.isBeyond = isBeyond;
+  constructor({ allowsDataLoss }: { readonly allowsDataLoss: boolean }) {
+    this.allowsDataLoss = allowsDataLoss;
   }
 
   /** A leave could make a damaged disk the only replica in its data centre. */
   get mayLeave(): boolean {
-    return this.isBeyond || this.damaged.size === 0;
+    return this.allowsDataLoss || this.damaged.size === 0;
   }
 
-  mayDestroy(world: SimCluster, node: NodeId): boolean {
+  mayDestroy(cluster: SimCluster, node: NodeId): boolean {
     if (this.damaged.has(node)) return false;
     if (this.#destroyed === 0)
-      return this.isBeyond || (hasNoLeavingMember(world) && guaranteesWCopies(world));
+      return this.allowsDataLoss || (hasNoLeavingMember(cluster) && guaranteesWCopies(cluster));
     // Keep a majority alive, so that replacement nodes can join.
-    const members = world.ring.members.filter(({ state }) => state !== "left");
-    const gone = members.filter(({ id }) => this.damaged.has(id) || !world.ids.includes(id));
-    return this.isBeyond && 2 * (members.length - gone.length - 1) > members.length;
+    const members = cluster.ring.members.filter(({ state }) => state !== "left");
+    const gone = members.filter(({ id }) => this.damaged.has(id) || !cluster.ids.includes(id));
+    return this.allowsDataLoss && 2 * (members.length - gone.length - 1) > members.length;
   }
 
   recordLoss(): void {

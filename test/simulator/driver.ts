@@ -15,30 +15,30 @@ export interface SimDriverDeps {
   readonly tickMs: number;
   readonly timeline: Timeline;
   readonly trace: Trace;
-  readonly watch: InvariantMonitor;
+  readonly monitor: InvariantMonitor;
   /** May crash the node, which discards its remaining effects. */
   beforeEffect(node: NodeId, effect: Effect): void;
-  noticed(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
+  onNotice(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
   /** Sends a message to another node. */
   post(from: NodeId, to: NodeId, message: Message): void;
 }
 
 export class SimDriver {
-  readonly #parts: SimDriverDeps;
+  readonly #deps: SimDriverDeps;
 
   constructor(deps: SimDriverDeps) {
-    this.#parts = deps;
+    this.#deps = deps;
   }
 
-  start(host: Host, life: SimIncarnation): void {
-    this.#performEffects(host, life, life.node.start(life.clock.now()));
-    const { timeline, tickMs } = this.#parts;
+  start(host: Host, incarnation: SimIncarnation): void {
+    this.#performEffects(host, incarnation, incarnation.node.start(incarnation.clock.now()));
+    const { timeline, tickMs } = this.#deps;
     const tick = (): void => {
-      if (host.life !== life) return;
+      if (host.incarnation !== incarnation) return;
       timeline.afterSync(tickMs, tick);
       if (host.backlog !== undefined) return;
-      life.clock.syncToWallClock();
-      this.step(host, life, { kind: "tick", everyMs: tickMs });
+      incarnation.clock.syncToWallClock();
+      this.step(host, incarnation, { kind: "tick", everyMs: tickMs });
     };
     timeline.afterSync(tickMs, tick);
   }
@@ -46,67 +46,68 @@ export class SimDriver {
   /**
    * Delivers an event. Drops it if the process has crashed, and queues it if the process is frozen.
    */
-  step(host: Host, life: SimIncarnation, untimed: UntimedEvent): void {
-    if (host.life !== life) return;
+  step(host: Host, incarnation: SimIncarnation, untimed: UntimedEvent): void {
+    if (host.incarnation !== incarnation) return;
     if (host.backlog !== undefined) {
-      host.backlog.push(() => this.step(host, life, untimed));
+      host.backlog.push(() => this.step(host, incarnation, untimed));
       return;
     }
     // Each event is delivered once, so it can be mutated. Copying took 3 % of the run time.
     const event = untimed as { now?: number };
-    event.now = life.clock.now();
-    this.#performEffects(host, life, life.node.step(event as Event));
+    event.now = incarnation.clock.now();
+    this.#performEffects(host, incarnation, incarnation.node.step(event as Event));
   }
 
-  #performEffects(host: Host, life: SimIncarnation, effects: readonly Effect[]): void {
+  #performEffects(host: Host, incarnation: SimIncarnation, effects: readonly Effect[]): void {
     for (const effect of effects) {
-      this.#parts.beforeEffect(host.id, effect);
-      if (host.life !== life) return;
-      this.#performEffect(host, life, effect);
+      this.#deps.beforeEffect(host.id, effect);
+      if (host.incarnation !== incarnation) return;
+      this.#performEffect(host, incarnation, effect);
     }
   }
 
-  #performEffect(host: Host, life: SimIncarnation, effect: Effect): void {
-    const { timeline, trace, watch } = this.#parts;
+  #performEffect(host: Host, incarnation: SimIncarnation, effect: Effect): void {
+    const { timeline, trace, monitor } = this.#deps;
     switch (effect.kind) {
       case "send":
-        this.#send(host, life, effect.to, effect.message);
+        this.#send(host, incarnation, effect.to, effect.message);
         break;
       case "store":
         timeline.markAsyncWork();
-        life.store.run(effect.work, (outcome) => {
-          if (host.life === life) watch.onStoreResult(host.id, effect.work, outcome);
+        incarnation.store.run(effect.work, (outcome) => {
+          if (host.incarnation === incarnation)
+            monitor.onStoreResult(host.id, effect.work, outcome);
           timeline.afterSync(0, () =>
-            this.step(host, life, { kind: "stored", ticket: effect.ticket, outcome }),
+            this.step(host, incarnation, { kind: "stored", ticket: effect.ticket, outcome }),
           );
         });
         break;
       case "reply": {
-        const onReply = life.pendingReplies.get(effect.id);
-        life.pendingReplies.delete(effect.id);
+        const onReply = incarnation.pendingReplies.get(effect.id);
+        incarnation.pendingReplies.delete(effect.id);
         timeline.markAsyncWork();
         onReply?.(effect.result);
         break;
       }
       case "notice":
         trace.recordNotice(timeline.now, host.id, effect.notice);
-        watch.noticed(host.id, effect.notice);
-        this.#parts.noticed(host.id, effect);
+        monitor.onNotice(host.id, effect.notice);
+        this.#deps.onNotice(host.id, effect);
         break;
       case "ring":
-        watch.onRingInstalled(host.id, effect.state);
+        monitor.onRingInstalled(host.id, effect.state);
         break;
       case "down":
         break;
     }
   }
 
-  #send(host: Host, life: SimIncarnation, to: NodeId, message: Message): void {
-    this.#parts.watch.onSend(host.id, to, message);
+  #send(host: Host, incarnation: SimIncarnation, to: NodeId, message: Message): void {
+    this.#deps.monitor.onSend(host.id, to, message);
     if (to === host.id) {
-      this.#parts.timeline.afterSync(0, () =>
-        this.step(host, life, { kind: "message", from: to, message }),
+      this.#deps.timeline.afterSync(0, () =>
+        this.step(host, incarnation, { kind: "message", from: to, message }),
       );
-    } else this.#parts.post(host.id, to, message);
+    } else this.#deps.post(host.id, to, message);
   }
 }

@@ -82,7 +82,7 @@ class TrackedKey {
 }
 
 export class DurabilityChecker {
-  readonly wrongs: string[] = [];
+  readonly violations: string[] = [];
   readonly #partitions: number;
   readonly #ownersOf: (partition: Partition) => number;
   readonly #byKey = new Map<string, TrackedKey>();
@@ -148,7 +148,9 @@ export class DurabilityChecker {
     first.requiredCopies = Math.min(acks, owners.size + lost, this.#ownersOf(first.partition));
     const delivered = attempts.reduce((sum, one) => sum + one.delivered, 0);
     if (nodes.size + lost + delivered < acks) {
-      this.wrongs.push(`${value} has ${acks} acknowledgements but ${nodes.size} durable copies`);
+      this.violations.push(
+        `${value} has ${acks} acknowledgements but ${nodes.size} durable copies`,
+      );
     }
   }
 
@@ -185,8 +187,8 @@ export class DurabilityChecker {
       const text = Buffer.from(value).toString();
       if (history.attemptsOf(text).some((one) => isSameDot(one.dot, dot))) continue;
       const partition = partitionOf(key, this.#partitions);
-      const about = { key: name, partition, dot, value: text };
-      history.add({ locations: new Map(), requiredCopies: 0, lost: 0, delivered: 0, ...about });
+      const common = { key: name, partition, dot, value: text };
+      history.add({ locations: new Map(), requiredCopies: 0, lost: 0, delivered: 0, ...common });
     }
   }
 
@@ -215,7 +217,7 @@ export class DurabilityChecker {
     for (const tracked of kept) {
       this.#removeCopy(tracked, node, target);
       if (tracked.locations.size > 0 || tracked.lost > 0) continue;
-      this.wrongs.push(`node ${node} dropped a hint with the last copy of ${tracked.value}`);
+      this.violations.push(`node ${node} dropped a hint with the last copy of ${tracked.value}`);
     }
   }
 
@@ -233,7 +235,9 @@ export class DurabilityChecker {
     // A retried write may survive under the dot of another attempt.
     if ((history?.attemptsOf(value).length ?? 0) > 1) return;
     const left = `${tracked.locations.size} copies of ${value} are left`;
-    this.wrongs.push(`${left} after node ${node} dropped it; ${requiredCopies} were acknowledged`);
+    this.violations.push(
+      `${left} after node ${node} dropped it; ${requiredCopies} were acknowledged`,
+    );
   }
 
   #untrackBelowWatermark(partition: Partition, events: readonly Dot[]): void {

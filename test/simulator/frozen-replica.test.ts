@@ -9,40 +9,40 @@ const keys = Array.from({ length: 50 }, (_, i) => `key ${i}`);
 
 /** Sends one read per millisecond, round-robin. Returns the sorted latencies in milliseconds. */
 async function measureReads(
-  world: SimCluster,
+  cluster: SimCluster,
   at: readonly NodeId[],
   ms: number,
 ): Promise<number[]> {
   const latencies: number[] = [];
   const read = async (i: number): Promise<void> => {
-    const began = world.timeline.now;
-    await get(world, at[i % at.length] ?? 1, keys[i % keys.length] ?? "");
-    latencies.push(world.timeline.now - began);
+    const startedAt = cluster.timeline.now;
+    await get(cluster, at[i % at.length] ?? 1, keys[i % keys.length] ?? "");
+    latencies.push(cluster.timeline.now - startedAt);
   };
   const reads: Promise<void>[] = [];
   for (let i = 0; i < ms; i++) {
     reads.push(read(i));
-    await world.run(1);
+    await cluster.run(1);
   }
-  await world.run(3_000);
+  await cluster.run(3_000);
   await Promise.all(reads);
   return latencies.sort((a, b) => a - b);
 }
 
 test.each([1, 2, 3])("hedging keeps reads under 50 ms with node %i frozen", async (frozen) => {
   // Hedged requests are sent on ticks, so use the tick interval of a real node.
-  const world = new SimCluster({ seed: 7, nodes: 3, weather: healthyNetwork, tickMs: 10 });
-  await world.start();
-  for (const key of keys) await put(world, frozen, key, "value");
-  const others = world.ids.filter((id) => id !== frozen);
-  const baseline = await measureReads(world, others, 1_000);
+  const cluster = new SimCluster({ seed: 7, nodes: 3, conditions: healthyNetwork, tickMs: 10 });
+  await cluster.start();
+  for (const key of keys) await put(cluster, frozen, key, "value");
+  const others = cluster.ids.filter((id) => id !== frozen);
+  const baseline = await measureReads(cluster, others, 1_000);
   expect(baseline.at(-1)).toBeLessThan(50);
-  world.freeze(frozen);
-  const latencies = await measureReads(world, others, 2_000);
+  cluster.freeze(frozen);
+  const latencies = await measureReads(cluster, others, 2_000);
   expect(latencies.length).toBe(2_000);
   expect(latencies.at(-1)).toBeLessThan(50);
-  world.thaw(frozen);
-  await world.run(1_000);
-  const after = await measureReads(world, others, 500);
+  cluster.thaw(frozen);
+  await cluster.run(1_000);
+  const after = await measureReads(cluster, others, 500);
   expect(after.at(-1)).toBeLessThan(50);
 });

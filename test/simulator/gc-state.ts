@@ -6,15 +6,15 @@ import { Ring } from "../../src/core/ring/ring.ts";
 import type { SimCluster } from "./cluster.ts";
 
 export async function readGcStates(
-  world: SimCluster,
+  cluster: SimCluster,
   node: NodeId,
 ): Promise<readonly PartitionGcState[]> {
   let rounds: readonly PartitionGcState[] | undefined;
-  world.storeOf(node).run({ kind: "survey-rounds" }, (outcome) => {
+  cluster.storeOf(node).run({ kind: "survey-rounds" }, (outcome) => {
     if (outcome.kind === "rounds") rounds = outcome.rounds;
   });
-  await world.timeline.runUntil(world.timeline.now + 10_000, () => rounds !== undefined);
+  await cluster.timeline.runUntil(cluster.timeline.now + 10_000, () => rounds !== undefined);
   // Ignore partitions that have moved away and await removal.
-  const ring = new Ring(world.ring, node);
+  const ring = new Ring(cluster.ring, node);
   return (rounds ?? []).filter(({ partition }) => ring.replicas(partition).includes(node));
 }

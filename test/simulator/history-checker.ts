@@ -33,10 +33,10 @@ export interface StoredKey {
 /** Returns one message per violation. */
 export function checkHistory(
   history: readonly ObservedWrite[],
-  held: ReadonlyMap<string, readonly StoredKey[]>,
+  replicas: ReadonlyMap<string, readonly StoredKey[]>,
   isApplied: IsApplied = () => true,
 ): string[] {
-  const wrongs: string[] = [];
+  const violations: string[] = [];
   const byKey = new Map<string, ObservedWrite[]>();
   for (const write of history) {
     const writes = byKey.get(write.key) ?? [];
@@ -44,15 +44,15 @@ export function checkHistory(
     byKey.set(write.key, writes);
   }
   for (const [key, writes] of byKey) {
-    const copies = held.get(key) ?? [];
+    const copies = replicas.get(key) ?? [];
     const [first] = copies;
     if (first === undefined) continue;
     for (const copy of copies) {
-      if (copy.versions !== first.versions) wrongs.push(`${key}: replicas differ`);
+      if (copy.versions !== first.versions) violations.push(`${key}: replicas differ`);
     }
-    wrongs.push(...new KeyHistory(writes, first, isApplied).wrongs(key));
+    violations.push(...new KeyHistory(writes, first, isApplied).violations(key));
   }
-  return [...new Set(wrongs)];
+  return [...new Set(violations)];
 }
 
 /** The causal history of one key. */
@@ -79,26 +79,27 @@ class KeyHistory {
     );
   }
 
-  wrongs(key: string): string[] {
-    const wrongs: string[] = [];
+  violations(key: string): string[] {
+    const violations: string[] = [];
     for (const value of this.#values) {
       const write = this.#byValue.get(value);
-      if (write === undefined) wrongs.push(`${key}: ${value} was never written`);
+      if (write === undefined) violations.push(`${key}: ${value} was never written`);
       else if (write.outcome === "failed")
-        wrongs.push(`${key}: ${value} was refused, and is there`);
+        violations.push(`${key}: ${value} was rejected but is stored`);
       else if (write.expiresAt !== undefined && !this.#masking.has(value))
-        wrongs.push(`${key}: ${value} expired, and is there`);
-      if (this.#isSuperseded(value)) wrongs.push(`${key}: ${value} was superseded, and came back`);
+        violations.push(`${key}: ${value} expired but is stored`);
+      if (this.#isSuperseded(value))
+        violations.push(`${key}: ${value} was superseded but reappeared`);
       for (const other of write === undefined ? [] : this.#ancestorsOf(write)) {
         if (this.#values.has(other))
-          wrongs.push(`${key}: ${value} supersedes ${other}, but both are stored`);
+          violations.push(`${key}: ${value} supersedes ${other}, but both are stored`);
       }
     }
     for (const { value, outcome } of this.#writes) {
       if (value === undefined || outcome !== "acked" || this.#isAccountedFor(value)) continue;
-      wrongs.push(`${key}: ${value} was acknowledged, and is lost`);
+      violations.push(`${key}: ${value} was acknowledged but lost`);
     }
-    return wrongs;
+    return violations;
   }
 
   /** Whether an acknowledged write supersedes the value. */

@@ -40,7 +40,7 @@ export interface Host {
   readonly clock: MachineClock;
   readonly slowdown: DiskSlowdown;
   image: HostImage;
-  life: SimIncarnation | undefined;
+  incarnation: SimIncarnation | undefined;
   /** Queued events. Defined only while the process is frozen. */
   backlog: (() => void)[] | undefined;
 }
@@ -60,7 +60,7 @@ export interface IncarnationDeps {
   readonly timeline: Timeline;
   readonly seed: number;
   /** Unique among all incarnations in the cluster. */
-  readonly life: number;
+  readonly incarnation: number;
   readonly partitions: number;
   readonly memtableBytes: number;
   readonly r: number;
@@ -74,9 +74,9 @@ export interface IncarnationDeps {
 
 export function newHost(id: NodeId, timeline: Timeline, newDisk: DiskFactory): Host {
   const slowdown = { factor: 1 };
-  const image = { disk: newDisk(slowdown), of: id, started: 0 };
+  const image = { disk: newDisk(slowdown), nodeId: id, started: 0 };
   const clock = new MachineClock(timeline);
-  return { id, clock, slowdown, image, life: undefined, backlog: undefined };
+  return { id, clock, slowdown, image, incarnation: undefined, backlog: undefined };
 }
 
 export type DiskFactory = (slowdown: DiskSlowdown) => MemoryDisk;
@@ -133,7 +133,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const engineClock = new EngineClock(timeline, host.clock);
   const engine = await openDatabase(disk, engineClock, memtableBytes);
   let actorCount = 0;
-  const newActor = (): string => actorOf(engineClock.now(), deps.life, ++actorCount);
+  const newActor = (): string => actorOf(engineClock.now(), deps.incarnation, ++actorCount);
   const opening = Store.open({ engine, partitions, newActor, onDamage, onFatal });
   const store = await opening.catch(async (error: unknown) => {
     await engine.close();
@@ -152,7 +152,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   );
   const started = Math.max(Math.floor(clock.now()), host.image.started + 1);
   host.image = { disk, nodeId, started };
-  const random = seededRandom(seed * 1_000_003 + deps.life);
+  const random = seededRandom(seed * 1_000_003 + deps.incarnation);
   const ring = storedRing ?? deps.ring;
   const { cleanup } = deps;
   const node = new Node({ self: host.id, started, ring, random, r, w, cleanup });
@@ -171,7 +171,7 @@ function run(store: Store, work: StoreWork): Promise<StoreOutcome> {
 }
 
 /** Builds a unique actor ID, with counters in place of the random part of a real one. */
-function actorOf(now: number, life: number, actorCount: number): string {
+function actorOf(now: number, incarnation: number, actorCount: number): string {
   const time = now.toString(16).padStart(11, "0").slice(-10);
-  return time + (life * 4096 + actorCount).toString(16).padStart(6, "0");
+  return time + (incarnation * 4096 + actorCount).toString(16).padStart(6, "0");
 }

@@ -11,28 +11,32 @@ import { keyFrom, textOf } from "./workload.ts";
 
 /** Reads each key at its owners in the newest ring. A node that has left may have a stale ring. */
 export async function readReplicas(
-  world: SimCluster,
+  cluster: SimCluster,
   keys: readonly string[],
 ): Promise<ReadonlyMap<string, readonly StoredKey[]>> {
-  const held = new Map<string, StoredKey[]>();
+  const replicas = new Map<string, StoredKey[]>();
   for (const text of keys) {
     const key = keyFrom(text);
-    const ring = new Ring(world.ring, 0);
+    const ring = new Ring(cluster.ring, 0);
     const copies: StoredKey[] = [];
     for (const owner of ring.owners(ring.partitionOf(key))) {
-      copies.push(toStoredKey(await versionsAt(world, owner, text)));
+      copies.push(toStoredKey(await versionsAt(cluster, owner, text)));
     }
-    held.set(text, copies);
+    replicas.set(text, copies);
   }
-  return held;
+  return replicas;
 }
 
-export async function versionsAt(world: SimCluster, node: NodeId, text: string): Promise<Versions> {
+export async function versionsAt(
+  cluster: SimCluster,
+  node: NodeId,
+  text: string,
+): Promise<Versions> {
   let found: StoreOutcome | undefined;
-  world.storeOf(node).run({ kind: "read", key: keyFrom(text), targets: [] }, (outcome) => {
+  cluster.storeOf(node).run({ kind: "read", key: keyFrom(text), targets: [] }, (outcome) => {
     found = outcome;
   });
-  await world.timeline.runUntil(world.timeline.now + 10_000, () => found !== undefined);
+  await cluster.timeline.runUntil(cluster.timeline.now + 10_000, () => found !== undefined);
   if (found === undefined) throw new Error(`node ${node} does not answer`);
   if (found.kind !== "versions") throw new Error(`node ${node} cannot read ${text}`);
   return found.versions;
@@ -61,11 +65,11 @@ function isMasking(sibling: Sibling, siblings: readonly Sibling[]): boolean {
 }
 
 /** Formats the ring state for failure reports. */
-export function describeRing(world: SimCluster): string {
-  const { members, moves, epoch, generation } = world.ring;
+export function describeRing(cluster: SimCluster): string {
+  const { members, moves, epoch, generation } = cluster.ring;
   const nodes = members.map(({ id, state }) => {
-    const status = world.live.includes(id) ? `epoch ${world.ringOf(id).epoch}` : "down";
-    return `node ${id} ${state}, ${status}, rebuilding ${world.watch.rebuildingAt(id).join(" ")}`;
+    const status = cluster.live.includes(id) ? `epoch ${cluster.ringOf(id).epoch}` : "down";
+    return `node ${id} ${state}, ${status}, rebuilding ${cluster.monitor.rebuildingAt(id).join(" ")}`;
   });
   const moving = moves.map(({ partition, to }) => `${partition} to ${to.join(" ")}`).join(", ");
   return [`epoch ${generation}/${epoch}, moves ${moving}`, ...nodes].join("\n");

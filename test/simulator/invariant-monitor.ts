@@ -16,13 +16,13 @@ import { ReplyChecker } from "./reply-checker.ts";
 
 export interface MonitorOptions {
   readonly partitions: number;
-  isFar(from: NodeId, to: NodeId): boolean;
+  isCrossDc(from: NodeId, to: NodeId): boolean;
 }
 
 export class InvariantMonitor {
   readonly durability: DurabilityChecker;
   readonly replies: ReplyChecker;
-  readonly #wrongs: string[] = [];
+  readonly #violations: string[] = [];
   readonly messageCounts = new Map<Message["kind"], number>();
   readonly crossDcMessageCounts = new Map<Message["kind"], number>();
   /** Entries sent in replication batches. An entry counts each time it is sent. */
@@ -45,12 +45,12 @@ export class InvariantMonitor {
       const rows = [...this.#rings.values()].map(({ owners }) => owners[partition]?.length ?? 0);
       return rows.length === 0 ? Number.POSITIVE_INFINITY : Math.max(...rows);
     });
-    this.replies = new ReplyChecker(this.durability, options.isFar);
+    this.replies = new ReplyChecker(this.durability, options.isCrossDc);
   }
 
-  get wrongs(): readonly string[] {
+  get violations(): readonly string[] {
     const { replies, durability } = this;
-    const recorded = [...this.#wrongs, ...durability.wrongs, ...replies.wrongs];
+    const recorded = [...this.#violations, ...durability.violations, ...replies.violations];
     return [...recorded, ...replies.falseRejections];
   }
 
@@ -93,7 +93,7 @@ export class InvariantMonitor {
 
   onSend(from: NodeId, to: NodeId, message: Message): void {
     count(this.messageCounts, message.kind);
-    if (this.#options.isFar(from, to)) {
+    if (this.#options.isCrossDc(from, to)) {
       count(this.crossDcMessageCounts, message.kind);
       this.crossDcEntries += entriesIn(message);
     }
@@ -106,7 +106,7 @@ export class InvariantMonitor {
     }
   }
 
-  noticed(node: NodeId, notice: Notice): void {
+  onNotice(node: NodeId, notice: Notice): void {
     if (notice.kind !== "standing") return;
     const rebuilding = this.#rebuilding.get(node) ?? new Set();
     if (notice.standing === "rebuilding") rebuilding.add(notice.partition);
@@ -141,7 +141,7 @@ export class InvariantMonitor {
     this.#epochs.set(name, known ?? text);
     if (known === undefined && hasSmallDataCentre(state)) this.replies.checksStrictReads = false;
     if (known !== undefined && known !== text) {
-      this.#wrongs.push(
+      this.#violations.push(
         `epoch ${name} has a conflicting state at node ${node}: ${known} and ${text}`,
       );
     }
@@ -160,7 +160,7 @@ export class InvariantMonitor {
       const known = this.#dots.get(name);
       if (known === undefined) this.#dots.set(name, text);
       else if (known !== text) {
-        this.#wrongs.push(`${action} dot ${name} for ${text}, already used for ${known}`);
+        this.#violations.push(`${action} dot ${name} for ${text}, already used for ${known}`);
       }
     }
   }

@@ -12,10 +12,10 @@ const seed = Number(process.env["SEED"] ?? 1);
 /**
  * Picks one kill per kind of step, rotating the victim and the occurrence (first, middle, last).
  */
-function sampleKills(moments: readonly KillPoint[]): readonly Kill[] {
-  const steps = [...new Set(moments.map(({ step }) => step))];
+function sampleKills(killPoints: readonly KillPoint[]): readonly Kill[] {
+  const steps = [...new Set(killPoints.map(({ step }) => step))];
   return steps.map((each, i): Kill => {
-    const occurrences = moments.filter((moment) => moment.step === each);
+    const occurrences = killPoints.filter((killPoint) => killPoint.step === each);
     const index = Math.round(((occurrences.length - 1) * (i % 3)) / 2);
     const { step, nth, participants } = occurrences[index]!;
     return { step, nth, victim: participants[i % participants.length]! };
@@ -25,16 +25,16 @@ function sampleKills(moments: readonly KillPoint[]): readonly Kill[] {
 test.each(ringChanges.map((change, i) => [change.name, change, seed + i] as const))(
   "a %s completes without data loss when a node is killed at any step",
   async (name, change, runSeed) => {
-    const { moments, wrongs } = await runRingChange(change, runSeed);
-    expect(wrongs).toEqual([]);
-    const kills = sampleKills(moments);
+    const { killPoints, violations } = await runRingChange(change, runSeed);
+    expect(violations).toEqual([]);
+    const kills = sampleKills(killPoints);
     expect(kills.map(({ step }) => step)).toEqual(
       expect.arrayContaining(["sending transfer-chunk", "sending accept", "saving ring"]),
     );
     for (const kill of kills.filter((_, i) => (i + runSeed) % sized({ short: 3, long: 1 }) === 0)) {
       const why = `npm run kills -- --seed ${runSeed} --only ${name}: ${JSON.stringify(kill)}`;
-      const { hasDied, wrongs: found } = await runRingChange(change, runSeed, kill);
-      expect({ hasDied, found }, why).toEqual({ hasDied: true, found: [] });
+      const { wasKilled, violations: found } = await runRingChange(change, runSeed, kill);
+      expect({ wasKilled, found }, why).toEqual({ wasKilled: true, found: [] });
     }
   },
   600_000,

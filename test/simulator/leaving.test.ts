@@ -12,16 +12,16 @@ interface Hints {
 
 /** Starts a leave of node 4 and runs until all its partitions have moved. */
 async function startLeave(): Promise<SimCluster> {
-  const world = new SimCluster({ seed: 77, nodes: 4 });
-  await world.start();
-  await world.admin(1, "leave", { node: 4 });
-  const isIdle = (): boolean => world.ringOf(4).moves.length === 0;
-  expect(await world.runUntil(isIdle)).toBe(true);
-  return world;
+  const cluster = new SimCluster({ seed: 77, nodes: 4 });
+  await cluster.start();
+  await cluster.admin(1, "leave", { node: 4 });
+  const isIdle = (): boolean => cluster.ringOf(4).moves.length === 0;
+  expect(await cluster.runUntil(isIdle)).toBe(true);
+  return cluster;
 }
 
-function stateOf(world: SimCluster) {
-  return world.ringOf(1).members.find(({ id }) => id === 4)?.state;
+function stateOf(cluster: SimCluster) {
+  return cluster.ringOf(1).members.find(({ id }) => id === 4)?.state;
 }
 
 test("isolating a node at the end of its leave loses no acknowledged write", async () => {
@@ -31,9 +31,9 @@ test("isolating a node at the end of its leave loses no acknowledged write", asy
   const took = first.timeline.now - begun;
   let leftWhileIsolated = 0;
   for (const early of [220, 180, 140, 100, 60, 20]) {
-    const world = await startLeave();
-    await world.run(took - early);
-    world.network.partition([4], [1, 2, 3]);
+    const cluster = await startLeave();
+    await cluster.run(took - early);
+    cluster.network.partition([4], [1, 2, 3]);
     const command: Command = {
       ...({ kind: "put", key: keyFrom("late"), context: undefined } as const),
       value: Buffer.from("v"),
@@ -44,13 +44,13 @@ test("isolating a node at the end of its leave loses no acknowledged write", asy
       w: 1,
       strict: false,
     };
-    const outcome = await world.runRequest(4, command);
-    leftWhileIsolated += Number(stateOf(world) === "left");
-    world.network.heal();
-    expect(await world.runUntil(() => stateOf(world) === "left")).toBe(true);
-    const { late } = await convergedValues(world, ["late"]);
+    const outcome = await cluster.runRequest(4, command);
+    leftWhileIsolated += Number(stateOf(cluster) === "left");
+    cluster.network.heal();
+    expect(await cluster.runUntil(() => stateOf(cluster) === "left")).toBe(true);
+    const { late } = await convergedValues(cluster, ["late"]);
     if (outcome?.kind === "stored") expect(late).toEqual(["v"]);
-    expect(world.watch.wrongs).toEqual([]);
+    expect(cluster.monitor.violations).toEqual([]);
   }
   expect(leftWhileIsolated).toBeGreaterThan(0);
 });
@@ -60,92 +60,92 @@ const names = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 /** Grows a cluster from three nodes to four. Former owners still store the moved partitions. */
 async function startAndGrow(seed: number) {
   const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
-  const world = new SimCluster({ seed, nodes: 3, cleanup, diskMsMax: 5 });
-  await world.start();
-  for (const name of names) await put(world, 1, name, `of ${name}`);
+  const cluster = new SimCluster({ seed, nodes: 3, cleanup, diskMsMax: 5 });
+  await cluster.start();
+  for (const name of names) await put(cluster, 1, name, `of ${name}`);
   // Let every partition finish its only GC round.
-  await world.run(20_000);
-  const newcomer = await world.join(1);
-  expect(await world.runUntil(() => world.isAtRest)).toBe(true);
-  return { world, newcomer };
+  await cluster.run(20_000);
+  const newcomer = await cluster.join(1);
+  expect(await cluster.runUntil(() => cluster.isStable)).toBe(true);
+  return { cluster, newcomer };
 }
 
 /** Makes the new node leave, and checks that the original nodes hold all keys. */
-async function leaveAndVerify(world: SimCluster, newcomer: NodeId): Promise<void> {
-  await world.admin(1, "leave", { node: newcomer });
+async function leaveAndVerify(cluster: SimCluster, newcomer: NodeId): Promise<void> {
+  await cluster.admin(1, "leave", { node: newcomer });
   const hasLeft = (): boolean =>
-    world.ringOf(1).members.find(({ id }) => id === newcomer)?.state === "left";
-  expect(await world.runUntil(hasLeft, 120_000)).toBe(true);
-  const values = await convergedValues(world, names);
+    cluster.ringOf(1).members.find(({ id }) => id === newcomer)?.state === "left";
+  expect(await cluster.runUntil(hasLeft, 120_000)).toBe(true);
+  const values = await convergedValues(cluster, names);
   for (const name of names) expect(values[name]).toEqual([`of ${name}`]);
-  expect(world.watch.wrongs).toEqual([]);
+  expect(cluster.monitor.violations).toEqual([]);
 }
 
 test("a leave returns a dropped partition and its GC watermark to the former owner", async () => {
-  const { world, newcomer } = await startAndGrow(78);
+  const { cluster, newcomer } = await startAndGrow(78);
   // Former owners drop their data after ten minutes.
-  await world.run(620_000);
-  await leaveAndVerify(world, newcomer);
+  await cluster.run(620_000);
+  await leaveAndVerify(cluster, newcomer);
 });
 
 test("a leave returns all data to a node that crashed while dropping the partition", async () => {
-  const { world, newcomer } = await startAndGrow(79);
+  const { cluster, newcomer } = await startAndGrow(79);
   let victim: NodeId | undefined;
-  world.beforeEffect = (node, effect) => {
+  cluster.beforeEffect = (node, effect) => {
     const isDrop = effect.kind === "store" && effect.work.kind === "drop-partition";
     if (!isDrop || node === newcomer || victim !== undefined) return;
     victim = node;
     // Crash in the middle of the drop. Each sync takes up to 5 ms.
-    world.timeline.after(4, () => world.crash(node));
+    cluster.timeline.after(4, () => cluster.crash(node));
   };
-  expect(await world.runUntil(() => world.stopped.length > 0, 620_000)).toBe(true);
-  for (const id of world.stopped) await world.restart(id);
-  await world.run(3_000);
-  await leaveAndVerify(world, newcomer);
+  expect(await cluster.runUntil(() => cluster.stopped.length > 0, 620_000)).toBe(true);
+  for (const id of cluster.stopped) await cluster.restart(id);
+  await cluster.run(3_000);
+  await leaveAndVerify(cluster, newcomer);
 });
 
 describe("a leave while another member is down", () => {
   const names = Array.from({ length: 60 }, (_, i) => `key ${i}`);
 
   test("redirects that member's moves and hints to other nodes", async () => {
-    const world = new SimCluster({ seed: 79, nodes: 5 });
-    await world.start();
-    for (const name of names.slice(0, 30)) await put(world, 1, name, `of ${name}`);
-    world.crash(5);
-    await world.run(5_000);
-    for (const name of names.slice(30)) await put(world, 4, name, `of ${name}`);
-    const kept = ((await world.admin(1, "hints", {})) as Hints).hints;
+    const cluster = new SimCluster({ seed: 79, nodes: 5 });
+    await cluster.start();
+    for (const name of names.slice(0, 30)) await put(cluster, 1, name, `of ${name}`);
+    cluster.crash(5);
+    await cluster.run(5_000);
+    for (const name of names.slice(30)) await put(cluster, 4, name, `of ${name}`);
+    const kept = ((await cluster.admin(1, "hints", {})) as Hints).hints;
     expect(kept.some(({ holder, target }) => holder === 4 && target === 5)).toBe(true);
-    await world.admin(1, "leave", { node: 4 });
-    const movesToDownNode = world.ringOf(1).moves.filter(({ to }) => to.includes(5));
+    await cluster.admin(1, "leave", { node: 4 });
+    const movesToDownNode = cluster.ringOf(1).moves.filter(({ to }) => to.includes(5));
     expect(movesToDownNode.length).toBeGreaterThan(0);
-    expect(await world.runUntil(() => stateOf(world) === "left", 300_000)).toBe(true);
-    world.crash(4);
-    await world.restart(5);
-    await world.run(20_000);
-    await convergedValues(world, names);
+    expect(await cluster.runUntil(() => stateOf(cluster) === "left", 300_000)).toBe(true);
+    cluster.crash(4);
+    await cluster.restart(5);
+    await cluster.run(20_000);
+    await convergedValues(cluster, names);
     // The writes that node 4 acknowledged must still survive the loss of any one node.
-    world.crash(1);
-    await world.run(5_000);
-    for (const name of names) expect((await get(world, 2, name)).values).toEqual([`of ${name}`]);
-    expect(world.watch.wrongs).toEqual([]);
+    cluster.crash(1);
+    await cluster.run(5_000);
+    for (const name of names) expect((await get(cluster, 2, name)).values).toEqual([`of ${name}`]);
+    expect(cluster.monitor.violations).toEqual([]);
   });
 
   test("waits for that member if no other node can take the replicas", async () => {
-    const world = new SimCluster({ seed: 80, nodes: 4 });
-    await world.start();
-    world.crash(3);
-    await world.run(5_000);
-    for (const name of names) await put(world, 4, name, `of ${name}`);
-    await world.admin(1, "leave", { node: 4 });
-    await world.run(200_000);
-    expect(stateOf(world)).toBe("leaving");
-    const { owners, moves } = world.ringOf(1);
+    const cluster = new SimCluster({ seed: 80, nodes: 4 });
+    await cluster.start();
+    cluster.crash(3);
+    await cluster.run(5_000);
+    for (const name of names) await put(cluster, 4, name, `of ${name}`);
+    await cluster.admin(1, "leave", { node: 4 });
+    await cluster.run(200_000);
+    expect(stateOf(cluster)).toBe("leaving");
+    const { owners, moves } = cluster.ringOf(1);
     expect([...owners, ...moves.map(({ to }) => to)].every((row) => row.length === 3)).toBe(true);
     expect(moves.length).toBeGreaterThan(0);
-    await world.restart(3);
-    expect(await world.runUntil(() => stateOf(world) === "left", 120_000)).toBe(true);
-    await convergedValues(world, names);
-    expect(world.watch.wrongs).toEqual([]);
+    await cluster.restart(3);
+    expect(await cluster.runUntil(() => stateOf(cluster) === "left", 120_000)).toBe(true);
+    await convergedValues(cluster, names);
+    expect(cluster.monitor.violations).toEqual([]);
   });
 });

@@ -18,15 +18,15 @@ export interface Load {
 }
 
 /** The client makes progress only while the caller advances virtual time. */
-export function startClient(world: SimCluster, options: LoadOptions): Load {
+export function startClient(cluster: SimCluster, options: LoadOptions): Load {
   const { seed, ms, pauseMs = 12, name = "x", deadlineMs = 2_000, history = [] } = options;
-  const until = world.timeline.now + ms;
+  const until = cluster.timeline.now + ms;
   const random = seededRandom(seed);
-  const client = new SimClient({ ...options, world, random, name, deadlineMs, history });
+  const client = new SimClient({ ...options, cluster, random, name, deadlineMs, history });
   const loop = async (): Promise<void> => {
-    while (world.timeline.now < until) {
+    while (cluster.timeline.now < until) {
       await client.step();
-      await world.pause(1 + random.below(2 * pauseMs));
+      await cluster.pause(1 + random.below(2 * pauseMs));
     }
   };
   void loop();

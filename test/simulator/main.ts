@@ -54,7 +54,7 @@ const end = seed + Number(values.seeds);
 for (; seed < end; seed++) {
   const options = optionsOf(seed);
   const outcome = await runAndReport(options);
-  if (outcome.wrongs.length === 0) continue;
+  if (outcome.violations.length === 0) continue;
   print(`repeat with: ${reproCommand(options)}`);
   process.exitCode = 1;
   if (values.shrink) await shrinkAndSave(options);
@@ -77,24 +77,25 @@ async function runAndReport(options: RunOptions): Promise<SimResult> {
   const before = process.cpuUsage();
   const outcome = await runSeed(options);
   const { user, system } = process.cpuUsage(before);
-  const { world, history, clients, story, struck, wrongs, convergedMs, isBeyond } = outcome;
+  const { cluster, history, clients, report, injected, violations, convergedMs, allowsDataLoss } =
+    outcome;
   // CPU time of all threads, which is independent of other load on the machine.
   const cpuSeconds = (user + system) / 1e6;
-  const simulatedSeconds = (world.timeline.now - world.timeline.start) / 1_000;
-  if (wrongs.length > 0 || options.eventsMax !== undefined) print(story);
-  for (const line of world.trace.lines) print(line);
-  for (const wrong of wrongs) print(`VIOLATION ${wrong}`);
+  const simulatedSeconds = (cluster.timeline.now - cluster.timeline.start) / 1_000;
+  if (violations.length > 0 || options.eventsMax !== undefined) print(report);
+  for (const line of cluster.trace.lines) print(line);
+  for (const violation of violations) print(`VIOLATION ${violation}`);
   const acked = history.filter(({ outcome: how }) => how === "acked").length;
   const answered = clients.reduce((sum, client) => sum + client.answered, 0);
   print(
     [
-      `seed ${options.seed}: ${wrongs.length === 0 ? "ok" : "FAILED"}`,
-      isBeyond ? "data loss allowed" : "no data loss allowed",
-      `${struck.length} faults, ${world.timeline.eventCount} events`,
+      `seed ${options.seed}: ${violations.length === 0 ? "ok" : "FAILED"}`,
+      allowsDataLoss ? "data loss allowed" : "no data loss allowed",
+      `${injected.length} faults, ${cluster.timeline.eventCount} events`,
       `${simulatedSeconds.toFixed(0)} s simulated in ${cpuSeconds.toFixed(1)} s of CPU time`,
       `${answered} operations answered, ${acked} of ${history.length} writes acknowledged`,
       `converged after ${((convergedMs ?? Number.NaN) / 1_000).toFixed(1)} s`,
-      `trace ${world.trace.digest()}`,
+      `trace ${cluster.trace.digest()}`,
     ].join(", "),
   );
   return outcome;
@@ -103,11 +104,11 @@ async function runAndReport(options: RunOptions): Promise<SimResult> {
 async function shrinkAndSave(options: RunOptions): Promise<void> {
   const shrunk = await shrink(options, { run: runSeed, runsMax, log: print });
   if (shrunk === undefined) return print("the failure did not reproduce");
-  const { options: run, wrongs, runs } = shrunk;
+  const { options: run, violations, runs } = shrunk;
   const path = join("test", "simulator", "corpus", `${values.name ?? `seed-${run.seed}`}.json`);
-  const why = `found by seed ${options.seed}: ${wrongs[0]?.split("\n")[0] ?? ""}`;
+  const why = `found by seed ${options.seed}: ${violations[0]?.split("\n")[0] ?? ""}`;
   writeFileSync(path, `${JSON.stringify({ why, run }, undefined, 2)}\n`);
   print(`after ${runs} runs: ${reproCommand(run)}`);
-  for (const wrong of wrongs) print(`VIOLATION ${wrong}`);
+  for (const violation of violations) print(`VIOLATION ${violation}`);
   print(`saved as ${path}`);
 }

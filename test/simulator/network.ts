@@ -55,12 +55,12 @@ interface Throttle {
 }
 
 export class Network {
-  weather: NetworkConditions;
+  conditions: NetworkConditions;
   sent = 0;
   bytes = 0;
-  isFar: (from: NodeId, to: NodeId) => boolean = () => false;
+  isCrossDc: (from: NodeId, to: NodeId) => boolean = () => false;
   /** Replaces `conditions` on links between data centres. */
-  farWeather: NetworkConditions | undefined;
+  crossDcConditions: NetworkConditions | undefined;
   readonly #timeline: Timeline;
   readonly #streams: Readonly<Record<"delay" | "loss" | "repeat" | "echo", Random>>;
   /** Cut links by tag, so that healing one fault does not heal another. */
@@ -71,9 +71,9 @@ export class Network {
   /** Enables recording for `replay`. */
   recordsFrames = false;
 
-  constructor(timeline: Timeline, seed: number, weather: NetworkConditions) {
+  constructor(timeline: Timeline, seed: number, conditions: NetworkConditions) {
     this.#timeline = timeline;
-    this.weather = weather;
+    this.conditions = conditions;
     const stream = (number: number): Random => seededRandom(seed * 64 + number);
     this.#streams = { delay: stream(0), loss: stream(1), repeat: stream(2), echo: stream(3) };
   }
@@ -83,13 +83,13 @@ export class Network {
     this.bytes += frame.length;
     const sent = { from, to, frame, deliver };
     if (this.recordsFrames) this.#record(sent);
-    const weather = this.#conditionsOf(from, to);
+    const conditions = this.#conditionsOf(from, to);
     const { delay, loss, repeat, echo } = this.#streams;
-    const [first, second] = [delayOf(weather, delay), delayOf(weather, repeat)];
-    const isRepeated = happens(weather.repeat, repeat);
+    const [first, second] = [delayOf(conditions, delay), delayOf(conditions, repeat)];
+    const isRepeated = happens(conditions.repeat, repeat);
     const echoMs = echoMsMin + echo.below(echoMsMax - echoMsMin);
-    const isEchoed = happens(weather.echo, echo);
-    if (!happens(weather.loss, loss)) this.#scheduleDelivery(sent, first);
+    const isEchoed = happens(conditions.echo, echo);
+    if (!happens(conditions.loss, loss)) this.#scheduleDelivery(sent, first);
     if (isRepeated) this.#scheduleDelivery(sent, second);
     if (isEchoed) this.#scheduleDelivery(sent, echoMs);
   }
@@ -174,8 +174,10 @@ export class Network {
   }
 
   #conditionsOf(from: NodeId, to: NodeId): NetworkConditions {
-    const { farWeather } = this;
-    return farWeather !== undefined && this.isFar(from, to) ? farWeather : this.weather;
+    const { crossDcConditions } = this;
+    return crossDcConditions !== undefined && this.isCrossDc(from, to)
+      ? crossDcConditions
+      : this.conditions;
   }
 }
 

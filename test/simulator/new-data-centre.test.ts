@@ -14,85 +14,85 @@ interface Status {
   readonly hintsPending: number;
 }
 
-async function statusOf(world: SimCluster, at: NodeId): Promise<Status> {
-  return (await world.admin(at, "status", {}, 10_000)) as Status;
+async function statusOf(cluster: SimCluster, at: NodeId): Promise<Status> {
+  return (await cluster.admin(at, "status", {}, 10_000)) as Status;
 }
 
-async function waitForTransfers(world: SimCluster, at: NodeId): Promise<Status> {
+async function waitForTransfers(cluster: SimCluster, at: NodeId): Promise<Status> {
   for (let round = 0; round < 120; round++) {
-    const status = await statusOf(world, at);
+    const status = await statusOf(cluster, at);
     if (status.transfers === 0 && status.rebuilding === 0) return status;
-    await world.run(1_000);
+    await cluster.run(1_000);
   }
-  return statusOf(world, at);
+  return statusOf(cluster, at);
 }
 
 async function startAndAddDataCentre(
   seed: number,
-): Promise<{ world: SimCluster; east: readonly NodeId[] }> {
-  const world = new SimCluster({ seed, nodes: 3, dcOf: () => "west" });
-  world.network.farWeather = { ...healthyNetwork, delayMsMin: 40, delayMsMax: 41 };
-  await world.start();
-  for (const key of keys) await put(world, 1, key, "before");
+): Promise<{ cluster: SimCluster; east: readonly NodeId[] }> {
+  const cluster = new SimCluster({ seed, nodes: 3, dcOf: () => "west" });
+  cluster.network.crossDcConditions = { ...healthyNetwork, delayMsMin: 40, delayMsMax: 41 };
+  await cluster.start();
+  for (const key of keys) await put(cluster, 1, key, "before");
   const east: NodeId[] = [];
-  for (let i = 0; i < 3; i++) east.push(await world.join(1, { dc: "east" }));
-  return { world, east };
+  for (let i = 0; i < 3; i++) east.push(await cluster.join(1, { dc: "east" }));
+  return { cluster, east };
 }
 
 test("a new data centre receives all data and then serves requests locally", async () => {
-  const { world, east } = await startAndAddDataCentre(41);
+  const { cluster, east } = await startAndAddDataCentre(41);
   const [first = 0, second = 0] = east;
   // During the transfer, the new nodes must read remotely instead of reporting keys as missing.
   for (const key of keys.slice(0, 20)) {
-    const { values, context, degraded } = await get(world, first, key);
+    const { values, context, degraded } = await get(cluster, first, key);
     expect([values, degraded], key).toEqual([["before"], false]);
-    expect(await put(world, first, key, "during", { context })).toMatchObject({ kind: "stored" });
+    expect(await put(cluster, first, key, "during", { context })).toMatchObject({ kind: "stored" });
   }
-  const status = await waitForTransfers(world, second);
+  const status = await waitForTransfers(cluster, second);
   expect(status).toMatchObject({ transfers: 0, underReplicated: 0, rebuilding: 0 });
-  const since = world.timeline.now;
+  const since = cluster.timeline.now;
   for (const key of keys) {
-    const { values, degraded } = await get(world, second, key, 3);
+    const { values, degraded } = await get(cluster, second, key, 3);
     expect([values, degraded], key).toEqual([
       [keys.indexOf(key) < 20 ? "during" : "before"],
       false,
     ]);
   }
-  expect((world.timeline.now - since) / keys.length).toBeLessThan(15);
-  for (const id of [1, 2, 3]) world.crash(id);
+  expect((cluster.timeline.now - since) / keys.length).toBeLessThan(15);
+  for (const id of [1, 2, 3]) cluster.crash(id);
   for (const key of keys) {
-    const { context } = await get(world, first, key);
-    expect(await put(world, second, key, "alone", { context, w: 3 })).toMatchObject({
+    const { context } = await get(cluster, first, key);
+    expect(await put(cluster, second, key, "alone", { context, w: 3 })).toMatchObject({
       kind: "stored",
     });
   }
-  for (const id of [1, 2, 3]) await world.restart(id);
-  await world.run(30_000);
-  const values = await convergedValues(world, keys);
+  for (const id of [1, 2, 3]) await cluster.restart(id);
+  await cluster.run(30_000);
+  const values = await convergedValues(cluster, keys);
   for (const key of keys) expect(values[key], key).toEqual(["alone"]);
 });
 
 test("decommissioning a data centre loses no write", async () => {
-  const { world, east } = await startAndAddDataCentre(42);
+  const { cluster, east } = await startAndAddDataCentre(42);
   const [first = 0] = east;
-  await waitForTransfers(world, first);
+  await waitForTransfers(cluster, first);
   // Acknowledge writes in the old data centre that the new one has not received.
-  world.network.partition([1, 2, 3], east);
-  await world.run(6_000);
+  cluster.network.partition([1, 2, 3], east);
+  await cluster.run(6_000);
   for (const key of keys.slice(0, 10)) {
-    const { context } = await get(world, 1, key);
-    await put(world, 1, key, "last", { context });
+    const { context } = await get(cluster, 1, key);
+    await put(cluster, 1, key, "last", { context });
   }
-  world.network.heal();
-  for (const id of [1, 2, 3]) await world.admin(first, "leave", { node: id }, 30_000);
+  cluster.network.heal();
+  for (const id of [1, 2, 3]) await cluster.admin(first, "leave", { node: id }, 30_000);
   for (let round = 0; round < 120; round++) {
-    const ring = world.ringOf(first);
+    const ring = cluster.ringOf(first);
     if (ring.members.every(({ id, state }) => (state === "left") === id < 4)) break;
-    await world.run(1_000);
+    await cluster.run(1_000);
   }
-  for (const id of [1, 2, 3]) world.crash(id);
-  await waitForTransfers(world, first);
-  const ring = world.ringOf(first);
+  for (const id of [1, 2, 3]) cluster.crash(id);
+  await waitForTransfers(cluster, first);
+  const ring = cluster.ringOf(first);
   expect(ring.members.map(({ state }) => state)).toEqual([
     "left",
     "left",
@@ -103,25 +103,25 @@ test("decommissioning a data centre loses no write", async () => {
   ]);
   for (const row of ring.owners) expect([...row].sort()).toEqual([...east]);
   for (const key of keys) {
-    const { values } = await get(world, first, key);
+    const { values } = await get(cluster, first, key);
     expect(values, key).toEqual([keys.indexOf(key) < 10 ? "last" : "before"]);
   }
 });
 
 test("anti-entropy replicates across data centres when hints are lost", async () => {
   const dcOf = (id: NodeId): string => (id <= 3 ? "west" : "east");
-  const world = new SimCluster({ seed: 43, nodes: 6, dcOf });
-  world.network.farWeather = { ...healthyNetwork, delayMsMin: 40, delayMsMax: 41 };
-  await world.start();
-  world.network.partition([1, 2, 3], [4, 5, 6]);
-  await world.run(6_000);
-  for (const key of keys) expect(await put(world, 1, key, "west")).toMatchObject({ acks: 2 });
+  const cluster = new SimCluster({ seed: 43, nodes: 6, dcOf });
+  cluster.network.crossDcConditions = { ...healthyNetwork, delayMsMin: 40, delayMsMax: 41 };
+  await cluster.start();
+  cluster.network.partition([1, 2, 3], [4, 5, 6]);
+  await cluster.run(6_000);
+  for (const key of keys) expect(await put(cluster, 1, key, "west")).toMatchObject({ acks: 2 });
   // Node 1 holds the hints for the east and never restarts.
-  world.crash(1);
-  world.network.heal();
-  const before = world.watch.crossDcEntries;
-  await world.run(100_000);
-  for (const key of keys) expect((await get(world, 5, key)).values, key).toEqual(["west"]);
+  cluster.crash(1);
+  cluster.network.heal();
+  const before = cluster.monitor.crossDcEntries;
+  await cluster.run(100_000);
+  for (const key of keys) expect((await get(cluster, 5, key)).values, key).toEqual(["west"]);
   // Each key crossed once, then spread within the east.
-  expect(world.watch.crossDcEntries - before).toBe(keys.length);
+  expect(cluster.monitor.crossDcEntries - before).toBe(keys.length);
 });

@@ -11,13 +11,13 @@ const commandTimeoutMs = 2_000;
 const stabilizeTimeoutMs = 600_000;
 
 export class Operator {
-  readonly atlas: DiskLossBudget;
+  readonly lossBudget: DiskLossBudget;
   /** Maps the address of each unfinished join to its data centre. */
   readonly #pendingJoins = new Map<string, string>();
   #joined = 0;
 
-  constructor(atlas = new DiskLossBudget({ isBeyond: false })) {
-    this.atlas = atlas;
+  constructor(lossBudget = new DiskLossBudget({ allowsDataLoss: false })) {
+    this.lossBudget = lossBudget;
   }
 
   /** An unfinished join, to be retried before any new one. */
@@ -32,14 +32,14 @@ export class Operator {
   }
 
   async join(
-    world: SimCluster,
+    cluster: SimCluster,
     { address, dc }: NodeLocation,
     via: NodeId | undefined,
   ): Promise<string> {
     if (via === undefined) return "";
     this.#pendingJoins.set(address, dc);
     try {
-      const id = await world.join(via, { address, dc }, commandTimeoutMs);
+      const id = await cluster.join(via, { address, dc }, commandTimeoutMs);
       this.#pendingJoins.delete(address);
       return `node ${id} joins at ${address} through ${via}`;
     } catch (error) {
@@ -48,88 +48,89 @@ export class Operator {
   }
 
   /** Destroys the node and its disk, and queues a join at the same address. */
-  replace(world: SimCluster, node: NodeId): void {
-    const member = world.ring.members.find(({ id }) => id === node);
-    world.destroy(node);
-    this.atlas.damaged.delete(node);
+  replace(cluster: SimCluster, node: NodeId): void {
+    const member = cluster.ring.members.find(({ id }) => id === node);
+    cluster.destroy(node);
+    this.lossBudget.damaged.delete(node);
     if (member !== undefined && member.state !== "left") {
       this.#pendingJoins.set(member.address, member.dc);
     }
   }
 
   /** A node with a damaged disk may refuse to start; then it is replaced. */
-  async start(world: SimCluster, node: NodeId): Promise<string> {
+  async start(cluster: SimCluster, node: NodeId): Promise<string> {
     try {
-      await world.restart(node);
+      await cluster.restart(node);
       return `node ${node} starts`;
     } catch (error) {
-      if (!this.atlas.damaged.has(node)) throw error;
-      this.replace(world, node);
+      if (!this.lossBudget.damaged.has(node)) throw error;
+      this.replace(cluster, node);
       return `node ${node} does not start: ${reasonOf(error)}`;
     }
   }
 
   async command(
-    world: SimCluster,
+    cluster: SimCluster,
     via: NodeId | undefined,
     name: string,
-    given: object,
+    args: object,
   ): Promise<string> {
     if (via === undefined) return "";
-    const what = `${name} ${JSON.stringify(given)} at node ${via}`;
+    const description = `${name} ${JSON.stringify(args)} at node ${via}`;
     try {
-      await world.admin(via, name, given, commandTimeoutMs);
-      return what;
+      await cluster.admin(via, name, args, commandTimeoutMs);
+      return description;
     } catch (error) {
-      return `${what}: ${reasonOf(error)}`;
+      return `${description}: ${reasonOf(error)}`;
     }
   }
 
   /** Completes all membership changes after faults are healed. Returns false on timeout. */
-  async finish(world: SimCluster): Promise<boolean> {
-    for (const node of this.atlas.damaged) this.replace(world, node);
-    await this.#forceIfNoMajority(world);
-    await this.#retryPendingJoins(world);
-    for (const { id, state } of world.ring.members) {
-      if (state === "left" || world.ids.includes(id)) continue;
+  async finish(cluster: SimCluster): Promise<boolean> {
+    for (const node of this.lossBudget.damaged) this.replace(cluster, node);
+    await this.#forceIfNoMajority(cluster);
+    await this.#retryPendingJoins(cluster);
+    for (const { id, state } of cluster.ring.members) {
+      if (state === "left" || cluster.ids.includes(id)) continue;
       try {
         // Use a voter, because a leaving node may be removed before it can propose.
-        const proposers = votersOf(world.ring).filter((voter) => world.serving.includes(voter));
-        await world.admin(proposers[0] ?? 1, "remove", { node: id });
+        const proposers = votersOf(cluster.ring).filter((voter) => cluster.serving.includes(voter));
+        await cluster.admin(proposers[0] ?? 1, "remove", { node: id });
       } catch (error) {
         // Vote recovery needs replies from all other voters, so a lost voter blocks it.
-        if (!this.atlas.isBeyond || !reasonOf(error).includes("QUORUM_UNAVAILABLE")) throw error;
-        await this.#forceRing(world);
+        if (!this.lossBudget.allowsDataLoss || !reasonOf(error).includes("QUORUM_UNAVAILABLE"))
+          throw error;
+        await this.#forceRing(cluster);
         break;
       }
     }
-    await this.#retryPendingJoins(world);
-    return world.pollUntil(
-      () => world.isAtRest && this.#pendingJoins.size === 0,
+    await this.#retryPendingJoins(cluster);
+    return cluster.pollUntil(
+      () => cluster.isStable && this.#pendingJoins.size === 0,
       stabilizeTimeoutMs,
     );
   }
 
-  async #retryPendingJoins(world: SimCluster): Promise<void> {
+  async #retryPendingJoins(cluster: SimCluster): Promise<void> {
     for (let i = 0; i < 40 && this.#pendingJoins.size > 0; i++) {
       for (const [address, dc] of [...this.#pendingJoins]) {
-        await this.join(world, { address, dc }, world.serving[i % world.serving.length]);
+        await this.join(cluster, { address, dc }, cluster.serving[i % cluster.serving.length]);
       }
-      await world.run(1_000);
+      await cluster.run(1_000);
     }
   }
 
-  async #forceIfNoMajority(world: SimCluster): Promise<void> {
-    const voters = votersOf(world.ring);
-    const lost = voters.filter((id) => !world.ids.includes(id));
-    if (2 * lost.length >= voters.length) await this.#forceRing(world);
+  async #forceIfNoMajority(cluster: SimCluster): Promise<void> {
+    const voters = votersOf(cluster.ring);
+    const lost = voters.filter((id) => !cluster.ids.includes(id));
+    if (2 * lost.length >= voters.length) await this.#forceRing(cluster);
   }
 
   /** Runs `ring force` with all destroyed members marked as lost. */
-  async #forceRing(world: SimCluster): Promise<void> {
-    const present = world.ring.members.filter(({ state }) => state !== "left");
-    const lost = present.map(({ id }) => id).filter((id) => !world.ids.includes(id));
-    await world.admin(world.serving[0] ?? 1, "ring-force", { lost });
+  async #forceRing(cluster: SimCluster): Promise<void> {
+    const present = cluster.ring.members.filter(({ state }) => state !== "left");
+    const lost = present.map(({ id }) => id).filter((id) => !cluster.ids.includes(id));
+    await cluster.admin(cluster.serving[0] ?? 1, "ring-force", { lost });
   }
 }
 

@@ -12,38 +12,38 @@ function putSiblings(expiresAt, retried = false) {
 }
 
 test("the cluster protocol rises only after a member that was down has reported", async () => {
-  const world = new SimCluster({ seed: 1, nodes: 3, protocol: 1 });
-  await world.prepare();
-  for (const id of [1, 2]) await world.restart(id);
-  await world.run(30_000);
-  expect(await world.admin(1, "status", {})).toMatchObject({
+  const cluster = new SimCluster({ seed: 1, nodes: 3, protocol: 1 });
+  await cluster.prepare();
+  for (const id of [1, 2]) await cluster.restart(id);
+  await cluster.run(30_000);
+  expect(await cluster.admin(1, "status", {})).toMatchObject({
     clusterProtocol: 1,
     nodes: [{ protocol: 2 }, { protocol: 2 }, { protocol: null, version: null }],
   });
-  expect(await world.runRequest(1, putSiblings(0))).toMatchObject({
+  expect(await cluster.runRequest(1, putSiblings(0))).toMatchObject({
     code: "NOT_READY",
     applied: "no",
   });
 
-  await world.restart(3);
-  await world.run(10_000);
-  for (const id of world.ids) world.crash(id, 0);
-  for (const id of world.ids) {
-    await world.restart(id);
-    expect(world.ringOf(id).protocol).toBe(2);
+  await cluster.restart(3);
+  await cluster.run(10_000);
+  for (const id of cluster.ids) cluster.crash(id, 0);
+  for (const id of cluster.ids) {
+    await cluster.restart(id);
+    expect(cluster.ringOf(id).protocol).toBe(2);
   }
-  await world.run(3_000);
-  await expect(world.join(1, { protocol: undefined })).rejects.toThrow("PROTOCOL_UNSUPPORTED");
+  await cluster.run(3_000);
+  await expect(cluster.join(1, { protocol: undefined })).rejects.toThrow("PROTOCOL_UNSUPPORTED");
 });
 
 test("a sibling set sent to every node at once is stored once", async () => {
-  const world = new SimCluster({ seed: 2, nodes: 5 });
-  await world.start();
-  const expiresAt = Math.floor(world.timeline.now) + 60_000;
-  const attempts = world.ids.map((id) => world.request(id, putSiblings(expiresAt, id > 1)));
-  await world.run(5_000);
+  const cluster = new SimCluster({ seed: 2, nodes: 5 });
+  await cluster.start();
+  const expiresAt = Math.floor(cluster.timeline.now) + 60_000;
+  const attempts = cluster.ids.map((id) => cluster.request(id, putSiblings(expiresAt, id > 1)));
+  await cluster.run(5_000);
   for (const attempt of attempts) expect(await attempt).toMatchObject({ kind: "stored" });
-  const { values, expiries } = await world.runRequest(1, { ...request, kind: "get", r: 3 });
+  const { values, expiries } = await cluster.runRequest(1, { ...request, kind: "get", r: 3 });
   expect(values.map((value) => Buffer.from(value).toString())).toEqual(["a", "b", "c"]);
   expect(expiries).toEqual([expiresAt, expiresAt, 0]);
 });

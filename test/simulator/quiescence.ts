@@ -16,60 +16,60 @@ const parents = Array.from({ length: fanOut }, (_, i) => i);
 const leaves = Array.from({ length: leavesPerTree }, (_, i) => i);
 
 /** Returns the reasons why the cluster is not quiescent, if any. */
-export async function checkQuiescence(world: SimCluster): Promise<string[]> {
-  const { ring } = world;
-  const unrest = [...findRingViolations(ring)];
-  const present = world.live.filter((id) =>
+export async function checkQuiescence(cluster: SimCluster): Promise<string[]> {
+  const { ring } = cluster;
+  const reasons = [...findRingViolations(ring)];
+  const present = cluster.live.filter((id) =>
     ring.members.some((member) => member.id === id && member.state !== "left"),
   );
   const roots = new Map<Partition, Map<string, NodeId[]>>();
   for (const id of present) {
-    const { epoch, generation } = world.ringOf(id);
+    const { epoch, generation } = cluster.ringOf(id);
     if (epoch !== ring.epoch || generation !== ring.generation) {
-      unrest.push(`node ${id} is in epoch ${generation}/${epoch}`);
+      reasons.push(`node ${id} is in epoch ${generation}/${epoch}`);
     }
-    const waiting = world.watch.replies.pendingRequestsAt(id);
-    if (waiting > 0) unrest.push(`${waiting} requests at node ${id} are not answered`);
-    const rebuilding = world.watch.rebuildingAt(id);
+    const waiting = cluster.monitor.replies.pendingRequestsAt(id);
+    if (waiting > 0) reasons.push(`${waiting} requests at node ${id} are not answered`);
+    const rebuilding = cluster.monitor.rebuildingAt(id);
     if (rebuilding.length > 0)
-      unrest.push(`node ${id} is still rebuilding ${rebuilding.join(" ")}`);
-    unrest.push(...(await checkHints(world, id)));
-    unrest.push(...(await checkPartitions(world, id, roots)));
+      reasons.push(`node ${id} is still rebuilding ${rebuilding.join(" ")}`);
+    reasons.push(...(await checkHints(cluster, id)));
+    reasons.push(...(await checkPartitions(cluster, id, roots)));
   }
   for (const [partition, found] of roots) {
     if (found.size < 2) continue;
     const sides = [...found.values()].map((nodes) => nodes.join(" ")).join(" versus ");
-    unrest.push(`the trees of partition ${partition} differ: ${sides}`);
+    reasons.push(`the trees of partition ${partition} differ: ${sides}`);
   }
-  return unrest;
+  return reasons;
 }
 
 /** Reports unfinished moves and missing, duplicate or departed owners. */
 export function findRingViolations({ owners, members, moves, n }: RingState): string[] {
-  const wrongs: string[] = [];
-  if (moves.length > 0) wrongs.push(`${moves.length} partitions have yet to move`);
+  const violations: string[] = [];
+  if (moves.length > 0) violations.push(`${moves.length} partitions have yet to move`);
   const staying = members.filter(({ state }) => state === "member");
   const dcs = new Map<string, number>();
   for (const { dc } of staying) dcs.set(dc, (dcs.get(dc) ?? 0) + 1);
   const wanted = [...dcs.values()].reduce((sum, size) => sum + Math.min(n, size), 0);
   for (const [partition, row] of owners.entries()) {
     if (new Set(row).size < row.length)
-      wrongs.push(`partition ${partition} has a duplicate owner: ${row}`);
+      violations.push(`partition ${partition} has a duplicate owner: ${row}`);
     for (const owner of row) {
       const member = members.find(({ id }) => id === owner);
       if (member === undefined || member.state === "left") {
-        wrongs.push(`partition ${partition} is owned by ${owner}, which is not a member`);
+        violations.push(`partition ${partition} is owned by ${owner}, which is not a member`);
       }
     }
     if (moves.length === 0 && row.length < wanted) {
-      wrongs.push(`partition ${partition} has ${row.length} of ${wanted} owners: ${row}`);
+      violations.push(`partition ${partition} has ${row.length} of ${wanted} owners: ${row}`);
     }
   }
-  return wrongs;
+  return violations;
 }
 
-async function checkHints(world: SimCluster, id: NodeId): Promise<string[]> {
-  const { hints } = await queryStore(world, id, { kind: "count-hints" }, "counts");
+async function checkHints(cluster: SimCluster, id: NodeId): Promise<string[]> {
+  const { hints } = await queryStore(cluster, id, { kind: "count-hints" }, "counts");
   return hints
     .filter(({ keys }) => keys > 0)
     .map(({ target, keys }) => `node ${id} keeps ${keys} hints for ${target}`);
@@ -77,53 +77,53 @@ async function checkHints(world: SimCluster, id: NodeId): Promise<string[]> {
 
 /** Checks the Merkle trees of the node's replicas, and that it stores no other partitions. */
 async function checkPartitions(
-  world: SimCluster,
+  cluster: SimCluster,
   id: NodeId,
   roots: Map<Partition, Map<string, NodeId[]>>,
 ): Promise<string[]> {
-  const unrest: string[] = [];
-  const ring = new Ring(world.ring, id);
+  const reasons: string[] = [];
+  const ring = new Ring(cluster.ring, id);
   for (let partition = 0; partition < ring.partitions; partition++) {
     if (!ring.replicas(partition).includes(id)) {
       const work = { kind: "loose", partition, isHolder: false } as const;
-      const { isFree } = await queryStore(world, id, work, "loose");
-      if (!isFree) unrest.push(`node ${id} has data of partition ${partition} left over`);
+      const { isFree } = await queryStore(cluster, id, work, "loose");
+      if (!isFree) reasons.push(`node ${id} has data of partition ${partition} left over`);
       continue;
     }
-    const tree = await treeOf(world, id, partition);
+    const tree = await treeOf(cluster, id, partition);
     if (tree === undefined) {
-      unrest.push(`node ${id} has no tree of partition ${partition}`);
+      reasons.push(`node ${id} has no tree of partition ${partition}`);
       continue;
     }
     const reported = formatHashes(tree);
-    if (reported !== formatHashes(await recomputeTree(world, id, partition))) {
-      unrest.push(`the tree of partition ${partition} at node ${id} does not match its store`);
+    if (reported !== formatHashes(await recomputeTree(cluster, id, partition))) {
+      reasons.push(`the tree of partition ${partition} at node ${id} does not match its store`);
     }
     const same = roots.get(partition) ?? new Map<string, NodeId[]>();
     same.set(reported, [...(same.get(reported) ?? []), id]);
     roots.set(partition, same);
   }
-  return unrest;
+  return reasons;
 }
 
 async function treeOf(
-  world: SimCluster,
+  cluster: SimCluster,
   id: NodeId,
   partition: Partition,
 ): Promise<readonly Hash[] | undefined> {
   const work = { kind: "tree", partition, level: "leaves", parents } as const;
-  const { ready, hashes } = await queryStore(world, id, work, "tree");
+  const { ready, hashes } = await queryStore(cluster, id, work, "tree");
   return ready ? hashes : undefined;
 }
 
 /** Computes the leaf hashes from the stored keys. */
 async function recomputeTree(
-  world: SimCluster,
+  cluster: SimCluster,
   id: NodeId,
   partition: Partition,
 ): Promise<readonly Hash[]> {
-  const { digests } = await queryStore(world, id, { kind: "leaf", partition, leaves }, "leaf");
-  const tree = new MerkleTree({ partition, partitions: world.ring.owners.length });
+  const { digests } = await queryStore(cluster, id, { kind: "leaf", partition, leaves }, "leaf");
+  const tree = new MerkleTree({ partition, partitions: cluster.ring.owners.length });
   for (const { token, digest } of digests) tree.replace(token, undefined, digest);
   return tree.leaves(parents);
 }
@@ -133,16 +133,16 @@ function formatHashes(hashes: readonly Hash[]): string {
 }
 
 async function queryStore<K extends StoreOutcome["kind"]>(
-  world: SimCluster,
+  cluster: SimCluster,
   id: NodeId,
   work: StoreWork,
   kind: K,
 ): Promise<OutcomeOf<K>> {
   let answer: StoreOutcome | undefined;
-  world.storeOf(id).run(work, (outcome) => {
+  cluster.storeOf(id).run(work, (outcome) => {
     answer = outcome;
   });
-  await world.runUntil(() => answer !== undefined, 10_000);
+  await cluster.runUntil(() => answer !== undefined, 10_000);
   if (answer?.kind !== kind)
     throw new Error(`unexpected store result at node ${id}: ${JSON.stringify(answer)}`);
   return answer as OutcomeOf<K>;

@@ -25,19 +25,19 @@ type OperationId = { readonly at: number; readonly nonce: number };
 type Put = Extract<Command, { kind: "put" }>;
 
 export class ReplyChecker {
-  readonly wrongs: string[] = [];
+  readonly violations: string[] = [];
   readonly #durability: DurabilityChecker;
   readonly #attempts = new Map<string, Attempts>();
   /** For each acknowledged strict write, the node that the client sent it to. */
   readonly #strictWrites = new Map<string, NodeId>();
-  readonly #isFar: (from: NodeId, to: NodeId) => boolean;
+  readonly #isCrossDc: (from: NodeId, to: NodeId) => boolean;
   /** Number of pending requests per node. */
   readonly #pendingRequests = new Map<NodeId, number>();
   /** False once a disk is lost or a data centre has fewer than n owners. Moves leave it true. */
   checksStrictReads = true;
 
-  constructor(durability: DurabilityChecker, isFar: (from: NodeId, to: NodeId) => boolean) {
-    this.#isFar = isFar;
+  constructor(durability: DurabilityChecker, isCrossDc: (from: NodeId, to: NodeId) => boolean) {
+    this.#isCrossDc = isCrossDc;
     this.#durability = durability;
   }
 
@@ -51,7 +51,7 @@ export class ReplyChecker {
     const open = (this.#pendingRequests.get(node) ?? 0) + 1;
     this.#pendingRequests.set(node, open);
     if (open > 2 * requestsMax)
-      this.wrongs.push(`too many pending requests at node ${node}: ${open}`);
+      this.violations.push(`too many pending requests at node ${node}: ${open}`);
     if (command.kind === "put") this.#attemptsOf(command.operation).sent += 1;
     const before = this.#priorStrictWrites(node, command);
     return (result) => {
@@ -89,7 +89,7 @@ export class ReplyChecker {
     for (const value of result.values.map((bytes) => Buffer.from(bytes).toString())) {
       const dots = this.#durability.dotsOf(key, value);
       if (dots.length > 0 && !dots.some((dot) => includesDot(context, dot))) {
-        this.wrongs.push(
+        this.violations.push(
           `${toMapKey(key)}: the context of a read does not cover its value ${value}`,
         );
       }
@@ -101,7 +101,7 @@ export class ReplyChecker {
       // A retried write may be stored under the dot of any attempt.
       if (this.#durability.dotsOf(key, value).some((dot) => includesDot(context, dot))) continue;
       const when = `acknowledged before a strict read of ${name}`;
-      this.wrongs.push(`${value} was ${when} began, but the read missed it`);
+      this.violations.push(`${value} was ${when} began, but the read missed it`);
     }
   }
 
@@ -110,11 +110,13 @@ export class ReplyChecker {
     if (result.kind === "failed" && result.applied === "no") attempts.refused += 1;
     if (result.kind !== "stored") return;
     if (attempts.appliedBy === undefined) {
-      this.wrongs.push(`${toMapKey(command.key)}: a write was acknowledged but never applied`);
+      this.violations.push(`${toMapKey(command.key)}: a write was acknowledged but never applied`);
     }
     const { key, context = emptyContext, value } = command;
     if (!includesContext(result.context, context)) {
-      this.wrongs.push(`${toMapKey(key)}: the reply context does not include the request context`);
+      this.violations.push(
+        `${toMapKey(key)}: the reply context does not include the request context`,
+      );
     }
     if (value === undefined) return;
     const text = Buffer.from(value).toString();
@@ -129,7 +131,9 @@ export class ReplyChecker {
       dots.length > 0 &&
       !dots.some((dot) => includesDot(result.context, dot))
     ) {
-      this.wrongs.push(`${toMapKey(key)}: the context of the write of ${text} does not cover it`);
+      this.violations.push(
+        `${toMapKey(key)}: the context of the write of ${text} does not cover it`,
+      );
     }
     this.#durability.onAcknowledged(key, text, result.acks);
     if (command.strict) this.#strictWrites.set(`${toMapKey(key)}=${text}`, node);
@@ -141,7 +145,7 @@ export class ReplyChecker {
     const all = this.#durability.acknowledgedWrites(command.key);
     return all.filter(({ key, value }) => {
       const writer = this.#strictWrites.get(`${key}=${value}`);
-      return writer !== undefined && !this.#isFar(writer, node);
+      return writer !== undefined && !this.#isCrossDc(writer, node);
     });
   }
 

@@ -31,18 +31,18 @@ export interface RunOptions {
 }
 
 export interface SimResult {
-  readonly world: SimCluster;
+  readonly cluster: SimCluster;
   readonly history: readonly ObservedWrite[];
   readonly clients: readonly SimClient[];
   /** Names of the faults that took effect. */
-  readonly struck: readonly string[];
+  readonly injected: readonly string[];
   /** Whether the run may destroy all acknowledged copies of a write. */
-  readonly isBeyond: boolean;
+  readonly allowsDataLoss: boolean;
   /** Duration of the convergence phase. */
   readonly convergedMs: number | undefined;
   /** The fault log and final ring state, as text. */
-  readonly story: string;
-  readonly wrongs: readonly string[];
+  readonly report: string;
+  readonly violations: readonly string[];
 }
 
 export const secondsDefault = 20;
@@ -58,76 +58,86 @@ const settleMs = 2_000;
 const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 10_000, looseAgainMs: 300 };
 const memtableSizes = [8 << 10, 64 << 10, 256 << 10];
 /** Violations that are expected in a run that allows data loss. */
-const dataLossPattern = /was acknowledged, and is lost$|was superseded, and came back$/;
+const dataLossPattern = /was acknowledged but lost$|was superseded but reappeared$/;
 
 export async function runSeed(options: RunOptions): Promise<SimResult> {
-  const world = createCluster(options);
-  world.timeline.eventsMax = options.eventsMax ?? Number.POSITIVE_INFINITY;
-  world.trace.keepsLines = options.eventsMax !== undefined;
-  await world.prepare();
-  return withDeterminismGuard(() => simulate(world, options));
+  const cluster = createCluster(options);
+  cluster.timeline.eventsMax = options.eventsMax ?? Number.POSITIVE_INFINITY;
+  cluster.trace.keepsLines = options.eventsMax !== undefined;
+  await cluster.prepare();
+  return withDeterminismGuard(() => simulate(cluster, options));
 }
 
-async function simulate(world: SimCluster, options: RunOptions): Promise<SimResult> {
+async function simulate(cluster: SimCluster, options: RunOptions): Promise<SimResult> {
   const { seed, seconds = secondsDefault, without = [], script } = options;
-  const operator = new Operator(new DiskLossBudget({ isBeyond: seed % 5 === 4 }));
-  const { isBeyond } = operator.atlas;
+  const operator = new Operator(new DiskLossBudget({ allowsDataLoss: seed % 5 === 4 }));
+  const { allowsDataLoss } = operator.lossBudget;
   const history: ObservedWrite[] = [];
   const clients: SimClient[] = [];
-  const [done, struck, wrongs]: [string[], string[], string[]] = [[], [], []];
+  const [faultLog, injected, violations]: [string[], string[], string[]] = [[], [], []];
   let convergedMs: number | undefined;
   try {
-    await world.start();
-    world.network.recordsFrames = true;
-    world.network.weather = selectNetworkConditions({ seed, without });
-    world.network.farWeather = { ...world.network.weather, delayMsMin: 40, delayMsMax: 120 };
-    clients.push(...startClients(world, options, history));
+    await cluster.start();
+    cluster.network.recordsFrames = true;
+    cluster.network.conditions = selectNetworkConditions({ seed, without });
+    cluster.network.crossDcConditions = {
+      ...cluster.network.conditions,
+      delayMsMin: 40,
+      delayMsMax: 120,
+    };
+    clients.push(...startClients(cluster, options, history));
     const kinds = selectFaultKinds({ seed, without }, operator);
-    await runWithFaults(world, { seed, ms: seconds * 1_000, kinds, done, struck, script });
-    await healAndSettle(world, settleMs, (id) => operator.start(world, id));
-    if (!(await operator.finish(world))) wrongs.push("the ring did not stabilize");
+    await runWithFaults(cluster, { seed, ms: seconds * 1_000, kinds, faultLog, injected, script });
+    await healAndSettle(cluster, settleMs, (id) => operator.start(cluster, id));
+    if (!(await operator.finish(cluster))) violations.push("the ring did not stabilize");
     else {
-      const converged = await converge(world, keys);
+      const converged = await converge(cluster, keys);
       convergedMs = converged.tookMs;
-      const isApplied = (operation: string): boolean => world.watch.replies.isApplied(operation);
-      const found = checkHistory(history, converged.held, isApplied);
-      wrongs.push(
-        ...converged.wrongs,
-        ...found.filter((wrong) => !isBeyond || !dataLossPattern.test(wrong)),
+      const isApplied = (operation: string): boolean =>
+        cluster.monitor.replies.isApplied(operation);
+      const found = checkHistory(history, converged.replicas, isApplied);
+      violations.push(
+        ...converged.violations,
+        ...found.filter((violation) => !allowsDataLoss || !dataLossPattern.test(violation)),
       );
     }
   } catch (error) {
-    if (!(error instanceof EventLimit)) wrongs.push(formatError(error));
+    if (!(error instanceof EventLimit)) violations.push(formatError(error));
   }
-  wrongs.push(...world.watch.wrongs, ...clients.flatMap((client) => client.wrongs));
-  const story = [`SEED=${seed}`, ...done, describeRing(world)].join("\n");
-  return { world, history, clients, struck, isBeyond, convergedMs, story, wrongs };
+  violations.push(...cluster.monitor.violations, ...clients.flatMap((client) => client.violations));
+  const report = [`SEED=${seed}`, ...faultLog, describeRing(cluster)].join("\n");
+  return { cluster, history, clients, injected, allowsDataLoss, convergedMs, report, violations };
 }
 
 function createCluster({ seed, nodes }: RunOptions): SimCluster {
   const memtableBytes = memtableSizes[seed % memtableSizes.length] ?? 8 << 10;
   const disk = { diskMsMax: 5, memtableBytes, tickMs };
-  const more = { ...disk, ...(seed % 4 < 2 ? { cleanup: fastGc } : {}) };
+  const overrides = { ...disk, ...(seed % 4 < 2 ? { cleanup: fastGc } : {}) };
   if (nodes !== undefined || seed % 3 !== 0)
-    return new SimCluster({ seed, nodes: nodes ?? 5, ...more });
-  return new SimCluster({ seed, nodes: 6, dcOf: (id) => (id <= 3 ? "west" : "east"), ...more });
+    return new SimCluster({ seed, nodes: nodes ?? 5, ...overrides });
+  return new SimCluster({
+    seed,
+    nodes: 6,
+    dcOf: (id) => (id <= 3 ? "west" : "east"),
+    ...overrides,
+  });
 }
 
 /** Starts closed-loop clients that run until the fault phase ends. */
 function startClients(
-  world: SimCluster,
+  cluster: SimCluster,
   { seed, clients = clientsDefault, seconds = secondsDefault }: RunOptions,
   history: ObservedWrite[],
 ): readonly SimClient[] {
-  const until = world.timeline.now + seconds * 1_000;
+  const until = cluster.timeline.now + seconds * 1_000;
   return Array.from({ length: clients }, (_, i) => {
     const random = seededRandom(seed * 100 + i);
     const name = String.fromCharCode("u".charCodeAt(0) - i);
-    const client = new SimClient({ world, random, keys, history, name, deadlineMs: 600 });
+    const client = new SimClient({ cluster, random, keys, history, name, deadlineMs: 600 });
     const loop = async (): Promise<void> => {
-      while (world.timeline.now < until) {
+      while (cluster.timeline.now < until) {
         await client.step();
-        await world.pause(5 + random.below(pauseMsMax));
+        await cluster.pause(5 + random.below(pauseMsMax));
       }
     };
     void loop();

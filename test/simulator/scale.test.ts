@@ -16,33 +16,33 @@ const keys = Array.from({ length: 240 }, (_, i) => `key ${i}`);
 /** Size of a hedged read plus its reply with the full record. */
 const hedgeBytes = 167;
 
-async function startCluster(nodes: number, weather = healthyNetwork): Promise<SimCluster> {
-  const world = new SimCluster({ seed: 70 + nodes, nodes, weather, tickMs: 10 });
-  await world.start();
-  return world;
+async function startCluster(nodes: number, conditions = healthyNetwork): Promise<SimCluster> {
+  const cluster = new SimCluster({ seed: 70 + nodes, nodes, conditions, tickMs: 10 });
+  await cluster.start();
+  return cluster;
 }
 
 /** Writes and reads every key at its first owner, as a partition-aware client does. */
-async function putAndGetAll(world: SimCluster): Promise<void> {
+async function putAndGetAll(cluster: SimCluster): Promise<void> {
   for (const key of keys) {
-    const [first] = ownersOf(world, key) as [NodeId];
-    expect(await put(world, first, key, "value")).toMatchObject({ kind: "stored" });
-    expect((await get(world, first, key)).values).toEqual(["value"]);
+    const [first] = ownersOf(cluster, key) as [NodeId];
+    expect(await put(cluster, first, key, "value")).toMatchObject({ kind: "stored" });
+    expect((await get(cluster, first, key)).values).toEqual(["value"]);
   }
 }
 
 /** Store operations per request on the busiest node. */
-async function measurePeakLoad(world: SimCluster): Promise<number> {
-  const works = new Map<NodeId, number>();
-  world.beforeEffect = (node, effect) => {
+async function measurePeakLoad(cluster: SimCluster): Promise<number> {
+  const storeOperations = new Map<NodeId, number>();
+  cluster.beforeEffect = (node, effect) => {
     if (effect.kind !== "store") return;
     const { kind } = effect.work;
     if (kind === "read" || kind === "write" || kind === "merge") {
-      works.set(node, (works.get(node) ?? 0) + 1);
+      storeOperations.set(node, (storeOperations.get(node) ?? 0) + 1);
     }
   };
-  await putAndGetAll(world);
-  return Math.max(...works.values()) / (2 * keys.length);
+  await putAndGetAll(cluster);
+  return Math.max(...storeOperations.values()) / (2 * keys.length);
 }
 
 test("load per node falls in proportion to cluster size", async () => {
@@ -65,37 +65,37 @@ test("latency grows with quorum size and network delay", async () => {
 });
 
 /** Total request time with r = w = 1, 2 and 3. */
-async function msByQuorum(world: SimCluster): Promise<readonly number[]> {
+async function msByQuorum(cluster: SimCluster): Promise<readonly number[]> {
   const times: number[] = [];
   for (const quorum of [1, 2, 3]) {
-    const began = world.timeline.now;
+    const startedAt = cluster.timeline.now;
     for (const key of keys.slice(0, 60)) {
       const name = `${key} ${quorum}`;
-      const [first] = ownersOf(world, name) as [NodeId];
-      await put(world, first, name, "value", { w: quorum });
-      await get(world, first, name, quorum);
+      const [first] = ownersOf(cluster, name) as [NodeId];
+      await put(cluster, first, name, "value", { w: quorum });
+      await get(cluster, first, name, quorum);
     }
-    times.push(world.timeline.now - began);
+    times.push(cluster.timeline.now - startedAt);
   }
   return times;
 }
 
 test("partition-aware routing needs fewer messages than random routing", async () => {
   const measureMessages = async (
-    nodeFor: (world: SimCluster, key: string) => NodeId,
+    nodeFor: (cluster: SimCluster, key: string) => NodeId,
   ): Promise<number> => {
-    const world = await startCluster(6);
-    const before = requestMessages(world);
+    const cluster = await startCluster(6);
+    const before = requestMessages(cluster);
     for (const key of keys) {
-      const at = nodeFor(world, key);
-      await put(world, at, key, "value");
-      await get(world, at, key);
+      const at = nodeFor(cluster, key);
+      await put(cluster, at, key, "value");
+      await get(cluster, at, key);
     }
-    await world.run(1_000);
-    return (requestMessages(world) - before) / (2 * keys.length);
+    await cluster.run(1_000);
+    return (requestMessages(cluster) - before) / (2 * keys.length);
   };
   const random = seededRandom(5);
-  const aware = await measureMessages((world, key) => ownersOf(world, key)[0] as NodeId);
+  const aware = await measureMessages((cluster, key) => ownersOf(cluster, key)[0] as NodeId);
   const any = await measureMessages(() => 1 + random.below(6));
   expect(aware).toBeLessThan(0.9 * any);
 });
@@ -131,24 +131,24 @@ test("no node of ten takes over 1.5 times its share of a failed node's load", as
   const scale = new ScaleBenchmark({ nodes: 10, seed: 92, requests });
   await scale.start();
   const measureLoad = async (): Promise<ReadonlyMap<NodeId, number>> => {
-    scale.observer.works.clear();
+    scale.observer.storeOperations.clear();
     for (const kind of ["put", "get"] as const) await scale.sendRequests(kind);
-    return new Map(scale.observer.works);
+    return new Map(scale.observer.storeOperations);
   };
   const before = await measureLoad();
   const dead = 5;
-  scale.world.crash(dead);
-  await scale.world.run(5_000);
+  scale.cluster.crash(dead);
+  await scale.cluster.run(5_000);
   const after = await measureLoad();
   const lost = before.get(dead) ?? 0;
-  const fair = lost / scale.world.live.length;
-  const taken = scale.world.live.map((id) => (after.get(id) ?? 0) - (before.get(id) ?? 0));
+  const fair = lost / scale.cluster.live.length;
+  const taken = scale.cluster.live.map((id) => (after.get(id) ?? 0) - (before.get(id) ?? 0));
   expect(lost).toBeGreaterThan(500);
   expect(Math.max(...taken) / fair, taken.join()).toBeLessThan(1.5);
 });
 
 /** Counts the inter-node messages of puts and gets. */
-function requestMessages(world: SimCluster): number {
+function requestMessages(cluster: SimCluster): number {
   const kinds = ["read", "read-reply", "write", "write-reply", "forward", "forward-reply"] as const;
-  return kinds.reduce((sum, kind) => sum + (world.watch.messageCounts.get(kind) ?? 0), 0);
+  return kinds.reduce((sum, kind) => sum + (cluster.monitor.messageCounts.get(kind) ?? 0), 0);
 }

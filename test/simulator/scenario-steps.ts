@@ -19,20 +19,20 @@ export interface PutOptions {
 }
 
 export async function put(
-  world: SimCluster,
+  cluster: SimCluster,
   at: NodeId,
   key: string,
   value: string | undefined,
   { context, w, ttlMs = 0, strict = false }: PutOptions = {},
 ): Promise<Result | undefined> {
   operations += 1;
-  return world.runRequest(at, {
+  return cluster.runRequest(at, {
     kind: "put",
     key: keyFrom(key),
     context,
     value: value === undefined ? undefined : Buffer.from(value),
     ttlMs,
-    operation: { at: Math.floor(world.timeline.now), nonce: operations, retried: false },
+    operation: { at: Math.floor(cluster.timeline.now), nonce: operations, retried: false },
     w,
     strict,
     deadlineMs: 2_000,
@@ -56,8 +56,8 @@ export function putAttempt(value: string, retried: boolean): Command {
   };
 }
 
-export async function get(world: SimCluster, at: NodeId, key: string, r?: number) {
-  const result = await world.runRequest(at, {
+export async function get(cluster: SimCluster, at: NodeId, key: string, r?: number) {
+  const result = await cluster.runRequest(at, {
     kind: "get",
     key: keyFrom(key),
     r,
@@ -72,24 +72,28 @@ export async function get(world: SimCluster, at: NodeId, key: string, r?: number
 
 /** Asserts that all owners agree on each key, and returns the values. */
 export async function convergedValues(
-  world: SimCluster,
+  cluster: SimCluster,
   keys: readonly string[],
 ): Promise<Record<string, string[]>> {
   const values: Record<string, string[]> = {};
-  for (const [key, copies] of await readReplicas(world, keys)) {
+  for (const [key, copies] of await readReplicas(cluster, keys)) {
     expect(new Set(copies.map(({ versions }) => versions)).size, `${key} differs`).toBe(1);
     values[key] = [...(copies[0]?.values ?? [])].sort();
   }
   return values;
 }
 
-export function ownersOf(world: SimCluster, key: string): readonly NodeId[] {
-  const ring = new Ring(world.ring, 0);
+export function ownersOf(cluster: SimCluster, key: string): readonly NodeId[] {
+  const ring = new Ring(cluster.ring, 0);
   return ring.owners(ring.partitionOf(keyFrom(key)));
 }
 
-export async function dropHints(world: SimCluster, holder: NodeId, target: NodeId): Promise<void> {
-  const store = world.storeOf(holder);
+export async function dropHints(
+  cluster: SimCluster,
+  holder: NodeId,
+  target: NodeId,
+): Promise<void> {
+  const store = cluster.storeOf(holder);
   for (;;) {
     let isLast: boolean | undefined;
     store.run({ kind: "read-hints", target, bytes: 1 << 20 }, (outcome) => {
@@ -105,7 +109,7 @@ export async function dropHints(world: SimCluster, holder: NodeId, target: NodeI
         });
       }
     });
-    await world.timeline.runUntil(world.timeline.now + 10_000, () => isLast !== undefined);
+    await cluster.timeline.runUntil(cluster.timeline.now + 10_000, () => isLast !== undefined);
     if (isLast === undefined) throw new Error("timed out while dropping hints");
     if (isLast) return;
   }

@@ -25,13 +25,13 @@ const seed = Number(process.env["SEED"] ?? 1);
 const keys = ["a", "b", "c"];
 const clusterId = "5eed".repeat(8);
 const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
-const about = { strict: false, deadlineMs: 600, trace: false };
+const common = { strict: false, deadlineMs: 600, trace: false };
 
 /** Sends each request to a random node, because reads from one node are trivially monotonic. */
-function createSimBucket(world: SimCluster, random: Random): Bucket {
+function createSimBucket(cluster: SimCluster, random: Random): Bucket {
   const send = async (command: Command): Promise<Result & { context: CausalContext }> => {
-    const node = world.serving[random.below(Math.max(1, world.serving.length))] ?? 1;
-    const result = await world.request(node, command);
+    const node = cluster.serving[random.below(Math.max(1, cluster.serving.length))] ?? 1;
+    const result = await cluster.request(node, command);
     if (result?.kind === "found" || result?.kind === "stored") return result;
     throw new ClusterError("READ_TIMEOUT", result === undefined ? "no answer" : result.kind);
   };
@@ -41,19 +41,19 @@ function createSimBucket(world: SimCluster, random: Random): Bucket {
     const key = keyFrom(name);
     const seen = context === undefined ? undefined : decodeUnverifiedContext(context.bytes);
     const operation = {
-      at: Math.floor(world.timeline.now),
+      at: Math.floor(cluster.timeline.now),
       nonce: random.below(2 ** 32),
       retried: false,
     };
-    const more = { value, context: seen, operation, ttlMs: 0, w: 2, ...about };
-    const stored = await send({ kind: "put", key, ...more });
+    const overrides = { value, context: seen, operation, ttlMs: 0, w: 2, ...common };
+    const stored = await send({ kind: "put", key, ...overrides });
     return { context: sign(key, stored.context), acks: 2 };
   };
   const unsupported = (): never => expect.unreachable("not used in this test");
   return {
     get: async (name, options) => {
       const key = keyFrom(textOf(name as Uint8Array));
-      const found = await send({ kind: "get", key, r: options?.r ?? 1, ...about });
+      const found = await send({ kind: "get", key, r: options?.r ?? 1, ...common });
       const values = found.kind === "found" ? [...found.values] : [];
       return { values, context: sign(key, found.context) } as unknown as Found;
     },
@@ -69,15 +69,15 @@ function createSimBucket(world: SimCluster, random: Random): Bucket {
 /** Runs one session and checks each result against the earlier ones. */
 class SessionClient {
   readonly counts = { read: 0, wrote: 0, refused: 0, failed: 0 };
-  readonly wrongs: string[] = [];
+  readonly violations: string[] = [];
   readonly #session: ClusterSession;
   readonly #random: Random;
   readonly #name: string;
   readonly #last = new Map<string, { context: CausalContext; values: readonly string[] }>();
   readonly #superseded = new Set<string>();
 
-  constructor(world: SimCluster, name: string, random: Random) {
-    const bucket = createSimBucket(world, random);
+  constructor(cluster: SimCluster, name: string, random: Random) {
+    const bucket = createSimBucket(cluster, random);
     this.#session = new ClusterSession({ bucket, timeoutMs: 5_000, n: () => 3 });
     this.#random = random;
     this.#name = name;
@@ -107,12 +107,12 @@ class SessionClient {
   ): void {
     const last = this.#last.get(key);
     if (last !== undefined && !includesContext(context, last.context)) {
-      this.wrongs.push(`${this.#name} received an older context for ${key}`);
+      this.violations.push(`${this.#name} received an older context for ${key}`);
     }
     this.#last.set(key, { context, values: values ?? last?.values ?? [] });
     if (values === undefined) return;
     for (const value of values) {
-      if (this.#superseded.has(value)) this.wrongs.push(`${this.#name} sees ${value} again`);
+      if (this.#superseded.has(value)) this.violations.push(`${this.#name} sees ${value} again`);
     }
     for (const value of last?.values ?? [])
       if (!values.includes(value)) this.#superseded.add(value);
@@ -121,17 +121,17 @@ class SessionClient {
 
 test.each([seed, seed + 1])("session reads are monotonic, seed %i", async (runSeed) => {
   const cleanup = { intervalMs: 1e9 };
-  const world = new SimCluster({ seed: runSeed, nodes: 5, w: 2, r: 1, diskMsMax: 3, cleanup });
-  await world.start();
-  world.network.weather = lossyNetwork;
-  const until = world.timeline.now + 12_000;
+  const cluster = new SimCluster({ seed: runSeed, nodes: 5, w: 2, r: 1, diskMsMax: 3, cleanup });
+  await cluster.start();
+  cluster.network.conditions = lossyNetwork;
+  const until = cluster.timeline.now + 12_000;
   const clients = ["u", "v", "w", "x"].map((name, i) => {
     const random = seededRandom(runSeed * 17 + i);
-    const client = new SessionClient(world, name, random);
+    const client = new SessionClient(cluster, name, random);
     const loop = async (): Promise<void> => {
-      while (world.timeline.now < until) {
+      while (cluster.timeline.now < until) {
         await client.step();
-        await world.pause(5 + random.below(30));
+        await cluster.pause(5 + random.below(30));
       }
     };
     void loop();
@@ -139,16 +139,19 @@ test.each([seed, seed + 1])("session reads are monotonic, seed %i", async (runSe
   });
   const operator = new Operator();
   const kinds = [crashes(operator, 3), blackouts(operator), networkPartitions, freezes];
-  const done = await runWithFaults(world, { seed: runSeed, ms: 12_000, kinds });
+  const faultLog = await runWithFaults(cluster, { seed: runSeed, ms: 12_000, kinds });
   const allCounts = clients.map(({ counts }) => counts);
-  const story = [`SEED=${runSeed}`, ...done, JSON.stringify(allCounts)].join("\n");
-  expect([...world.watch.wrongs, ...clients.flatMap(({ wrongs }) => wrongs)], story).toEqual([]);
+  const report = [`SEED=${runSeed}`, ...faultLog, JSON.stringify(allCounts)].join("\n");
+  expect(
+    [...cluster.monitor.violations, ...clients.flatMap(({ violations }) => violations)],
+    report,
+  ).toEqual([]);
   expect(
     allCounts.reduce((sum, { read }) => sum + read, 0),
-    story,
+    report,
   ).toBeGreaterThan(50);
   expect(
     allCounts.reduce((sum, { wrote }) => sum + wrote, 0),
-    story,
+    report,
   ).toBeGreaterThan(20);
 });

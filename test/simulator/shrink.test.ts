@@ -10,11 +10,11 @@ const all = Array.from({ length: 40 }, (_, i) => `${i % 2 === 0 ? "crash" : "cut
 function failsWith(needed: readonly string[], nodesMin: number) {
   return async (options: RunOptions): Promise<Trial> => {
     const { script = all, without = [], nodes = 5 } = options;
-    const struck = script.filter((name) => !without.includes(name.replace(/ \d+$/, "")));
-    const isBroken = needed.every((name) => struck.includes(name)) && nodes >= nodesMin;
+    const injected = script.filter((name) => !without.includes(name.replace(/ \d+$/, "")));
+    const isBroken = needed.every((name) => injected.includes(name)) && nodes >= nodesMin;
     return {
-      struck,
-      wrongs: isBroken ? [`b: y.${struck.length} was acknowledged, and is lost`] : [],
+      injected,
+      violations: isBroken ? [`b: y.${injected.length} was acknowledged but lost`] : [],
     };
   };
 }
@@ -30,7 +30,7 @@ test("shrinking removes unneeded fault kinds, nodes, clients, time and faults", 
     script: ["crash 4", "crash 30"],
     without: ["cut", "echo", "repeat", "loss", "latency"],
   });
-  expect(shrunk?.wrongs).toHaveLength(1);
+  expect(shrunk?.violations).toHaveLength(1);
 });
 
 test("shrinking keeps faults that fail only in combination", async () => {
@@ -41,12 +41,12 @@ test("shrinking keeps faults that fail only in combination", async () => {
 
 test("shrinking ignores different failures and passing runs", async () => {
   const run = async ({ nodes = 5 }: RunOptions): Promise<Trial> => ({
-    struck: [],
-    wrongs: [nodes === 5 ? "a: x.1 was read and never written" : "the ring did not stabilize"],
+    injected: [],
+    violations: [nodes === 5 ? "a: x.1 was read and never written" : "the ring did not stabilize"],
   });
   const shrunk = await shrink({ seed: 1 }, { run, runsMax: 50 });
   expect(shrunk?.options.nodes).toBeUndefined();
-  const passing = async (): Promise<Trial> => ({ struck: [], wrongs: [] });
+  const passing = async (): Promise<Trial> => ({ injected: [], violations: [] });
   expect(await shrink({ seed: 1 }, { run: passing, runsMax: 50 })).toBeUndefined();
 });
 

@@ -5,8 +5,8 @@
 import type { RunOptions } from "./run.ts";
 
 export interface Trial {
-  readonly wrongs: readonly string[];
-  readonly struck: readonly string[];
+  readonly violations: readonly string[];
+  readonly injected: readonly string[];
 }
 
 export interface ShrinkDeps {
@@ -17,7 +17,7 @@ export interface ShrinkDeps {
 
 export interface ShrinkResult {
   readonly options: RunOptions;
-  readonly wrongs: readonly string[];
+  readonly violations: readonly string[];
   readonly runs: number;
 }
 
@@ -28,33 +28,33 @@ export async function shrink(
   deps: ShrinkDeps,
 ): Promise<ShrinkResult | undefined> {
   const first = await deps.run(start);
-  if (first.wrongs.length === 0) return undefined;
+  if (first.violations.length === 0) return undefined;
   const shrinker = new Shrinker(start, first, deps);
   await shrinker.shrinkConfiguration();
-  await shrinker.script();
+  await shrinker.shrinkScript();
   return shrinker.result;
 }
 
 class Shrinker {
-  readonly #parts: ShrinkDeps;
+  readonly #deps: ShrinkDeps;
   readonly #signatures: ReadonlySet<string>;
   #best: RunOptions;
   #trial: Trial;
   #runs = 1;
 
   constructor(start: RunOptions, first: Trial, deps: ShrinkDeps) {
-    this.#parts = deps;
+    this.#deps = deps;
     this.#best = start;
     this.#trial = first;
-    this.#signatures = new Set(first.wrongs.map(failureSignature));
+    this.#signatures = new Set(first.violations.map(failureSignature));
   }
 
   get result(): ShrinkResult {
-    return { options: this.#best, wrongs: this.#trial.wrongs, runs: this.#runs };
+    return { options: this.#best, violations: this.#trial.violations, runs: this.#runs };
   }
 
   async shrinkConfiguration(): Promise<void> {
-    for (const kind of new Set(this.#trial.struck.map(kindOf))) {
+    for (const kind of new Set(this.#trial.injected.map(kindOf))) {
       await this.#try({ without: [...(this.#best.without ?? []), kind] });
     }
     for (const frameFault of ["echo", "repeat", "loss", "latency"]) {
@@ -69,8 +69,8 @@ class Shrinker {
   }
 
   /** Removes halves of the script, then quarters and so on, until no fault can be removed. */
-  async script(): Promise<void> {
-    if (!(await this.#try({ script: this.#trial.struck }))) return;
+  async shrinkScript(): Promise<void> {
+    if (!(await this.#try({ script: this.#trial.injected }))) return;
     for (let chunks = 2; ; ) {
       const script = this.#best.script ?? [];
       if (script.length === 0) return;
@@ -88,12 +88,14 @@ class Shrinker {
   }
 
   async #try(change: Partial<RunOptions>): Promise<boolean> {
-    if (this.#runs >= this.#parts.runsMax) return false;
+    if (this.#runs >= this.#deps.runsMax) return false;
     const options = { ...this.#best, ...change };
     this.#runs += 1;
-    const trial = await this.#parts.run(options);
-    const fails = trial.wrongs.some((wrong) => this.#signatures.has(failureSignature(wrong)));
-    this.#parts.log?.(`${fails ? "fails" : "passes"} with ${JSON.stringify(change)}`);
+    const trial = await this.#deps.run(options);
+    const fails = trial.violations.some((violation) =>
+      this.#signatures.has(failureSignature(violation)),
+    );
+    this.#deps.log?.(`${fails ? "fails" : "passes"} with ${JSON.stringify(change)}`);
     if (!fails) return false;
     this.#best = options;
     this.#trial = trial;
@@ -106,8 +108,8 @@ function kindOf(fault: string): string {
 }
 
 /** Strips keys, values and numbers from a violation, so that failures compare across runs. */
-function failureSignature(wrong: string): string {
-  const [line = ""] = wrong.split("\n");
+function failureSignature(violation: string): string {
+  const [line = ""] = violation.split("\n");
   return line
     .replace(/\b[a-z]\.\d+\b|\d+/g, "#")
     .replace(/^[a-z]: /, "key: ")

@@ -12,12 +12,12 @@ describe("invariants hold under random network, process, disk and membership fau
 });
 
 async function checkSeed(seed: number): Promise<void> {
-  const { wrongs, story, history, world } = await runSeed({ seed });
-  const why = `${reproCommand({ seed })}\n${story}`;
-  expect(wrongs, why).toEqual([]);
+  const { violations, report, history, cluster } = await runSeed({ seed });
+  const why = `${reproCommand({ seed })}\n${report}`;
+  expect(violations, why).toEqual([]);
   expect(history.filter(({ outcome }) => outcome === "acked").length, why).toBeGreaterThan(20);
   if (seed % 10 !== 0) return;
   const again = await runSeed({ seed });
-  expect(again.world.trace.digest(), why).toBe(world.trace.digest());
+  expect(again.cluster.trace.digest(), why).toBe(cluster.trace.digest());
   expect(again.history, why).toEqual(history);
 }

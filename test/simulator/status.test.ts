@@ -6,13 +6,13 @@ import type { Status } from "../../src/index.ts";
 import { SimCluster } from "./cluster.ts";
 
 test("status reports rootsAgree once each partition has matched in some poll", async () => {
-  const world = new SimCluster({ seed: 7, nodes: 3 });
-  await world.start();
+  const cluster = new SimCluster({ seed: 7, nodes: 3 });
+  await cluster.start();
   let operations = 0;
   /** Starts a write without waiting for it, so that replicas differ during each poll. */
   const write = (): void => {
     operations += 1;
-    void world.runRequest(1, {
+    void cluster.runRequest(1, {
       kind: "put",
       key: keyOf("", Buffer.from(`key ${operations}`)),
       context: undefined,
@@ -20,14 +20,14 @@ test("status reports rootsAgree once each partition has matched in some poll", a
       ttlMs: undefined,
       w: undefined,
       strict: false,
-      operation: { at: Math.floor(world.timeline.now), nonce: operations, retried: false },
+      operation: { at: Math.floor(cluster.timeline.now), nonce: operations, retried: false },
       deadlineMs: 2_000,
       trace: false,
     });
   };
   const poll = async (earlier: object): Promise<Status> => {
     for (let i = 0; i < 8; i++) write();
-    return (await world.admin(1, "status", earlier)) as Status;
+    return (await cluster.admin(1, "status", earlier)) as Status;
   };
   let polls = 0;
   let found = await poll({});

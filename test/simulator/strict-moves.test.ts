@@ -12,19 +12,19 @@ const partitions = 16;
 const strict = { strict: true, w: 2 };
 
 /** Returns the values, or the error code. */
-async function strictGet(world: SimCluster, node: NodeId, key: string) {
+async function strictGet(cluster: SimCluster, node: NodeId, key: string) {
   const options = { r: 2, strict: true, deadlineMs: 2_000, trace: false };
-  const result = await world.runRequest(node, { kind: "get", key: keyFrom(key), ...options });
+  const result = await cluster.runRequest(node, { kind: "get", key: keyFrom(key), ...options });
   if (result?.kind === "found") return result.values.map(textOf).sort();
   return result?.kind === "failed" ? result.code : undefined;
 }
 
 /** Drops the messages that match. Returns a function that removes the filter. */
 function dropMessages(
-  world: SimCluster,
+  cluster: SimCluster,
   matches: (kind: string, to: NodeId) => boolean,
 ): () => void {
-  const { network } = world;
+  const { network } = cluster;
   const send = network.send.bind(network);
   network.send = (from, to, bytes, deliver) => {
     const frame = decodeFrame(bytes, protocolVersionMax);
@@ -37,132 +37,134 @@ function dropMessages(
 }
 
 test.each([
-  ["a join", 6, (world: SimCluster) => world.join(1)],
-  ["a leave", 6, (world: SimCluster) => world.admin(1, "leave", { node: 4 })],
-  ["a join in one of two data centres", 9, (world: SimCluster) => world.join(1, { dc: "dc2" })],
+  ["a join", 6, (cluster: SimCluster) => cluster.join(1)],
+  ["a leave", 6, (cluster: SimCluster) => cluster.admin(1, "leave", { node: 4 })],
+  ["a join in one of two data centres", 9, (cluster: SimCluster) => cluster.join(1, { dc: "dc2" })],
 ])("old owners isolated at the end of %s fail strict reads", async (_, nodes, change) => {
-  const world = new SimCluster({
+  const cluster = new SimCluster({
     seed: 1,
     nodes,
     partitions,
     dcOf: (id) => (id > 6 ? "dc2" : "dc1"),
   });
-  await world.start();
+  await cluster.start();
   let move: OwnerSwitch | undefined;
-  world.beforeEffect = (node, effect) => {
+  cluster.beforeEffect = (node, effect) => {
     if (move !== undefined) return;
-    [move] = switchesIn(world, node, effect);
-    if (move !== undefined) isolateGroup(world, [move.outgoing, move.staying]);
+    [move] = switchesIn(cluster, node, effect);
+    if (move !== undefined) isolateGroup(cluster, [move.outgoing, move.staying]);
   };
-  await change(world);
-  await world.runUntil(() => move !== undefined);
+  await change(cluster);
+  await cluster.runUntil(() => move !== undefined);
   assert(move !== undefined);
   const { key, incoming, outgoing } = move;
-  await world.run(200);
-  expect(await put(world, incoming, key, "new", strict)).toMatchObject({ kind: "stored" });
-  expect(await strictGet(world, outgoing, key)).toBeOneOf(["READ_TIMEOUT", "QUORUM_UNAVAILABLE"]);
-  await world.run(20_000);
-  expect(await strictGet(world, outgoing, key)).toBe("QUORUM_UNAVAILABLE");
-  expect((await get(world, outgoing, key)).values).toEqual([]);
-  world.network.heal();
-  await world.run(10_000);
-  expect(await strictGet(world, move.staying, key)).toEqual(["new"]);
-  expect(world.watch.replies.checksStrictReads).toBe(true);
-  expect(world.watch.wrongs).toEqual([]);
+  await cluster.run(200);
+  expect(await put(cluster, incoming, key, "new", strict)).toMatchObject({ kind: "stored" });
+  expect(await strictGet(cluster, outgoing, key)).toBeOneOf(["READ_TIMEOUT", "QUORUM_UNAVAILABLE"]);
+  await cluster.run(20_000);
+  expect(await strictGet(cluster, outgoing, key)).toBe("QUORUM_UNAVAILABLE");
+  expect((await get(cluster, outgoing, key)).values).toEqual([]);
+  cluster.network.heal();
+  await cluster.run(10_000);
+  expect(await strictGet(cluster, move.staying, key)).toEqual(["new"]);
+  expect(cluster.monitor.replies.checksStrictReads).toBe(true);
+  expect(cluster.monitor.violations).toEqual([]);
 });
 
 describe("a coordinator that missed the whole move", () => {
   /** Moves a partition away from node 2, then connects node 2 to one remaining owner only. */
   async function missMove() {
-    const world = new SimCluster({ seed: 2, nodes: 6, partitions });
-    await world.start();
-    const before = world.ring;
-    const allowRing = dropMessages(world, (kind, to) => kind === "ring" && to === 2);
-    world.network.partition([2], [1, 3, 4, 5, 6, 7]);
-    await world.join(1);
-    expect(await world.pollUntil(() => world.ring.moves.length === 0, 120_000)).toBe(true);
+    const cluster = new SimCluster({ seed: 2, nodes: 6, partitions });
+    await cluster.start();
+    const before = cluster.ring;
+    const allowRing = dropMessages(cluster, (kind, to) => kind === "ring" && to === 2);
+    cluster.network.partition([2], [1, 3, 4, 5, 6, 7]);
+    await cluster.join(1);
+    expect(await cluster.pollUntil(() => cluster.ring.moves.length === 0, 120_000)).toBe(true);
     const partition = before.owners.findIndex(
-      (row, i) => row.includes(2) && !world.ring.owners[i]?.includes(2),
+      (row, i) => row.includes(2) && !cluster.ring.owners[i]?.includes(2),
     );
     assert(partition >= 0);
     const key = keyIn(partition, partitions);
-    world.network.heal();
-    await world.run(10_000);
-    expect(world.ringOf(2).epoch).toBe(before.epoch);
-    const staying = ownersOf(world, key).find((node) => node !== 7);
+    cluster.network.heal();
+    await cluster.run(10_000);
+    expect(cluster.ringOf(2).epoch).toBe(before.epoch);
+    const staying = ownersOf(cluster, key).find((node) => node !== 7);
     assert(staying !== undefined);
-    isolateGroup(world, [2, staying]);
-    return { world, key, allowRing };
+    isolateGroup(cluster, [2, staying]);
+    return { cluster, key, allowRing };
   }
 
   test("does not answer a strict read from the old owners", async () => {
-    const { world, key } = await missMove();
-    expect(await put(world, 7, key, "new", strict)).toMatchObject({ kind: "stored" });
-    expect(await strictGet(world, 2, key)).toBe("READ_TIMEOUT");
+    const { cluster, key } = await missMove();
+    expect(await put(cluster, 7, key, "new", strict)).toMatchObject({ kind: "stored" });
+    expect(await strictGet(cluster, 2, key)).toBe("READ_TIMEOUT");
   });
 
   test("discards the old owners' replies when it learns the ring during a read", async () => {
-    const { world, key, allowRing } = await missMove();
-    await put(world, 7, key, "new", strict);
+    const { cluster, key, allowRing } = await missMove();
+    await put(cluster, 7, key, "new", strict);
     allowRing();
-    expect(await strictGet(world, 2, key)).toBeOneOf(["READ_TIMEOUT", "QUORUM_UNAVAILABLE"]);
+    expect(await strictGet(cluster, 2, key)).toBeOneOf(["READ_TIMEOUT", "QUORUM_UNAVAILABLE"]);
   });
 
   test.each([false, true])(
     "fails a strict write to the old owners (learns the ring: %s)",
     async (learns) => {
-      const { world, key, allowRing } = await missMove();
-      expect(await put(world, 2, key, "sloppy")).toMatchObject({ kind: "stored" });
+      const { cluster, key, allowRing } = await missMove();
+      expect(await put(cluster, 2, key, "sloppy")).toMatchObject({ kind: "stored" });
       if (learns) allowRing();
-      const result = await put(world, 2, key, "new", strict);
+      const result = await put(cluster, 2, key, "new", strict);
       expect(result).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
     },
   );
 
   test("fetches the ring and completes a strict read at the new owners", async () => {
-    const { world, key, allowRing } = await missMove();
-    await put(world, 7, key, "new", strict);
+    const { cluster, key, allowRing } = await missMove();
+    await put(cluster, 7, key, "new", strict);
     allowRing();
-    world.network.heal();
-    expect(await strictGet(world, 2, key)).toEqual(["new"]);
+    cluster.network.heal();
+    expect(await strictGet(cluster, 2, key)).toEqual(["new"]);
   });
 
   test("fetches the ring and sends a strict write to the new owner", async () => {
-    const { world, key, allowRing } = await missMove();
+    const { cluster, key, allowRing } = await missMove();
     allowRing();
-    world.network.heal();
-    const result = await put(world, 2, key, "new", { strict: true, w: 3 });
+    cluster.network.heal();
+    const result = await put(cluster, 2, key, "new", { strict: true, w: 3 });
     expect(result).toMatchObject({ kind: "stored", acks: 4 });
   });
 });
 
 test("a rebuilding owner with an old version does not complete a strict read quorum", async () => {
-  const world = new SimCluster({ seed: 3, nodes: 7, partitions });
-  await world.start();
-  const [lost, fresh, stale] = ownersOf(world, "a");
+  const cluster = new SimCluster({ seed: 3, nodes: 7, partitions });
+  await cluster.start();
+  const [lost, fresh, stale] = ownersOf(cluster, "a");
   assert(lost !== undefined && fresh !== undefined && stale !== undefined);
-  await put(world, lost, "a", "old", { w: 3 });
-  isolateGroup(world, [lost, fresh]);
-  expect(await put(world, lost, "a", "new", strict)).toMatchObject({ kind: "stored" });
-  world.destroy(lost);
-  await world.admin(stale, "remove", { node: lost });
-  await world.run(20_000);
-  expect(await strictGet(world, stale, "a")).toBe("QUORUM_UNAVAILABLE");
-  world.network.heal();
-  await world.run(10_000);
-  expect(await strictGet(world, stale, "a")).toEqual(["new", "old"]);
+  await put(cluster, lost, "a", "old", { w: 3 });
+  isolateGroup(cluster, [lost, fresh]);
+  expect(await put(cluster, lost, "a", "new", strict)).toMatchObject({ kind: "stored" });
+  cluster.destroy(lost);
+  await cluster.admin(stale, "remove", { node: lost });
+  await cluster.run(20_000);
+  expect(await strictGet(cluster, stale, "a")).toBe("QUORUM_UNAVAILABLE");
+  cluster.network.heal();
+  await cluster.run(10_000);
+  expect(await strictGet(cluster, stale, "a")).toEqual(["new", "old"]);
 });
 
 test("no strict request fails during a join and a leave on a healthy network", async () => {
-  const world = new SimCluster({ seed: 4, nodes: 5, partitions });
-  await world.start();
+  const cluster = new SimCluster({ seed: 4, nodes: 5, partitions });
+  await cluster.start();
   let count = 0;
-  for (const change of [() => world.join(1), () => world.admin(1, "leave", { node: 5 })]) {
+  for (const change of [() => cluster.join(1), () => cluster.admin(1, "leave", { node: 5 })]) {
     await change();
-    while (!world.isAtRest) {
+    while (!cluster.isStable) {
       const key = `key ${count++}`;
-      expect(await put(world, 1 + (count % 4), key, "v", strict)).toMatchObject({ kind: "stored" });
-      expect(await strictGet(world, 1 + (count % 3), key)).toEqual(["v"]);
+      expect(await put(cluster, 1 + (count % 4), key, "v", strict)).toMatchObject({
+        kind: "stored",
+      });
+      expect(await strictGet(cluster, 1 + (count % 3), key)).toEqual(["v"]);
     }
   }
   expect(count).toBeGreaterThan(100);

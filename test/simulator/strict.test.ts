@@ -18,24 +18,24 @@ import { checkQuiescence } from "./quiescence.ts";
 import { keyFrom } from "./workload.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
-const about = { strict: true, deadlineMs: 600, trace: false };
+const common = { strict: true, deadlineMs: 600, trace: false };
 
 async function readAndMaybeWrite(
-  world: SimCluster,
+  cluster: SimCluster,
   random: Random,
   name: string,
 ): Promise<"read" | "wrote" | "no"> {
-  const node = world.serving[random.below(Math.max(1, world.serving.length))] ?? 1;
+  const node = cluster.serving[random.below(Math.max(1, cluster.serving.length))] ?? 1;
   const key = keyFrom(`key ${random.below(4)}`);
-  const found = await world.request(node, { kind: "get", key, r: 2, ...about });
+  const found = await cluster.request(node, { kind: "get", key, r: 2, ...common });
   if (found?.kind !== "found") return "no";
   if (random.below(2) === 0) return "read";
-  const at = Math.floor(world.timeline.now);
+  const at = Math.floor(cluster.timeline.now);
   const operation = { at, nonce: random.below(2 ** 32), retried: false };
   const { context } = found;
   const value = Buffer.from(name);
-  const more = { context, value, operation, ttlMs: 0, w: 2, ...about };
-  const stored = await world.request(node, { kind: "put", key, ...more });
+  const overrides = { context, value, operation, ttlMs: 0, w: 2, ...common };
+  const stored = await cluster.request(node, { kind: "put", key, ...overrides });
   return stored?.kind === "stored" ? "wrote" : "no";
 }
 
@@ -43,33 +43,33 @@ async function readAndMaybeWrite(
 async function startWorkload(runSeed: number) {
   // Disable tombstone GC. It strips dots from contexts, which would look like missed writes.
   const cleanup = { intervalMs: 1e9 };
-  const world = new SimCluster({ seed: runSeed, nodes: 5, diskMsMax: 3, cleanup });
-  await world.start();
-  world.network.weather = lossyNetwork;
+  const cluster = new SimCluster({ seed: runSeed, nodes: 5, diskMsMax: 3, cleanup });
+  await cluster.start();
+  cluster.network.conditions = lossyNetwork;
   const counts = { read: 0, wrote: 0, no: 0 };
-  const until = world.timeline.now + 20_000;
+  const until = cluster.timeline.now + 20_000;
   for (const name of ["u", "v", "w", "x"]) {
     const random = seededRandom(runSeed * 31 + name.charCodeAt(0));
     const loop = async (): Promise<void> => {
-      for (let i = 0; world.timeline.now < until; i++) {
-        counts[await readAndMaybeWrite(world, random, `${name}.${i}`)] += 1;
-        await world.pause(5 + random.below(30));
+      for (let i = 0; cluster.timeline.now < until; i++) {
+        counts[await readAndMaybeWrite(cluster, random, `${name}.${i}`)] += 1;
+        await cluster.pause(5 + random.below(30));
       }
     };
     void loop();
   }
-  return { world, counts };
+  return { cluster, counts };
 }
 
 test.each([seed, seed + 1])("strict reads see strict writes, seed %i", async (runSeed) => {
-  const { world, counts } = await startWorkload(runSeed);
+  const { cluster, counts } = await startWorkload(runSeed);
   const operator = new Operator();
   const kinds = [crashes(operator, 3), blackouts(operator), networkPartitions, freezes];
-  const done = await runWithFaults(world, { seed: runSeed, ms: 20_000, kinds });
-  await healAndSettle(world, 60_000);
-  expect(world.watch.wrongs, [`SEED=${runSeed}`, ...done].join("\n")).toEqual([]);
-  expect(world.watch.replies.checksStrictReads).toBe(true);
-  expect(await checkQuiescence(world)).toEqual([]);
+  const faultLog = await runWithFaults(cluster, { seed: runSeed, ms: 20_000, kinds });
+  await healAndSettle(cluster, 60_000);
+  expect(cluster.monitor.violations, [`SEED=${runSeed}`, ...faultLog].join("\n")).toEqual([]);
+  expect(cluster.monitor.replies.checksStrictReads).toBe(true);
+  expect(await checkQuiescence(cluster)).toEqual([]);
   expect(counts.read, JSON.stringify(counts)).toBeGreaterThan(50);
   expect(counts.wrote).toBeGreaterThan(50);
 });
@@ -82,15 +82,15 @@ const seeds = Array.from(
 test.each(seeds)(
   "strict reads see strict writes while partitions move, seed %i",
   async (runSeed) => {
-    const { world, counts } = await startWorkload(runSeed);
+    const { cluster, counts } = await startWorkload(runSeed);
     const operator = new Operator();
     const changes = new MembershipFaults(operator).kinds.filter(({ name }) => name !== "lose");
     // Other faults delay moves, so only half of the seeds have them.
     const others = runSeed % 2 === 0 ? [crashes(operator, 3), networkPartitions] : [];
     const kinds = [...changes, moveCuts(), ...others];
-    const done = await runWithFaults(world, { seed: runSeed, ms: 30_000, kinds });
-    expect(world.watch.wrongs, [`SEED=${runSeed}`, ...done].join("\n")).toEqual([]);
-    expect(world.watch.replies.checksStrictReads).toBe(true);
+    const faultLog = await runWithFaults(cluster, { seed: runSeed, ms: 30_000, kinds });
+    expect(cluster.monitor.violations, [`SEED=${runSeed}`, ...faultLog].join("\n")).toEqual([]);
+    expect(cluster.monitor.replies.checksStrictReads).toBe(true);
     expect(counts.wrote).toBeGreaterThan(10);
   },
 );

@@ -24,17 +24,17 @@ test("a corrupt block is repaired or reported, and never replicated or returned"
   const faults = sampleFaults(sweep.faults);
   const kinds = new Set(sweep.faults.map(({ path }) => path.replace(/^.*[/.-]|\d+/g, "")));
   expect([...kinds].sort()).toEqual(["CURRENT", "", "log", "sst"].sort());
-  const wrongs: string[] = [];
+  const violations: string[] = [];
   let [refused, reported] = [0, 0];
   for (const fault of faults) {
     const result = await sweep.checkFault(fault);
-    wrongs.push(...result.wrongs);
+    violations.push(...result.violations);
     if (result.isRefused) refused += 1;
     else if (result.isReported) reported += 1;
   }
   const counts = `${faults.length} faults in blocks of ${blockBytes} bytes`;
   process.stdout.write(`${counts}: ${refused} refused, ${reported} served and reported\n`);
-  expect(wrongs, `SEED=${seed}`).toEqual([]);
+  expect(violations, `SEED=${seed}`).toEqual([]);
   expect(refused).toBeGreaterThan(0);
   expect(reported).toBeGreaterThan(0);
 }, 3_600_000);

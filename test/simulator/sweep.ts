@@ -36,25 +36,25 @@ export interface SweepResult {
   readonly isRefused: boolean;
   /** The node started and marked a replica as rebuilding. */
   readonly isReported: boolean;
-  readonly wrongs: readonly string[];
+  readonly violations: readonly string[];
 }
 
 export class CorruptionSweep {
-  readonly #world: SimCluster;
+  readonly #cluster: SimCluster;
   readonly #images = new Map<NodeId, HostImage>();
   /** The latest value of each key, or "" if it is deleted. */
   readonly #expected = new Map<string, string>();
   readonly #allValues = new Map<string, readonly string[]>();
 
   static async prepare(seed: number): Promise<CorruptionSweep> {
-    const world = new SimCluster({ seed, nodes: 3, partitions: 8 });
-    const sweep = new CorruptionSweep(world);
+    const cluster = new SimCluster({ seed, nodes: 3, partitions: 8 });
+    const sweep = new CorruptionSweep(cluster);
     await sweep.#populate();
     return sweep;
   }
 
-  private constructor(world: SimCluster) {
-    this.#world = world;
+  private constructor(cluster: SimCluster) {
+    this.#cluster = cluster;
   }
 
   /** Every combination of a block of the victim and a kind of corruption. */
@@ -71,60 +71,63 @@ export class CorruptionSweep {
 
   /** Applies the fault, starts all nodes and checks their replies and stored data. */
   async checkFault(fault: BlockFault): Promise<SweepResult> {
-    const world = this.#world;
+    const cluster = this.#cluster;
     const name = `${fault.kind} of block ${fault.block} of ${fault.path}`;
     const disk = corruptBlock(this.#imageOf(victim).disk, fault, seededRandom(fault.block + 1));
-    if (disk === undefined) return { isRefused: false, isReported: true, wrongs: [] };
-    const since = world.notices.length;
-    const before = world.watch.wrongs.length;
+    if (disk === undefined) return { isRefused: false, isReported: true, violations: [] };
+    const since = cluster.notices.length;
+    const before = cluster.monitor.violations.length;
     this.#restoreDisks(disk);
-    for (const id of [1, staleNode]) await world.restart(id);
+    for (const id of [1, staleNode]) await cluster.restart(id);
     const startError = await this.#startVictim();
-    const wrongs = startError === undefined ? await this.#checkIsolatedReads() : [];
+    const violations = startError === undefined ? await this.#checkIsolatedReads() : [];
     if (startError !== undefined && !isEngineError(startError, "CORRUPTION")) {
-      wrongs.push(`the start fails with ${String(startError)}`);
+      violations.push(`the start fails with ${String(startError)}`);
     } else if (startError !== undefined) {
       await this.#salvage();
       const second = await this.#startVictim();
       // If the block held the data directory's marker, the node cannot start and must be replaced.
-      if (second === undefined) wrongs.push(...(await this.#checkIsolatedReads()));
+      if (second === undefined) violations.push(...(await this.#checkIsolatedReads()));
       else if (!/DATA_DIR_INVALID/.test(String((second as { code?: unknown }).code))) {
-        wrongs.push(`after a salvage the start fails with ${String(second)}`);
+        violations.push(`after a salvage the start fails with ${String(second)}`);
       }
     }
-    world.network.heal();
-    await world.run(30_000);
-    wrongs.push(...(await this.#checkHealthyNodes()), ...world.watch.wrongs.slice(before));
-    const notices = world.notices.slice(since);
+    cluster.network.heal();
+    await cluster.run(30_000);
+    violations.push(
+      ...(await this.#checkHealthyNodes()),
+      ...cluster.monitor.violations.slice(before),
+    );
+    const notices = cluster.notices.slice(since);
     const isReported = notices.some(
       ({ node, notice }) =>
         node === victim && notice.kind === "standing" && notice.standing === "rebuilding",
     );
-    wrongs.push(...(await this.#checkVictim(isReported)));
-    const labelled = wrongs.map((wrong) => `${name}: ${wrong}`);
-    return { isRefused: startError !== undefined, isReported, wrongs: labelled };
+    violations.push(...(await this.#checkVictim(isReported)));
+    const labelled = violations.map((violation) => `${name}: ${violation}`);
+    return { isRefused: startError !== undefined, isReported, violations: labelled };
   }
 
   async #populate(): Promise<void> {
-    const world = this.#world;
-    await world.start();
+    const cluster = this.#cluster;
+    await cluster.start();
     // Give each node two SSTables with different versions, then a WAL that includes hints.
     for (const version of ["first", "second"]) {
       await this.#write(0, keys.length, version);
-      await world.run(2_000);
-      for (const id of world.ids) {
-        world.crash(id, 1);
+      await cluster.run(2_000);
+      for (const id of cluster.ids) {
+        cluster.crash(id, 1);
         await this.#withOfflineEngine(id, (engine) => engine.flush());
-        await world.restart(id);
-        await world.run(8_000);
+        await cluster.restart(id);
+        await cluster.run(8_000);
       }
     }
-    world.crash(staleNode, 1);
-    await world.run(6_000);
+    cluster.crash(staleNode, 1);
+    await cluster.run(6_000);
     await this.#write(8, keys.length, "last");
-    await world.run(2_000);
-    for (const id of world.live) world.crash(id, 1);
-    for (const id of world.ids) this.#images.set(id, world.imageOf(id));
+    await cluster.run(2_000);
+    for (const id of cluster.live) cluster.crash(id, 1);
+    for (const id of cluster.ids) this.#images.set(id, cluster.imageOf(id));
   }
 
   /** Overwrites the keys. The "last" version deletes every fourth key instead. */
@@ -132,8 +135,8 @@ export class CorruptionSweep {
     for (const key of keys.slice(from, to)) {
       const isDelete = version === "last" && keys.indexOf(key) % 4 === 0;
       const value = isDelete ? undefined : `${key}, ${version}. `.repeat(12);
-      const { context } = await get(this.#world, 1, key);
-      const result = await put(this.#world, 1, key, value, { context });
+      const { context } = await get(this.#cluster, 1, key);
+      const result = await put(this.#cluster, 1, key, value, { context });
       if (result?.kind !== "stored") throw new Error(`${key} is not stored`);
       this.#expected.set(key, value ?? "");
       this.#allValues.set(key, [...(this.#allValues.get(key) ?? []), value ?? ""]);
@@ -141,11 +144,11 @@ export class CorruptionSweep {
   }
 
   #restoreDisks(disk: MemoryDisk): void {
-    const world = this.#world;
-    for (const id of world.ids) {
-      world.crash(id, 1);
+    const cluster = this.#cluster;
+    for (const id of cluster.ids) {
+      cluster.crash(id, 1);
       const image = this.#imageOf(id);
-      world.restore(id, id === victim ? { ...image, disk } : image);
+      cluster.restore(id, id === victim ? { ...image, disk } : image);
     }
   }
 
@@ -153,7 +156,7 @@ export class CorruptionSweep {
   async #startVictim(): Promise<unknown> {
     const tryStart = async (): Promise<unknown> => {
       try {
-        await this.#world.restart(victim);
+        await this.#cluster.restart(victim);
         return undefined;
       } catch (error) {
         return (error as Error).cause ?? error;
@@ -170,7 +173,7 @@ export class CorruptionSweep {
   async #salvage(): Promise<void> {
     const clock = this.#clockOf(victim);
     const salvaging = salvageDatabase(
-      this.#world.diskOf(victim),
+      this.#cluster.diskOf(victim),
       clock,
       databaseDirectory,
       newIdentity,
@@ -182,7 +185,7 @@ export class CorruptionSweep {
   /** Opens the database of a node that is down. */
   async #withOfflineEngine(id: NodeId, use: (engine: Engine) => Promise<void>): Promise<void> {
     const work = async (): Promise<void> => {
-      const engine = await openDatabase(this.#world.diskOf(id), this.#clockOf(id));
+      const engine = await openDatabase(this.#cluster.diskOf(id), this.#clockOf(id));
       await use(engine);
       await engine.close();
     };
@@ -190,7 +193,7 @@ export class CorruptionSweep {
   }
 
   #clockOf(id: NodeId): EngineClock {
-    return new EngineClock(this.#world.timeline, this.#world.clockOf(id));
+    return new EngineClock(this.#cluster.timeline, this.#cluster.clockOf(id));
   }
 
   /** Advances virtual time until `work` settles, because the engine sleeps on the timeline. */
@@ -200,7 +203,7 @@ export class CorruptionSweep {
       isDone = true;
     };
     void work.then(end, end);
-    await this.#world.runUntil(() => isDone, 60_000);
+    await this.#cluster.runUntil(() => isDone, 60_000);
     if (!isDone) throw new Error("the engine operation did not finish within 60 s");
     await work;
   }
@@ -210,61 +213,61 @@ export class CorruptionSweep {
    * have been written to the key. A lost key must be reported as degraded.
    */
   async #checkIsolatedReads(): Promise<string[]> {
-    const wrongs: string[] = [];
+    const violations: string[] = [];
     for (const others of [[staleNode], []]) {
-      this.#world.network.heal();
+      this.#cluster.network.heal();
       const cut = [1, staleNode].filter((id) => !others.includes(id));
-      this.#world.network.partition([victim, ...others], cut);
-      wrongs.push(...(await this.#checkReadsAt([victim, ...others])));
+      this.#cluster.network.partition([victim, ...others], cut);
+      violations.push(...(await this.#checkReadsAt([victim, ...others])));
     }
-    return wrongs;
+    return violations;
   }
 
   async #checkReadsAt(side: readonly NodeId[]): Promise<string[]> {
-    const world = this.#world;
-    const wrongs: string[] = [];
+    const cluster = this.#cluster;
+    const violations: string[] = [];
     for (const [key, past] of this.#allValues) {
-      for (const at of side.filter((id) => world.live.includes(id))) {
-        const found = await get(world, at, key, side.length).catch(() => undefined);
+      for (const at of side.filter((id) => cluster.live.includes(id))) {
+        const found = await get(cluster, at, key, side.length).catch(() => undefined);
         if (found === undefined || (found.degraded && found.values.length === 0)) continue;
         const actual = found.values.join();
         if (!past.includes(actual))
-          wrongs.push(`${key} reads as "${actual}" at ${side.join(" and ")}`);
+          violations.push(`${key} reads as "${actual}" at ${side.join(" and ")}`);
       }
     }
-    return wrongs;
+    return violations;
   }
 
   /** Checks that the two healthy nodes store and return the latest value of every key. */
   async #checkHealthyNodes(): Promise<string[]> {
-    const world = this.#world;
-    const wrongs: string[] = [];
+    const cluster = this.#cluster;
+    const violations: string[] = [];
     for (const [key, value] of this.#expected) {
       for (const at of [1, staleNode]) {
-        const found = await get(world, at, key, 2).catch((error: unknown) => String(error));
+        const found = await get(cluster, at, key, 2).catch((error: unknown) => String(error));
         const actual = typeof found === "string" ? found : found.values.join();
-        if (actual !== value) wrongs.push(`${key} is "${actual}" at node ${at}`);
-        const { siblings } = await versionsAt(world, at, key);
+        if (actual !== value) violations.push(`${key} is "${actual}" at node ${at}`);
+        const { siblings } = await versionsAt(cluster, at, key);
         const held = siblings.map((each) => textOf(each.value));
-        if (held.join() !== value) wrongs.push(`${key} is stored as "${held.join()}" on ${at}`);
+        if (held.join() !== value) violations.push(`${key} is stored as "${held.join()}" on ${at}`);
       }
     }
-    return wrongs;
+    return violations;
   }
 
   /** Finds wrong values and unreported data loss on the victim. */
   async #checkVictim(isReported: boolean): Promise<string[]> {
-    const wrongs: string[] = [];
-    if (!this.#world.live.includes(victim)) return wrongs;
+    const violations: string[] = [];
+    if (!this.#cluster.live.includes(victim)) return violations;
     for (const [key, value] of this.#expected) {
-      const held = await versionsAt(this.#world, victim, key).catch(() => undefined);
+      const held = await versionsAt(this.#cluster, victim, key).catch(() => undefined);
       if (held === undefined) continue;
       const actual = held.siblings.map((each) => textOf(each.value)).join();
       if (actual === value) continue;
-      if (actual !== "") wrongs.push(`${key} is stored as "${actual}" on the victim`);
-      else if (!isReported) wrongs.push(`the victim lost ${key} without reporting it`);
+      if (actual !== "") violations.push(`${key} is stored as "${actual}" on the victim`);
+      else if (!isReported) violations.push(`the victim lost ${key} without reporting it`);
     }
-    return wrongs;
+    return violations;
   }
 
   #imageOf(id: NodeId): HostImage {

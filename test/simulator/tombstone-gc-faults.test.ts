@@ -45,37 +45,37 @@ function diskRollback(operator: Operator): SimFaultKind {
   return {
     name: "old disk",
     everyMs: 12_000,
-    strike: async (world: SimCluster, random: Random) => {
-      const live = world.live;
+    inject: async (cluster: SimCluster, random: Random) => {
+      const live = cluster.live;
       const chosen = live[random.below(1 << 20) % live.length];
       if (image === undefined) {
         node = chosen;
-        if (node !== undefined) image = world.imageOf(node);
+        if (node !== undefined) image = cluster.imageOf(node);
         return "";
       }
-      const isHealthy = world.stopped.length === 0 && world.isRebuilt;
+      const isHealthy = cluster.stopped.length === 0 && cluster.isRebuilt;
       if (isDone || node === undefined || !isHealthy || !live.includes(node)) return "";
-      if (!operator.atlas.mayDestroy(world, node)) return "";
-      operator.atlas.recordLoss();
+      if (!operator.lossBudget.mayDestroy(cluster, node)) return "";
+      operator.lossBudget.recordLoss();
       isDone = true;
-      world.crash(node);
-      world.restore(node, image);
-      await world.restart(node);
+      cluster.crash(node);
+      cluster.restore(node, image);
+      await cluster.restart(node);
       return `node ${node} restarts with a rolled-back disk`;
     },
   };
 }
 
-function startClients(world: SimCluster, seed: number, history: ObservedWrite[]): SimClient[] {
-  const until = world.timeline.now + faultPhaseMs;
+function startClients(cluster: SimCluster, seed: number, history: ObservedWrite[]): SimClient[] {
+  const until = cluster.timeline.now + faultPhaseMs;
   return ["x", "y", "z"].map((name, i) => {
     const random = seededRandom(seed * 100 + i);
-    const more = { name, deadlineMs: 300, ttlMsOf };
-    const client = new SimClient({ world, random, keys, history, ...more });
+    const overrides = { name, deadlineMs: 300, ttlMsOf };
+    const client = new SimClient({ cluster, random, keys, history, ...overrides });
     const loop = async (): Promise<void> => {
-      while (world.timeline.now < until) {
+      while (cluster.timeline.now < until) {
         await client.step();
-        await world.pause(50 + random.below(400));
+        await cluster.pause(50 + random.below(400));
       }
     };
     void loop();
@@ -93,44 +93,50 @@ function brief(kind: SimFaultKind): SimFaultKind {
   return {
     name: `brief ${kind.name}`,
     everyMs: 9_000,
-    strike: async (world, random) => {
-      const what = await kind.strike(world, random);
-      await world.run(100 + random.below(2_500));
-      world.network.heal();
-      for (const id of world.ids) world.thaw(id);
-      for (const id of world.stopped) await world.restart(id);
-      return what;
+    inject: async (cluster, random) => {
+      const description = await kind.inject(cluster, random);
+      await cluster.run(100 + random.below(2_500));
+      cluster.network.heal();
+      for (const id of cluster.ids) cluster.thaw(id);
+      for (const id of cluster.stopped) await cluster.restart(id);
+      return description;
     },
   };
 }
 
 for (const seed of seeds) {
   test(`seed ${seed}: tombstone GC neither resurrects nor loses values`, async () => {
-    const world = new SimCluster({ seed, nodes: 5, partitions: 4, cleanup, tickMs: 10 });
-    await world.start();
-    world.network.weather = lossyNetwork;
+    const cluster = new SimCluster({ seed, nodes: 5, partitions: 4, cleanup, tickMs: 10 });
+    await cluster.start();
+    cluster.network.conditions = lossyNetwork;
     const history: ObservedWrite[] = [];
-    const clients = startClients(world, seed, history);
+    const clients = startClients(cluster, seed, history);
     const operator = new Operator();
     const membershipFaults = new MembershipFaults(operator);
     const changes = seed % 2 === 0 ? membershipFaults.kinds.map(rare) : [];
     const kinds = [...[crashes(operator, 4), networkPartitions, freezes].map(brief), ...changes];
-    const done = await runWithFaults(world, {
+    const faultLog = await runWithFaults(cluster, {
       seed,
       ms: faultPhaseMs,
       kinds: [...kinds, diskRollback(operator)],
     });
-    await healAndSettle(world, 10_000);
-    const isAtRest = await operator.finish(world);
-    const rounds = world.notices.filter(({ notice }) => notice.kind === "cleaned").length;
-    const why = `SEED=${seed} after ${rounds} rounds\n${done.join("\n")}`;
-    expect(isAtRest, why).toBe(true);
-    await world.run(90_000);
-    const wrongs = [...world.watch.wrongs, ...clients.flatMap((client) => client.wrongs)];
-    expect([...wrongs, ...checkHistory(history, await readReplicas(world, keys))], why).toEqual([]);
+    await healAndSettle(cluster, 10_000);
+    const isStable = await operator.finish(cluster);
+    const rounds = cluster.notices.filter(({ notice }) => notice.kind === "cleaned").length;
+    const why = `SEED=${seed} after ${rounds} rounds\n${faultLog.join("\n")}`;
+    expect(isStable, why).toBe(true);
+    await cluster.run(90_000);
+    const violations = [
+      ...cluster.monitor.violations,
+      ...clients.flatMap((client) => client.violations),
+    ];
+    expect(
+      [...violations, ...checkHistory(history, await readReplicas(cluster, keys))],
+      why,
+    ).toEqual([]);
     expect(rounds, why).toBeGreaterThan(2);
-    for (const id of world.live) {
-      const tombstones = (await readGcStates(world, id)).map((state) => state.tombstones);
+    for (const id of cluster.live) {
+      const tombstones = (await readGcStates(cluster, id)).map((state) => state.tombstones);
       expect(tombstones, `node ${id}, ${why}`).toEqual(tombstones.map(() => 0));
     }
   });

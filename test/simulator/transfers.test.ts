@@ -12,29 +12,29 @@ const partitions = 16;
 const keys = Array.from({ length: 300 }, (_, i) => `key ${i}`);
 
 async function startWithData(nodes: number, seed: number): Promise<SimCluster> {
-  const world = new SimCluster({ seed, nodes, partitions });
-  await world.start();
-  for (const [i, key] of keys.entries()) await put(world, (i % nodes) + 1, key, `value ${i}`);
-  await world.run(20_000);
-  return world;
+  const cluster = new SimCluster({ seed, nodes, partitions });
+  await cluster.start();
+  for (const [i, key] of keys.entries()) await put(cluster, (i % nodes) + 1, key, `value ${i}`);
+  await cluster.run(20_000);
+  return cluster;
 }
 
 async function runStoreWork(
-  world: SimCluster,
+  cluster: SimCluster,
   node: NodeId,
   request: StoreWork,
 ): Promise<StoreOutcome> {
   let found: StoreOutcome | undefined;
-  world.storeOf(node).run(request, (outcome) => {
+  cluster.storeOf(node).run(request, (outcome) => {
     found = outcome;
   });
-  await world.runUntil(() => found !== undefined);
+  await cluster.runUntil(() => found !== undefined);
   if (found === undefined) throw new Error(`node ${node} does not answer`);
   return found;
 }
 
-async function rootOf(world: SimCluster, node: NodeId, partition: Partition) {
-  const outcome = await runStoreWork(world, node, {
+async function rootOf(cluster: SimCluster, node: NodeId, partition: Partition) {
+  const outcome = await runStoreWork(cluster, node, {
     kind: "tree",
     partition,
     level: "root",
@@ -45,9 +45,9 @@ async function rootOf(world: SimCluster, node: NodeId, partition: Partition) {
 }
 
 /** Computes the Merkle root from the stored entries. */
-async function recomputeRoot(world: SimCluster, node: NodeId, partition: Partition) {
+async function recomputeRoot(cluster: SimCluster, node: NodeId, partition: Partition) {
   const bounds = { after: undefined, limit: 10_000, bytes: 1 << 30 };
-  const outcome = await runStoreWork(world, node, { kind: "list", partition, ...bounds });
+  const outcome = await runStoreWork(cluster, node, { kind: "list", partition, ...bounds });
   if (outcome.kind !== "entries") throw new Error(outcome.kind);
   const tree = new MerkleTree({ partition, partitions });
   for (const { key, versions } of outcome.entries) {
@@ -57,40 +57,40 @@ async function recomputeRoot(world: SimCluster, node: NodeId, partition: Partiti
 }
 
 test("Merkle trees stay ready during a join and are correct afterwards", async () => {
-  const world = await startWithData(4, 61);
-  await world.join(1);
+  const cluster = await startWithData(4, 61);
+  await cluster.join(1);
   const all = Array.from({ length: partitions }, (_, partition) => partition);
   for (let poll = 0; poll < 20; poll++) {
-    await world.run(300);
+    await cluster.run(300);
     for (const partition of all) {
       for (const node of [1, 2, 3, 4]) {
-        const { ready } = await rootOf(world, node, partition);
+        const { ready } = await rootOf(cluster, node, partition);
         expect(ready, `partition ${partition} of node ${node}`).toBe(true);
       }
     }
   }
-  expect(await world.runUntil(() => world.isAtRest)).toBe(true);
-  for (const node of world.live) {
-    for (const partition of new Ring(world.ring, node).heldPartitions()) {
-      const { ready, hashes } = await rootOf(world, node, partition);
+  expect(await cluster.runUntil(() => cluster.isStable)).toBe(true);
+  for (const node of cluster.live) {
+    for (const partition of new Ring(cluster.ring, node).heldPartitions()) {
+      const { ready, hashes } = await rootOf(cluster, node, partition);
       expect(ready).toBe(true);
       expect(hashes[0], `partition ${partition} of node ${node}`).toEqual(
-        await recomputeRoot(world, node, partition),
+        await recomputeRoot(cluster, node, partition),
       );
     }
   }
-  await convergedValues(world, keys);
+  await convergedValues(cluster, keys);
 });
 
 test("a leave transfers nothing if the other nodes already hold all partitions", async () => {
-  const world = await startWithData(3, 62);
-  const before = world.watch.entriesSent;
-  await world.admin(1, "leave", { node: 3 });
-  expect(await world.runUntil(() => world.ring.members[2]?.state === "left")).toBe(true);
-  world.crash(3);
-  await world.run(5_000);
-  expect(world.ring.moves).toEqual([]);
-  expect(world.watch.entriesSent - before).toBe(0);
-  expect(world.watch.messageCounts.get("transfer-chunk")).toBe(undefined);
-  await convergedValues(world, keys);
+  const cluster = await startWithData(3, 62);
+  const before = cluster.monitor.entriesSent;
+  await cluster.admin(1, "leave", { node: 3 });
+  expect(await cluster.runUntil(() => cluster.ring.members[2]?.state === "left")).toBe(true);
+  cluster.crash(3);
+  await cluster.run(5_000);
+  expect(cluster.ring.moves).toEqual([]);
+  expect(cluster.monitor.entriesSent - before).toBe(0);
+  expect(cluster.monitor.messageCounts.get("transfer-chunk")).toBe(undefined);
+  await convergedValues(cluster, keys);
 });

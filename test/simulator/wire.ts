@@ -15,7 +15,7 @@ export interface WireDeps {
 }
 
 export class Wire {
-  readonly #parts: WireDeps;
+  readonly #deps: WireDeps;
   /** The epoch of the node that is sending. */
   #epoch = 0;
   readonly #writer = new FrameWriter(protocolVersionMax, () => ({
@@ -24,7 +24,7 @@ export class Wire {
   }));
 
   constructor(deps: WireDeps) {
-    this.#parts = deps;
+    this.#deps = deps;
   }
 
   /** `deliver` is called for each copy that arrives, and there may be none. */
@@ -33,7 +33,7 @@ export class Wire {
     message: Message,
     deliver: (message: Message, epoch: number) => void,
   ): void {
-    const { timeline, network, trace } = this.#parts;
+    const { timeline, network, trace } = this.#deps;
     const { from, to } = route;
     trace.log(timeline.now, from, () => `sends ${to} ${JSON.stringify(message).slice(0, 200)}`);
     this.#epoch = route.epoch;

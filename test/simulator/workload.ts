@@ -14,7 +14,7 @@ import type { ObservedWrite } from "./history-checker.ts";
 import { formatOperationId } from "./reply-checker.ts";
 
 export interface SimClientOptions {
-  readonly world: SimCluster;
+  readonly cluster: SimCluster;
   readonly random: Random;
   readonly keys: readonly string[];
   readonly history: ObservedWrite[];
@@ -46,7 +46,7 @@ export class SimClient {
   failedAttempts = 0;
   /** One message per failed attempt. */
   readonly failures: string[] = [];
-  readonly wrongs: string[] = [];
+  readonly violations: string[] = [];
 
   constructor(options: SimClientOptions) {
     this.#options = options;
@@ -67,7 +67,7 @@ export class SimClient {
 
   async read(key: string): Promise<ReadResult | undefined> {
     const { r, deadlineMs } = this.#options;
-    const began = this.#options.world.timeline.now;
+    const startedAt = this.#options.cluster.timeline.now;
     const result = await this.#sendWithRetries(() => ({
       kind: "get",
       key: keyFrom(key),
@@ -79,7 +79,7 @@ export class SimClient {
     if (result?.kind !== "found") return undefined;
     const values = result.values.map(textOf);
     const repeated = result.context.operations.filter(({ retried }) => retried);
-    this.#checkRead(key, values, { began, repeated: new Set(repeated.map(formatOperationId)) });
+    this.#checkRead(key, values, { startedAt, repeated: new Set(repeated.map(formatOperationId)) });
     return { context: result.context, values };
   }
 
@@ -90,7 +90,7 @@ export class SimClient {
   #checkRead(
     key: string,
     values: readonly string[],
-    { began, repeated }: { readonly began: number; readonly repeated: ReadonlySet<string> },
+    { startedAt, repeated }: { readonly startedAt: number; readonly repeated: ReadonlySet<string> },
   ): void {
     const { history } = this.#options;
     for (; this.#indexedCount < history.length; this.#indexedCount++) {
@@ -102,11 +102,12 @@ export class SimClient {
     for (const value of values) {
       const writes = this.#writesByValue.get(value) ?? [];
       const isKnown = writes.some((write) => write.key === key && write.outcome !== "failed");
-      if (!isKnown) this.wrongs.push(`${key}: ${value} was read and never written`);
+      if (!isKnown) this.violations.push(`${key}: ${value} was read and never written`);
       const isExpired = writes.some(
-        ({ expiresAt = began, operation = "" }) => expiresAt < began && !repeated.has(operation),
+        ({ expiresAt = startedAt, operation = "" }) =>
+          expiresAt < startedAt && !repeated.has(operation),
       );
-      if (isExpired) this.wrongs.push(`${key}: ${value} was read after it had expired`);
+      if (isExpired) this.violations.push(`${key}: ${value} was read after it had expired`);
     }
   }
 
@@ -125,10 +126,10 @@ export class SimClient {
     value: string | undefined,
     seen: ReadResult | undefined,
   ): Promise<ObservedWrite> {
-    const { history, world, random, deadlineMs, w } = this.#options;
+    const { history, cluster, random, deadlineMs, w } = this.#options;
     const write: ObservedWrite = { key, value, knew: seen?.values ?? [], outcome: "maybe" };
     history.push(write);
-    const at = Math.floor(world.timeline.now);
+    const at = Math.floor(cluster.timeline.now);
     const nonce = random.below(2 ** 32);
     write.operation = formatOperationId({ at, nonce });
     const ttlMs = value === undefined ? 0 : (this.#options.ttlMsOf?.(random) ?? 0);
@@ -150,9 +151,9 @@ export class SimClient {
     if (result?.kind === "stored") {
       write.outcome = "acked";
       // After a retry, a frozen node may still apply the first attempt and restart the TTL.
-      if (ttlMs > 0 && attempts === 1) write.expiresAt = Math.ceil(world.timeline.now + ttlMs);
-      if (result.acks < (w ?? world.w) && guaranteesWCopies(world)) {
-        this.wrongs.push(`${key}: ${value} was acknowledged with ${result.acks} copies`);
+      if (ttlMs > 0 && attempts === 1) write.expiresAt = Math.ceil(cluster.timeline.now + ttlMs);
+      if (result.acks < (w ?? cluster.w) && guaranteesWCopies(cluster)) {
+        this.violations.push(`${key}: ${value} was acknowledged with ${result.acks} copies`);
       }
     }
     // After a retry, an earlier attempt may have been applied.
@@ -164,25 +165,27 @@ export class SimClient {
 
   /** Makes up to three attempts, each at a random node. */
   async #sendWithRetries(command: () => Command): Promise<Result | undefined> {
-    const { world, random } = this.#options;
+    const { cluster, random } = this.#options;
     let last: Result | undefined;
     for (let attempt = 0; attempt < 3; attempt++) {
-      const live = world.serving.filter((id) => (this.#options.nodes ?? world.ids).includes(id));
+      const live = cluster.serving.filter((id) =>
+        (this.#options.nodes ?? cluster.ids).includes(id),
+      );
       // Like the real client, avoid nodes that recently timed out.
-      const now = world.timeline.now;
+      const now = cluster.timeline.now;
       const responsive = live.filter((id) => (this.#avoidUntil.get(id) ?? 0) <= now);
       const choice = responsive.length > 0 ? responsive : live;
       if (choice.length === 0) return last;
       const node = choice[random.below(choice.length)]!;
-      last = await world.request(node, command());
-      if (last === undefined) this.#avoidUntil.set(node, world.timeline.now + avoidMs);
+      last = await cluster.request(node, command());
+      if (last === undefined) this.#avoidUntil.set(node, cluster.timeline.now + avoidMs);
       if (last !== undefined && last.kind !== "failed") {
         this.answered += 1;
         return last;
       }
       this.failedAttempts += 1;
       const why = last === undefined ? "no answer" : `${last.code}: ${last.message}`;
-      this.failures.push(`${Math.round(world.timeline.now)} node ${node}: ${why}`);
+      this.failures.push(`${Math.round(cluster.timeline.now)} node ${node}: ${why}`);
     }
     return last;
   }

@@ -51,11 +51,11 @@ export function selectFaultKinds(
 }
 
 export function selectNetworkConditions({ without }: FaultSelection): NetworkConditions {
-  let weather: NetworkConditions = lossyNetwork;
+  let conditions: NetworkConditions = lossyNetwork;
   for (const [name, disabled] of Object.entries(frameFaults)) {
-    if (without.includes(name)) weather = { ...weather, ...disabled };
+    if (without.includes(name)) conditions = { ...conditions, ...disabled };
   }
-  return weather;
+  return conditions;
 }
 
 /** Every name that `without` may hold. */

@@ -19,10 +19,10 @@ export function fullDisks(liveMin: number): SimFaultKind {
   return {
     name: "disk-full",
     everyMs: 6_000,
-    strike: (world, random) => {
-      const node = pickNode(world.live, random);
-      if (node === undefined || world.live.length <= liveMin) return "";
-      world.setCapacity(node, 1);
+    inject: (cluster, random) => {
+      const node = pickNode(cluster.live, random);
+      if (node === undefined || cluster.live.length <= liveMin) return "";
+      cluster.setCapacity(node, 1);
       return `the disk of node ${node} is full`;
     },
   };
@@ -33,18 +33,18 @@ export function failingDisks(liveMin: number): SimFaultKind {
   return {
     name: "disk-error",
     everyMs: 6_000,
-    strike: (world, random) => {
-      const node = pickNode(world.live, random);
+    inject: (cluster, random) => {
+      const node = pickNode(cluster.live, random);
       const fault = random.below(2) === 0 ? "EIO" : "EIO-sticky";
       const [isRead, steps] = [random.below(3) === 0, 1 + random.below(stepsMax)];
-      if (node === undefined || world.live.length <= liveMin) return "";
-      const disk = world.diskOf(node);
+      if (node === undefined || cluster.live.length <= liveMin) return "";
+      const disk = cluster.diskOf(node);
       if (isRead) disk.failReadAt(disk.reads + steps, "EIO");
       else disk.failAt(disk.operations + steps, fault);
-      const what = isRead
+      const description = isRead
         ? `read ${steps} fails with EIO`
         : `operation ${steps} fails with ${fault}`;
-      return `${what} on the disk of node ${node}`;
+      return `${description} on the disk of node ${node}`;
     },
   };
 }
@@ -52,12 +52,12 @@ export function failingDisks(liveMin: number): SimFaultKind {
 export const slowDisks: SimFaultKind = {
   name: "disk-slow",
   everyMs: 5_000,
-  strike: (world, random) => {
-    const [node, isSlow] = [pickNode(world.live, random), random.below(2) === 0];
+  inject: (cluster, random) => {
+    const [node, isSlow] = [pickNode(cluster.live, random), random.below(2) === 0];
     const factor = 2 + random.below(slowdownMax);
-    for (const id of world.ids) world.setDiskSlowdown(id, 1);
+    for (const id of cluster.ids) cluster.setDiskSlowdown(id, 1);
     if (node === undefined || !isSlow) return "";
-    world.setDiskSlowdown(node, factor);
+    cluster.setDiskSlowdown(node, factor);
     return `the disk of node ${node} is ${factor} times as slow`;
   },
 };
@@ -68,20 +68,20 @@ export function diskRollbacks(operator: Operator): SimFaultKind {
   return {
     name: "disk-old",
     everyMs: 4_000,
-    strike: async (world, random) => {
-      const node = pickNode(world.stopped, random);
+    inject: async (cluster, random) => {
+      const node = pickNode(cluster.stopped, random);
       if (copy === undefined) {
-        if (node !== undefined) copy = { node, image: world.imageOf(node) };
+        if (node !== undefined) copy = { node, image: cluster.imageOf(node) };
         return "";
       }
       const { image, node: old } = copy;
       // Rollback detection compares incarnations, so the copy must predate the latest start.
-      const isOlder = world.stopped.includes(old) && world.imageOf(old).started > image.started;
-      if (!isOlder || !operator.atlas.mayDestroy(world, old)) return "";
-      operator.atlas.recordLoss();
+      const isOlder = cluster.stopped.includes(old) && cluster.imageOf(old).started > image.started;
+      if (!isOlder || !operator.lossBudget.mayDestroy(cluster, old)) return "";
+      operator.lossBudget.recordLoss();
       copy = undefined;
-      world.restore(old, image);
-      return `node ${old} is rolled back: ${await operator.start(world, old)}`;
+      cluster.restore(old, image);
+      return `node ${old} is rolled back: ${await operator.start(cluster, old)}`;
     },
   };
 }
@@ -91,13 +91,13 @@ export function foreignDisks(operator: Operator): SimFaultKind {
   return {
     name: "disk-foreign",
     everyMs: 8_000,
-    strike: async (world, random) => {
-      const [node, other] = [pickNode(world.stopped, random), pickNode(world.ids, random)];
+    inject: async (cluster, random) => {
+      const [node, other] = [pickNode(cluster.stopped, random), pickNode(cluster.ids, random)];
       if (node === undefined || other === undefined || node === other) return "";
-      if (await world.tryStartOn(node, world.imageOf(other))) {
+      if (await cluster.tryStartOn(node, cluster.imageOf(other))) {
         throw new Error(`node ${node} starts with the disk of node ${other}`);
       }
-      return `node ${node} refuses the disk of ${other}: ${await operator.start(world, node)}`;
+      return `node ${node} refuses the disk of ${other}: ${await operator.start(cluster, node)}`;
     },
   };
 }
@@ -107,26 +107,26 @@ export function diskCorruption(operator: Operator, mode: "rot" | "misdirected"):
   return {
     name: mode === "rot" ? "disk-rot" : "disk-misdirected",
     everyMs: 8_000,
-    strike: (world, random) => {
-      const node = pickNode(world.ids, random);
-      if (node === undefined || !operator.atlas.mayDestroy(world, node)) return "";
-      const what = corruptFile(world, node, random, mode);
-      if (what === "") return "";
-      operator.atlas.recordLoss();
-      operator.atlas.damaged.add(node);
-      world.watch.onDiskLost(node);
-      return `${what} on the disk of node ${node}`;
+    inject: (cluster, random) => {
+      const node = pickNode(cluster.ids, random);
+      if (node === undefined || !operator.lossBudget.mayDestroy(cluster, node)) return "";
+      const description = corruptFile(cluster, node, random, mode);
+      if (description === "") return "";
+      operator.lossBudget.recordLoss();
+      operator.lossBudget.damaged.add(node);
+      cluster.monitor.onDiskLost(node);
+      return `${description} on the disk of node ${node}`;
     },
   };
 }
 
 function corruptFile(
-  world: SimCluster,
+  cluster: SimCluster,
   node: NodeId,
   random: Random,
   mode: "rot" | "misdirected",
 ): string {
-  const disk = world.diskOf(node);
+  const disk = cluster.diskOf(node);
   const files = disk.files().filter((path) => disk.bytesOf(path).length > 0);
   const path = files[random.below(1 << 20) % files.length];
   if (path === undefined) return "";

@@ -20,63 +20,71 @@ export class MembershipFaults {
 
   get kinds(): readonly SimFaultKind[] {
     return [
-      { name: "join", everyMs: 4_000, strike: (world, random) => this.#join(world, random) },
-      { name: "leave", everyMs: 6_000, strike: (world, random) => this.#leave(world, random) },
-      { name: "lose", everyMs: 6_000, strike: (world, random) => this.#destroyNode(world, random) },
-      { name: "remove", everyMs: 10_000, strike: (world, random) => this.#remove(world, random) },
+      { name: "join", everyMs: 4_000, inject: (cluster, random) => this.#join(cluster, random) },
+      { name: "leave", everyMs: 6_000, inject: (cluster, random) => this.#leave(cluster, random) },
+      {
+        name: "lose",
+        everyMs: 6_000,
+        inject: (cluster, random) => this.#destroyNode(cluster, random),
+      },
+      {
+        name: "remove",
+        everyMs: 10_000,
+        inject: (cluster, random) => this.#remove(cluster, random),
+      },
       {
         name: "weight",
         everyMs: 8_000,
-        strike: (world, random) => this.#changeWeight(world, random),
+        inject: (cluster, random) => this.#changeWeight(cluster, random),
       },
-      { name: "abort", everyMs: 15_000, strike: (world, random) => this.#abort(world, random) },
+      { name: "abort", everyMs: 15_000, inject: (cluster, random) => this.#abort(cluster, random) },
     ];
   }
 
-  async #join(world: SimCluster, random: Random): Promise<string> {
-    const via = pickNode(world.serving, random);
-    const neighbour = pickNode(membersOf(world), random);
+  async #join(cluster: SimCluster, random: Random): Promise<string> {
+    const via = pickNode(cluster.serving, random);
+    const neighbour = pickNode(membersOf(cluster), random);
     const { pendingJoin } = this.#operator;
-    if (pendingJoin !== undefined) return this.#operator.join(world, pendingJoin, via);
-    if (membersOf(world).length >= membersMax || neighbour === undefined) return "";
-    const dc = world.ring.members.find(({ id }) => id === neighbour)?.dc ?? "dc1";
-    return this.#operator.join(world, this.#operator.newLocation(dc), via);
+    if (pendingJoin !== undefined) return this.#operator.join(cluster, pendingJoin, via);
+    if (membersOf(cluster).length >= membersMax || neighbour === undefined) return "";
+    const dc = cluster.ring.members.find(({ id }) => id === neighbour)?.dc ?? "dc1";
+    return this.#operator.join(cluster, this.#operator.newLocation(dc), via);
   }
 
-  async #leave(world: SimCluster, random: Random): Promise<string> {
-    const [node, via] = [pickNode(membersOf(world), random), pickNode(world.serving, random)];
-    if (membersOf(world).length <= membersMin || node === undefined) return "";
-    if (!this.#operator.atlas.mayLeave) return "";
-    return this.#operator.command(world, via, "leave", { node });
+  async #leave(cluster: SimCluster, random: Random): Promise<string> {
+    const [node, via] = [pickNode(membersOf(cluster), random), pickNode(cluster.serving, random)];
+    if (membersOf(cluster).length <= membersMin || node === undefined) return "";
+    if (!this.#operator.lossBudget.mayLeave) return "";
+    return this.#operator.command(cluster, via, "leave", { node });
   }
 
   /** Removes a member that lost its disk and has not been replaced. */
-  async #remove(world: SimCluster, random: Random): Promise<string> {
-    const gone = membersOf(world).filter((id) => !world.ids.includes(id));
-    const [node, via] = [pickNode(gone, random), pickNode(world.serving, random)];
-    if (node === undefined || membersOf(world).length <= membersMin) return "";
-    return this.#operator.command(world, via, "remove", { node });
+  async #remove(cluster: SimCluster, random: Random): Promise<string> {
+    const gone = membersOf(cluster).filter((id) => !cluster.ids.includes(id));
+    const [node, via] = [pickNode(gone, random), pickNode(cluster.serving, random)];
+    if (node === undefined || membersOf(cluster).length <= membersMin) return "";
+    return this.#operator.command(cluster, via, "remove", { node });
   }
 
-  async #changeWeight(world: SimCluster, random: Random): Promise<string> {
-    const [node, via] = [pickNode(membersOf(world), random), pickNode(world.serving, random)];
-    return this.#operator.command(world, via, "weight", { node, weight: 1 + random.below(3) });
+  async #changeWeight(cluster: SimCluster, random: Random): Promise<string> {
+    const [node, via] = [pickNode(membersOf(cluster), random), pickNode(cluster.serving, random)];
+    return this.#operator.command(cluster, via, "weight", { node, weight: 1 + random.below(3) });
   }
 
-  async #abort(world: SimCluster, random: Random): Promise<string> {
-    return this.#operator.command(world, pickNode(world.serving, random), "abort", {});
+  async #abort(cluster: SimCluster, random: Random): Promise<string> {
+    return this.#operator.command(cluster, pickNode(cluster.serving, random), "abort", {});
   }
 
-  #destroyNode(world: SimCluster, random: Random): Promise<string> | string {
-    const node = pickNode(world.serving, random);
-    const { atlas } = this.#operator;
-    if (node === undefined || !atlas.mayDestroy(world, node)) return "";
-    atlas.recordLoss();
-    this.#operator.replace(world, node);
+  #destroyNode(cluster: SimCluster, random: Random): Promise<string> | string {
+    const node = pickNode(cluster.serving, random);
+    const { lossBudget } = this.#operator;
+    if (node === undefined || !lossBudget.mayDestroy(cluster, node)) return "";
+    lossBudget.recordLoss();
+    this.#operator.replace(cluster, node);
     return `node ${node} is lost with its disk`;
   }
 }
 
-function membersOf(world: SimCluster): readonly NodeId[] {
-  return world.ring.members.filter(({ state }) => state === "member").map(({ id }) => id);
+function membersOf(cluster: SimCluster): readonly NodeId[] {
+  return cluster.ring.members.filter(({ state }) => state === "member").map(({ id }) => id);
 }

@@ -24,13 +24,13 @@ const probeRounds = 4;
 
 /** The owner changes that `effect` proposes, except those that would isolate the proposer. */
 export function switchesIn(
-  world: SimCluster,
+  cluster: SimCluster,
   proposer: NodeId,
   effect: Effect,
 ): readonly OwnerSwitch[] {
   if (effect.kind !== "send" || effect.message.kind !== "accept") return [];
   const { owners } = effect.message.state;
-  const ring = new Ring(world.ringOf(proposer), proposer);
+  const ring = new Ring(cluster.ringOf(proposer), proposer);
   return ring.activeMoves.flatMap(({ partition }) => {
     const [before, after] = [ring.owners(partition), owners[partition] ?? []];
     const incoming = after.find((node) => !before.includes(node));
@@ -50,11 +50,11 @@ export function keyIn(partition: Partition, partitions: number): string {
 }
 
 /** Cuts all links between `group` and the other nodes. */
-export function isolateGroup(world: SimCluster, group: readonly NodeId[]): void {
-  for (const other of world.ids.filter((id) => !group.includes(id))) {
+export function isolateGroup(cluster: SimCluster, group: readonly NodeId[]): void {
+  for (const other of cluster.ids.filter((id) => !group.includes(id))) {
     for (const id of group) {
-      world.network.cut(id, other, name);
-      world.network.cut(other, id, name);
+      cluster.network.cut(id, other, name);
+      cluster.network.cut(other, id, name);
     }
   }
 }
@@ -65,20 +65,20 @@ export function moveCuts(): SimFaultKind {
   return {
     name,
     everyMs: 2_000,
-    strike: (world, random) => {
+    inject: (cluster, random) => {
       if (isActive) return "";
       isActive = true;
-      const previous = world.beforeEffect;
-      world.beforeEffect = (node, effect) => {
+      const previous = cluster.beforeEffect;
+      cluster.beforeEffect = (node, effect) => {
         previous(node, effect);
         // A healthy network means that the fault phase has ended.
-        if (world.network.weather === healthyNetwork) return;
-        const [move] = switchesIn(world, node, effect);
+        if (cluster.network.conditions === healthyNetwork) return;
+        const [move] = switchesIn(cluster, node, effect);
         if (move === undefined) return;
-        world.beforeEffect = previous;
-        isolateGroup(world, [move.outgoing, move.staying]);
-        void probe(world, move, random).then(() => {
-          world.network.heal(name);
+        cluster.beforeEffect = previous;
+        isolateGroup(cluster, [move.outgoing, move.staying]);
+        void probe(cluster, move, random).then(() => {
+          cluster.network.heal(name);
           isActive = false;
         });
       };
@@ -88,15 +88,15 @@ export function moveCuts(): SimFaultKind {
 }
 
 /** Writes at the new owner and reads at the old one. `ReplyChecker` checks the results. */
-async function probe(world: SimCluster, move: OwnerSwitch, random: Random): Promise<void> {
+async function probe(cluster: SimCluster, move: OwnerSwitch, random: Random): Promise<void> {
   const common = { key: keyFrom(move.key), strict: true, deadlineMs: 600, trace: false };
   for (let round = 0; round < probeRounds; round++) {
-    await world.pause(300);
-    if (world.network.weather === healthyNetwork) return;
+    await cluster.pause(300);
+    if (cluster.network.conditions === healthyNetwork) return;
     const nonce = random.below(2 ** 32);
-    const operation = { at: Math.floor(world.timeline.now), nonce, retried: false };
+    const operation = { at: Math.floor(cluster.timeline.now), nonce, retried: false };
     const write = { context: undefined, value: Buffer.from(`probe.${nonce}`), ttlMs: 0, operation };
-    await world.request(move.incoming, { kind: "put", w: 2, ...write, ...common });
-    await world.request(move.outgoing, { kind: "get", r: 2, ...common });
+    await cluster.request(move.incoming, { kind: "put", w: 2, ...write, ...common });
+    await cluster.request(move.outgoing, { kind: "get", r: 2, ...common });
   }
 }

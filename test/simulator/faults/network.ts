@@ -12,18 +12,18 @@ const flapMsMax = 500;
 export const networkPartitions: SimFaultKind = {
   name: "cut",
   everyMs: 2_500,
-  strike: (world, random) => {
+  inject: (cluster, random) => {
     const shape = random.below(4);
-    const sideOf = new Map<NodeId, number>(world.ids.map((id) => [id, random.below(2)]));
-    const [left, right] = [0, 1].map((side) => world.ids.filter((id) => sideOf.get(id) === side));
-    world.network.heal("");
+    const sideOf = new Map<NodeId, number>(cluster.ids.map((id) => [id, random.below(2)]));
+    const [left, right] = [0, 1].map((side) => cluster.ids.filter((id) => sideOf.get(id) === side));
+    cluster.network.heal("");
     if (shape === 0 || left === undefined || right === undefined)
       return "the network partition heals";
     if (shape === 1) {
-      for (const from of left) for (const to of right) world.network.cut(from, to);
+      for (const from of left) for (const to of right) cluster.network.cut(from, to);
       return `links from ${left.join(" ")} to ${right.join(" ")} are cut`;
     }
-    world.network.partition(left, right);
+    cluster.network.partition(left, right);
     return `${left.join(" ")} are partitioned from ${right.join(" ")}`;
   },
 };
@@ -32,18 +32,18 @@ export const networkPartitions: SimFaultKind = {
 export const bridgedPartitions: SimFaultKind = {
   name: "bridge",
   everyMs: 7_000,
-  strike: (world, random) => {
-    const bridge = pickNode(world.ids, random);
-    const others = world.ids.filter((id) => id !== bridge);
+  inject: (cluster, random) => {
+    const bridge = pickNode(cluster.ids, random);
+    const others = cluster.ids.filter((id) => id !== bridge);
     const left = others.filter(() => random.below(2) === 0);
     const onlyHeals = random.below(2) === 0;
-    world.network.heal("bridge");
+    cluster.network.heal("bridge");
     if (bridge === undefined || onlyHeals) return "";
     const right = others.filter((id) => !left.includes(id));
     for (const one of left) {
       for (const other of right) {
-        world.network.cut(one, other, "bridge");
-        world.network.cut(other, one, "bridge");
+        cluster.network.cut(one, other, "bridge");
+        cluster.network.cut(other, one, "bridge");
       }
     }
     return `${left.join(" ")} are partitioned from ${right.join(" ")}; ${bridge} reaches both`;
@@ -54,16 +54,16 @@ export const bridgedPartitions: SimFaultKind = {
 export const flappingLinks: SimFaultKind = {
   name: "flap",
   everyMs: 4_000,
-  strike: (world, random) => {
-    const [from, to] = [pickNode(world.ids, random), pickNode(world.ids, random)];
+  inject: (cluster, random) => {
+    const [from, to] = [pickNode(cluster.ids, random), pickNode(cluster.ids, random)];
     const times = 5 + random.below(16);
     if (from === undefined || to === undefined || from === to) return "";
     const tag = `flap ${from} ${to}`;
     let afterMs = 0;
     for (let turn = 0; turn < times; turn++) {
-      world.timeline.after(afterMs, () => {
-        if (turn % 2 === 0 && turn < times - 1) world.network.cut(from, to, tag);
-        else world.network.heal(tag);
+      cluster.timeline.after(afterMs, () => {
+        if (turn % 2 === 0 && turn < times - 1) cluster.network.cut(from, to, tag);
+        else cluster.network.heal(tag);
       });
       afterMs += flapMsMin + random.below(flapMsMax - flapMsMin);
     }
@@ -75,22 +75,22 @@ export const flappingLinks: SimFaultKind = {
 export const staggeredIsolations: SimFaultKind = {
   name: "swizzle",
   everyMs: 12_000,
-  strike: (world, random) => {
-    const chosen = world.ids.filter(() => random.below(2) === 0);
+  inject: (cluster, random) => {
+    const chosen = cluster.ids.filter(() => random.below(2) === 0);
     for (const id of chosen) {
       const [fromMs, toMs] = [random.below(2_000), 2_000 + random.below(3_000)];
       const tag = `swizzle ${id}`;
-      world.timeline.after(fromMs, () => isolate(world, id, tag));
-      world.timeline.after(toMs, () => world.network.heal(tag));
+      cluster.timeline.after(fromMs, () => isolate(cluster, id, tag));
+      cluster.timeline.after(toMs, () => cluster.network.heal(tag));
     }
     return chosen.length === 0 ? "" : `${chosen.join(" ")} are cut off one after the other`;
   },
 };
 
-function isolate(world: SimCluster, id: NodeId, tag: string): void {
-  for (const other of world.ids) {
-    world.network.cut(id, other, tag);
-    world.network.cut(other, id, tag);
+function isolate(cluster: SimCluster, id: NodeId, tag: string): void {
+  for (const other of cluster.ids) {
+    cluster.network.cut(id, other, tag);
+    cluster.network.cut(other, id, tag);
   }
 }
 
@@ -98,9 +98,9 @@ function isolate(world: SimCluster, id: NodeId, tag: string): void {
 export const lossBursts: SimFaultKind = {
   name: "storm",
   everyMs: 8_000,
-  strike: (world, random) => {
-    const before = world.network.weather;
-    const weather = {
+  inject: (cluster, random) => {
+    const before = cluster.network.conditions;
+    const conditions = {
       delayMsMin: 1,
       delayMsMax: 100 + random.below(3_000),
       loss: random.below(30) / 100,
@@ -109,11 +109,11 @@ export const lossBursts: SimFaultKind = {
     };
     const ms = 500 + random.below(3_000);
     if (before !== lossyNetwork) return "";
-    world.network.weather = weather;
-    world.timeline.after(ms, () => {
-      if (world.network.weather === weather) world.network.weather = before;
+    cluster.network.conditions = conditions;
+    cluster.timeline.after(ms, () => {
+      if (cluster.network.conditions === conditions) cluster.network.conditions = before;
     });
-    return `the network degrades for ${ms} ms: ${JSON.stringify(weather)}`;
+    return `the network degrades for ${ms} ms: ${JSON.stringify(conditions)}`;
   },
 };
 
@@ -121,12 +121,12 @@ export const lossBursts: SimFaultKind = {
 export const slowReceivers: SimFaultKind = {
   name: "slow-receiver",
   everyMs: 6_000,
-  strike: (world, random) => {
-    const [node, isSlow] = [pickNode(world.live, random), random.below(2) === 0];
+  inject: (cluster, random) => {
+    const [node, isSlow] = [pickNode(cluster.live, random), random.below(2) === 0];
     const bytesPerMs = 1 + random.below(64);
-    for (const id of world.ids) world.network.throttle(id);
+    for (const id of cluster.ids) cluster.network.throttle(id);
     if (node === undefined || !isSlow) return "";
-    world.network.throttle(node, bytesPerMs);
+    cluster.network.throttle(node, bytesPerMs);
     return `node ${node} receives at most ${bytesPerMs} bytes/ms`;
   },
 };
@@ -135,10 +135,10 @@ export const slowReceivers: SimFaultKind = {
 export const frameReplays: SimFaultKind = {
   name: "replay",
   everyMs: 4_000,
-  strike: (world: SimCluster, random: Random) => {
-    const node = pickNode(world.ids, random);
+  inject: (cluster: SimCluster, random: Random) => {
+    const node = pickNode(cluster.ids, random);
     if (node === undefined) return "";
-    const frames = world.network.replay(node, random);
+    const frames = cluster.network.replay(node, random);
     return frames === 0 ? "" : `${frames} old frames of node ${node} are replayed`;
   },
 };

@@ -13,13 +13,13 @@ export function crashes(operator: Operator, liveMin: number): SimFaultKind {
   return {
     name: "crash",
     everyMs: 2_000,
-    strike: async (world, random) => {
+    inject: async (cluster, random) => {
       const isStart = random.below(2) === 0;
-      const [down, live] = [pickNode(world.stopped, random), pickNode(world.live, random)];
+      const [down, live] = [pickNode(cluster.stopped, random), pickNode(cluster.live, random)];
       const survival = survivalRates[random.below(survivalRates.length)] ?? 0;
-      if (isStart && down !== undefined) return operator.start(world, down);
-      if (isStart || live === undefined || world.live.length <= liveMin) return "";
-      world.crash(live, survival);
+      if (isStart && down !== undefined) return operator.start(cluster, down);
+      if (isStart || live === undefined || cluster.live.length <= liveMin) return "";
+      cluster.crash(live, survival);
       return `node ${live} loses power; ${survival} of its unsynced data survives`;
     },
   };
@@ -30,10 +30,10 @@ export function blackouts(operator: Operator): SimFaultKind {
   return {
     name: "blackout",
     everyMs: 5_000,
-    strike: async (world) => {
-      for (const id of world.live) world.crash(id, 0);
-      await world.run(100);
-      for (const id of world.stopped) await operator.start(world, id);
+    inject: async (cluster) => {
+      for (const id of cluster.live) cluster.crash(id, 0);
+      await cluster.run(100);
+      for (const id of cluster.stopped) await operator.start(cluster, id);
       return "all nodes lose power";
     },
   };
@@ -43,11 +43,11 @@ export function blackouts(operator: Operator): SimFaultKind {
 export const freezes: SimFaultKind = {
   name: "freeze",
   everyMs: 5_000,
-  strike: (world, random) => {
-    const [node, shouldFreeze] = [pickNode(world.live, random), random.below(2) === 0];
-    for (const id of world.ids) world.thaw(id);
+  inject: (cluster, random) => {
+    const [node, shouldFreeze] = [pickNode(cluster.live, random), random.below(2) === 0];
+    for (const id of cluster.ids) cluster.thaw(id);
     if (node === undefined || !shouldFreeze) return "";
-    world.freeze(node);
+    cluster.freeze(node);
     return `node ${node} freezes`;
   },
 };
@@ -56,12 +56,12 @@ export const freezes: SimFaultKind = {
 export const clockOffsets: SimFaultKind = {
   name: "clock-offset",
   everyMs: 6_000,
-  strike: (world, random) => {
-    const node = pickNode(world.stopped, random);
-    const aheadMs = random.below(2 * offsetMsMax) - offsetMsMax;
+  inject: (cluster, random) => {
+    const node = pickNode(cluster.stopped, random);
+    const offsetMs = random.below(2 * offsetMsMax) - offsetMsMax;
     if (node === undefined) return "";
-    world.clockOf(node).setOffset(aheadMs);
-    return `the clock of stopped node ${node} is set ${aheadMs} ms ahead`;
+    cluster.clockOf(node).setOffset(offsetMs);
+    return `the clock of stopped node ${node} is set ${offsetMs} ms ahead`;
   },
 };
 
@@ -69,11 +69,11 @@ export const clockOffsets: SimFaultKind = {
 export const clockJumps: SimFaultKind = {
   name: "clock-leap",
   everyMs: 8_000,
-  strike: (world, random) => {
-    const node = pickNode(world.live, random);
+  inject: (cluster, random) => {
+    const node = pickNode(cluster.live, random);
     const byMs = random.below(2 * jumpMsMax) - jumpMsMax;
     if (node === undefined) return "";
-    world.clockOf(node).jump(byMs);
+    cluster.clockOf(node).jump(byMs);
     return `the clock of node ${node} jumps by ${byMs} ms`;
   },
 };
@@ -81,11 +81,11 @@ export const clockJumps: SimFaultKind = {
 export const clockDrifts: SimFaultKind = {
   name: "clock-drift",
   everyMs: 6_000,
-  strike: (world, random) => {
-    const node = pickNode(world.live, random);
+  inject: (cluster, random) => {
+    const node = pickNode(cluster.live, random);
     const partsPerMillion = random.below(2 * driftPpmMax) - driftPpmMax;
     if (node === undefined) return "";
-    world.clockOf(node).drift(partsPerMillion);
+    cluster.clockOf(node).drift(partsPerMillion);
     return `the clock of node ${node} drifts by ${partsPerMillion} ppm`;
   },
 };

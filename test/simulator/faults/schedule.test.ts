@@ -31,13 +31,13 @@ test("disabling one fault kind does not change the schedule of the others", () =
 
 test("a fault's random choices do not depend on other faults", async () => {
   const collectDraws = async (script?: readonly string[]): Promise<Map<string, number>> => {
-    const world = new SimCluster({ seed: 1, nodes: 3 });
-    await world.start();
+    const cluster = new SimCluster({ seed: 1, nodes: 3 });
+    await cluster.start();
     const draws = new Map<string, number>();
     const kinds = ["first", "second"].map((name) => ({
       name,
       everyMs: 300,
-      strike: (_world: SimCluster, random: ReturnType<typeof randomStream>) => {
+      inject: (_cluster: SimCluster, random: ReturnType<typeof randomStream>) => {
         draws.set(
           `${name} ${[...draws.keys()].filter((one) => one.startsWith(name)).length + 1}`,
           0,
@@ -45,9 +45,9 @@ test("a fault's random choices do not depend on other faults", async () => {
         return `${random.below(1e6)}`;
       },
     }));
-    const struck: string[] = [];
-    const done = await runWithFaults(world, { seed: 5, ms: 3_000, kinds, script, struck });
-    return new Map(struck.map((name, i) => [name, Number(done[i]?.split(" ")[2])]));
+    const injected: string[] = [];
+    const faultLog = await runWithFaults(cluster, { seed: 5, ms: 3_000, kinds, script, injected });
+    return new Map(injected.map((name, i) => [name, Number(faultLog[i]?.split(" ")[2])]));
   };
   const all = await collectDraws();
   expect(all.size).toBeGreaterThan(6);
@@ -71,36 +71,36 @@ test("eight seeds cover every fault kind, and frame faults can be disabled", () 
 });
 
 test("a run destroys one disk, or a minority of disks if it allows data loss", async () => {
-  const world = new SimCluster({ seed: 2, nodes: 5 });
-  await world.start();
-  const within = new DiskLossBudget({ isBeyond: false });
-  expect(within.mayDestroy(world, 1)).toBe(true);
+  const cluster = new SimCluster({ seed: 2, nodes: 5 });
+  await cluster.start();
+  const within = new DiskLossBudget({ allowsDataLoss: false });
+  expect(within.mayDestroy(cluster, 1)).toBe(true);
   within.recordLoss();
-  expect(within.mayDestroy(world, 2)).toBe(false);
-  const beyond = new DiskLossBudget({ isBeyond: true });
+  expect(within.mayDestroy(cluster, 2)).toBe(false);
+  const beyond = new DiskLossBudget({ allowsDataLoss: true });
   beyond.recordLoss();
-  expect(beyond.mayDestroy(world, 2)).toBe(true);
+  expect(beyond.mayDestroy(cluster, 2)).toBe(true);
   beyond.damaged.add(1);
-  expect(beyond.mayDestroy(world, 2)).toBe(true);
-  world.destroy(2);
-  expect(beyond.mayDestroy(world, 3)).toBe(false);
+  expect(beyond.mayDestroy(cluster, 2)).toBe(true);
+  cluster.destroy(2);
+  expect(beyond.mayDestroy(cluster, 3)).toBe(false);
 });
 
 test("every fault kind takes effect within 12 attempts", async () => {
-  const world = new SimCluster({ seed: 3, nodes: 8, diskMsMax: 5 });
-  await world.start();
-  const operator = new Operator(new DiskLossBudget({ isBeyond: true }));
+  const cluster = new SimCluster({ seed: 3, nodes: 8, diskMsMax: 5 });
+  await cluster.start();
+  const operator = new Operator(new DiskLossBudget({ allowsDataLoss: true }));
   const descriptions = new Map<string, string>();
-  world.network.recordsFrames = true;
-  world.network.weather = lossyNetwork;
+  cluster.network.recordsFrames = true;
+  cluster.network.conditions = lossyNetwork;
   for (const kind of allFaultKinds(operator)) {
     for (let attempt = 0; attempt < 12 && !descriptions.has(kind.name); attempt++) {
-      for (const id of world.stopped) await operator.start(world, id);
+      for (const id of cluster.stopped) await operator.start(cluster, id);
       // Some faults need a node that is down and has restarted since the previous attempt.
-      world.crash(world.ids[0] ?? 1);
-      const what = await kind.strike(world, randomStream(attempt, kind.name));
-      if (what !== "") descriptions.set(kind.name, what);
-      await world.run(200);
+      cluster.crash(cluster.ids[0] ?? 1);
+      const description = await kind.inject(cluster, randomStream(attempt, kind.name));
+      if (description !== "") descriptions.set(kind.name, description);
+      await cluster.run(200);
     }
   }
   const missing = allFaultKinds(operator).filter(({ name }) => !descriptions.has(name));

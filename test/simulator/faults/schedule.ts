@@ -9,13 +9,13 @@ import type { SimCluster } from "../cluster.ts";
 import { healthyNetwork } from "../network.ts";
 
 /** Injects one fault and returns its description, or "" if the fault does not apply now. */
-export type InjectFault = (world: SimCluster, random: Random) => Promise<string> | string;
+export type InjectFault = (cluster: SimCluster, random: Random) => Promise<string> | string;
 
 export interface SimFaultKind {
   readonly name: string;
   /** Mean interval between faults. */
   readonly everyMs: number;
-  readonly strike: InjectFault;
+  readonly inject: InjectFault;
 }
 
 export interface FaultPlan {
@@ -23,9 +23,9 @@ export interface FaultPlan {
   readonly ms: number;
   readonly kinds: readonly SimFaultKind[];
   /** Receives the time and description of each injected fault. */
-  readonly done?: string[];
+  readonly faultLog?: string[];
   /** Receives the names of the faults that took effect. */
-  readonly struck?: string[];
+  readonly injected?: string[];
   /** Names of the faults to inject. Default: all. */
   readonly script?: readonly string[] | undefined;
 }
@@ -38,21 +38,21 @@ interface ScheduledFault {
 }
 
 /** Runs the cluster with faults for `ms` and returns the fault log. */
-export async function runWithFaults(world: SimCluster, plan: FaultPlan): Promise<string[]> {
-  const { seed, ms, script, done = [], struck = [] } = plan;
-  const start = world.timeline.now;
+export async function runWithFaults(cluster: SimCluster, plan: FaultPlan): Promise<string[]> {
+  const { seed, ms, script, faultLog = [], injected = [] } = plan;
+  const start = cluster.timeline.now;
   const chosen = script === undefined ? undefined : new Set(script);
   for (const { name, kind, at } of scheduleFaults(plan)) {
     if (chosen !== undefined && !chosen.has(name)) continue;
-    await world.timeline.runUntil(Math.max(world.timeline.now, start + at));
-    if (world.timeline.now >= start + ms) break;
-    const what = await kind.strike(world, randomStream(seed, name));
-    if (what === "") continue;
-    struck.push(name);
-    done.push(`${Math.round(world.timeline.now - start)} ms: ${what} (${name})`);
+    await cluster.timeline.runUntil(Math.max(cluster.timeline.now, start + at));
+    if (cluster.timeline.now >= start + ms) break;
+    const description = await kind.inject(cluster, randomStream(seed, name));
+    if (description === "") continue;
+    injected.push(name);
+    faultLog.push(`${Math.round(cluster.timeline.now - start)} ms: ${description} (${name})`);
   }
-  await world.timeline.runUntil(Math.max(world.timeline.now, start + ms));
-  return done;
+  await cluster.timeline.runUntil(Math.max(cluster.timeline.now, start + ms));
+  return faultLog;
 }
 
 /** Returns the faults in time order. */
@@ -75,25 +75,25 @@ export function scheduleFaults({
 
 /** Heals all faults, restarts crashed nodes and runs for `ms`. */
 export async function healAndSettle(
-  world: SimCluster,
+  cluster: SimCluster,
   ms = 90_000,
-  start: (id: NodeId) => Promise<unknown> = (id) => world.restart(id),
+  start: (id: NodeId) => Promise<unknown> = (id) => cluster.restart(id),
 ): Promise<void> {
-  world.network.heal();
-  world.network.weather = healthyNetwork;
-  world.network.farWeather = undefined;
-  for (const id of world.ids) {
-    world.network.throttle(id);
-    world.setCapacity(id, Number.POSITIVE_INFINITY);
-    world.setDiskSlowdown(id, 1);
-    world.diskOf(id).heal();
-    world.clockOf(id).drift(0);
-    world.thaw(id);
+  cluster.network.heal();
+  cluster.network.conditions = healthyNetwork;
+  cluster.network.crossDcConditions = undefined;
+  for (const id of cluster.ids) {
+    cluster.network.throttle(id);
+    cluster.setCapacity(id, Number.POSITIVE_INFINITY);
+    cluster.setDiskSlowdown(id, 1);
+    cluster.diskOf(id).heal();
+    cluster.clockOf(id).drift(0);
+    cluster.thaw(id);
   }
   // A node that hit a disk error may still be about to crash.
-  await world.run(1_000);
-  for (const id of world.stopped) await start(id);
-  await world.run(ms);
+  await cluster.run(1_000);
+  for (const id of cluster.stopped) await start(id);
+  await cluster.run(ms);
 }
 
 /** Picks a node by rendezvous hashing, so removing other candidates does not change the choice. */

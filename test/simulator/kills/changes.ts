@@ -5,10 +5,10 @@ import type { SimCluster } from "../cluster.ts";
 
 export interface RingChange {
   readonly name: string;
-  prepare(world: SimCluster): Promise<void>;
-  request(world: SimCluster, via: NodeId): Promise<unknown>;
+  prepare(cluster: SimCluster): Promise<void>;
+  request(cluster: SimCluster, via: NodeId): Promise<unknown>;
   /** Whether the cluster accepted the request, so that no retry is needed. */
-  hasStarted(world: SimCluster): boolean;
+  hasStarted(cluster: SimCluster): boolean;
   isComplete(after: RingState, before: RingState): boolean;
 }
 
@@ -22,29 +22,30 @@ export const ringChanges: readonly RingChange[] = [
   {
     name: "join",
     prepare: async () => {},
-    request: (world, via) => world.join(via, { address: newcomer }, requestTimeoutMs),
-    hasStarted: (world) => world.ids.length > initialNodes,
+    request: (cluster, via) => cluster.join(via, { address: newcomer }, requestTimeoutMs),
+    hasStarted: (cluster) => cluster.ids.length > initialNodes,
     isComplete: ({ owners, members }) =>
       members.filter(isMember).length === initialNodes + 1 && spreadOf(owners, members) <= 1,
   },
   {
     name: "leave",
     prepare: async () => {},
-    request: (world, via) => world.admin(via, "leave", { node: initialNodes }, requestTimeoutMs),
-    hasStarted: (world) =>
-      !world.ring.members.filter(isMember).some(({ id }) => id === initialNodes),
+    request: (cluster, via) =>
+      cluster.admin(via, "leave", { node: initialNodes }, requestTimeoutMs),
+    hasStarted: (cluster) =>
+      !cluster.ring.members.filter(isMember).some(({ id }) => id === initialNodes),
     isComplete: ({ owners, members }) =>
       members.filter(isMember).length === initialNodes - 1 && spreadOf(owners, members) <= 1,
   },
   {
     // A node with an empty directory joins at a member's address and takes over its partitions.
     name: "replacement",
-    prepare: async (world) => {
-      world.destroy(lostNode);
-      await world.run(6_000);
+    prepare: async (cluster) => {
+      cluster.destroy(lostNode);
+      await cluster.run(6_000);
     },
-    request: (world, via) => world.join(via, { address }, requestTimeoutMs),
-    hasStarted: (world) => world.ids.length === initialNodes,
+    request: (cluster, via) => cluster.join(via, { address }, requestTimeoutMs),
+    hasStarted: (cluster) => cluster.ids.length === initialNodes,
     isComplete: ({ owners, members }, before) => {
       const replacement = members.findLast(
         (member) => member.address === address && isMember(member),

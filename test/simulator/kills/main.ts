@@ -29,10 +29,10 @@ for (let seed = first; seed < first + Number(values.seeds); seed++) {
 }
 
 async function killAll(change: RingChange, seed: number): Promise<void> {
-  const { moments, wrongs } = await runRingChange(change, seed);
-  reportFailure(change, seed, undefined, wrongs);
-  const all = moments.flatMap(({ participants, ...moment }) =>
-    participants.map((victim): Kill => ({ ...moment, victim })),
+  const { killPoints, violations } = await runRingChange(change, seed);
+  reportFailure(change, seed, undefined, violations);
+  const all = killPoints.flatMap(({ participants, ...killPoint }) =>
+    participants.map((victim): Kill => ({ ...killPoint, victim })),
   );
   const random = seededRandom(seed);
   const isWanted = (kill: Kill): boolean =>
@@ -42,11 +42,11 @@ async function killAll(change: RingChange, seed: number): Promise<void> {
   const kills = all.filter(isWanted);
   for (const kill of kills) {
     const result = await runRingChange(change, seed, kill).catch((error: unknown) => ({
-      hasDied: true,
-      wrongs: [error instanceof Error ? (error.stack ?? error.message) : String(error)],
+      wasKilled: true,
+      violations: [error instanceof Error ? (error.stack ?? error.message) : String(error)],
     }));
-    const missed = result.hasDied ? [] : ["the kill point was not reached"];
-    reportFailure(change, seed, kill, [...missed, ...result.wrongs]);
+    const missed = result.wasKilled ? [] : ["the kill point was not reached"];
+    reportFailure(change, seed, kill, [...missed, ...result.violations]);
   }
   print(`seed ${seed}, ${change.name}: ${kills.length} deaths of ${all.length}`);
 }
@@ -55,13 +55,13 @@ function reportFailure(
   { name }: RingChange,
   seed: number,
   kill: Kill | undefined,
-  wrongs: readonly string[],
+  violations: readonly string[],
 ): void {
-  if (wrongs.length === 0) return;
+  if (violations.length === 0) return;
   const which = kill === undefined ? "--deaths 0" : `--death "${formatKill(kill)}"`;
   print(`FAILED npm run kills -- --seed ${seed} --only ${name} ${which}`);
-  for (const wrong of wrongs.slice(0, violationsMax))
-    print(`VIOLATION ${wrong.slice(0, columnsMax)}`);
+  for (const violation of violations.slice(0, violationsMax))
+    print(`VIOLATION ${violation.slice(0, columnsMax)}`);
   process.exitCode = 1;
 }
 

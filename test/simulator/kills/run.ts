@@ -26,9 +26,9 @@ export interface Kill extends Pick<KillPoint, "step" | "nth"> {
 }
 
 export interface KillResult {
-  readonly moments: readonly KillPoint[];
-  readonly hasDied: boolean;
-  readonly wrongs: readonly string[];
+  readonly killPoints: readonly KillPoint[];
+  readonly wasKilled: boolean;
+  readonly violations: readonly string[];
 }
 
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
@@ -47,39 +47,44 @@ export async function runRingChange(
   kill?: Kill,
 ): Promise<KillResult> {
   const disk = { diskMsMax: 5, memtableBytes: 4 << 20 };
-  const world = new SimCluster({ seed, nodes: initialNodes, partitions: 8, ...disk });
-  await world.start();
-  const history = await writeInitialKeys(world);
-  const before = world.ring;
-  await change.prepare(world);
-  const { client } = startClient(world, { keys, seed, history, ...load });
-  const loadEndsAt = world.timeline.now + load.ms + drainMs;
-  const recorded = interceptSteps(world, kill, seed);
+  const cluster = new SimCluster({ seed, nodes: initialNodes, partitions: 8, ...disk });
+  await cluster.start();
+  const history = await writeInitialKeys(cluster);
+  const before = cluster.ring;
+  await change.prepare(cluster);
+  const { client } = startClient(cluster, { keys, seed, history, ...load });
+  const loadEndsAt = cluster.timeline.now + load.ms + drainMs;
+  const recorded = interceptSteps(cluster, kill, seed);
   const isDone = (): boolean =>
-    world.isAtRest && change.hasStarted(world) && change.isComplete(world.ring, before);
-  const until = world.timeline.now + changeMsMax;
-  for (let i = seed; !isDone() && world.timeline.now < until; i++) {
-    const via = world.serving[i % world.serving.length];
+    cluster.isStable && change.hasStarted(cluster) && change.isComplete(cluster.ring, before);
+  const until = cluster.timeline.now + changeMsMax;
+  for (let i = seed; !isDone() && cluster.timeline.now < until; i++) {
+    const via = cluster.serving[i % cluster.serving.length];
     // Retry through another node until the change has started.
-    if (via !== undefined && !change.hasStarted(world)) {
-      await change.request(world, via).catch(() => undefined);
+    if (via !== undefined && !change.hasStarted(cluster)) {
+      await change.request(cluster, via).catch(() => undefined);
     }
-    await world.run(downtimeMs);
-    for (const id of world.stopped) await world.restart(id);
+    await cluster.run(downtimeMs);
+    for (const id of cluster.stopped) await cluster.restart(id);
   }
-  world.beforeEffect = () => {};
-  await world.run(Math.max(0, loadEndsAt - world.timeline.now));
-  const { held, wrongs } = await converge(world, [...keys, ...large]);
-  const all = [...wrongs, ...checkHistory(history, held), ...world.watch.wrongs, ...client.wrongs];
-  if (!isDone()) all.push(`the ring change did not complete: ${describeRing(world)}`);
-  return { ...recorded, wrongs: all };
+  cluster.beforeEffect = () => {};
+  await cluster.run(Math.max(0, loadEndsAt - cluster.timeline.now));
+  const { replicas, violations } = await converge(cluster, [...keys, ...large]);
+  const all = [
+    ...violations,
+    ...checkHistory(history, replicas),
+    ...cluster.monitor.violations,
+    ...client.violations,
+  ];
+  if (!isDone()) all.push(`the ring change did not complete: ${describeRing(cluster)}`);
+  return { ...recorded, violations: all };
 }
 
-async function writeInitialKeys(world: SimCluster): Promise<ObservedWrite[]> {
+async function writeInitialKeys(cluster: SimCluster): Promise<ObservedWrite[]> {
   const history: ObservedWrite[] = [];
   for (const key of [...keys, ...large]) {
     const value = `first of ${key}`.padEnd(key.startsWith("large") ? largeBytes : 0, ".");
-    const result = await put(world, 1, key, value);
+    const result = await put(cluster, 1, key, value);
     if (result?.kind !== "stored") throw new Error(`failed to write ${key}`);
     history.push({ key, value, knew: [], outcome: "acked" });
   }
@@ -87,23 +92,26 @@ async function writeInitialKeys(world: SimCluster): Promise<ObservedWrite[]> {
 }
 
 /** Records each step, and kills the victim just before the selected one. */
-function interceptSteps(world: SimCluster, kill: Kill | undefined, seed: number) {
-  const recorded: { moments: KillPoint[]; hasDied: boolean } = { moments: [], hasDied: false };
+function interceptSteps(cluster: SimCluster, kill: Kill | undefined, seed: number) {
+  const recorded: { killPoints: KillPoint[]; wasKilled: boolean } = {
+    killPoints: [],
+    wasKilled: false,
+  };
   const counts = new Map<string, number>();
   let proposer: NodeId | undefined;
-  world.beforeEffect = (node, effect) => {
+  cluster.beforeEffect = (node, effect) => {
     const step = stepIn(effect);
     if (step === undefined) return;
     if (step === "sending prepare") proposer = node;
     const nth = (counts.get(step) ?? 0) + 1;
     counts.set(step, nth);
     const receiver = effect.kind === "send" ? effect.to : undefined;
-    const participants = world.live.filter((id) => [node, receiver, proposer].includes(id));
-    recorded.moments.push({ step, nth, participants });
+    const participants = cluster.live.filter((id) => [node, receiver, proposer].includes(id));
+    recorded.killPoints.push({ step, nth, participants });
     if (step !== kill?.step || nth !== kill.nth || !participants.includes(kill.victim)) return;
-    recorded.hasDied = true;
+    recorded.wasKilled = true;
     // Odd seeds simulate a process crash. Even seeds simulate a power cut, losing unsynced data.
-    world.crash(kill.victim, seed % 2);
+    cluster.crash(kill.victim, seed % 2);
   };
   return recorded;
 }

@@ -33,7 +33,7 @@ async function measureAll(): Promise<readonly ScaleResult[]> {
   const { partitions, tick, seed, requests } = values;
   const figures: ScaleResult[] = [];
   for (const nodes of values.nodes.split(",").map(Number)) {
-    const began = performance.now();
+    const startedAt = performance.now();
     const scale = new ScaleBenchmark({
       nodes,
       seed: Number(seed),
@@ -42,7 +42,7 @@ async function measureAll(): Promise<readonly ScaleResult[]> {
       ...(tick === undefined ? {} : { tickMs: Number(tick) }),
     });
     figures.push(await scale.measure());
-    const seconds = ((performance.now() - began) / 1_000).toFixed(1);
+    const seconds = ((performance.now() - startedAt) / 1_000).toFixed(1);
     process.stderr.write(`${nodes} nodes: simulated in ${seconds} s\n`);
   }
   return figures;

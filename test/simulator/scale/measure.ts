@@ -57,7 +57,7 @@ const timeoutMs = 120_000;
 const clientMessages = 2;
 
 export class ScaleBenchmark {
-  readonly world: SimCluster;
+  readonly cluster: SimCluster;
   readonly observer: Observer;
   readonly #options: Required<ScaleOptions>;
   #operations = 0;
@@ -66,13 +66,13 @@ export class ScaleBenchmark {
   constructor(options: ScaleOptions) {
     this.#options = { partitions: partitionsDefault, tickMs: tickMsDefault, ...options };
     const { nodes, seed, partitions, tickMs } = this.#options;
-    this.world = new SimCluster({ nodes, seed, partitions, tickMs });
-    this.observer = new Observer(this.world);
+    this.cluster = new SimCluster({ nodes, seed, partitions, tickMs });
+    this.observer = new Observer(this.cluster);
   }
 
   /** Starts the cluster and waits until all nodes consider each other up. */
   async start(): Promise<void> {
-    await this.world.start();
+    await this.cluster.start();
     await this.#waitUntilAllUp();
   }
 
@@ -93,8 +93,8 @@ export class ScaleBenchmark {
   }
 
   ownership(): number {
-    const { owners } = this.world.ring;
-    const counts = new Map(this.world.ids.map((id) => [id, 0]));
+    const { owners } = this.cluster.ring;
+    const counts = new Map(this.cluster.ids.map((id) => [id, 0]));
     for (const node of owners.flat()) counts.set(node, (counts.get(node) ?? 0) + 1);
     const average = owners.flat().length / counts.size;
     return Math.max(...counts.values()) / average;
@@ -106,24 +106,24 @@ export class ScaleBenchmark {
     const { traffic } = this.observer;
     traffic.reset();
     await this.sendRequests(kind);
-    await this.world.run(1_000);
+    await this.cluster.run(1_000);
     const { messages, bytes } = traffic.sumOf(requestKinds);
     return { messages: clientMessages + messages / requests, bytes: bytes / requests };
   }
 
   async sendRequests(kind: "put" | "get"): Promise<void> {
-    this.#live = new Set(this.world.live);
+    this.#live = new Set(this.cluster.live);
     for (let i = 0; i < this.#options.requests; i++) await this.#sendRequest(kind, `key ${i}`);
   }
 
   async measureIdle(
     ms = idleMs,
   ): Promise<Pick<ScaleResult, "gossipBytes" | "idleBytes" | "suspicions">> {
-    const { observer, world } = this;
+    const { observer, cluster } = this;
     const before = observer.suspicions;
     observer.traffic.reset();
-    await world.run(ms);
-    const nodeSeconds = (ms / 1_000) * world.ids.length;
+    await cluster.run(ms);
+    const nodeSeconds = (ms / 1_000) * cluster.ids.length;
     return {
       gossipBytes: observer.traffic.sumOf(gossipKinds).bytes / nodeSeconds,
       idleBytes: observer.traffic.sumOf().bytes / nodeSeconds,
@@ -133,43 +133,43 @@ export class ScaleBenchmark {
 
   /** Cuts the link between two nodes that probe each other, and times the resulting gossip. */
   async measureGossipRounds(): Promise<number> {
-    const { world, observer } = this;
-    const [one = 1, other = 2] = world.ids;
-    world.network.cut(one, other);
-    world.network.cut(other, one);
+    const { cluster, observer } = this;
+    const [one = 1, other = 2] = cluster.ids;
+    cluster.network.cut(one, other);
+    cluster.network.cut(other, one);
     const informed = observer.trackSuspicion(one, other);
     const isSuspect = (): boolean => observer.down.get(one)?.has(other) === true;
-    const suspected = await world.runUntil(isSuspect, timeoutMs);
-    const since = world.timeline.now;
-    const all = await world.runUntil(() => informed.size >= world.ids.length, timeoutMs);
-    const tookMs = world.timeline.now - since;
-    world.network.heal();
+    const suspected = await cluster.runUntil(isSuspect, timeoutMs);
+    const since = cluster.timeline.now;
+    const all = await cluster.runUntil(() => informed.size >= cluster.ids.length, timeoutMs);
+    const tookMs = cluster.timeline.now - since;
+    cluster.network.heal();
     await this.#waitUntilAllUp();
     return suspected && all ? tookMs / gossipDefaults.gossipMs : Number.NaN;
   }
 
   async measureDetectionMs(): Promise<number> {
-    const { world, observer } = this;
-    const frozen = world.ids[world.ids.length >> 1] ?? 1;
-    const others = world.ids.filter((id) => id !== frozen);
-    const since = world.timeline.now;
-    world.freeze(frozen);
+    const { cluster, observer } = this;
+    const frozen = cluster.ids[cluster.ids.length >> 1] ?? 1;
+    const others = cluster.ids.filter((id) => id !== frozen);
+    const since = cluster.timeline.now;
+    cluster.freeze(frozen);
     const isKnown = (): boolean => others.every((id) => observer.down.get(id)?.has(frozen));
-    const known = await world.runUntil(isKnown, timeoutMs);
-    const tookMs = world.timeline.now - since;
-    world.thaw(frozen);
+    const known = await cluster.runUntil(isKnown, timeoutMs);
+    const tookMs = cluster.timeline.now - since;
+    cluster.thaw(frozen);
     await this.#waitUntilAllUp();
     return known ? tookMs : Number.NaN;
   }
 
   async measureJoin(): Promise<Pick<ScaleResult, "joinMs" | "joinedMs">> {
-    const { world, observer } = this;
-    const members = world.ids;
-    const before = world.ring.epoch;
-    const since = world.timeline.now;
-    await world.join(1);
-    const isEverywhere = (): boolean => members.every((id) => world.ringOf(id).epoch > before);
-    const isDone = await world.runUntil(isEverywhere, timeoutMs);
+    const { cluster, observer } = this;
+    const members = cluster.ids;
+    const before = cluster.ring.epoch;
+    const since = cluster.timeline.now;
+    await cluster.join(1);
+    const isEverywhere = (): boolean => members.every((id) => cluster.ringOf(id).epoch > before);
+    const isDone = await cluster.runUntil(isEverywhere, timeoutMs);
     if (!isDone) return { joinMs: Number.NaN, joinedMs: Number.NaN };
     const installs = observer.epochInstalls.filter(
       ({ at, epoch }) => at >= since && epoch > before,
@@ -179,22 +179,22 @@ export class ScaleBenchmark {
   }
 
   async #waitUntilAllUp(): Promise<void> {
-    await this.world.runUntil(() => this.observer.downCount === 0, timeoutMs);
-    await this.world.run(2_000);
+    await this.cluster.runUntil(() => this.observer.downCount === 0, timeoutMs);
+    await this.cluster.run(2_000);
   }
 
   async #sendRequest(kind: "put" | "get", text: string): Promise<void> {
-    const { world } = this;
+    const { cluster } = this;
     const key = keyFrom(text);
-    const { owners } = world.ring;
+    const { owners } = cluster.ring;
     const row = owners[partitionOf(key, owners.length)] ?? [];
     const owner = row.find((id) => this.#live.has(id)) ?? 1;
     const common = { key, deadlineMs: 2_000, strict: false, trace: false };
     this.#operations += 1;
-    const at = Math.floor(world.timeline.now);
+    const at = Math.floor(cluster.timeline.now);
     const operation = { at, nonce: this.#operations, retried: false };
     const value = new Uint8Array(100);
-    const result = await world.runRequest(
+    const result = await cluster.runRequest(
       owner,
       kind === "get"
         ? { ...common, kind, r: undefined }

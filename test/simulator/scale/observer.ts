@@ -19,15 +19,15 @@ export class Observer {
     [];
   /** How often any node marked a peer as down. */
   suspicions = 0;
-  readonly works = new Map<NodeId, number>();
-  readonly #world: SimCluster;
+  readonly storeOperations = new Map<NodeId, number>();
+  readonly #cluster: SimCluster;
   #rumour:
     | { readonly of: NodeId; readonly about: NodeId; readonly informed: Set<NodeId> }
     | undefined;
 
-  constructor(world: SimCluster) {
-    this.#world = world;
-    world.beforeEffect = (node, effect) => this.#onEffect(node, effect);
+  constructor(cluster: SimCluster) {
+    this.#cluster = cluster;
+    cluster.beforeEffect = (node, effect) => this.#onEffect(node, effect);
   }
 
   /** Returns a growing set of the nodes that have learned that `of` suspects `about`. */
@@ -48,18 +48,18 @@ export class Observer {
       this.down.set(node, new Set(effect.nodes));
     } else if (effect.kind === "ring") {
       const { epoch } = effect.state;
-      this.epochInstalls.push({ node, epoch, at: this.#world.timeline.now });
+      this.epochInstalls.push({ node, epoch, at: this.#cluster.timeline.now });
     } else if (effect.kind === "store") {
       const { kind } = effect.work;
       if (!keyOperations.has(kind)) return;
-      this.works.set(node, (this.works.get(node) ?? 0) + 1);
+      this.storeOperations.set(node, (this.storeOperations.get(node) ?? 0) + 1);
     }
   }
 
   /** Counts gossip as received when it is sent, which assumes a network without loss. */
   #trackGossip(from: NodeId, to: NodeId, message: Message): void {
     const rumour = this.#rumour;
-    if (rumour === undefined || this.#world.network.isCut(from, to)) return;
+    if (rumour === undefined || this.#cluster.network.isCut(from, to)) return;
     if (message.kind !== "gossip" && message.kind !== "gossip-reply") return;
     const carriesSuspicion = message.heartbeats.some(({ node, suspects }) => {
       return node === rumour.of && suspects.includes(rumour.about);
