@@ -18,7 +18,7 @@ type Holder = Record<string, unknown>;
 const randomFunctions = ["randomBytes", "randomInt", "randomUUID", "randomFillSync", "randomFill"];
 const timerNames = ["setTimeout", "setInterval", "setImmediate"];
 /** Matches a stack frame in the product or the simulator. */
-const projectFrame = /[/\\](?:src|native-free-engine|test[/\\]sim)[/\\][\w./\\-]+\.[jt]s:/;
+const projectFrame = /[/\\](?:src|native-free-engine|test[/\\]simulator)[/\\][\w./\\-]+\.[jt]s:/;
 const frameMax = 24;
 const compiledDirectory = /everwrite-programs/;
 
