@@ -48,6 +48,16 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   { files: /^native-free-engine\/base\//, mayImport: /^native-free-engine\/(base\/|errors\.ts)/ },
   { files: /^native-free-engine\//, mayImport: /^native-free-engine\// },
   { files: /^src\/core\//, mayImport: /^(src\/core\/|native-free-engine\/base\/)/ },
+  { files: /^src\/transport\//, mayImport: /^src\/((transport|core)\/|errors\.ts)/ },
+  {
+    files: /^src\/client\//,
+    mayImport: /^(src\/((client|transport|core)\/|errors\.ts)|native-free-engine\/base\/)/,
+  },
+  {
+    files: /^src\/store\//,
+    mayImport:
+      /^(src\/((store|core)\/|errors\.ts)|native-free-engine\/((index|errors)\.ts|base\/))/,
+  },
   { files: /^src\//, mayImport: /^(src\/|native-free-engine\/((index|errors)\.ts|base\/))/ },
   { files: /^bin\/commands\/bench\.ts$/, mayImport: /^(bin\/|bench\/run\.ts)/ },
   { files: /^bin\//, mayImport: kvctlImports },
@@ -78,6 +88,20 @@ describe("imports", () => {
 
   test("no files import each other in a cycle", () => {
     expect(findCycle(sources)).toEqual([]);
+  });
+
+  test("no sibling folders or files of the source import each other in a cycle", () => {
+    const product = sources.filter(({ path }) => !path.startsWith("test/"));
+    expect(findCycle(siblingGraph(product))).toEqual([]);
+  });
+
+  test("the sibling check finds a folder cycle that contains no file cycle", () => {
+    const files = [
+      { path: "src/a/one.ts", imports: ["src/b/nested/two.ts"] },
+      { path: "src/b/three.ts", imports: ["src/a/four.ts"] },
+    ];
+    expect(findCycle(files)).toEqual([]);
+    expect(findCycle(siblingGraph(files))).toEqual(["src/a", "src/b", "src/a"]);
   });
 
   test("each package has one importer", () => {
@@ -245,7 +269,28 @@ function isBuilt(path: string): boolean {
   return path.startsWith("dist/") || existsSync(join(root, path));
 }
 
-function findCycle(among: readonly Source[]): string[] {
+type ImportGraph = readonly Pick<Source, "path" | "imports">[];
+
+/**
+ * Maps each import to an edge between two entries of the deepest folder that contains both files.
+ * For example, src/a/x.ts importing src/b/c/y.ts becomes an edge from src/a to src/b.
+ */
+function siblingGraph(files: ImportGraph): ImportGraph {
+  const edges = new Map<string, Set<string>>();
+  for (const { path, imports } of files) {
+    const from = path.split("/");
+    for (const imported of imports) {
+      const to = imported.split("/");
+      const depth = from.findIndex((segment, i) => segment !== to[i]) + 1;
+      const entry = from.slice(0, depth).join("/");
+      const targets = edges.get(entry) ?? new Set<string>();
+      edges.set(entry, targets.add(to.slice(0, depth).join("/")));
+    }
+  }
+  return [...edges].map(([path, targets]) => ({ path, imports: [...targets] }));
+}
+
+function findCycle(among: ImportGraph): string[] {
   const byPath = new Map(among.map((source) => [source.path, source]));
   const finished = new Set<string>();
   const walk = (path: string, trail: readonly string[]): string[] => {
