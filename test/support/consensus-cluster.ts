@@ -82,7 +82,7 @@ export class ConsensusCluster {
   readonly #accepted = new Map<string, Map<string, Set<number>>>();
 
   constructor(options: ConsensusClusterOptions) {
-    const defaults = { loss: 0, repeat: 0, delayMsMax: 5, saveMsMax: 5, seatsNewcomers: true };
+    const defaults = { loss: 0, repeat: 0, delayMsMax: 5, saveMsMax: 5, startsNewMembers: true };
     this.#options = { ...defaults, ...options };
     this.loss = this.#options.loss;
     this.random = seededRandom(options.seed);

@@ -76,30 +76,30 @@ export async function checkRecovery(
 export async function checkRecoveryWithCheckpoint(
   disk: MemoryDisk,
   { setup, history }: ScriptDriver,
-  mark: WriteCounts,
+  counts: WriteCounts,
   checkpoint: Checkpoint,
 ): Promise<void> {
   const { at, from, to } = checkpoint;
   const { contents, copy } = await recover(disk, setup, history.keys, { checkpointPath: at });
-  matchPrefix(contents, history, afterPowerCut(mark));
+  matchPrefix(contents, history, afterPowerCut(counts));
   if (copy === undefined || copy instanceof Error) {
     if (to === undefined) return;
     throw new Error("acknowledged checkpoint is missing or cannot be read", { cause: copy });
   }
-  const bounds = { from: from.acked, to: (to ?? mark).issued };
+  const bounds = { from: from.acked, to: (to ?? counts).issued };
   if (history.findPrefix(copy, bounds) < 0) {
     throw new Error(`checkpoint matches no prefix of ${bounds.from} to ${bounds.to} writes`);
   }
 }
 
 /** All durable writes must survive a power failure. */
-export function afterPowerCut(mark: WriteCounts): Bounds {
-  return { from: mark.durable, to: mark.issued };
+export function afterPowerCut(counts: WriteCounts): Bounds {
+  return { from: counts.durable, to: counts.issued };
 }
 
 /** All acknowledged writes must survive a process kill. */
-export function afterKill(mark: WriteCounts): Bounds {
-  return { from: mark.acked, to: mark.issued };
+export function afterKill(counts: WriteCounts): Bounds {
+  return { from: counts.acked, to: counts.issued };
 }
 
 async function recover(

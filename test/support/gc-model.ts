@@ -29,15 +29,15 @@ export interface Mutant extends Partial<Omit<NodeBehaviour, "rules" | "lateCut" 
   /** Computes the watermark at the end of the round instead of the start. */
   readonly lateCut?: boolean;
   /** Drops tombstones or fully expired keys without waiting for a GC round. */
-  readonly forgetsByTime?: "deleted" | "expired";
+  readonly dropsByTime?: "deleted" | "expired";
 }
 
 export interface GcScenario {
   /** Injected at most once per run, so that at most one replica loses data. */
-  readonly injury: "none" | "power" | "wipe" | "old disk";
+  readonly diskFault: "none" | "power" | "wipe" | "old disk";
   readonly moves: boolean;
   /** Uses four owners in two data centres, with occasional network partitions between them. */
-  readonly apart: boolean;
+  readonly hasTwoDcs: boolean;
   /** Gives some values a TTL, which ends either within a second or after the run. */
   readonly expiry: boolean;
 }
@@ -95,7 +95,7 @@ export class GcModel {
       acknowledge: (operation, from) =>
         this.#history.acknowledge(operation, from, this.#ring.pendingOwners),
     });
-    this.#ring = new ModelRing(this.#random, this.#cluster, scenario.apart);
+    this.#ring = new ModelRing(this.#random, this.#cluster, scenario.hasTwoDcs);
     this.#ring.addAllNodes();
     this.#steps = this.#weightedSteps();
   }
@@ -114,7 +114,7 @@ export class GcModel {
   }
 
   #weightedSteps(): readonly Step[] {
-    const { moves, apart, injury } = this.#scenario;
+    const { moves, hasTwoDcs, diskFault } = this.#scenario;
     const weights: readonly (readonly [number, Step])[] = [
       [16, () => this.#write()],
       [26, () => [1, 2, 3, 4].forEach(() => void this.#cluster.deliver())],
@@ -123,10 +123,10 @@ export class GcModel {
       [2, () => this.#exchangeRandomKey()],
       [2, () => this.#cluster.deliverOneDelayed()],
       [3, () => this.#deliverHints()],
-      [injury === "none" ? 0 : 1, () => this.#injectDiskFault()],
+      [diskFault === "none" ? 0 : 1, () => this.#injectDiskFault()],
       [moves ? 1 : 0, () => this.#ring.change()],
-      [apart ? 1 : 0, () => this.#togglePartition()],
-      [this.#mutant.forgetsByTime === undefined ? 0 : 2, () => this.#dropByTime()],
+      [hasTwoDcs ? 1 : 0, () => this.#togglePartition()],
+      [this.#mutant.dropsByTime === undefined ? 0 : 2, () => this.#dropByTime()],
       [10, () => this.#tick()],
       [40, () => this.#advance()],
     ];
@@ -168,7 +168,7 @@ export class GcModel {
     } = isHolder
       ? node.coordinate(key, context, change)
       : node.coordinateAsFallback(key, context, change, holders);
-    const quorum = this.#scenario.injury === "none" ? 1 + this.#random.below(2) : 2;
+    const quorum = this.#scenario.diskFault === "none" ? 1 + this.#random.below(2) : 2;
     const { expiresAt } = change;
     const isPermanent = !isDelete && (expiresAt === 0 || expiresAt > cluster.now + shortTtlMsMax);
     const operation = this.#history.begin({ key, dot, isPermanent, context, quorum });
@@ -235,10 +235,10 @@ export class GcModel {
   }
 
   #injectDiskFault(): void {
-    const { injury } = this.#scenario;
+    const { diskFault } = this.#scenario;
     const isStable = this.#cluster.rebuilding.size === 0 && this.#ring.pendingOwners === undefined;
     if (this.#isDiskFaultInjected || !isStable) return;
-    if (injury === "old disk" && this.#image === undefined) {
+    if (diskFault === "old disk" && this.#image === undefined) {
       const id = this.#pick(this.#ring.owners);
       this.#image = { id, disk: this.#cluster.node(id).image() };
       return;
@@ -246,7 +246,7 @@ export class GcModel {
     const id = this.#image?.id ?? this.#pick(this.#ring.owners);
     if (!this.#chance(20) || !this.#ring.owners.includes(id)) return;
     this.#isDiskFaultInjected = true;
-    if (injury === "wipe") this.#ring.replace(id);
+    if (diskFault === "wipe") this.#ring.replace(id);
     else {
       this.#cluster.node(id).restart(this.#image?.disk);
       this.#cluster.boot(id);
@@ -255,7 +255,7 @@ export class GcModel {
 
   #dropByTime(): void {
     const { data } = this.#cluster.node(this.#pick(this.#ring.owners));
-    const isDeleted = this.#mutant.forgetsByTime === "deleted";
+    const isDeleted = this.#mutant.dropsByTime === "deleted";
     for (const [key, { siblings }] of [...data]) {
       const allExpired = siblings.every((sibling) => isExpired(sibling, this.#cluster.now));
       if (allExpired && (siblings.length === 0) === isDeleted) data.delete(key);
@@ -328,7 +328,7 @@ export class GcModel {
   }
 
   #nodeBehaviour(): NodeBehaviour {
-    const { rules, lateCut, forgetsByTime: _, ...mutant } = this.#mutant;
+    const { rules, lateCut, dropsByTime: _, ...mutant } = this.#mutant;
     return {
       looseIgnoresHints: false,
       countersPerKey: false,

@@ -13,7 +13,7 @@ import { awaitWrite, issuePut, keyInput, overwriteBuffers, type Random } from ".
 import { pick } from "./random.ts";
 
 export async function get(driver: ModelDriver, random: Random): Promise<void> {
-  const { snapshot, sight: view } = randomView(driver, random);
+  const { snapshot, view } = randomView(driver, random);
   for (let left = 1 + pick(random, 4); left > 0; left--) {
     const key = randomReadKey(driver, random);
     const bytes = keyInput(key, random);
@@ -28,13 +28,13 @@ export async function get(driver: ModelDriver, random: Random): Promise<void> {
 }
 
 export async function getMany(driver: ModelDriver, random: Random): Promise<void> {
-  const { snapshot, sight: view } = randomView(driver, random);
+  const { snapshot, view } = randomView(driver, random);
   const count = pick(random, 10) === 0 ? 300 : pick(random, 20);
   const keys = Array.from({ length: count }, () => randomReadKey(driver, random));
-  const asked = driver.engine.getMany(keys.map(bytesOf), { snapshot });
+  const pending = driver.engine.getMany(keys.map(bytesOf), { snapshot });
   // getMany must not see a write issued after the call.
   const racing = issuePut(driver, random);
-  const values = await asked;
+  const values = await pending;
   await awaitWrite(driver, racing);
   for (const [i, key] of keys.entries()) {
     driver.expectValue(values[i], valueIn(view, key), `getMany ${hexPreview(key)}`);
@@ -42,7 +42,7 @@ export async function getMany(driver: ModelDriver, random: Random): Promise<void
 }
 
 export async function has(driver: ModelDriver, random: Random): Promise<void> {
-  const { snapshot, sight: view } = randomView(driver, random);
+  const { snapshot, view } = randomView(driver, random);
   const key = randomReadKey(driver, random);
   const result = await driver.engine.has(bytesOf(key), { snapshot });
   if (result !== (valueIn(view, key) !== undefined))
@@ -63,22 +63,22 @@ export async function getWhileWriting(driver: ModelDriver, random: Random): Prom
 }
 
 export async function scan(driver: ModelDriver, random: Random): Promise<void> {
-  const { snapshot, sight: view } = randomView(driver, random);
-  const asked = randomBounds(driver, random);
+  const { snapshot, view } = randomView(driver, random);
+  const bounds = randomBounds(driver, random);
   const limit = pick(random, 3) === 0 ? pick(random, 20) : -1;
-  const expected = pairsIn(view, asked).slice(0, limit < 0 ? undefined : limit);
+  const expected = pairsIn(view, bounds).slice(0, limit < 0 ? undefined : limit);
   const values = pick(random, 4) > 0;
-  const { reverse } = asked;
-  const opened = driver.engine.scan({ ...rangeOf(asked), reverse, limit, snapshot, values });
+  const { reverse } = bounds;
+  const opened = driver.engine.scan({ ...rangeOf(bounds), reverse, limit, snapshot, values });
   const pairs = [];
   for await (const pair of opened) pairs.push(pair);
   const expectedPairs = expected.map(([key, value]) => [key, values ? value : none] as const);
-  driver.expectPairs(pairs, expectedPairs, `scan ${describe(asked)}`);
+  driver.expectPairs(pairs, expectedPairs, `scan ${describe(bounds)}`);
 }
 
 export function openScan(driver: ModelDriver, random: Random): void {
   if (!driver.hasCapacity(driver.scans)) return;
-  const { snapshot, sight: view } = randomView(driver, random);
+  const { snapshot, view } = randomView(driver, random);
   const bounds = randomBounds(driver, random);
   const limit = pick(random, 3) === 0 ? pick(random, 40) : -1;
   const all = pairsIn(view, bounds);
@@ -133,7 +133,7 @@ export async function closeSnapshot(driver: ModelDriver, random: Random): Promis
 function randomView(driver: ModelDriver, random: Random) {
   const held = pick(random, 2) === 0 ? driver.pickFrom(driver.snapshots, random) : undefined;
   const view: OracleView = held?.view ?? driver.currentView;
-  return { snapshot: held?.snapshot, sight: view };
+  return { snapshot: held?.snapshot, view };
 }
 
 /** Returns a key of the preset or a neighbouring key. */
@@ -154,13 +154,13 @@ function randomReadKey(driver: ModelDriver, random: Random): string {
 }
 
 export function randomBounds(driver: ModelDriver, random: Random): OracleBounds {
-  const asked: { -readonly [Name in keyof OracleBounds]: OracleBounds[Name] } = {};
+  const bounds: { -readonly [Name in keyof OracleBounds]: OracleBounds[Name] } = {};
   if (pick(random, 2) === 0)
-    asked[pick(random, 2) === 0 ? "gt" : "gte"] = randomReadKey(driver, random);
+    bounds[pick(random, 2) === 0 ? "gt" : "gte"] = randomReadKey(driver, random);
   if (pick(random, 2) === 0)
-    asked[pick(random, 2) === 0 ? "lt" : "lte"] = randomReadKey(driver, random);
-  if (pick(random, 2) === 0) asked.reverse = true;
-  return asked;
+    bounds[pick(random, 2) === 0 ? "lt" : "lte"] = randomReadKey(driver, random);
+  if (pick(random, 2) === 0) bounds.reverse = true;
+  return bounds;
 }
 
 export function rangeOf({ gt, gte, lt, lte }: OracleBounds): Range {
@@ -172,11 +172,11 @@ export function rangeOf({ gt, gte, lt, lte }: OracleBounds): Range {
   };
 }
 
-function describe(asked: OracleBounds): string {
-  const bounds = (["gt", "gte", "lt", "lte"] as const)
-    .filter((name) => asked[name] !== undefined)
-    .map((name) => `${name} ${hexPreview(asked[name])}`);
-  return [...bounds, asked.reverse === true ? "backward" : "forward"].join(", ");
+function describe(bounds: OracleBounds): string {
+  const parts = (["gt", "gte", "lt", "lte"] as const)
+    .filter((name) => bounds[name] !== undefined)
+    .map((name) => `${name} ${hexPreview(bounds[name])}`);
+  return [...parts, bounds.reverse === true ? "backward" : "forward"].join(", ");
 }
 
 const none = new Uint8Array(0);

@@ -11,12 +11,12 @@ const steps = 1_200;
 const runsMax = 1_500;
 
 const settings: readonly GcScenario[] = (["none", "power", "wipe", "old disk"] as const).flatMap(
-  (injury) =>
+  (diskFault) =>
     [false, true].flatMap((expiry) => [
-      { injury, moves: false, apart: false, expiry },
-      { injury, moves: true, apart: false, expiry },
-      { injury, moves: false, apart: true, expiry },
-      { injury, moves: true, apart: true, expiry },
+      { diskFault, moves: false, hasTwoDcs: false, expiry },
+      { diskFault, moves: true, hasTwoDcs: false, expiry },
+      { diskFault, moves: false, hasTwoDcs: true, expiry },
+      { diskFault, moves: true, hasTwoDcs: true, expiry },
     ]),
 );
 
@@ -36,8 +36,8 @@ test(`${runs} runs lose nothing, bring nothing back, and leave nothing`, () => {
       lost: 0,
       resurrected: 0,
       expired: 0,
-      divided: 0,
-      left: 0,
+      divergent: 0,
+      uncollected: 0,
       rounds: 0,
       acked: 0,
     });
@@ -48,7 +48,12 @@ test(`${runs} runs lose nothing, bring nothing back, and leave nothing`, () => {
 });
 
 test("a disk that grows older between a cut and its promise is promised for by nobody", () => {
-  const setting: GcScenario = { injury: "old disk", moves: false, apart: false, expiry: false };
+  const setting: GcScenario = {
+    diskFault: "old disk",
+    moves: false,
+    hasTwoDcs: false,
+    expiry: false,
+  };
   const outcome = new GcModel(238, {}, setting).run(steps);
   expect(isWell(outcome), JSON.stringify(outcome)).toBe(true);
 });
@@ -72,9 +77,9 @@ const entryStrip: Mutant = {
 interface Case {
   readonly name: string;
   readonly mutant: Mutant;
-  readonly injury?: GcScenario["injury"];
+  readonly diskFault?: GcScenario["diskFault"];
   readonly moves?: boolean;
-  readonly apart?: boolean;
+  readonly hasTwoDcs?: boolean;
   readonly expiry?: boolean;
   /** Where the first killing seed was found: a change of the model may move it. */
   readonly from: number;
@@ -86,10 +91,10 @@ const cases: readonly Case[] = [
     mutant: { countersPerKey: true },
     from: 11,
   },
-  { name: "tombstones that go by the clock", mutant: { forgetsByTime: "deleted" }, from: 38 },
+  { name: "tombstones that go by the clock", mutant: { dropsByTime: "deleted" }, from: 38 },
   {
     name: "expired values that go by the clock, with what they replaced",
-    mutant: { forgetsByTime: "expired" },
+    mutant: { dropsByTime: "expired" },
     moves: true,
     expiry: true,
     from: 9,
@@ -110,19 +115,19 @@ const cases: readonly Case[] = [
   {
     name: "an actor that outlives a loss",
     mutant: { keepsActor: true },
-    injury: "old disk",
+    diskFault: "old disk",
     from: 272,
   },
   {
     name: "an old disk that vouches for what it holds",
     mutant: { trustsOldDisk: true },
-    injury: "old disk",
+    diskFault: "old disk",
     from: 14,
   },
   {
     name: "an old disk that keeps what lies below the floor",
     mutant: { rules: { dropBelowWatermark: (v) => v } },
-    injury: "old disk",
+    diskFault: "old disk",
     from: 14,
   },
 ];
@@ -131,14 +136,14 @@ describe("a mutant is killed:", () => {
   for (const {
     name,
     mutant,
-    injury = "none",
+    diskFault = "none",
     moves = false,
-    apart = false,
+    hasTwoDcs = false,
     expiry = false,
     from,
   } of cases) {
     test(name, () => {
-      const setting = { injury, moves, apart, expiry };
+      const setting = { diskFault, moves, hasTwoDcs, expiry };
       for (let seed = from; seed < from + runsMax; seed++) {
         const outcome = new GcModel(seed, mutant, setting).run(steps);
         if (isWell(outcome)) continue;
