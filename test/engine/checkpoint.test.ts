@@ -5,9 +5,9 @@ import { openWithEnv } from "../../native-free-engine/open.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
-async function openWithData({ isThere }: { readonly isThere: boolean }) {
+async function openWithData({ targetExists }: { readonly targetExists: boolean }) {
   const disk = new MemoryDisk();
-  if (isThere) disk.makeDirectorySync("/copy");
+  if (targetExists) disk.makeDirectorySync("/copy");
   const clock = new ModelClock();
   const context = {
     memoryBytes: 1 << 26,
@@ -22,20 +22,20 @@ async function openWithData({ isThere }: { readonly isThere: boolean }) {
   return { disk, engine, open };
 }
 
-for (const [target, isThere] of [
+for (const [target, targetExists] of [
   ["a new directory", false],
   ["an empty directory", true],
 ] as const) {
   for (const fault of ["ENOSPC", "EIO"] as const) {
     test(`a checkpoint into ${target} cleans up after ${fault} at any step`, async () => {
-      const steps = await countCheckpointOperations({ isThere });
+      const steps = await countCheckpointOperations({ targetExists });
       let retried = 0;
       for (let step = 1; step <= steps; step++) {
-        const { disk, engine, open } = await openWithData({ isThere });
+        const { disk, engine, open } = await openWithData({ targetExists });
         disk.failAt(disk.operations + step, fault);
         const failure = await engine.checkpoint("/copy").catch((error: unknown) => error);
         if (failure !== undefined) {
-          expect(disk.existsSync("/copy"), `step ${step}`).toBe(isThere);
+          expect(disk.existsSync("/copy"), `step ${step}`).toBe(targetExists);
           expect(disk.files().filter((path) => path.startsWith("/copy/"))).toEqual([]);
         }
         // After a WAL failure, the engine rejects checkpoints as well as writes.
@@ -55,8 +55,8 @@ for (const [target, isThere] of [
 }
 
 test("only the first of two concurrent checkpoints into one directory succeeds", async () => {
-  for (const isThere of [false, true]) {
-    const { engine, open } = await openWithData({ isThere });
+  for (const targetExists of [false, true]) {
+    const { engine, open } = await openWithData({ targetExists });
     // Both checkpoints wait for this write, which takes several event-loop turns.
     const writing = engine.put("large", new Uint8Array(4 << 20));
     await Promise.resolve();
@@ -72,15 +72,15 @@ test("only the first of two concurrent checkpoints into one directory succeeds",
 });
 
 test("a target that contains only subdirectories is rejected as non-empty", async () => {
-  const { disk, engine } = await openWithData({ isThere: true });
-  disk.makeDirectorySync("/copy/of-others");
+  const { disk, engine } = await openWithData({ targetExists: true });
+  disk.makeDirectorySync("/copy/unrelated");
   await expect(engine.checkpoint("/copy")).rejects.toMatchObject({ code: "DIRECTORY_INVALID" });
   expect(disk.existsSync("/copy/CURRENT")).toBe(false);
   await engine.close();
 });
 
 test("a failed checkpoint removes only the files it created", async () => {
-  const { disk, engine } = await openWithData({ isThere: false });
+  const { disk, engine } = await openWithData({ targetExists: false });
   const writing = engine.put("large", new Uint8Array(4 << 20));
   const copying = engine.checkpoint("/copy").catch((error: unknown) => error);
   while (!disk.existsSync("/copy")) await new Promise((resolve) => setImmediate(resolve));
@@ -91,7 +91,9 @@ test("a failed checkpoint removes only the files it created", async () => {
   await engine.close();
 });
 
-async function countCheckpointOperations(copy: { readonly isThere: boolean }): Promise<number> {
+async function countCheckpointOperations(copy: {
+  readonly targetExists: boolean;
+}): Promise<number> {
   const { disk, engine } = await openWithData(copy);
   const before = disk.operations;
   await engine.checkpoint("/copy");

@@ -32,27 +32,27 @@ test.each([
     },
   ],
 ])("unopened tables block the event loop only once during %s", async (_, read) => {
-  const { engine, counted } = await reopenOnSlowDisk();
+  const { engine, counters } = await reopenOnSlowDisk();
   const values = await read(engine);
   expect(values.map((value) => Buffer.from(value!).toString())).toEqual(
     mapEntries((i) => `value ${i}`),
   );
   // Opening a table takes two reads: the footer, then the remaining metadata.
-  expect(counted.blocking).toBeLessThanOrEqual(2);
-  expect(counted.awaited).toBeGreaterThanOrEqual(tables);
+  expect(counters.blocking).toBeLessThanOrEqual(2);
+  expect(counters.awaited).toBeGreaterThanOrEqual(tables);
   await engine.close();
 });
 
 test("a close while tables are being opened leaves no file open", async () => {
   for (let steps = 0; steps < 60; steps += 4) {
-    const { engine, counted } = await reopenOnSlowDisk();
+    const { engine, counters } = await reopenOnSlowDisk();
     const scan = engine.scan();
     const settled = Promise.allSettled([engine.getMany(mapEntries(keyOf)), scan.nextMany(1000)]);
     for (let i = 0; i < steps; i++) await undefined;
     await engine.close();
     const [many] = await settled;
     expect(many.status, `${steps} steps before the close`).toBe("fulfilled");
-    expect(counted.open.size, `${steps} steps before the close`).toBe(0);
+    expect(counters.open.size, `${steps} steps before the close`).toBe(0);
   }
 });
 
@@ -63,9 +63,9 @@ const mapEntries = <T>(of: (i: number) => T): T[] =>
 async function reopenOnSlowDisk() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
-  const counted = { blocking: 0, awaited: 0, open: new Set<DiskFile>(), isOn: false };
+  const counters = { blocking: 0, awaited: 0, open: new Set<DiskFile>(), isEnabled: false };
   const open = () => {
-    const slow = withSlowReads(disk, clock, counted);
+    const slow = withSlowReads(disk, clock, counters);
     const env = { disk: slow, clock, workers: inlineWorkers(slow, clock) };
     const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
     return openWithEnv(env, "/db", {}, { memoryBytes: 1 << 26, newIdentity });
@@ -77,30 +77,30 @@ async function reopenOnSlowDisk() {
   }
   await first.close();
   const engine = await open();
-  counted.isOn = true;
-  return { engine, counted };
+  counters.isEnabled = true;
+  return { engine, counters };
 }
 
 function withSlowReads(
   disk: Disk,
   clock: ModelClock,
-  counted: {
+  counters: {
     blocking: number;
     awaited: number;
     readonly open: Set<DiskFile>;
-    readonly isOn: boolean;
+    readonly isEnabled: boolean;
   },
 ): Disk {
   const slowFile = (file: DiskFile): DiskFile => {
-    counted.open.add(file);
+    counters.open.add(file);
     return new Proxy(file, {
       get(target, name) {
-        if (name === "closeSync") counted.open.delete(file);
+        if (name === "closeSync") counters.open.delete(file);
         if (name === "readSync" || name === "read") {
           return (...args: Parameters<DiskFile["readSync"]>) => {
-            if (counted.isOn) {
-              if (name === "readSync") counted.blocking += 1;
-              else counted.awaited += 1;
+            if (counters.isEnabled) {
+              if (name === "readSync") counters.blocking += 1;
+              else counters.awaited += 1;
               clock.advance(readMs);
             }
             return target[name](...args);

@@ -32,10 +32,10 @@ test(
         const workers = pick(random, 2) === 0 ? "on" : "off";
         // One kill in six is timed from process start, so it may interrupt recovery.
         const isEarly = pick(random, 6) === 0;
-        const lifeMs = pick(random, killDelayMsMax);
+        const killDelayMs = pick(random, killDelayMsMax);
         const result = await runAndKill([directory, String(acknowledged), "1e9", workers], {
           isEarly,
-          lifeMs,
+          killDelayMs,
         });
         expect(result.stderr, `kill ${i}, SEED=${seed}`).toBe("");
         if (result.recovered === undefined) {
@@ -75,7 +75,7 @@ interface ChildResult {
 
 function runAndKill(
   args: readonly string[],
-  killPlan: { readonly isEarly?: boolean; readonly lifeMs?: number },
+  killPlan: { readonly isEarly?: boolean; readonly killDelayMs?: number },
 ): Promise<ChildResult> {
   return new Promise((resolve, reject) => {
     const result: ChildResult = {
@@ -90,12 +90,12 @@ function runAndKill(
     const kill = (): void => {
       running.kill("SIGKILL");
     };
-    if (killPlan.isEarly === true) setTimeout(kill, 30 + (killPlan.lifeMs ?? 0));
+    if (killPlan.isEarly === true) setTimeout(kill, 30 + (killPlan.killDelayMs ?? 0));
     let timer: NodeJS.Timeout | undefined;
     const scheduleKill = (): void => {
       const written = Math.max(0, result.lastAcknowledged + 1 - (result.recovered ?? 0));
-      if (killPlan.lifeMs === undefined || written < writesMin) return;
-      timer ??= setTimeout(kill, killPlan.lifeMs);
+      if (killPlan.killDelayMs === undefined || written < writesMin) return;
+      timer ??= setTimeout(kill, killPlan.killDelayMs);
     };
     let line = "";
     running.stdout.setEncoding("utf8").on("data", (chunk: string) => {

@@ -39,11 +39,11 @@ beforeEach(async () => {
 
 afterEach(() => engine.close());
 
-const engineError = (code: string, ...said: (string | number)[]) =>
+const engineError = (code: string, ...fragments: (string | number)[]) =>
   expect.objectContaining({
     name: "EngineError",
     code,
-    message: expect.stringMatching(new RegExp(said.join(".*"))),
+    message: expect.stringMatching(new RegExp(fragments.join(".*"))),
   });
 
 describe("keys", () => {
@@ -126,8 +126,8 @@ describe("batches", () => {
       key: `${i}`,
       value,
     }));
-    const said = engineError("BATCH_TOO_LARGE", batchBytesMax);
-    await expect(engine.batch(batch)).rejects.toEqual(said);
+    const expectedError = engineError("BATCH_TOO_LARGE", batchBytesMax);
+    await expect(engine.batch(batch)).rejects.toEqual(expectedError);
     expect(await engine.scan().nextMany(1)).toEqual([]);
   });
 
@@ -340,7 +340,7 @@ describe("a nearly full disk", () => {
     expect(engine.stats().backgroundError).toBeUndefined();
     disk.capacityBytes = 10 << 20;
     await clock.sleep(1000);
-    await engine.put("key-0", "looks again").catch(() => {});
+    await engine.put("key-0", "space probe").catch(() => {});
     await clock.sleep(1000);
     await engine.put("key-0", "again");
     await engine.close();
@@ -356,12 +356,12 @@ describe("a nearly full disk", () => {
     for (let i = 0; i < 50; i++) await engine.put(`key-${i}`, new Uint8Array(1000));
     await engine.flush();
     const setFreeBytes = async (bytes: number) => {
-      disk.replace("/of-others", new Uint8Array(0));
+      disk.replace("/unrelated", new Uint8Array(0));
       const used = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
-      disk.replace("/of-others", new Uint8Array(disk.capacityBytes - used - bytes));
+      disk.replace("/unrelated", new Uint8Array(disk.capacityBytes - used - bytes));
       for (let i = 0; i < 3; i++) {
         await clock.sleep(200);
-        await engine.put("key-0", "looks").catch(() => {});
+        await engine.put("key-0", "probe").catch(() => {});
       }
     };
     await setFreeBytes(60 << 10);
@@ -391,7 +391,7 @@ describe("a nearly full disk", () => {
       }
     };
     await putAll();
-    disk.replace("/of-others", new Uint8Array(150 << 10));
+    disk.replace("/unrelated", new Uint8Array(150 << 10));
     await expect(putAll()).rejects.toEqual(engineError("DISK_FULL", "reserve"));
   });
 });

@@ -29,7 +29,7 @@ import { type Entry, entry, latestSequence, seededIntegers, text } from "../tabl
 
 type Random = (below: number) => number;
 
-/** Appends up to ten bytes from a three-letter alphabet, so many keys share their first six. */
+/** Appends up to ten bytes from a three-letter alphabet to make shared prefixes common. */
 function randomKey(random: Random, prefix: string): Uint8Array {
   const letters = Array.from({ length: random(4) === 0 ? random(11) : random(3) }, () => random(3));
   return new Uint8Array([...text(prefix), ...letters.map((letter) => [0, 97, 255][letter]!)]);
@@ -66,23 +66,23 @@ function withoutSequences(source: readonly Entry[]): Entry[] {
 /** Reference scan: returns the entries visible at a read point, in key order. */
 function referenceScan(readPoint: ReadPoint, sources: readonly (readonly Entry[])[]): Entry[] {
   const keys = new Map(sources.flat().map(({ key }) => [Buffer.from(key).toString("hex"), key]));
-  const shown: Entry[] = [];
+  const visible: Entry[] = [];
   for (const key of [...keys.values()].sort(compare)) {
     for (const source of sources) {
       const versions = source.filter((one) => compare(one.key, key) === 0);
       const newest = versions.find(({ sequence }) => sequence <= readPoint.sequence);
       if (newest === undefined) continue;
-      if (!isHidden(newest.kind, newest.expiry, readPoint.time)) shown.push(newest);
+      if (!isHidden(newest.kind, newest.expiry, readPoint.time)) visible.push(newest);
       break;
     }
   }
-  return shown;
+  return visible;
 }
 
-async function loadUntilReady(walk: MergingIterator): Promise<void> {
-  for (let loads = 0; walk.state === blocked; loads++) {
+async function loadUntilReady(iterator: MergingIterator): Promise<void> {
+  for (let loads = 0; iterator.state === blocked; loads++) {
     if (loads === 1000) throw new Error("iterator is still blocked after 1000 loads");
-    await walk.load();
+    await iterator.load();
   }
 }
 
@@ -90,21 +90,21 @@ function formatEntry(one: Entry): string {
   return `${Buffer.from(one.key).toString("hex")}=${Buffer.from(one.value).toString()}`;
 }
 
-async function readCurrentEntry(walk: MergingIterator): Promise<string | undefined> {
-  await loadUntilReady(walk);
-  if (walk.state === atEnd) return undefined;
-  expect(walk.state).toBe(atEntry);
-  const { current } = walk;
+async function readCurrentEntry(iterator: MergingIterator): Promise<string | undefined> {
+  await loadUntilReady(iterator);
+  if (iterator.state === atEnd) return undefined;
+  expect(iterator.state).toBe(atEntry);
+  const { current } = iterator;
   return formatEntry({ ...entry(keyAt(current)), value: valueAt(current) });
 }
 
-async function readRemaining(walk: MergingIterator): Promise<string[]> {
+async function readRemaining(iterator: MergingIterator): Promise<string[]> {
   const labels: string[] = [];
   for (;;) {
-    const label = await readCurrentEntry(walk);
+    const label = await readCurrentEntry(iterator);
     if (label === undefined) return labels;
     labels.push(label);
-    walk.next();
+    iterator.next();
   }
 }
 
@@ -180,48 +180,48 @@ for (const reverse of [false, true]) {
       const sequence = random(3) === 0 ? latestSequence : random(last + 2);
       const readPoint = { sequence, time: random(110) };
       const cursors = cursorsOver(sources, random, random(prefix.length + 1));
-      const walk = reverse
+      const iterator = reverse
         ? new ReverseMergingIterator(cursors, readPoint)
         : new ForwardMergingIterator(cursors, readPoint);
-      const shown = referenceScan(readPoint, sources);
-      if (reverse) shown.reverse();
-      return { random, prefix, sources, cursors, walk, shown };
+      const visible = referenceScan(readPoint, sources);
+      if (reverse) visible.reverse();
+      return { random, prefix, sources, cursors, iterator, visible };
     }
 
     test("returns the visible version of each key", async () => {
       for (const start of seeds) {
-        const { walk, shown } = setUpIterator(start);
-        walk.start();
-        expect(await readRemaining(walk), `seed ${start}`).toEqual(shown.map(formatEntry));
+        const { iterator, visible } = setUpIterator(start);
+        iterator.start();
+        expect(await readRemaining(iterator), `seed ${start}`).toEqual(visible.map(formatEntry));
       }
     });
 
     test("seeks to present and absent keys and continues from there", async () => {
       for (const start of seeds) {
-        const { walk, shown, random, prefix } = setUpIterator(start);
+        const { iterator, visible, random, prefix } = setUpIterator(start);
         for (let i = 0; i < 12; i++) {
           const key = randomKey(random, prefix);
           // Forward iterators support only inclusive seeks.
           const orEqual = !reverse || random(2) === 0;
-          walk.seek(key, 0, key.length, orEqual);
+          iterator.seek(key, 0, key.length, orEqual);
           const side = (one: Entry) => compare(one.key, key) * (reverse ? -1 : 1);
-          const expected = shown.filter((one) => side(one) > 0 || (orEqual && side(one) === 0));
+          const expected = visible.filter((one) => side(one) > 0 || (orEqual && side(one) === 0));
           for (const one of expected.slice(0, random(6))) {
-            expect(await readCurrentEntry(walk), `seed ${start}`).toBe(formatEntry(one));
-            walk.next();
+            expect(await readCurrentEntry(iterator), `seed ${start}`).toBe(formatEntry(one));
+            iterator.next();
           }
           if (random(4) > 0) continue;
-          walk.seek(key, 0, key.length, orEqual);
-          expect(await readRemaining(walk), `seed ${start}`).toEqual(expected.map(formatEntry));
+          iterator.seek(key, 0, key.length, orEqual);
+          expect(await readRemaining(iterator), `seed ${start}`).toEqual(expected.map(formatEntry));
         }
       }
     });
 
     test("reads each entry once", async () => {
       for (const start of seeds) {
-        const { walk, cursors, sources } = setUpIterator(start);
-        walk.start();
-        await readRemaining(walk);
+        const { iterator, cursors, sources } = setUpIterator(start);
+        iterator.start();
+        await readRemaining(iterator);
         const moves = cursors.map((cursor) => cursor.moves);
         expect(moves, `seed ${start}`).toEqual(sources.map((source) => source.length + 1));
       }
@@ -232,11 +232,11 @@ for (const reverse of [false, true]) {
       const empty = () => new ArrayCursor([], { skip: 0, random, blocksOnceIn: 0 });
       const readPoint = { sequence: latestSequence, time: 0 };
       const cursors = [empty(), empty()];
-      const walk = reverse
+      const iterator = reverse
         ? new ReverseMergingIterator(cursors, readPoint)
         : new ForwardMergingIterator(cursors, readPoint);
-      walk.start();
-      expect(await readRemaining(walk)).toEqual([]);
+      iterator.start();
+      expect(await readRemaining(iterator)).toEqual([]);
     });
   });
 }

@@ -351,7 +351,7 @@ describe("the worker watchdog", () => {
 
 describe("a process", () => {
   /** Runs Node and resolves with its exit code and output. */
-  function ended(args: readonly string[], input?: string) {
+  function runNode(args: readonly string[], input?: string) {
     const child = spawn(process.execPath, [...args], {
       stdio: ["pipe", "pipe", "pipe"],
       cwd: root,
@@ -383,16 +383,16 @@ describe("a process", () => {
 
   test("exits even if its engine is never closed", async () => {
     const args = ["--input-type=module", "--eval", program("")];
-    expect(await ended(args)).toEqual({ code: 0, output: "value" });
+    expect(await runNode(args)).toEqual({ code: 0, output: "value" });
   });
 
   test("exits after closing its engine under --no-addons", async () => {
     const args = ["--no-addons", "--input-type=module", "--eval", program("await engine.close();")];
-    expect(await ended(args)).toEqual({ code: 0, output: "value" });
+    expect(await runNode(args)).toEqual({ code: 0, output: "value" });
   });
 
   test("that reads its program from standard input can flush", async () => {
     const args = ["--input-type=module"];
-    expect(await ended(args, program(""))).toEqual({ code: 0, output: "value" });
+    expect(await runNode(args, program(""))).toEqual({ code: 0, output: "value" });
   });
 });

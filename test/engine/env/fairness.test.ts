@@ -152,17 +152,17 @@ describe("a timer fires on time", () => {
 
 describe("sorting a full memtable", () => {
   const firstReads: Record<string, (engine: Engine) => Promise<unknown>> = {
-    "a scan": (fresh) => fresh.scan().nextMany(1),
-    "a reverse scan": (fresh) => fresh.scan({ reverse: true }).nextMany(1),
-    "a seek": (fresh) => {
-      const scan = fresh.scan();
+    "a scan": (db) => db.scan().nextMany(1),
+    "a reverse scan": (db) => db.scan({ reverse: true }).nextMany(1),
+    "a seek": (db) => {
+      const scan = db.scan();
       scan.seek(keyOf(77));
       return scan.nextMany(1);
     },
   };
   for (const [name, first] of Object.entries(firstReads)) {
     test(`for ${name} yields to the event loop repeatedly`, async () => {
-      const { fresh, clock } = await openWithFullMemtable();
+      const { db, clock } = await openWithFullMemtable();
       // Each clock read advances 2 ms, which quickly exhausts the event-loop budget.
       clock.stepMs = 2;
       let turns = 0;
@@ -172,20 +172,20 @@ describe("sorting a full memtable", () => {
         if (!isDone) setImmediate(turn);
       };
       setImmediate(turn);
-      await first(fresh);
+      await first(db);
       isDone = true;
       expect(turns).toBeGreaterThan(entries / 2048);
-      await fresh.close();
+      await db.close();
     });
   }
 });
 
 test("concurrent low-priority scans sort the memtable serially and pause between slices", async () => {
-  const { fresh, clock } = await openWithFullMemtable();
+  const { db, clock } = await openWithFullMemtable();
   const measureScansMs = async (): Promise<number> => {
     const before = clock.elapsed();
     const scans = [0, 1, 2, 3].map((i) =>
-      fresh.scan({ gte: keyOf(i * 100), [i < 2 ? "lowPriority" : "patient"]: true }),
+      db.scan({ gte: keyOf(i * 100), [i < 2 ? "lowPriority" : "patient"]: true }),
     );
     const firstReads = await Promise.all(scans.map((scan) => scan.nextMany(1)));
     expect(firstReads.flat().map(([key]) => Buffer.from(key).toString())).toEqual(
@@ -198,10 +198,10 @@ test("concurrent low-priority scans sort the memtable serially and pause between
   // ms.
   expect(await measureScansMs()).toBeGreaterThan(entries / 1024);
   expect(await measureScansMs()).toBeLessThan(10);
-  await fresh.close();
+  await db.close();
 });
 
-describe("on a disk whose reads take 5 ms", () => {
+describe("on a disk with 5 ms read latency", () => {
   const reads: Record<string, (slow: Engine) => Promise<unknown>> = {
     get: async (slow) => {
       for (let i = 0; i < 50; i++) await slow.get(keyOf(i * 20));
@@ -232,7 +232,7 @@ describe("on a disk whose reads take 5 ms", () => {
 async function openWithFullMemtable() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
-  const fresh = await openWithEnv(
+  const db = await openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     "/db",
     { memtableBytes: 64 << 20 },
@@ -243,9 +243,9 @@ async function openWithFullMemtable() {
   );
   for (let from = 0; from < entries; from += 1000) {
     const puts = keysFrom(from, 1000).map((key) => ({ type: "put" as const, key, value: "" }));
-    await fresh.batch(puts);
+    await db.batch(puts);
   }
-  return { fresh, clock };
+  return { db, clock };
 }
 
 /** Opens an uncached engine on a disk that can be slowed, and measures time in blocking reads. */

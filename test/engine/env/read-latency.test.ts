@@ -21,83 +21,85 @@ class FakeClock implements Clock {
 
 function createMonitor(startsSlow = false) {
   const clock = new FakeClock();
-  const pace = new ReadLatencyMonitor(clock, { startsSlow });
+  const monitor = new ReadLatencyMonitor(clock, { startsSlow });
   const readSync = (ms: number) => {
-    const startedAt = pace.beginSyncRead();
+    const startedAt = monitor.beginSyncRead();
     clock.advance(ms);
-    pace.endSyncRead(startedAt);
+    monitor.endSyncRead(startedAt);
   };
-  const read = (ms: number) => pace.timeAsyncRead(async () => clock.advance(ms));
-  return { clock, pace, readSync, read };
+  const read = (ms: number) => monitor.timeAsyncRead(async () => clock.advance(ms));
+  return { clock, monitor, readSync, read };
 }
 
 test("reads stay synchronous until one takes over 2 ms", () => {
-  const { pace, readSync } = createMonitor();
+  const { monitor, readSync } = createMonitor();
   for (let i = 0; i < 10; i++) readSync(1.9);
-  expect(pace.allowsSyncReads()).toBe(true);
+  expect(monitor.allowsSyncReads()).toBe(true);
   readSync(2.1);
-  expect(pace.allowsSyncReads()).toBe(false);
+  expect(monitor.allowsSyncReads()).toBe(false);
 });
 
 test("three consecutive fast reads re-enable synchronous reads", async () => {
-  const { pace, readSync, read } = createMonitor();
+  const { monitor, readSync, read } = createMonitor();
   readSync(5);
   for (const ms of [0.1, 0.1, 3, 0.1, 0.1]) {
     await read(ms);
-    expect(pace.allowsSyncReads()).toBe(false);
+    expect(monitor.allowsSyncReads()).toBe(false);
   }
   await read(0.1);
-  expect(pace.allowsSyncReads()).toBe(true);
+  expect(monitor.allowsSyncReads()).toBe(true);
 });
 
 test("a cold open starts asynchronous and turns synchronous if the first read is fast", async () => {
-  const { pace, read } = createMonitor(true);
-  expect(pace.allowsSyncReads()).toBe(false);
+  const { monitor, read } = createMonitor(true);
+  expect(monitor.allowsSyncReads()).toBe(false);
   await read(8);
-  expect(pace.allowsSyncReads()).toBe(false);
+  expect(monitor.allowsSyncReads()).toBe(false);
   for (let i = 0; i < 3; i++) await read(0.1);
-  expect(pace.allowsSyncReads()).toBe(true);
+  expect(monitor.allowsSyncReads()).toBe(true);
   const warm = createMonitor(true);
   await warm.read(0.1);
-  expect(warm.pace.allowsSyncReads()).toBe(true);
+  expect(warm.monitor.allowsSyncReads()).toBe(true);
 });
 
 test("time queued in the thread pool does not count as disk latency", async () => {
-  const { clock, pace, readSync } = createMonitor();
+  const { clock, monitor, readSync } = createMonitor();
   readSync(5);
   const releases: (() => void)[] = [];
   const reads = Array.from({ length: 12 }, () =>
-    pace.timeAsyncRead(() => new Promise<void>((resolve) => releases.push(resolve))),
+    monitor.timeAsyncRead(() => new Promise<void>((resolve) => releases.push(resolve))),
   );
   // The pool has four threads, so the next four reads may spend up to 1 ms in the queue.
   clock.advance(1.5);
   for (const release of releases.slice(4, 7)) release();
   await Promise.all(reads.slice(4, 7));
-  expect(pace.allowsSyncReads()).toBe(true);
+  expect(monitor.allowsSyncReads()).toBe(true);
   for (const release of releases) release();
   await Promise.all(reads);
 });
 
 test("concurrent reads do not make a slow disk appear fast", async () => {
-  const { clock, pace, readSync } = createMonitor();
+  const { clock, monitor, readSync } = createMonitor();
   readSync(5);
   const releases: (() => void)[] = [];
   const reads = Array.from({ length: 40 }, () =>
-    pace.timeAsyncRead(() => new Promise<void>((resolve) => releases.push(resolve))),
+    monitor.timeAsyncRead(() => new Promise<void>((resolve) => releases.push(resolve))),
   );
   for (let wave = 0; wave < 10; wave++) {
     clock.advance(5);
     for (const release of releases.slice(4 * wave, 4 * wave + 4)) release();
     await Promise.all(reads.slice(4 * wave, 4 * wave + 4));
-    expect(pace.allowsSyncReads()).toBe(false);
+    expect(monitor.allowsSyncReads()).toBe(false);
   }
 });
 
 test("a failed read propagates its error and is not sampled", async () => {
-  const { pace, readSync } = createMonitor();
+  const { monitor, readSync } = createMonitor();
   readSync(5);
   for (let i = 0; i < 5; i++) {
-    await expect(pace.timeAsyncRead(() => Promise.reject(new Error("EIO")))).rejects.toThrow("EIO");
+    await expect(monitor.timeAsyncRead(() => Promise.reject(new Error("EIO")))).rejects.toThrow(
+      "EIO",
+    );
   }
-  expect(pace.allowsSyncReads()).toBe(false);
+  expect(monitor.allowsSyncReads()).toBe(false);
 });

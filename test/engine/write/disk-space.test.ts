@@ -30,7 +30,7 @@ test("a disk filled by another process is detected during a write stall", async 
   // The value is large enough that every write stalls.
   const value = new Uint8Array(64 << 10);
   await engine.put("key", value);
-  disk.replace("/of-others", new Uint8Array(13 << 20));
+  disk.replace("/unrelated", new Uint8Array(13 << 20));
   const putAll = async () => {
     for (let i = 0; i < 30; i++) {
       await engine.put("key", value);
@@ -97,7 +97,7 @@ test("a full disk can be emptied even if its tables are larger than the free spa
   await engine.compact();
   expect(engine.stats().levels.every(({ bytes }) => bytes === 0)).toBe(true);
   await clock.sleep(200);
-  await engine.put("key", "looks again").catch(() => {});
+  await engine.put("key", "space probe").catch(() => {});
   await clock.sleep(200);
   await engine.put("key", "value");
   await engine.close();
