@@ -19,7 +19,7 @@ const whole = fc.oneof(small, fc.maxSafeNat());
 const word = fc.nat({ max: 0xffffffff });
 const time = fc.oneof(fc.constant(0), fc.nat({ max: 2 ** 48 - 1 }));
 const hash = fc.record({ high: word, low: word });
-/** Few, so that vectors, dots and siblings often share one. */
+/** Often drawn from four fixed IDs, so that vectors, dots and siblings share actors. */
 const actor = fc.oneof(
   fc.constantFrom("0192a3b4c5d6e7f8", "0192a3b4c5d6e7f9", "ffffffffffffffff", "0000000000000001"),
   fc.tuple(word, word).map((words) => words.map((w) => w.toString(16).padStart(8, "0")).join("")),

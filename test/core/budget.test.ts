@@ -1,4 +1,4 @@
-/** What background work may take: less where ticks come late, whatever their pace. */
+/** The background work budget shrinks when ticks are late, regardless of the tick interval. */
 import { expect, test } from "vitest";
 import { BackgroundBudget } from "../../src/core/background-budget.ts";
 
@@ -8,7 +8,7 @@ function shareAfter(ticks: readonly (readonly [now: number, everyMs: number])[])
   return budget.share();
 }
 
-test("is halved once by a stall, however many ticks that one delays", () => {
+test("one stall halves the budget once, even if it delays several ticks", () => {
   expect(
     shareAfter([
       [0, 10],
@@ -26,7 +26,7 @@ test("is halved once by a stall, however many ticks that one delays", () => {
   ).toBe(0.5);
 });
 
-test("does not suffer from ticks that are seldom, nor from a change of their pace", () => {
+test("a long or changing tick interval does not reduce the budget", () => {
   expect(
     shareAfter([
       [0, 10],
@@ -36,7 +36,7 @@ test("does not suffer from ticks that are seldom, nor from a change of their pac
       [121, 10],
     ]),
   ).toBe(1);
-  // Woken early, for there is work again.
+  // The last tick is early because new work arrived.
   expect(
     shareAfter([
       [0, 50],
@@ -46,7 +46,7 @@ test("does not suffer from ticks that are seldom, nor from a change of their pac
   ).toBe(1);
 });
 
-test("comes back within seconds", () => {
+test("the budget recovers within 3 seconds of a stall", () => {
   const calm = Array.from({ length: 300 }, (_, i) => [410 + 10 * i, 10] as const);
   expect(shareAfter([[0, 10], [400, 10], ...calm])).toBe(1);
 });

@@ -1,7 +1,7 @@
 /**
- * What versions must come to, said without vectors: an event is a client's operation and the set of
- * all operations that its writer had seen. A sibling is there exactly when no known operation had
- * seen it. Replicas, lossy messages and clients that retry run beside that model.
+ * Reference model of causality without version vectors. An event is a client operation plus the set
+ * of operations that the client had seen. A value is a sibling if and only if no known operation
+ * has seen it. Replicas, lossy messages and retrying clients run alongside the model.
  */
 import type { Operation } from "../../src/core/versions/operations.ts";
 import {
@@ -14,7 +14,7 @@ import {
   type Versions,
 } from "../../src/core/versions/versions.ts";
 
-/** Operations are numbered; the number is also the operation's time and the value. */
+/** The operation's sequence number, also used as its timestamp and value. */
 type Id = number;
 
 export interface Copy {
@@ -22,7 +22,7 @@ export interface Copy {
   readonly known: ReadonlySet<Id>;
 }
 
-/** The least and the most that a writer may be said to have seen. */
+/** `least` and `most` are the lower and upper bounds on the operations that the writer saw. */
 interface Event {
   readonly hasValue: boolean;
   readonly least: ReadonlySet<Id>;
@@ -33,7 +33,7 @@ interface Client {
   context: CausalContext;
   least: ReadonlySet<Id>;
   most: ReadonlySet<Id>;
-  /** Sent, and never answered. */
+  /** The last write, if it is unacknowledged. */
   pending: Put | undefined;
 }
 
@@ -57,7 +57,7 @@ export class CausalWorld {
     this.#clients = Array.from({ length: clients }, newClient);
   }
 
-  /** Through any replicas at once; their answers are merged, as a coordinator does. */
+  /** Reads several replicas and merges their replies, as a coordinator does. */
   read(client: number, replicas: readonly number[]): Versions {
     const found = replicas.map((replica) => this.replicas[replica]!).reduce(joined);
     const seen = this.#closure(found.known);
@@ -74,7 +74,7 @@ export class CausalWorld {
     Object.assign(this.#clients[client]!, newClient());
   }
 
-  /** The counters of a coordinator run on for other keys, too. */
+  /** `skip` advances the coordinator's counter to simulate writes to other keys. */
   put(
     client: number,
     replica: number,
@@ -88,7 +88,7 @@ export class CausalWorld {
     this.#coordinate(asking, replica, { put, retried: false, isAnswered: options.isAnswered });
   }
 
-  /** The same operation again, through any replica; false when there is nothing to retry. */
+  /** Resends the client's unacknowledged write. Returns false if there is none. */
   retry(client: number, replica: number, isAnswered: boolean): boolean {
     const asking = this.#clients[client]!;
     const put = asking.pending;
@@ -114,7 +114,7 @@ export class CausalWorld {
     return all;
   }
 
-  /** The siblings that a copy must have at least, and may have at most. */
+  /** Returns the siblings that the copy must have (`least`) and may have (`most`). */
   expected({ known }: Copy): { readonly least: readonly Id[]; readonly most: readonly Id[] } {
     return { least: this.#live(known, "most"), most: this.#live(known, "least") };
   }
@@ -151,7 +151,7 @@ export class CausalWorld {
     client.context = written.context;
     const { least, most } = this.events.get(id)!;
     client.least = new Set(least).add(id);
-    // The answer may also cover what is superseded where it was written, but no unseen sibling.
+    // The returned context may cover writes superseded at the coordinator, but no unseen sibling.
     const superseded = [...this.#closure(known).least].filter((old) =>
       [...known].some((other) => this.#saw(other, old, "least")),
     );
@@ -174,7 +174,7 @@ export function actorOf(replica: number): string {
   return (replica + 10).toString(16).padStart(16, "0");
 }
 
-/** The operations whose values are there, in order. */
+/** Returns the sorted operation IDs of the siblings. */
 export function siblingsOf({ siblings }: Versions): readonly Id[] {
   return siblings.map(({ value }) => value[0] ?? 0).sort((a, b) => a - b);
 }

@@ -1,7 +1,4 @@
-/**
- * Data centres in the ring: how partitions are placed in several of them, and what a node takes for
- * near and for far.
- */
+/** Replica placement across data centres, and each node's view of local and remote replicas. */
 import { describe, expect, test } from "vitest";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
 import {
@@ -23,7 +20,7 @@ function memberOf(id: number, dc: string, more: Partial<Member> = {}): Member {
   return { id, address: `n${id}:7400`, dc, rack: "r1", weight: 1, state: "member", ...more };
 }
 
-/** So many members in each, numbered through. */
+/** Creates the given number of members per data centre, with consecutive IDs. */
 function membersIn(counts: Readonly<Record<string, number>>): Member[] {
   let id = 0;
   return Object.entries(counts).flatMap(([dc, count]) =>
@@ -51,7 +48,6 @@ function stateOf(
   };
 }
 
-/** The rows of one data centre alone. */
 function inside(owners: Owners, members: readonly Member[], dc: string): Owners {
   const ids = new Set(members.filter((member) => member.dc === dc).map(({ id }) => id));
   return owners.map((row) => row.filter((node) => ids.has(node)));
@@ -77,7 +73,7 @@ describe("a plan", () => {
           members.filter((member) => member.dc === dc),
         ),
       ).toBeLessThanOrEqual(1);
-      // Each data centre has leaders of its own, as even as if it were alone.
+      // First owners are balanced within each data centre.
       const leads = rows.map((row) => row.slice(0, 1));
       expect(
         spreadOf(
@@ -96,7 +92,7 @@ describe("a plan", () => {
     for (const row of inside(owners, members, "west")) expect([...row].sort()).toEqual([5, 6]);
   });
 
-  test("names the data centres of a row in one order, whatever the order of the members", () => {
+  test("orders owners by data centre regardless of member order", () => {
     const members = membersIn({ west: 3, east: 3 });
     const owners = planOwners(members, 3, fresh(16));
     expect(planOwners([...members].reverse(), 3, fresh(16))).toEqual(owners);
@@ -129,7 +125,7 @@ describe("a plan", () => {
     }
   });
 
-  test("fills a new data centre, and forgets one whose last member leaves", () => {
+  test("assigns replicas to a new data centre, and drops one when its last member leaves", () => {
     const members = membersIn({ east: 3 });
     const before = planOwners(members, 3, fresh(16));
     const more = [...members, memberOf(4, "west"), memberOf(5, "west")];
@@ -142,7 +138,7 @@ describe("a plan", () => {
     for (const row of planOwners(leaving, 3, grown)) expect([...row].sort()).toEqual([4, 5]);
   });
 
-  test("spreads racks within each data centre: names of racks mean nothing outside", () => {
+  test("treats rack names as local to each data centre", () => {
     const racks = ["r1", "r2", "r3"];
     const members = ["east", "west"].flatMap((dc, d) =>
       Array.from({ length: 6 }, (_, i) => memberOf(d * 6 + i + 1, dc, { rack: racks[i % 3]! })),
@@ -162,7 +158,7 @@ describe("a ring state", () => {
     expect(checkRing(stateOf(members, owners))).toEqual([]);
   });
 
-  test("may not hold more than n in one, however few the others have", () => {
+  test("must not hold more than n copies in one data centre", () => {
     const crowded = [[1, 2, 3, 4, 5], ...owners.slice(1)];
     expect(checkRing(stateOf(members, crowded)).join()).toMatch(/more than n = 3/);
     const moves = [{ partition: 0, to: [1, 5, 6, 7, 8] }];
@@ -177,7 +173,7 @@ describe("a node", () => {
   const ring = (self: number, moves: readonly Move[] = []): Ring =>
     new Ring(stateOf(members, owners, { moves }), self);
 
-  test("takes the owners of its own data centre for near, and the others for far", () => {
+  test("splits owners into local and remote by data centre", () => {
     expect(ring(1).localOwners(0)).toEqual([1, 2, 3]);
     expect(ring(1).remoteReplicas(0)).toEqual([[5, 6, 7]]);
     expect(ring(8).localOwners(0)).toEqual([5, 6, 7]);
@@ -186,12 +182,12 @@ describe("a node", () => {
     expect(ring(1).dcOf(9)).toBeUndefined();
   });
 
-  test("finds stand-ins in its own data centre only", () => {
+  test("uses fallback nodes from its own data centre only", () => {
     expect(ring(1).preferenceList(0)).toEqual([1, 2, 3, 4]);
     expect(ring(7).preferenceList(1)).toEqual([6, 7, 8, 5]);
   });
 
-  test("counts a move elsewhere as far, and sees its own as a second near set", () => {
+  test("has local pending owners only for a move in its own data centre", () => {
     const west = [{ partition: 0, to: [1, 2, 3, 5, 6, 8] }];
     expect(ring(1, west).localPendingOwners(0)).toBeUndefined();
     expect(ring(1, west).remoteReplicas(0)).toEqual([[5, 6, 7, 8]]);
@@ -200,7 +196,7 @@ describe("a node", () => {
     expect(ring(5, west).remoteReplicas(0)).toEqual([[1, 2, 3]]);
   });
 
-  test("takes everybody for near while its own data centre owns nothing yet", () => {
+  test("treats all owners as local while its own data centre has no replicas", () => {
     const south = [...members, memberOf(9, "south")];
     const moves = [{ partition: 0, to: [...row, 9] }];
     const view = new Ring(stateOf(south, owners, { moves }), 9);
@@ -208,12 +204,12 @@ describe("a node", () => {
     expect(view.localPendingOwners(0)).toEqual([...row, 9]);
     expect(view.remoteReplicas(0)).toEqual([]);
     expect(new Set(view.preferenceList(0)).size).toBe(9);
-    // To the others the newcomer is one more far data centre.
+    // Existing nodes see the new node as a second remote data centre.
     const east = new Ring(stateOf(south, owners, { moves }), 1);
     expect(east.remoteReplicas(0)).toEqual([[5, 6, 7], [9]]);
   });
 
-  test("whose data centre is about to own nothing counts there until then", () => {
+  test("keeps its local owners until the move out of its data centre completes", () => {
     const view = ring(1, [{ partition: 0, to: [5, 6, 7] }]);
     expect(view.localOwners(0)).toEqual([1, 2, 3]);
     expect(view.localPendingOwners(0)).toBeUndefined();
@@ -224,7 +220,6 @@ describe("a node", () => {
 describe("a random history of changes in several data centres", () => {
   const names = ["east", "west", "south"];
 
-  /** One change, or a step of one under way. */
   function changed(state: RingState, random: () => number, step: number): RingState {
     const owning = state.members.filter((one) => one.state === "member");
     const one = owning[pick(random, owning.length)] ?? memberOf(1, "east");
@@ -252,7 +247,7 @@ describe("a random history of changes in several data centres", () => {
     return "kind" in next ? state : next;
   }
 
-  test("is sound at each step, and ends with n copies in each data centre", () => {
+  test("is valid at each step and ends with n copies in each data centre", () => {
     const random = randomFrom(seed + 5);
     for (let round = 0; round < 12; round++) {
       const member = memberOf(1, "east");
@@ -274,7 +269,7 @@ describe("a random history of changes in several data centres", () => {
     }
   });
 
-  test("loses one for good: the ring is forced without it, and nothing else moves", () => {
+  test("forcing the ring without a lost data centre moves no other replicas", () => {
     const members = membersIn({ east: 3, west: 3 });
     const before = stateOf(members, planOwners(members, 3, fresh(16)));
     const after = forceGeneration(before, [4, 5, 6]);

@@ -1,4 +1,4 @@
-/** What a node as a whole makes of news that no single machine of it is told. */
+/** Node-level handling of events that span several state machines. */
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -25,7 +25,7 @@ const copy: Message = {
   deadlineMs: 1_000,
 };
 
-/** Node 1 of three that own everything; the third has left, or is as the test says. */
+/** Starts node 1 of three that own every partition. `third` overrides fields of member 3. */
 function nodeBeside(third: Partial<Member>): Node {
   const members = [memberOf(1), memberOf(2), { ...memberOf(3), ...third }];
   const row = third.state === "left" ? [1, 2] : [1, 2, 3];
@@ -45,7 +45,7 @@ function nodeBeside(third: Partial<Member>): Node {
   return node;
 }
 
-/** What clients are told, the latest last. */
+/** Returns the lists of rebuilding nodes published to clients, oldest first. */
 function askedLast(effects: readonly Effect[]): readonly (readonly number[])[] {
   return effects.flatMap((effect) => (effect.kind === "down" ? [effect.filling] : []));
 }
@@ -54,7 +54,7 @@ function worksIn(effects: readonly Effect[]): readonly StoreWork["kind"][] {
   return effects.flatMap((effect) => (effect.kind === "store" ? [effect.work.kind] : []));
 }
 
-test("what a node says that has left has no effect; it is told the ring instead", () => {
+test("a message from a node that left is ignored and answered with the ring", () => {
   const event = { kind: "message", now: 2, from: 3, message: copy } as const;
   expect(worksIn(nodeBeside({}).step(event))).toEqual(["merge"]);
   const effects = nodeBeside({ state: "left" }).step(event);
@@ -68,19 +68,19 @@ test("what a node says that has left has no effect; it is told the ring instead"
   );
 });
 
-test("what a stranger says has no effect either", () => {
+test("a message from an unknown node is ignored", () => {
   const event = { kind: "message", now: 2, from: 9, message: copy } as const;
   expect(worksIn(nodeBeside({}).step(event))).toEqual([]);
 });
 
-test("after damage the partition gets dots of a new actor: events may be lost", () => {
+test("corruption renews the partition's actor, because writes may have been lost", () => {
   const effects = nodeBeside({}).step({ kind: "damage", now: 2, partition: 1 });
   expect(effects).toContainEqual(
     expect.objectContaining({ kind: "store", work: { kind: "renew-actor", partition: 1 } }),
   );
 });
 
-test("clients hear who is being filled, and who is filled again", () => {
+test("clients are notified when a peer starts and finishes rebuilding", () => {
   const node = nodeBeside({});
   const tell = (heartbeat: number, filling: number) => {
     const usual = { started: 1, epoch: 5, hints: 0, suspects: [] };
@@ -95,7 +95,7 @@ test("clients hear who is being filled, and who is filled again", () => {
   expect(tell(3, 0)).toEqual([[]]);
 });
 
-test("who is being filled and cannot be reached is named once", () => {
+test("an unreachable rebuilding node is reported only as down", () => {
   const node = nodeBeside({});
   const heartbeats = [
     { node: 2, started: 1, heartbeat: 1, epoch: 5, hints: 0, filling: 7, suspects: [] },
@@ -111,7 +111,7 @@ test("who is being filled and cannot be reached is named once", () => {
   expect(told?.filling).not.toContain(2);
 });
 
-test("clients ask whoever takes over a little from one that leaves as before", () => {
+test("a node that rebuilds at most half of its partitions is not reported to clients", () => {
   const usual = { started: 1, epoch: 5, hints: 0, suspects: [] };
   const heartbeats = [{ node: 2, heartbeat: 1, filling: 1, ...usual }];
   const event = {
@@ -123,8 +123,8 @@ test("clients ask whoever takes over a little from one that leaves as before", (
   expect(askedLast(nodeBeside({}).step(event))).toEqual([]);
 });
 
-test("clients hear that a node is being filled itself", () => {
+test("a node reports its own rebuild to clients", () => {
   const node = nodeBeside({});
-  // Nothing has told it yet what it holds.
+  // The node has not loaded its replica state yet.
   expect(askedLast(node.step({ kind: "tick", now: 2, everyMs: 10 })).at(-1)).toEqual([1]);
 });

@@ -1,4 +1,4 @@
-/** The operators' commands of membership: what they refuse, what they propose, what they answer. */
+/** Validation, proposals and replies of the membership admin commands. */
 
 import { describe, expect, test } from "vitest";
 import type { AdminArguments } from "../../../src/core/admin/handler.ts";
@@ -12,7 +12,7 @@ import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf, ringOf } from "../../support/consensus-cluster.ts";
 import { stubContext } from "../../support/node-context.ts";
 
-/** One node, whose proposals are decided at once. */
+/** A single node on which every proposal is decided immediately. */
 class Desk {
   state: RingState;
   readonly down = new Set<number>();
@@ -51,7 +51,7 @@ class Desk {
   ask(name: string, args: AdminArguments = {}): Record<string, unknown> & Partial<Failed> {
     let said: Result | undefined;
     const run = membershipCommands(this.#parts)[name];
-    if (run === undefined) throw new Error(`there is no ${name}`);
+    if (run === undefined) throw new Error(`unknown command ${name}`);
     run({
       now: 0,
       deadlineMs: 1_000,
@@ -69,7 +69,7 @@ class Desk {
     return this.state.members.find(({ id }) => id === node)?.state;
   }
 
-  /** Each has 100 bytes of every partition that it owns. */
+  /** Each node reports 100 bytes per owned partition. */
   #reports(): ReadonlyMap<number, StateReport> {
     const { members, owners, epoch } = this.state;
     const answering = members.filter(({ id }) => !this.down.has(id) && !this.silent.has(id));
@@ -108,7 +108,7 @@ const comer = (id: number, more: AdminArguments = {}): AdminArguments => ({
 });
 
 describe("join", () => {
-  test("takes the place of a member at that address only when that one is not live", () => {
+  test("replaces the member at the same address only if that member is down", () => {
     const one = desk(3);
     const live = one.ask("join", comer(3));
     expect(live).toMatchObject({ code: "NODE_ID_IN_USE", applied: "no" });
@@ -119,11 +119,11 @@ describe("join", () => {
     expect(one.state.moves).toEqual([]);
   });
 
-  test("never takes the place of the node that is asked", () => {
+  test("never replaces the node that handles the request", () => {
     expect(desk(2).ask("join", comer(1))).toMatchObject({ code: "NODE_ID_IN_USE" });
   });
 
-  test("that is asked again says the same number, as long as the newcomer was never heard", () => {
+  test("returns the same node ID on retry while the new node has never been live", () => {
     const one = desk(3);
     expect(one.ask("join", comer(9))).toMatchObject({ id: 4 });
     one.down.add(4);
@@ -131,7 +131,7 @@ describe("join", () => {
     expect(one.state.members).toHaveLength(4);
   });
 
-  test("with stage waits, also in a member's place, and says which number it will have", () => {
+  test("with stage returns the future node ID and waits for commit, also for a replacement", () => {
     const one = desk(3);
     one.down.add(3);
     expect(one.ask("join", comer(3, { stage: true }))).toMatchObject({ id: 4 });
@@ -144,7 +144,7 @@ describe("join", () => {
     expect([one.roleOf(3), one.roleOf(4)]).toEqual(["left", "member"]);
   });
 
-  test("takes the address of a dead node that was leaving and owned nothing any more", () => {
+  test("reuses the address of a dead leaving node that owns no partitions", () => {
     const one = desk(4);
     one.ask("leave", { node: 4 });
     one.state = { ...one.state, owners: one.state.owners.map(() => [1, 2, 3]), moves: [] };
@@ -153,7 +153,7 @@ describe("join", () => {
     expect(one.roleOf(4)).toBe("left");
   });
 
-  test("is refused without what a member record holds", () => {
+  test("rejects invalid member fields", () => {
     for (const bad of [{ address: 7 }, { dc: null }, { weight: 0 }, { weight: "1" }]) {
       expect(desk(2).ask("join", comer(9, bad))).toMatchObject({ code: "INVALID_ARGUMENT" });
     }
@@ -161,7 +161,7 @@ describe("join", () => {
 });
 
 describe("leave, remove and weight", () => {
-  test("take numbers and addresses, and know who is none", () => {
+  test("accept node IDs and addresses, and reject unknown nodes", () => {
     const one = desk(4);
     expect(one.ask("leave", { node: "n4:7400" })).toMatchObject({ epoch: 2 });
     expect(one.roleOf(4)).toBe("leaving");
@@ -174,7 +174,7 @@ describe("leave, remove and weight", () => {
     expect(one.ask("weight", { node: 1, weight: -1 })).toMatchObject({ code: "INVALID_ARGUMENT" });
   });
 
-  test("with stage only wait, until commit or abort", () => {
+  test("with stage wait for commit or abort", () => {
     const one = desk(4);
     one.ask("leave", { node: 4, stage: true });
     expect(one.ask("weight", { node: 1, weight: 2, stage: true })).toMatchObject({ staged: 2 });
@@ -186,7 +186,7 @@ describe("leave, remove and weight", () => {
   });
 });
 
-test("abort takes a weight back, staged or on the way; plan has shown what it does", () => {
+test("plan shows a weight change, and abort reverts it while its moves are pending", () => {
   const one = desk(4);
   const weight = () => one.state.members[0]?.weight;
   one.ask("weight", { node: 1, weight: 2, stage: true });
@@ -199,7 +199,7 @@ test("abort takes a weight back, staged or on the way; plan has shown what it do
 });
 
 describe("plan and commit", () => {
-  test("speak of the same plan by its id, and commit refuses another one", () => {
+  test("identify a plan by ID, and commit rejects a stale ID", () => {
     const one = desk(4);
     one.ask("leave", { node: 4, stage: true });
     const { id, copies, bytes } = one.ask("plan");
@@ -211,7 +211,7 @@ describe("plan and commit", () => {
     expect(one.ask("commit", { plan: one.ask("plan")["id"] })).toMatchObject({ staged: 0 });
   });
 
-  test("look at changes that are named instead of what is staged, and change nothing", () => {
+  test("plan previews explicit changes without modifying the ring", () => {
     const one = desk(4);
     const before = one.state;
     const plan = one.ask("plan", { changes: [{ kind: "remove", node: 2 }] });
@@ -224,7 +224,7 @@ describe("plan and commit", () => {
   });
 });
 
-test("plan warns of a node that is down and is to take what another one has", () => {
+test("plan warns if a node that must receive replicas is down", () => {
   const one = desk(5);
   const changes = [{ kind: "leave", node: 4 }];
   expect(one.ask("plan", { changes })["warnings"]).toEqual([]);
@@ -236,7 +236,7 @@ test("plan warns of a node that is down and is to take what another one has", ()
 });
 
 describe("ring force", () => {
-  test("is refused where enough voters are live to agree, and names them", () => {
+  test("is rejected while a voter majority is live, and lists the live voters", () => {
     const one = desk(3);
     one.down.add(3);
     const refused = one.ask("ring-force", { lost: [3] });
@@ -245,7 +245,7 @@ describe("ring force", () => {
     expect(one.state.generation).toBe(1);
   });
 
-  test("goes on alone where the majority is lost, and gives up nobody who answers", () => {
+  test("succeeds without a majority, but refuses to declare a running node lost", () => {
     const one = desk(3);
     one.down.add(2).add(3);
     expect(one.ask("ring-force", { lost: ["2", "n3:7400"] })).toMatchObject({ generation: 2 });
@@ -257,7 +257,7 @@ describe("ring force", () => {
     expect(two.state.generation).toBe(1);
   });
 
-  test("counts nobody who forgot its votes, unless all others can tell it", () => {
+  test("counts a voter that lost its votes only if vote recovery can complete", () => {
     const one = desk(3);
     one.forgetful.add(2);
     expect(one.ask("ring-force", { lost: [] })).toMatchObject({ code: "MAJORITY_LIVE" });
@@ -271,7 +271,7 @@ describe("ring force", () => {
     expect(two.ask("ring-force", { lost: [] })).toMatchObject({ generation: 2 });
   });
 
-  test("wants to hear everybody who is not lost, and nobody who knows more", () => {
+  test("requires a reply from every survivor, and none with a newer epoch", () => {
     const one = desk(5);
     one.down.add(3).add(4).add(5);
     const refused = one.ask("ring-force", { lost: [3, 4] });
@@ -288,7 +288,7 @@ describe("ring force", () => {
     expect(one.ask("ring-force", { lost })).toMatchObject({ generation: 2 });
   });
 
-  test("makes way for a ring that another node forced meanwhile", () => {
+  test("fails if another node forced a ring concurrently", () => {
     const one = desk(3);
     one.forgetful.add(1).add(2);
     one.whileAnnouncing = () => {
@@ -298,7 +298,7 @@ describe("ring force", () => {
     expect(one.state.generation).toBe(2);
   });
 
-  test("never gives up the node that is asked, or one that nobody knows", () => {
+  test("rejects the local node and unknown nodes in the lost list", () => {
     const one = desk(3);
     one.down.add(2).add(3);
     const self = one.ask("ring-force", { lost: [1] });

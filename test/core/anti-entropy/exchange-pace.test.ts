@@ -1,4 +1,4 @@
-/** How much an exchange does at a time, so that requests do not wait for it, and how fast it is. */
+/** Batch sizes and throttling that keep anti-entropy from delaying client requests. */
 import { describe, expect, test } from "vitest";
 import { numberedKey, ReplicaCluster } from "../../support/replica-cluster.ts";
 
@@ -16,7 +16,7 @@ function hasPulled(town: ReplicaCluster): boolean {
 }
 
 describe(`replicas that differ in many keys (seed ${seed})`, () => {
-  test("list and trade no more small keys at a time than one turn takes in quickly", () => {
+  test("limit the number of digests and entries per message", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
     for (let i = 0; i < 12_000; i++) town.put(1, numberedKey(i), "x", [1]);
     town.start();
@@ -33,11 +33,11 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
     expect(most.entries).toBeGreaterThan(64);
     expect(most.entries).toBeLessThanOrEqual(128);
     expect(most.digests).toBeGreaterThan(512);
-    // The size of leaves is known from those before.
+    // The digest limit is approximate: leaf sizes are estimated from earlier leaves.
     expect(most.digests).toBeLessThan(1_300);
   });
 
-  test("leave most of the time to requests while they fill, and none on command", () => {
+  test("are throttled during a rebuild, but not during a manual repair", () => {
     const tradeMs = (begin: (town: ReplicaCluster) => void): number => {
       const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
       for (let i = 0; i < 1_500; i++) town.put(1, numberedKey(i), "older", [1, 2]);

@@ -1,4 +1,4 @@
-/** Trees of two clean-up rounds differ in what one side has forgotten: they are not compared. */
+/** Merkle trees from different GC rounds are not compared: one side has purged more metadata. */
 
 import { expect, test } from "vitest";
 import { Responder } from "../../../src/core/anti-entropy/responder.ts";
@@ -10,7 +10,7 @@ import { memberOf } from "../../support/replica-cluster.ts";
 
 const root = { high: 1, low: 2 };
 
-/** A node whose tree is of round 5, and the messages and rounds that it gives away. */
+/** Creates a responder in GC round 5 and records its messages and round mismatches. */
 function responder(hash = root) {
   const sent: Message[] = [];
   const rounds: object[] = [];
@@ -45,7 +45,7 @@ function responder(hash = root) {
 }
 
 test.each([4, 6])(
-  "a peer in round %i is told to come again, and both have to be in one",
+  "a peer in round %i gets a busy reply and the round mismatch is reported",
   (round) => {
     const { open, sent, rounds } = responder();
     open(round);
@@ -54,14 +54,14 @@ test.each([4, 6])(
   },
 );
 
-test("a peer in the same round gets its answer", () => {
+test("an equal root in the same round closes the exchange as equal", () => {
   const { open, sent, rounds } = responder();
   open(5);
   expect(sent).toEqual([{ kind: "tree-close", exchange: 1, partition: 0, outcome: "equal" }]);
   expect(rounds).toEqual([]);
 });
 
-test("an unequal root in the same round is answered with what lies below it", () => {
+test("a different root in the same round is answered with the child hashes", () => {
   const { open, sent } = responder({ high: 7, low: 7 });
   open(5);
   expect(sent.map(({ kind }) => kind)).toEqual(["tree-nodes"]);

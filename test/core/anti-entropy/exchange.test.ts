@@ -1,4 +1,4 @@
-/** Anti-entropy among two to five replicas: what it finds, what it costs, what it survives. */
+/** Convergence, cost and fault tolerance of anti-entropy on two to five nodes. */
 import { describe, expect, test } from "vitest";
 import { type Key, toMapKey } from "../../../src/core/base/key.ts";
 import type { Message, TreeMessage } from "../../../src/core/messages.ts";
@@ -7,7 +7,6 @@ import { keysIn, numberedKey, ReplicaCluster } from "../../support/replica-clust
 
 const seed = Number(process.env["SEED"] ?? 1);
 
-/** What all nodes together know of each key. */
 function known(town: ReplicaCluster): Map<string, { key: Key; versions: Versions }> {
   const all = new Map<string, { key: Key; versions: Versions }>();
   for (const id of town.ids) {
@@ -26,7 +25,7 @@ function haveConverged(town: ReplicaCluster): boolean {
   });
 }
 
-/** Writes at random owners, some of which miss each. */
+/** Sends each write to a random subset of the key's owners. */
 function diverge(town: ReplicaCluster, { keys, writes }: { keys: number; writes: number }): void {
   const { random, state } = town;
   for (let i = 0; i < writes; i++) {
@@ -39,7 +38,7 @@ function diverge(town: ReplicaCluster, { keys, writes }: { keys: number; writes:
 }
 
 function treeBytes(town: ReplicaCluster): number {
-  // The header of a frame is shared by all that travels with it.
+  // Exclude the 10-byte frame header, which all messages in a frame share.
   return town.sent.filter(isTree).reduce((sum, { bytes }) => sum + bytes - 10, 0);
 }
 
@@ -58,7 +57,7 @@ describe("replicas that differ", () => {
     { nodes: 3, loss: 10, repeat: 20 },
     { nodes: 5, loss: 10, repeat: 20 },
   ];
-  test.each(worlds)("come to hold the same: $nodes nodes, $loss % lost", (world) => {
+  test.each(worlds)("converge with $nodes nodes and $loss % message loss", (world) => {
     for (let round = 0; round < 5; round++) {
       const town = new ReplicaCluster({ ...world, seed: seed + round, delayMsMax: 40 });
       diverge(town, { keys: 60, writes: 200 });
@@ -76,7 +75,7 @@ describe("replicas that differ", () => {
     }
   });
 
-  test("trade the keys that differ and no others", () => {
+  test("exchange only the keys that differ", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
     for (let i = 0; i < 500; i++) town.put(1, numberedKey(i), "same", [1, 2]);
     town.start();
@@ -93,7 +92,7 @@ describe("replicas that differ", () => {
     const notices = town.notices.flatMap(({ notice }) =>
       notice.kind === "exchanged" ? [notice] : [],
     );
-    // Node 1 begins: it takes in what is newer or beside its own, and gives what the other lacks.
+    // Node 1 initiates. It pulls 20 newer keys, pushes 10, and 5 concurrent keys go both ways.
     expect(notices.reduce((sum, { received }) => sum + received, 0)).toBe(25);
     expect(notices.reduce((sum, { sent }) => sum + sent, 0)).toBe(15);
     const carried = town.sent.flatMap(({ message }) =>
@@ -102,7 +101,7 @@ describe("replicas that differ", () => {
     expect(carried.length).toBeLessThanOrEqual(35 + 15);
   });
 
-  test("move much in pages of bounded size", () => {
+  test("transfer large differences in pages of bounded size", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 8 });
     for (let i = 0; i < 300; i++) town.put(1 + (i % 2), numberedKey(i), "x".repeat(5_000));
     town.start();
@@ -111,7 +110,7 @@ describe("replicas that differ", () => {
     const pushes = town.sent.filter(({ message }) => message.kind === "tree-push");
     expect(Math.max(...pushes.map(({ bytes }) => bytes))).toBeLessThan(75_000);
     expect(pushes.length).toBeLessThan(80);
-    // One partition at a time is traded by each node.
+    // Each node syncs one partition at a time.
     for (const from of [1, 2]) {
       const order = town.sent.flatMap((each) =>
         each.from === from && each.message.kind === "tree-pull" ? [each.message.partition] : [],
@@ -121,7 +120,7 @@ describe("replicas that differ", () => {
     }
   });
 
-  test("are left alone while a write is only on its way", () => {
+  test("are not repaired when the only difference is an in-flight write", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
     for (let i = 0; i < 50; i++) town.put(1, numberedKey(i), "same", [1, 2]);
     town.start();
@@ -133,11 +132,11 @@ describe("replicas that differ", () => {
       town.store(2).mergeEntry(entry);
     }
     expect(countOf(town, "tree-nodes")).toBeGreaterThan(4);
-    // A leaf may look unequal twice by chance, with another write on its way each time.
+    // By chance, a leaf can differ in two consecutive rounds because of two in-flight writes.
     expect(countOf(town, "tree-push")).toBeLessThanOrEqual(3);
   });
 
-  test("trade little of a leaf that never stands still, and yet do not starve it", () => {
+  test("sync a constantly changing leaf rarely, but do not starve it", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
     town.start();
     town.run(5_000);
@@ -147,12 +146,12 @@ describe("replicas that differ", () => {
       town.run(100);
       town.store(2).mergeEntry(entry);
     }
-    // About 30 rounds, of which each fourth trades.
+    // About 30 rounds run, and every fourth syncs the leaf.
     expect(countOf(town, "tree-leaves")).toBeGreaterThan(2);
     expect(countOf(town, "tree-leaves")).toBeLessThan(2 * 18);
   });
 
-  test.each([1, 2])("wait for the trees of node %i, which are still being made", (node) => {
+  test.each([1, 2])("wait until node %i has built its Merkle trees", (node) => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     diverge(town, { keys: 20, writes: 40 });
     town.store(node).isBuildingTrees = true;
@@ -166,7 +165,7 @@ describe("replicas that differ", () => {
     for (const id of [1, 2]) expect(town.services(id).replicaState.rebuildingCount()).toBe(0);
   });
 
-  test("go on where a peer died in the middle", () => {
+  test("converge after a peer crashes during an exchange", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
     for (let i = 0; i < 2_000; i++) town.put(1, numberedKey(i), "x".repeat(500));
     town.start();
@@ -179,7 +178,7 @@ describe("replicas that differ", () => {
     expect(haveConverged(town)).toBe(true);
   });
 
-  test("are nobody's affair any more once the ring has taken the partition away", () => {
+  test("stop the exchange when the node loses ownership of the partition", () => {
     const town = new ReplicaCluster({ seed, nodes: 3, n: 2, partitions: 2 });
     const keys = keysIn(0, 2, 500);
     for (const key of keys) town.put(2, key, "x".repeat(500));
@@ -187,13 +186,13 @@ describe("replicas that differ", () => {
     town.run(60_000, () => town.store(1).data.size > 100);
     expect(town.store(1).data.size).toBeLessThan(keys.length);
     town.change(({ owners }) => ({ owners: owners.map((row, at) => (at === 0 ? [2, 3] : row)) }));
-    // What it had is forgotten: no answer still on its way may bring any of it back.
+    // Drop the partition. In-flight replies must not restore any of its keys.
     town.store(1).data.clear();
     town.run(5_000);
     expect([...town.store(1).data.values()].filter(({ key }) => key.high < 2 ** 31)).toEqual([]);
   });
 
-  test("do without a node whose disk is full until it is not", () => {
+  test("converge after a node with a full disk accepts writes again", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     diverge(town, { keys: 20, writes: 40 });
     town.store(2).failing.add("merge");
@@ -205,7 +204,7 @@ describe("replicas that differ", () => {
   });
 });
 
-describe("the cost", () => {
+describe("anti-entropy cost", () => {
   test("one stale key among 100,000 of a partition is found with 3 KB of messages", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
     const keys = keysIn(0, 2, 100_000);
@@ -226,7 +225,7 @@ describe("the cost", () => {
     expect(treeBytes(town)).toBeGreaterThan(1_000);
   });
 
-  test("in sync: one hash a partition, in a question and an answer of 35 bytes", () => {
+  test("a partition in sync costs one request and one reply, at most 35 bytes in total", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 256 });
     for (let i = 0; i < 2_000; i++) town.put(1, numberedKey(i), "same", [1, 2]);
     town.start();
@@ -240,7 +239,7 @@ describe("the cost", () => {
     expect(treeBytes(town) / opens).toBeLessThanOrEqual(35);
   });
 
-  test("stays what it is where the budget leaves little: nobody waits longer for his copy", () => {
+  test("the exchange rate does not drop when the background budget is low", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 256 });
     town.start();
     town.run(5_000);
@@ -252,8 +251,8 @@ describe("the cost", () => {
   });
 });
 
-describe("an operator's repair", () => {
-  test("compares everything at once and says what it moved", () => {
+describe("manual repair", () => {
+  test("compares all partitions immediately and reports the keys transferred", () => {
     const town = new ReplicaCluster({ seed, nodes: 3, partitions: 64 });
     town.start();
     town.run(5_000);
@@ -273,7 +272,7 @@ describe("an operator's repair", () => {
     expect(moved).toBeGreaterThan(100);
   });
 
-  test("ends also when a peer dies, and counts what was not compared", () => {
+  test("finishes when a peer crashes, and counts the failed exchanges", () => {
     const town = new ReplicaCluster({ seed, nodes: 3, partitions: 64 });
     town.start();
     town.run(5_000);
@@ -288,7 +287,7 @@ describe("an operator's repair", () => {
     expect(outcomes[0]!.partitions + outcomes[0]!.failed).toBe(128);
   });
 
-  test("does not count as sent what the peer could not store", () => {
+  test("does not count keys as sent if the peer failed to store them", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     town.start();
     town.run(5_000);
@@ -300,7 +299,7 @@ describe("an operator's repair", () => {
     expect(outcomes).toEqual([{ partitions: 3, sent: 0, received: 0, failed: 1 }]);
   });
 
-  test("of a node alone is done at once", () => {
+  test("finishes immediately in a single-node cluster", () => {
     const town = new ReplicaCluster({ seed, nodes: 1 });
     town.start();
     town.run(100);
@@ -310,7 +309,7 @@ describe("an operator's repair", () => {
   });
 });
 
-describe("questions that make no sense", () => {
+describe("invalid messages", () => {
   const about = { exchange: 7, partition: 0 };
   const bad: readonly TreeMessage[] = [
     { kind: "tree-open", exchange: 7, partition: 99, round: 0, root: { high: 0, low: 0 } },
@@ -338,7 +337,7 @@ describe("questions that make no sense", () => {
     ]);
   });
 
-  test("an answer from another than was asked is none", () => {
+  test("a reply from the wrong peer is ignored", () => {
     const town = new ReplicaCluster({ seed, nodes: 3, partitions: 2 });
     town.start();
     town.run(5_000);
@@ -359,7 +358,7 @@ describe("questions that make no sense", () => {
     expect(done).toEqual([{ partitions: 2, sent: 2, received: 0, failed: 0 }]);
   });
 
-  test("answers without a question change nothing", () => {
+  test("unsolicited replies are ignored", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     town.start();
     town.run(5_000);

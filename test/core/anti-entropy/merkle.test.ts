@@ -8,7 +8,7 @@ import { seed } from "../../support/random.ts";
 const word = fc.integer({ min: 0, max: 0xffffffff });
 const hash = fc.record({ high: word, low: word });
 
-/** A token inside a partition, whose leaf is one of a few: so that leaves hold several keys. */
+/** Generates tokens in only 41 leaves of the partition, so that leaves hold several keys. */
 function tokenIn(partition: number, partitions: number): fc.Arbitrary<Hash> {
   const width = 2 ** 32 / partitions;
   const few = fc.integer({ min: 0, max: 40 }).map((i) => (i * width) / 41);
@@ -29,7 +29,7 @@ function xorOf(hashes: readonly Hash[]): Hash {
 }
 
 describe("a Merkle tree", () => {
-  test("equals one built afresh from what the keys are now, however it came about", () => {
+  test("equals a tree rebuilt from the current keys after any sequence of updates", () => {
     const run = fc.constantFrom(2, 16, 256, 4096).chain((partitions) =>
       fc.integer({ min: 0, max: partitions - 1 }).chain((partition) =>
         fc.record({
@@ -64,7 +64,7 @@ describe("a Merkle tree", () => {
     );
   });
 
-  test("a key that changes, comes or goes changes its leaf and nothing beside", () => {
+  test("changes only one leaf when a key is added", () => {
     const random = seededRandom(seed);
     const token = (): Hash => ({
       high: 0x40000000 + random.below(2 ** 28),
@@ -85,7 +85,7 @@ describe("a Merkle tree", () => {
     }
   });
 
-  test("tells keys apart that trade their versions", () => {
+  test("changes its root when two keys swap digests", () => {
     const [a, b] = [
       { high: 1, low: 2 },
       { high: 1, low: 3 },
@@ -103,7 +103,7 @@ describe("a Merkle tree", () => {
   });
 
   test.each([2, 256, 4096])(
-    "of %i partitions: its leaves cover the partition once",
+    "covers its partition without gaps or overlaps (%i partitions)",
     (partitions) => {
       for (const partition of [0, 1, partitions - 1]) {
         const tree = new MerkleTree({ partition, partitions });
@@ -119,7 +119,7 @@ describe("a Merkle tree", () => {
     },
   );
 
-  test("without a key is all zeros", () => {
+  test("has all-zero hashes when empty", () => {
     const tree = new MerkleTree({ partition: 0, partitions: 256 });
     expect(tree.root()).toEqual({ high: 0, low: 0 });
     expect(tree.leaves([0, 31])).toEqual(Array.from({ length: 64 }, () => ({ high: 0, low: 0 })));

@@ -1,4 +1,4 @@
-/** MD5 against the examples of RFC 1321, and against the platform's for every length of padding. */
+/** Checks MD5 against the RFC 1321 test vectors and node:crypto. */
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -7,7 +7,7 @@ import { randomBytes, randomFrom, seed } from "../../support/random.ts";
 
 const utf8 = new TextEncoder();
 
-test("the examples of RFC 1321", () => {
+test("MD5 matches the RFC 1321 test vectors", () => {
   const digits = "12345678901234567890123456789012345678901234567890123456789012345678901234567890";
   const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
   const examples = [
@@ -22,7 +22,7 @@ test("the examples of RFC 1321", () => {
   for (const [text, digest] of examples) expect(md5Hex(utf8.encode(text))).toBe(digest);
 });
 
-test("every length around the edges of blocks", () => {
+test("MD5 matches node:crypto for lengths 0 to 199", () => {
   const random = randomFrom(seed);
   for (let length = 0; length < 200; length++) {
     const bytes = randomBytes(random, length);
@@ -34,7 +34,7 @@ test("every length around the edges of blocks", () => {
   }
 });
 
-test("a key in a named bucket lies where its bucket, a zero byte and the key hash to", () => {
+test("the token of a key in a named bucket hashes the bucket, a zero byte and the key", () => {
   const { high } = keyOf("carts", utf8.encode("k"));
   const expected = createHash("md5").update("carts\0k").digest().readUInt32BE(0);
   expect(high).toBe(expected);

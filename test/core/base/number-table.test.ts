@@ -1,11 +1,11 @@
-/** The table of what is under way, held against a Map. */
+/** Checks NumberTable against a Map. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { NumberTable } from "../../../src/core/base/number-table.ts";
 
 const seed = 20251121;
 
-/** Few numbers, many of them in one place of a small table, and some that are far apart. */
+/** A small key set that includes colliding keys and keys above 32 bits. */
 const anyNumber = fc.oneof(
   fc.nat({ max: 40 }),
   fc.nat({ max: 40 }).map((n) => n * 64),
@@ -13,7 +13,7 @@ const anyNumber = fc.oneof(
 );
 const anyStep = fc.record({ isAdded: fc.boolean(), number: anyNumber });
 
-test("holds what was added and not taken, whatever the numbers are", () => {
+test("behaves like a Map for any sequence of add and take", () => {
   const property = fc.property(fc.array(anyStep, { maxLength: 400 }), (steps) => {
     const table = new NumberTable<string>();
     const model = new Map<number, string>();
@@ -36,7 +36,7 @@ test("holds what was added and not taken, whatever the numbers are", () => {
   fc.assert(property, { seed, numRuns: 500 });
 });
 
-test("numbers in a row, thousands at a time, of which some stay for long", () => {
+test("keeps long-lived entries while 50,000 sequential keys are added and removed", () => {
   const table = new NumberTable<number>();
   const stayed: number[] = [];
   for (let number = 0; number < 50_000; number++) {

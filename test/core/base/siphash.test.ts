@@ -1,11 +1,11 @@
-/** SipHash-2-4 against the vectors of its authors, and for every length. */
+/** Checks SipHash-2-4 against the published test vectors and a reference implementation. */
 import { expect, test } from "vitest";
 import { sipHash } from "../../../src/core/base/siphash.ts";
 
 const key = Uint8Array.from({ length: 16 }, (_, i) => i);
 const input = Uint8Array.from({ length: 64 }, (_, i) => i);
 
-/** Of the first 0, 1, 2 … bytes of 00 01 02 …, as in the paper's reference code. */
+/** Entry i is the hash of the first i bytes of 00 01 02 …, from the paper's reference code. */
 const vectors = [
   "726fdb47dd0e0e31",
   "74f839c593dc67fd",
@@ -25,11 +25,11 @@ const vectors = [
   "a129ca6149be45e5",
 ];
 
-test("the vectors of the paper", () => {
+test("SipHash matches the published test vectors", () => {
   expect(vectors.map((_, length) => print(sipHash(key, input, length)))).toEqual(vectors);
 });
 
-test("a plain version in BigInt says the same for every length and any key", () => {
+test("SipHash matches a BigInt implementation for random keys and lengths 0 to 64", () => {
   let state = 7;
   const next = (): number => {
     state = (Math.imul(state, 1103515245) + 12345) >>> 0;

@@ -1,8 +1,8 @@
-/** Copies that share memory, and nothing else. */
+/** Slab copies share a buffer but never overlap. */
 import { expect, test } from "vitest";
 import { copyToSlab, tryEncodeAscii } from "../../../src/core/base/slab.ts";
 
-test("a copy stays what it was, whatever becomes of its source and of other copies", () => {
+test("a copy is unaffected by writes to its source or to other copies", () => {
   const made = Array.from({ length: 600 }, (_, i) => {
     const source = Buffer.alloc(i % 150, i & 0xff);
     const copy = copyToSlab(source);
@@ -16,7 +16,7 @@ test("a copy stays what it was, whatever becomes of its source and of other copi
   expect(made.every((copy) => copy.every((byte) => byte === 0xdd))).toBe(true);
 });
 
-test("as many bytes as asked for, from where the source begins, also many", () => {
+test("copyToSlab copies the requested prefix for small and large lengths", () => {
   const source = new Uint8Array(10_000).map((_, i) => i).subarray(7);
   for (const length of [0, 1, 2_048, 2_049, 9_000]) {
     const copy = copyToSlab(source, length);
@@ -25,7 +25,7 @@ test("as many bytes as asked for, from where the source begins, also many", () =
   }
 });
 
-test("text is its bytes where all of it is ASCII and not long", () => {
+test("tryEncodeAscii encodes only short ASCII strings", () => {
   expect(tryEncodeAscii("cart:7\u007f")).toEqual(new TextEncoder().encode("cart:7\u007f"));
   expect(tryEncodeAscii("")).toHaveLength(0);
   for (const text of ["\u0080", "größe", "cart:\ud83d", "a".repeat(3_000)]) {

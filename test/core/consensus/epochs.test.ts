@@ -1,4 +1,6 @@
-/** Agreement on epochs: one state for each, whatever is lost, and every wish granted in the end. */
+/**
+ * Consensus on epochs: each epoch has one ring despite faults, and proposals eventually succeed.
+ */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
@@ -31,8 +33,8 @@ function isDecided(outcome: RingState | Failed | undefined): outcome is RingStat
   return outcome !== undefined && !("kind" in outcome);
 }
 
-describe("a lone member", () => {
-  test("decides at once, and durably", () => {
+describe("a single-node cluster", () => {
+  test("decides immediately and durably", () => {
     const council = new ConsensusCluster({ seed, members: 1 });
     council.run(20);
     const box = council.propose(1, weighing(1, 2));
@@ -45,7 +47,7 @@ describe("a lone member", () => {
     expect(council.messages).toBe(0);
   });
 
-  test("does not decide what it cannot save, and does once it can", () => {
+  test("decides only after the state is saved", () => {
     const council = new ConsensusCluster({ seed, members: 1 });
     council.run(20);
     council.shouldFailSave = () => true;
@@ -60,18 +62,18 @@ describe("a lone member", () => {
 });
 
 describe("members", () => {
-  test("all take a decision into force within a few messages", () => {
+  test("all install a decision using five messages per peer", () => {
     const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     const box = council.propose(3, weighing(1, 2));
     council.run(100);
     expect(isDecided(box.outcome)).toBe(true);
     expect(council.live.map(({ state }) => state.epoch)).toEqual([2, 2, 2, 2, 2]);
-    // Prepare, promise, accept, accepted and the ring: once each for each of four others.
+    // Prepare, promise, accept, accepted and ring, for each of four peers.
     expect(council.messages).toBe(20);
   });
 
-  test("have a ring that V8 takes for any other one, whoever proposed it", () => {
+  test("use the same V8 object shapes for proposed and decoded rings", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     council.propose(1, admitting("new:1"));
@@ -85,7 +87,7 @@ describe("members", () => {
     expect(state.members.every((one, i) => haveSameHiddenClass(one, read.members[i]))).toBe(true);
   });
 
-  test("that let nodes in at the same time all succeed, one epoch after the other", () => {
+  test("admit concurrent joins in consecutive epochs", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     const boxes = [1, 2, 3].map((id) => council.propose(id, admitting(`new${id}:1`)));
@@ -97,7 +99,7 @@ describe("members", () => {
     expect(new Set(members.map(({ address }) => address)).size).toBe(6);
   });
 
-  test("let the same address in once, whoever is asked", () => {
+  test("admit an address once when it joins through two members", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     const boxes = [1, 2].map((id) => council.propose(id, admitting("new:1")));
@@ -108,7 +110,7 @@ describe("members", () => {
     expect(council.newest.members).toHaveLength(4);
   });
 
-  test("end a wish that needs nothing without an epoch", () => {
+  test("complete a no-op proposal without a new epoch", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     const box = council.propose(2, weighing(1, 1));
@@ -117,7 +119,7 @@ describe("members", () => {
     expect(council.newest.epoch).toBe(1);
   });
 
-  test("that were away over several epochs are brought up to date by one message", () => {
+  test("catch up after missing several epochs", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     council.crash(3);
@@ -135,7 +137,7 @@ describe("members", () => {
 });
 
 describe("a minority", () => {
-  test("never decides, says so, and decides once it is joined again", () => {
+  test("reports QUORUM_UNAVAILABLE, and decides after the network heals", () => {
     const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     council.isCut = (from, to) => from <= 2 !== to <= 2;
@@ -151,10 +153,10 @@ describe("a minority", () => {
     expect(isDecided(late.outcome)).toBe(true);
   });
 
-  test("cannot know about what it put to the vote, and the majority finds it", () => {
+  test("may time out on an accepted proposal, which the majority then recovers", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
-    // Promises arrive; the acceptance of node 2 is durable, and its answer never gets back.
+    // Node 2 promises and durably accepts, but its `accepted` reply is lost.
     const box = council.propose(1, weighing(1, 2), 3_000);
     council.isCut = (from, to) => from === 3 || to === 3;
     let voted = false;
@@ -177,7 +179,7 @@ describe("a minority", () => {
     expect(council.violations).toEqual([]);
   });
 
-  test("and a majority that strike each other out: only the majority does", () => {
+  test("loses when it and the majority try to remove each other", () => {
     const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     council.isCut = (from, to) => from <= 2 !== to <= 2;
@@ -194,7 +196,7 @@ describe("a minority", () => {
   });
 });
 
-test("half of the members are no majority", () => {
+test("half of the members cannot decide", () => {
   const council = new ConsensusCluster({ seed, members: 4 });
   council.run(20);
   council.isCut = (from, to) => from <= 2 !== to <= 2;
@@ -204,7 +206,7 @@ test("half of the members are no majority", () => {
   expect(council.history.size).toBe(1);
 });
 
-test("promises of nodes that have no vote count for nothing", () => {
+test("promises from non-voters are ignored", () => {
   const council = new ConsensusCluster({ seed, members: 3 });
   council.run(20);
   council.crash(2);
@@ -217,22 +219,26 @@ test("promises of nodes that have no vote count for nothing", () => {
     council.receive(1, stranger, { kind: "accepted", epoch: 2, ballot });
   }
   council.run(4_000);
-  // Nothing was put to the vote, so nobody can have accepted it.
+  // The accept phase never started, so the proposal was definitely not applied.
   expect(box.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no" });
 });
 
-describe("what cannot be is refused with a notice", () => {
+describe("a voter rejects", () => {
   const base = ringOf([1, 2, 3].map((id) => memberOf(id)));
   const next = { ...base, epoch: 2 };
   const cases: readonly [string, RingState, RegExp][] = [
-    ["another cluster", { ...next, clusterId: "0".repeat(32) }, /from cluster 0000/],
+    ["a different cluster ID", { ...next, clusterId: "0".repeat(32) }, /from cluster 0000/],
     ["an older generation", { ...next, generation: 0 }, /fenced/],
-    ["another n", { ...next, n: 2 }, /n cannot change from 3 to 2/],
-    ["another state for this epoch", { ...base, n: 3, owners: [...base.owners].reverse() }, /two/],
-    ["an owner twice", { ...next, owners: next.owners.map(() => [1, 1]) }, /twice/],
+    ["a different n", { ...next, n: 2 }, /n cannot change from 3 to 2/],
+    [
+      "a conflicting state for the current epoch",
+      { ...base, n: 3, owners: [...base.owners].reverse() },
+      /two/,
+    ],
+    ["a duplicate owner", { ...next, owners: next.owners.map(() => [1, 1]) }, /twice/],
   ];
   for (const [name, state, why] of cases) {
-    test(`a ring of ${name}`, () => {
+    test(`a ring with ${name}`, () => {
       const council = new ConsensusCluster({ seed, members: 3 });
       council.run(20);
       council.receive(2, 1, { kind: "ring", state });
@@ -242,7 +248,7 @@ describe("what cannot be is refused with a notice", () => {
     });
   }
 
-  test("a vote for a state that does not follow", () => {
+  test("an accept request for an invalid successor ring", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     const ballot = { round: 9, node: 1 };
@@ -258,7 +264,7 @@ describe("what cannot be is refused with a notice", () => {
     expect(council.nodes.get(2)!.meta.has("vote")).toBe(false);
   });
 
-  test("questions of a node that is no voter, which is told the ring instead", () => {
+  test("a prepare request from a non-voter, and replies with the ring", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     council.receive(2, 9, { kind: "prepare", epoch: 2, ballot: { round: 1, node: 9 } });
@@ -286,7 +292,7 @@ test("a forced generation outranks later epochs of the old one", () => {
   expect(council.live.every((seat) => seat.state.epoch === state.epoch)).toBe(true);
 });
 
-test("a vote that cannot be read is not cast again for that epoch", () => {
+test("a node with a corrupt vote record abstains until it recovers", () => {
   const council = new ConsensusCluster({ seed, members: 3 });
   council.run(20);
   council.crash(3);
@@ -307,13 +313,13 @@ test("a vote that cannot be read is not cast again for that epoch", () => {
   expect(isDecided(later.outcome)).toBe(true);
 });
 
-describe("storms of loss, repetition, reordering and crashes", () => {
+describe("random message loss, duplication, reordering and crashes", () => {
   for (let run = 0; run < seeds; run++) {
-    test(`of seed ${seed + run} never make two states of one epoch`, () => storm(seed + run));
+    test(`never decide an epoch twice (seed ${seed + run})`, () => storm(seed + run));
   }
 });
 
-/** Members propose and crash at random; in the end all is calm, and everybody agrees. */
+/** Runs random proposals and crashes, then stops the faults and checks that all members agree. */
 function storm(stormSeed: number): void {
   const members = 3 + (stormSeed % 3);
   const council = new ConsensusCluster({
@@ -325,7 +331,7 @@ function storm(stormSeed: number): void {
     saveMsMax: [0, 20, 100][(stormSeed >> 2) % 3]!,
   });
   const { random } = council;
-  // In a hurry crashes hit single messages and saves; at leisure several epochs pass between.
+  // Short pauses crash nodes mid-proposal. Long pauses let several epochs pass between crashes.
   const pauseMs = [400, 40][(stormSeed >> 3) % 2]!;
   const wishes: { mark: string; box: { outcome?: RingState | Failed } }[] = [];
   for (let step = 0; step < 60; step++) {

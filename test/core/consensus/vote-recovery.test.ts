@@ -1,4 +1,4 @@
-/** Votes that were forgotten, and members that are gone for good: nothing is decided twice. */
+/** No epoch is decided twice after votes are lost or a ring is forced. */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
@@ -27,7 +27,7 @@ function force(council: ConsensusCluster, node: number, lost: readonly number[])
   return box;
 }
 
-/** Its disk as it is now; the function puts it back in a later life. */
+/** Copies the node's disk. The returned function restarts the node from that copy. */
 function snapshot(council: ConsensusCluster, node: number): () => void {
   const copy = new Map(council.nodes.get(node)!.meta);
   return () => {
@@ -39,7 +39,7 @@ function snapshot(council: ConsensusCluster, node: number): () => void {
   };
 }
 
-/** Node 1 decides with the vote of node 3; node 2 hears nothing of it, and then node 1 is gone. */
+/** Nodes 1 and 3 decide an epoch while node 2 is isolated. Then node 1 crashes. */
 function decidedInSecret(): { readonly council: ConsensusCluster; readonly rollBack: () => void } {
   const council = new ConsensusCluster({ seed, members: 3 });
   council.run(20);
@@ -50,14 +50,14 @@ function decidedInSecret(): { readonly council: ConsensusCluster; readonly rollB
   for (let i = 0; i < 50 && box.outcome === undefined; i++) council.run(10);
   expect(isDecided(box.outcome)).toBe(true);
   council.crash(1);
-  // What it still sent is lost with it.
+  // Drop node 1's in-flight messages before the network heals.
   council.run(50);
   council.isCut = () => false;
   return { council, rollBack };
 }
 
-describe("a voter whose disk is older than its deeds", () => {
-  test("would let a second state be decided, if it voted on as if nothing were", () => {
+describe("a voter with a rolled-back disk", () => {
+  test("allows a conflicting decision if it skips vote recovery", () => {
     const { council, rollBack } = decidedInSecret();
     rollBack();
     council.propose(2, weighing(1, 9));
@@ -65,14 +65,14 @@ describe("a voter whose disk is older than its deeds", () => {
     expect(council.violations.join()).toMatch(/another state/);
   });
 
-  test("has no vote until all others have told it theirs; then what was decided stands", () => {
+  test("abstains until all peers report their votes, which preserves the decision", () => {
     const { council, rollBack } = decidedInSecret();
     rollBack();
     council.nodes.get(3)!.epochs!.startVoteRecovery();
     const rival = council.propose(2, weighing(1, 9), 3_000);
     council.run(4_000);
     expect(rival.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
-    // Nor after another start, which finds nothing new on the disk.
+    // The node must still abstain after a restart that detects no new rollback.
     council.crash(3);
     council.start(3);
     council.run(2_000);
@@ -86,7 +86,7 @@ describe("a voter whose disk is older than its deeds", () => {
     expect(council.violations).toEqual([]);
   });
 
-  test("votes again in a cluster of two as soon as the other one is heard", () => {
+  test("votes again in a two-node cluster as soon as its peer replies", () => {
     const council = new ConsensusCluster({ seed, members: 2 });
     council.run(20);
     const rollBack = snapshot(council, 2);
@@ -102,7 +102,7 @@ describe("a voter whose disk is older than its deeds", () => {
     expect(council.violations).toEqual([]);
   });
 
-  test("waits for ever for another such, until a ring is forced on one of them", () => {
+  test("is blocked by a second recovering voter until a ring is forced", () => {
     const council = new ConsensusCluster({ seed, members: 2, startsNewMembers: false });
     council.run(20);
     for (const node of [1, 2]) council.nodes.get(node)!.epochs!.startVoteRecovery();
@@ -117,7 +117,7 @@ describe("a voter whose disk is older than its deeds", () => {
     expect(council.violations).toEqual([]);
   });
 
-  test("whose record of votes is damaged recalls them likewise, and the cluster goes on", () => {
+  test("also recovers from a corrupt vote record", () => {
     const council = new ConsensusCluster({ seed, members: 2 });
     council.run(20);
     council.crash(2);
@@ -130,10 +130,10 @@ describe("a voter whose disk is older than its deeds", () => {
   });
 });
 
-describe("disks put back at random, always noticed", () => {
+describe("random detected disk rollbacks", () => {
   for (let i = 0; i < seeds; i++) {
     const stormSeed = seed * 1_000 + i;
-    test(`of seed ${stormSeed} never make two states of one epoch`, () => {
+    test(`never decide an epoch twice (seed ${stormSeed})`, () => {
       const council = new ConsensusCluster({
         seed: stormSeed,
         members: 3,
@@ -149,7 +149,7 @@ describe("disks put back at random, always noticed", () => {
           council.propose(node, weighing(1 + random.below(3), 1 + step), 900);
         if (random.below(6) === 0) copies = [1, 2, 3].map((other) => snapshot(council, other));
         if (random.below(8) === 0) {
-          // One of them: a majority that forgot its votes can promise nothing any more.
+          // Roll back only node 3: consensus cannot recover if a majority loses its votes.
           copies[2]!();
           council.nodes.get(3)!.epochs!.startVoteRecovery();
         }
@@ -171,7 +171,7 @@ describe("disks put back at random, always noticed", () => {
 });
 
 describe("a forced ring", () => {
-  test("brings a cluster of two back that lost one for good", () => {
+  test("restores a two-node cluster that permanently lost one node", () => {
     const council = new ConsensusCluster({ seed, members: 2, startsNewMembers: false });
     council.run(20);
     council.crash(2);
@@ -193,14 +193,14 @@ describe("a forced ring", () => {
       [2, "left"],
       [3, "member"],
     ]);
-    // The lost one comes back after all, and hears that it is none any more.
+    // The lost node returns and learns that it was removed.
     council.start(2);
     council.run(3_000);
     expect(council.nodes.get(2)!.state.generation).toBe(2);
     expect(council.violations).toEqual([]);
   });
 
-  test("is taken over by survivors, and fences off a majority that was not lost", () => {
+  test("is adopted by the survivors and fences off a majority that is still running", () => {
     const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     const isAway = (node: number): boolean => node <= 3;
@@ -209,7 +209,7 @@ describe("a forced ring", () => {
     council.run(1_500);
     expect(isDecided(box.outcome)).toBe(true);
     expect(council.nodes.get(5)!.state.generation).toBe(2);
-    // The others go on in the old generation for a while: seven epochs that will be void.
+    // The majority decides seven epochs in the old generation. All will be discarded.
     for (let weight = 2; weight < 9; weight++) {
       council.propose(1, weighing(1, weight));
       council.run(500);
@@ -226,7 +226,7 @@ describe("a forced ring", () => {
     expect(council.violations).toEqual([]);
   });
 
-  test("is the same whichever survivor is told, and needs no agreement", () => {
+  test("is identical when forced independently on two survivors", () => {
     const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     for (const node of [3, 4, 5]) council.crash(node);
@@ -236,7 +236,7 @@ describe("a forced ring", () => {
     expect(council.nodes.get(2)!.state).toEqual(council.nodes.get(1)!.state);
   });
 
-  test("is refused where nobody would be left, and for strangers", () => {
+  test("is rejected if the lost list contains all nodes or an unknown node", () => {
     const council = new ConsensusCluster({ seed, members: 2 });
     council.run(20);
     expect(force(council, 1, [1, 2]).outcome).toMatchObject({ code: "INVALID_ARGUMENT" });
@@ -244,14 +244,14 @@ describe("a forced ring", () => {
   });
 });
 
-describe("two plans on two sides of a cut", () => {
+describe("conflicting proposals across a network partition", () => {
   for (const [members, side] of [
     [5, 2],
     [4, 2],
     [3, 1],
     [2, 1],
   ] as const) {
-    test(`of ${members} members, ${side} of them on one side, end in at most one`, () => {
+    test(`at most one succeeds with ${side} of ${members} members isolated`, () => {
       const council = new ConsensusCluster({ seed, members });
       council.run(20);
       council.isCut = (from, to) => from <= side !== to <= side;

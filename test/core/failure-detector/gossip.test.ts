@@ -1,4 +1,4 @@
-/** Liveness and gossip on a network of the test's own: who is called down, when, and by whom. */
+/** Failure detection and gossip on a simulated network. */
 
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
@@ -27,7 +27,7 @@ function ringOf(count: number, self: NodeId): RingView {
   return { state, self, isMember: (id: NodeId) => id <= count } as unknown as RingView;
 }
 
-/** Nodes that gossip over links of `delayMs`; `cut` says which messages are lost. */
+/** Simulated gossip nodes. `cut` selects the links that drop messages. */
 class Town {
   now = 1_000;
   readonly nodes: { gossip: Gossip; liveness: Liveness; stopped: boolean }[] = [];
@@ -35,14 +35,13 @@ class Town {
   readonly #random = seededRandom(seed);
   cut: (from: NodeId, to: NodeId) => boolean = () => false;
   messages = 0;
-  /** The longest list of heartbeats in one message. */
   longest = 0;
-  /** What each says that it keeps. */
+  /** The hint count that each node reports. */
   readonly hints: number[] = [];
 
-  /** One way, and as much again at worst. */
+  /** One-way delay. Jitter can double it. */
   delayMs: (from: NodeId, to: NodeId) => number = () => 5;
-  /** How often somebody was no longer taken for live. */
+  /** Sum of the number of suspected peers over all liveness changes. */
   falls = 0;
 
   constructor(count: number) {
@@ -109,7 +108,7 @@ class Town {
 }
 
 describe("phi", () => {
-  test("grows with silence, and more slowly where answers were irregular", () => {
+  test("grows with silence, and more slowly after irregular arrivals", () => {
     const regular = new PhiAccrualDetector();
     const irregular = new PhiAccrualDetector();
     for (let i = 0; i < 50; i++) {
@@ -123,7 +122,7 @@ describe("phi", () => {
     expect(irregular.valueAt(at)).toBeGreaterThan(irregular.valueAt(at - 500));
   });
 
-  test("says nothing before it has learnt, and forgives", () => {
+  test("is 0 without samples, and low after resetSilence", () => {
     const phi = new PhiAccrualDetector();
     expect(phi.valueAt(1e9)).toBe(0);
     for (let i = 0; i < 10; i++) phi.recordArrival(i * 1000);
@@ -133,7 +132,7 @@ describe("phi", () => {
 });
 
 describe("gossip", () => {
-  test("everybody finds everybody, and keeps finding them", () => {
+  test("all nodes see each other as live", () => {
     const town = new Town(5);
     town.run(5_000);
     for (let id = 1; id <= 5; id++) {
@@ -141,7 +140,7 @@ describe("gossip", () => {
     }
   });
 
-  test("a silent node is down for everyone within 5 seconds, and live when it returns", () => {
+  test("all peers mark a silent node down within 5 seconds, and live when it returns", () => {
     const town = new Town(5);
     town.run(10_000);
     town.nodes[2]!.stopped = true;
@@ -153,12 +152,12 @@ describe("gossip", () => {
   });
 
   for (const delayMs of [40, 250, 900]) {
-    test(`nobody is suspected for being far away: ${2 * delayMs} ms there and back or more`, () => {
+    test(`no node is suspected at a round-trip time of ${2 * delayMs} ms or more`, () => {
       const town = new Town(6);
       town.delayMs = (from, to) => (from < 4 === to < 4 ? 5 : delayMs);
       town.run(120_000);
       expect(town.falls).toBe(0);
-      // Each knows how long the way is, although the next probe goes out before an answer comes.
+      // Latency estimates must be correct even when probes overlap.
       for (const [i, { liveness }] of town.nodes.entries()) {
         const [near, far] = i < 3 ? [((i + 1) % 3) + 1, 5] : [4 + ((i - 2) % 3), 2];
         expect(liveness.latencyMs(near)).toBeLessThan(40);
@@ -183,7 +182,7 @@ describe("gossip", () => {
     expect(town.states(3)).toEqual(["down", "down", "-"]);
   });
 
-  test("one observer alone calls nobody down while others reach the node", () => {
+  test("a node is not marked down while other peers can reach it", () => {
     const town = new Town(4);
     town.run(10_000);
     town.cut = (from, to) => (from === 3 && to === 1) || (from === 1 && to === 3);
@@ -197,7 +196,7 @@ describe("gossip", () => {
     expect(town.nodes[1]!.liveness.stateOf(3)).toBe("live");
   });
 
-  test("of two nodes, the one left decides alone", () => {
+  test("the survivor of two nodes marks its peer down without confirmation", () => {
     const town = new Town(2);
     town.run(10_000);
     town.nodes[1]!.stopped = true;
@@ -205,7 +204,7 @@ describe("gossip", () => {
     expect(town.states(2)).toEqual(["down", "-"]);
   });
 
-  test("a node that stood still itself accuses nobody", () => {
+  test("a node does not suspect its peers after its own stall", () => {
     const town = new Town(3);
     town.run(10_000);
     town.nodes[0]!.stopped = true;
@@ -218,7 +217,7 @@ describe("gossip", () => {
     expect(town.states(2)).toEqual(["live", "-", "live"]);
   });
 
-  test("a stall of two seconds is not death for the others either", () => {
+  test("peers keep a node live through a 2-second stall", () => {
     const town = new Town(3);
     town.run(10_000);
     for (let i = 0; i < 5; i++) {
@@ -230,13 +229,13 @@ describe("gossip", () => {
     }
   });
 
-  test("nobody of fifty is suspected for being seldom asked", () => {
+  test("infrequent probes cause no false suspicion among 50 nodes", () => {
     const town = new Town(50);
     town.run(30_000);
     expect(town.falls).toBe(0);
   });
 
-  test("a silent one of fifty is down for everyone within fifteen seconds", () => {
+  test("all peers mark a silent node down within 15 seconds in a 50-node cluster", () => {
     const town = new Town(50);
     town.run(10_000);
     town.nodes[20]!.stopped = true;
@@ -245,7 +244,7 @@ describe("gossip", () => {
     expect(town.states(22).filter((state) => state === "live")).toHaveLength(49);
   });
 
-  test("what a dead node said of others has nobody ask them for ever", () => {
+  test("suspicions reported by a dead node stop triggering probes", () => {
     const town = new Town(40);
     town.run(10_000);
     town.cut = (from, to) => (from === 1 && to > 20) || (to === 1 && from > 20);
@@ -256,11 +255,11 @@ describe("gossip", () => {
     town.run(15_000);
     const before = town.messages;
     town.run(5_000);
-    // Each second at most 9 probes of each of 39, with answers, and gossip.
+    // Per second, each of 39 nodes sends at most 9 probes plus gossip, and gets replies.
     expect(town.messages - before).toBeLessThan(5 * 39 * 2 * (9 + 2));
   });
 
-  test("of 160 nodes a message tells some, and what is new reaches all as soon", () => {
+  test("an update reaches 160 nodes within 12 seconds despite the message size limit", () => {
     const town = new Town(160);
     town.run(20_000);
     expect(town.longest).toBe(gossipDefaults.heartbeatsMax);
@@ -270,7 +269,7 @@ describe("gossip", () => {
     expect(told).toHaveLength(160);
   });
 
-  test("news reaches all of 32 nodes within ceil(log2 n) + 3 rounds", () => {
+  test("a heartbeat reaches 32 nodes within ceil(log2 n) + 3 rounds", () => {
     const town = new Town(32);
     town.run(2_000);
     const heartbeat = town.nodes[0]!.gossip.heartbeatOf(1)!.heartbeat;

@@ -1,10 +1,10 @@
-/** What of all that a node has heard it tells: everything, or what matters and the rest in turn. */
+/** Merging heartbeats and selecting them for gossip messages of bounded size. */
 import { expect, test } from "vitest";
 import { Heartbeats } from "../../../src/core/failure-detector/heartbeats.ts";
 import type { Heartbeat } from "../../../src/core/messages.ts";
 
 const self = 100;
-/** Who tells, where it does not matter. */
+/** The sender, in tests where its identity is irrelevant. */
 const stranger = 99;
 
 function beatOf(node: number, more: Partial<Heartbeat> = {}): Heartbeat {
@@ -12,7 +12,7 @@ function beatOf(node: number, more: Partial<Heartbeat> = {}): Heartbeat {
   return { node, ...usual, ...more };
 }
 
-/** Heard of nodes 1, 2, … long ago. */
+/** Creates a table of nodes 1 to `count`, none of which changed recently. */
 function heardOf(count: number, max: number): Heartbeats {
   const heartbeats = new Heartbeats(max);
   for (let node = 1; node <= count; node++) heartbeats.merge(beatOf(node), stranger);
@@ -22,15 +22,15 @@ function heardOf(count: number, max: number): Heartbeats {
 
 const nodesIn = (told: readonly Heartbeat[]): number[] => told.map(({ node }) => node);
 
-test("what fits into one message is told whole", () => {
+test("all heartbeats are sent if they fit in one message", () => {
   const heartbeats = heardOf(7, 8);
   expect(nodesIn(heartbeats.selectForGossip(beatOf(self)))).toEqual([self, 1, 2, 3, 4, 5, 6, 7]);
   expect(nodesIn(heartbeats.selectForGossip(undefined))).toEqual([1, 2, 3, 4, 5, 6, 7]);
 });
 
-test("of more, what is new is told first, and everything in turn", () => {
+test("changed heartbeats are sent first and the rest round-robin", () => {
   const heartbeats = heardOf(30, 8);
-  // A beat alone is no news; a suspicion is.
+  // A new suspicion counts as a change. A higher counter alone does not.
   for (let node = 1; node <= 20; node++) heartbeats.merge(beatOf(node, { heartbeat: 2 }), stranger);
   heartbeats.merge(beatOf(21, { heartbeat: 2, suspects: [3] }), stranger);
   const told = new Set<number>();
@@ -43,7 +43,7 @@ test("of more, what is new is told first, and everything in turn", () => {
   expect(told.size).toBe(31);
 });
 
-test("however much is new, all of it is told in turn, and the rest, too", () => {
+test("every heartbeat is eventually sent when the changes exceed one message", () => {
   const heartbeats = heardOf(30, 8);
   for (let node = 1; node <= 25; node++)
     heartbeats.merge(beatOf(node, { epoch: 2, heartbeat: 2 }), stranger);
@@ -54,7 +54,7 @@ test("however much is new, all of it is told in turn, and the rest, too", () => 
   expect(told.size).toBe(31);
 });
 
-test("who knows nobody is told of all; who told but a part is told what is later of it", () => {
+test("the reply to an empty list is full; a partial list gets only newer or changed entries", () => {
   const heartbeats = heardOf(12, 8);
   expect(heartbeats.selectForReply([], beatOf(self))).toHaveLength(8);
   heartbeats.merge(beatOf(3, { heartbeat: 9 }), stranger);
@@ -64,7 +64,7 @@ test("who knows nobody is told of all; who told but a part is told what is later
   expect(nodesIn(heartbeats.selectForReply(part, beatOf(self)))).toEqual([3, 12]);
 });
 
-test("what is older is no news", () => {
+test("stale and duplicate heartbeats are ignored", () => {
   const heartbeats = new Heartbeats(8);
   expect(heartbeats.merge(beatOf(1, { started: 5, heartbeat: 3 }), stranger)).toBe(true);
   expect(heartbeats.merge(beatOf(1, { started: 5, heartbeat: 3 }), stranger)).toBe(false);
@@ -73,13 +73,13 @@ test("what is older is no news", () => {
   expect(heartbeats.of(1)?.started).toBe(6);
 });
 
-test("a node is believed about its own life, though an earlier one began later", () => {
+test("a heartbeat from the node itself overrides an incarnation with a later start time", () => {
   const heartbeats = new Heartbeats(8);
   const [before, now] = [beatOf(1, { started: 900 }), beatOf(1, { started: 500, epoch: 2 })];
   heartbeats.merge(before, stranger);
   expect(heartbeats.merge(now, stranger)).toBe(false);
   expect(heartbeats.merge(now, 1)).toBe(true);
-  // Others may not have heard of it yet.
+  // Peers may still gossip the previous incarnation.
   expect(heartbeats.merge({ ...before, heartbeat: 7 }, stranger)).toBe(false);
   expect(heartbeats.of(1)).toBe(now);
   const next = beatOf(1, { started: 900, heartbeat: 8 });

@@ -1,4 +1,4 @@
-/** Disks older than their nodes' deeds: told whenever somebody remembers, never without cause. */
+/** Rollback detection fires whenever a peer saw the lost history, and has no false positives. */
 
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
@@ -22,7 +22,6 @@ interface House {
   disk: Disk;
   started: number;
   life: Process | undefined;
-  /** How often it learnt that it forgot something. */
   forgotten: number;
 }
 
@@ -33,7 +32,7 @@ interface Process {
   readonly pending: (() => void)[];
 }
 
-/** Machines that tell each other their heartbeats once a second, as gossip does. */
+/** Simulated nodes that gossip their heartbeats once per second. */
 class Town {
   now = 1_000_000;
   readonly notices: Notice[] = [];
@@ -105,7 +104,6 @@ class Town {
     this.house(id).life = undefined;
   }
 
-  /** A copy of the directory. */
   copyOf(id: NodeId): Pick<House, "disk" | "started"> {
     const { disk, started } = this.house(id);
     return { disk: new Map(disk), started };
@@ -135,7 +133,7 @@ class Town {
     }
   }
 
-  /** To one other at random, as gossip does. */
+  /** Sends a heartbeat to one random peer. */
   #beat(id: NodeId, life: Process, started: number): void {
     life.heartbeat = Math.min(life.heartbeat + 1, life.lives.heartbeatMax);
     if (life.lives.heartbeatMax === 0) return;
@@ -156,12 +154,12 @@ interface Beat {
   readonly heartbeat: number;
 }
 
-test("a node knows itself once a majority of the voters has told it", () => {
+test("the rollback check completes once a majority of voters has replied", () => {
   const town = new Town(3);
   town.stop(2);
   town.stop(3);
   const { life } = town.house(1);
-  if (life === undefined) throw new Error("it runs");
+  if (life === undefined) throw new Error("node 1 must be running");
   town.run(5_000);
   expect(life.lives.isCheckedByMajority([1])).toBe(true);
   expect(life.lives.isCheckedByMajority([1, 2, 3])).toBe(false);
@@ -171,8 +169,8 @@ test("a node knows itself once a majority of the voters has told it", () => {
   expect(life.lives.isCheckedByMajority([1, 3])).toBe(false);
 });
 
-describe("a directory put back from a copy", () => {
-  test("is told when the node was started since the copy was made", () => {
+describe("a data directory rollback", () => {
+  test("is detected if the node restarted after the copy was made", () => {
     const town = new Town(3);
     town.run(5_000);
     town.stop(1);
@@ -186,7 +184,7 @@ describe("a directory put back from a copy", () => {
     expect(town.notices).toContainEqual(expect.objectContaining({ kind: "forgotten" }));
   });
 
-  test("is told when one process ran on after it was copied", () => {
+  test("is detected if the process kept running after the copy was made", () => {
     const town = new Town(2);
     town.run(5_000);
     const snapshot = town.copyOf(1);
@@ -197,7 +195,7 @@ describe("a directory put back from a copy", () => {
     expect(town.house(1).forgotten).toBe(1);
   });
 
-  test("is told late, when the only one who remembers was away", () => {
+  test("is detected when the only peer that saw the lost incarnation returns", () => {
     const town = new Town(3);
     town.stop(3);
     const copy = town.copyOf(1);
@@ -205,11 +203,11 @@ describe("a directory put back from a copy", () => {
     town.stop(2);
     town.stop(1);
     town.start(1);
-    // Only node 3 hears of this life; it goes before node 1 comes back.
+    // Only node 3 sees this incarnation, and it stops before node 1 restarts.
     town.run(30_000);
     town.stop(3);
     town.putBack(1, copy);
-    // What is still on its way reaches nobody.
+    // Drop in-flight messages while all nodes are stopped.
     town.run(1_000);
     town.start(2);
     town.start(1);
@@ -220,7 +218,7 @@ describe("a directory put back from a copy", () => {
     expect(town.house(1).forgotten).toBe(1);
   });
 
-  test("is told again at each start until everything was compared, and then no more", () => {
+  test("is detected at every start until the rebuild completes", () => {
     const town = new Town(3);
     town.run(5_000);
     town.stop(1);
@@ -237,7 +235,7 @@ describe("a directory put back from a copy", () => {
     town.start(1);
     town.run(5_000);
     const { life } = town.house(1);
-    if (life === undefined) throw new Error("it runs");
+    if (life === undefined) throw new Error("node 1 must be running");
     life.isFilled = true;
     town.run(5_000);
     town.stop(1);
@@ -249,7 +247,7 @@ describe("a directory put back from a copy", () => {
     expect(town.house(1).forgotten).toBe(4);
   });
 
-  test("is told by those who were started themselves since, from their own records", () => {
+  test("is detected from the saved records of restarted peers", () => {
     const town = new Town(3);
     const copy = town.copyOf(1);
     town.run(200_000);
@@ -261,7 +259,7 @@ describe("a directory put back from a copy", () => {
     expect([2, 3].map((id) => town.house(id).forgotten)).toEqual([0, 0]);
   });
 
-  test("is told when its own record cannot be read", () => {
+  test("is assumed if the node's incarnation record is corrupt", () => {
     const town = new Town(2);
     town.run(5_000);
     town.stop(1);
@@ -272,7 +270,7 @@ describe("a directory put back from a copy", () => {
   });
 });
 
-test("starts, crashes and lost messages alone are never taken for an old disk", () => {
+test("restarts, crashes and message loss are never reported as a rollback", () => {
   for (let round = 0; round < 10; round++) {
     const random = seededRandom(seed + round);
     const town = new Town(4);
@@ -288,8 +286,8 @@ test("starts, crashes and lost messages alone are never taken for an old disk", 
   }
 });
 
-describe("the records", () => {
-  test("come back as they were, and as nothing from bytes that are none", () => {
+describe("incarnation records", () => {
+  test("round-trip, and decode as empty from invalid bytes", () => {
     const lives = [
       { started: 1, heartbeat: 120 },
       { started: 1_700_000_000_000, heartbeat: 2 ** 40 },

@@ -1,4 +1,4 @@
-/** Hinted handoff: hints reach those they are for, and go only once they are durable there. */
+/** Hints reach their target and are deleted only after the target has stored them durably. */
 
 import { describe, expect, test } from "vitest";
 import { toMapKey } from "../../../src/core/base/key.ts";
@@ -13,7 +13,7 @@ import { keysIn, memberOf, ReplicaCluster } from "../../support/replica-cluster.
 
 const seed = Number(process.env["SEED"] ?? 1);
 
-/** Node 4 stands in for node 2: it alone knows of these writes. */
+/** Writes keys on node 3 and stores hints for node 2 on fallback node 4. */
 function keepHints(town: ReplicaCluster, count: number, value = "kept"): readonly Entry[] {
   return keysIn(1, 4, count).map((key) => {
     const entry = town.put(3, key, value, [3]);
@@ -22,7 +22,7 @@ function keepHints(town: ReplicaCluster, count: number, value = "kept"): readonl
   });
 }
 
-/** Of four nodes partition 1 belongs to 2 and 3. */
+/** Creates four nodes. Nodes 2 and 3 own partition 1. */
 function townOfFour(
   more: { readonly loss?: number; readonly repeat?: number } = {},
 ): ReplicaCluster {
@@ -81,7 +81,7 @@ describe("hints", () => {
     expect(Math.max(...sent.map(({ bytes }) => bytes))).toBeLessThan(75_000);
   });
 
-  test("arrive over a network that loses and repeats", () => {
+  test("are delivered despite message loss and duplication", () => {
     const town = townOfFour({ loss: 30, repeat: 30 });
     const entries = keepHints(town, 300, "x".repeat(3_000));
     town.start();
@@ -105,7 +105,7 @@ describe("hints", () => {
     expect(has(town, 2, entries)).toBe(true);
   });
 
-  test("that change on the way stay, and are delivered again", () => {
+  test("are delivered again if they change during delivery", () => {
     const town = townOfFour();
     const [entry] = keepHints(town, 1);
     town.start();
@@ -118,7 +118,7 @@ describe("hints", () => {
     expect(keptFor(town, 4, 2)).toBe(0);
   });
 
-  test("of a node that left go to the present owners", () => {
+  test("for a node that left go to the current owners", () => {
     const town = townOfFour();
     town.start(1, 3, 4);
     const entries = keepHints(town, 50);
@@ -133,7 +133,7 @@ describe("hints", () => {
     for (const target of [1, 2, 3]) expect(keptFor(town, 4, target)).toBe(0);
   });
 
-  test("of a node that was replaced go to the newcomer in its place", () => {
+  test("for a replaced node go to its replacement", () => {
     const town = townOfFour();
     town.start(1, 3, 4);
     const entries = keepHints(town, 50);
@@ -146,7 +146,7 @@ describe("hints", () => {
       owners: state.owners.map((owners) => owners.map((id) => (id === 2 ? 5 : id))),
     }));
     town.run(2_000);
-    // Not before it has them: it starts later.
+    // Node 5 has not started yet, so the hints must remain.
     expect(keptFor(town, 4, 2) + keptFor(town, 4, 5)).toBeGreaterThanOrEqual(50);
     town.start(5);
     town.run(8_000);
@@ -154,7 +154,7 @@ describe("hints", () => {
     for (const target of [2, 5]) expect(keptFor(town, 4, target)).toBe(0);
   });
 
-  test("of keys that moved go to the owners they have now, this node among them", () => {
+  test("for moved keys go to the new owners, including the local node", () => {
     const town = townOfFour();
     town.start(1, 4);
     const entries = keepHints(town, 50);
@@ -168,7 +168,7 @@ describe("hints", () => {
     expect(keptFor(town, 4, 2)).toBe(0);
   });
 
-  test("that cannot be moved on are not dropped", () => {
+  test("are kept if storing them for the new owners fails", () => {
     const town = townOfFour();
     town.start(1, 3, 4);
     keepHints(town, 50);
@@ -180,7 +180,7 @@ describe("hints", () => {
     expect(keptFor(town, 4, 2)).toBe(50);
   });
 
-  test("of who leaves while their target is away are kept on, beside all other copies", () => {
+  test("on a leaving node move to another fallback node while their target is down", () => {
     for (const dc of ["dc1", "far away"]) {
       const town = townOfFour();
       town.start(1, 3, 4);
@@ -195,13 +195,13 @@ describe("hints", () => {
       }));
       town.run(8_000);
       const kept = [1, 3, 4].map((holder) => keptFor(town, holder, 2));
-      // For another data centre an owner may keep them, too: there each owner has its own copy.
+      // An owner may store the hints only if their target is in another data centre.
       expect([dc, kept[2], kept[0]! + kept[1]!]).toEqual([dc, 0, 50]);
       if (dc === "dc1") expect(kept[0]).toBe(50);
     }
   });
 
-  test("of who leaves go to the next stand-in where one has no room", () => {
+  test("on a leaving node skip a fallback node that is full", () => {
     for (const full of [1, 5]) {
       const town = new ReplicaCluster({ seed, nodes: 5, n: 2, partitions: 4 });
       town.start(1, 3, 4, 5);
@@ -235,7 +235,7 @@ describe("hints", () => {
     expect(town.store(1).data.has(toMapKey(entry.key))).toBe(false);
   });
 
-  test("of many keepers reach one target, which takes in a few batches at a time", () => {
+  test("from nine nodes all reach one target", () => {
     const town = new ReplicaCluster({ seed, nodes: 12, n: 2, partitions: 4 });
     const entries = keysIn(1, 4, 100).map((key) => town.put(3, key, "kept", [3]));
     for (let id = 4; id <= 12; id++)
@@ -247,7 +247,7 @@ describe("hints", () => {
   });
 });
 
-test("a node takes in so many batches at a time, and refuses more", () => {
+test("a node accepts four concurrent hint batches and rejects further ones", () => {
   const town = townOfFour();
   town.start();
   town.run(3_000);
@@ -269,7 +269,7 @@ test("a node takes in so many batches at a time, and refuses more", () => {
   expect([...stored].sort()).toEqual([false, false, true, true, true, true]);
 });
 
-test("what was counted before a target came up is not told to it", () => {
+test("a hint count that began before the target came up does not trigger no-hints", () => {
   const town = townOfFour();
   town.start(1, 3, 4);
   town.run(3_000);
@@ -311,13 +311,13 @@ function keepers(town: ReplicaCluster): readonly number[] {
   return town.ids.filter((id) => keptFor(town, id, 2) > 0);
 }
 
-describe("a target with nothing kept for it", () => {
+describe("the no-hints message", () => {
   const says = (town: ReplicaCluster, from: number, to: number) =>
     town.sent.filter(
       (each) => each.from === from && each.to === to && each.message.kind === "no-hints",
     );
 
-  test("is told so, for the process that runs now, and then left in peace", () => {
+  test("is sent three times with the target's current incarnation", () => {
     const town = townOfFour();
     town.start();
     const since = town.now;
@@ -326,7 +326,7 @@ describe("a target with nothing kept for it", () => {
     expect(said.map(({ message }) => message)).toEqual(Array(3).fill({ kind: "no-hints", since }));
   });
 
-  test("is told again once it has started again", () => {
+  test("is sent again after the target restarts", () => {
     const town = townOfFour();
     town.start();
     town.run(20_000);
@@ -339,7 +339,7 @@ describe("a target with nothing kept for it", () => {
     expect(says(town, 4, 2)[0]!.message).toEqual({ kind: "no-hints", since });
   });
 
-  test("is told only after the last hint was delivered", () => {
+  test("is sent only after the last hint is delivered", () => {
     const town = townOfFour();
     keepHints(town, 300, "x".repeat(3_000));
     town.start();

@@ -1,7 +1,7 @@
 /**
- * Bytes that no writer of ours made: cut, flipped, stretched, made up. Each either decodes to
- * messages that have exactly these bytes, or is refused with a place and a reason; nothing throws,
- * hangs, or builds more than the bytes could hold.
+ * Decoding of truncated, mutated, extended and random frames. Each frame either re-encodes to the
+ * same bytes or is rejected with an offset and a reason. The decoder must not throw, hang or
+ * allocate more than the input could encode.
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -30,7 +30,7 @@ function frameOf(...messages: readonly Message[]): Uint8Array {
   return writer.take()[0] ?? new Uint8Array(0);
 }
 
-/** Refused with a place inside the bytes, or exactly these bytes again. */
+/** Asserts that the frame is rejected at a valid offset or re-encodes to the same bytes. */
 function judge(bytes: Uint8Array): Frame {
   const frame = decodeFrame(bytes);
   if (frame.kind === "invalid") {
@@ -42,7 +42,7 @@ function judge(bytes: Uint8Array): Frame {
   const writer = new FrameWriter(1, () => frame);
   for (const message of frame.messages) writer.add(message);
   const [again = bytes.subarray(0, headerBytes)] = writer.take();
-  // Commands do not carry tokens, and text may come in only one form: all bytes are accounted for.
+  // The encoding is canonical: commands omit key tokens, and text has one valid form.
   expect(hex(again)).toBe(hex(bytes));
   return frame;
 }
@@ -51,7 +51,7 @@ test("every kind has a sample", () => {
   expect(new Set(samples.map(({ kind }) => kind)).size).toBe(everyKind.length);
 });
 
-test.each(samples)("$kind, cut at any place", ({ frame }) => {
+test.each(samples)("$kind is rejected when truncated at any offset", ({ frame }) => {
   for (let length = 0; length < frame.length; length++) {
     const cut = judge(frame.subarray(0, length));
     // A header alone is a frame without messages.
@@ -59,7 +59,7 @@ test.each(samples)("$kind, cut at any place", ({ frame }) => {
   }
 });
 
-test.each(samples)("$kind, with any byte changed", ({ frame }) => {
+test.each(samples)("$kind with any byte changed is rejected or round-trips", ({ frame }) => {
   for (let at = 0; at < frame.length; at++) {
     const before = frame[at] ?? 0;
     for (const flip of isLongRun ? [1, 2, 4, 8, 16, 32, 64, 128, 255] : [1 << (at % 8), 255]) {
@@ -70,16 +70,16 @@ test.each(samples)("$kind, with any byte changed", ({ frame }) => {
   }
 });
 
-test.each(samples)("$kind, with something behind it", ({ frame }) => {
+test.each(samples)("$kind is rejected with a trailing byte", ({ frame }) => {
   expect(judge(Uint8Array.from([...frame, 0]))).toMatchObject({ at: frame.length });
   const longer = Uint8Array.from([...frame, 0]);
   const length = frame.length + 1 - headerBytes - 4;
   longer.set([length, length >>> 8, length >>> 16, length >>> 24], headerBytes);
-  // What is behind a whole message is refused, unless it makes a longer list of it.
+  // An extra byte inside the message is rejected unless it extends a list.
   judge(longer);
 });
 
-test(`3,000 mutations of frames of several messages (SEED=${seed})`, () => {
+test(`3,000 mutated multi-message frames are rejected or round-trip (SEED=${seed})`, () => {
   const random = randomFrom(seed);
   for (let round = 0; round < 3000; round++) {
     const parts = Array.from({ length: 1 + pick(random, 3) }, () => {
@@ -92,7 +92,7 @@ test(`3,000 mutations of frames of several messages (SEED=${seed})`, () => {
   }
 });
 
-test(`3,000 frames of garbage behind a good beginning (SEED=${seed})`, () => {
+test(`3,000 random message bodies are rejected or round-trip (SEED=${seed})`, () => {
   const random = randomFrom(seed + 1);
   const codes = Object.values(kinds);
   for (let round = 0; round < 3000; round++) {
@@ -103,7 +103,7 @@ test(`3,000 frames of garbage behind a good beginning (SEED=${seed})`, () => {
   }
 });
 
-describe("what a writer of ours never writes", () => {
+describe("the decoder rejects", () => {
   const refused = (...body: readonly number[]): string => {
     const frame = judge(Uint8Array.from([...headerOf(), body.length, 0, 0, 0, ...body]));
     return frame.kind === "invalid" ? `${frame.at - headerBytes - 4}: ${frame.why}` : "taken";
@@ -123,12 +123,12 @@ describe("what a writer of ours never writes", () => {
     });
   });
 
-  test("a flag that means nothing yet", () => {
+  test("a reserved flag", () => {
     const frame = judge(Uint8Array.from([1, 1, ...headerOf().slice(2)]));
     expect(frame).toMatchObject({ kind: "invalid", at: 1 });
   });
 
-  test("a number in more bytes than it needs, or beyond 53 bits", () => {
+  test("a varint that is overlong or exceeds 53 bits", () => {
     const why = "1: varint exceeds 53 bits or is not minimally encoded";
     expect(refused(kinds.ping, 0x80, 0)).toBe(why);
     expect(refused(kinds.ping, ...Array(7).fill(0xff), 0x1f)).toBe(why);
@@ -136,14 +136,14 @@ describe("what a writer of ours never writes", () => {
     expect(refused(kinds.ping, ...Array(7).fill(0xff), 0x0f)).toBe("taken");
   });
 
-  test("a list longer than the bytes that remain, before it is built", () => {
+  test("a list longer than the remaining bytes, before allocating it", () => {
     // 2^49 tokens of eight bytes each.
     const count = [...Array(7).fill(0x80), 0x01];
     const why = "3: list is too long: 562949953421312 elements (limit 65536) in 0 bytes";
     expect(refused(kinds["tree-pull"], 1, 1, ...count)).toBe(why);
   });
 
-  test("dots, siblings, vectors and operations out of order or twice", () => {
+  test("unordered or duplicate dots, siblings, vector entries and operations", () => {
     const actor = [0, 0, 0, 0, 0, 0, 0, 1];
     const push = [kinds["tree-push"], 0, 0, 0, 1, 0, 1, 65, 0, 0, 0, 0, 0, 0, 0, 0];
     const [later, earlier] = [2, 1].map((counter) => [0, ...actor, counter]) as [
@@ -165,14 +165,14 @@ describe("what a writer of ours never writes", () => {
     expect(refused(...push, 0, 0, 0, 2, ...sibling, ...sibling)).toMatch("siblings out of order");
   });
 
-  test("an operation of a time that later messages could not tell", () => {
+  test("an operation timestamp that exceeds 48 bits", () => {
     const put = (...at: number[]) =>
       refused(kinds.request, 1, 0, 2, 0, 0, 1, 65, 0, ...at, 1, 0, 0, 0, 0, 1);
     expect(put(...Array(6).fill(0xff), 0x3f)).toBe("taken");
     expect(put(...Array(6).fill(0xff), 0x7f)).toMatch("exceeds 48 bits");
   });
 
-  test("an actor spelt out that the vector has, or a place that the vector has not", () => {
+  test("an inline actor that is already in the vector, or an actor index out of range", () => {
     const actor = [0, 0, 0, 0, 0, 0, 0, 1];
     const push = [kinds["tree-push"], 0, 0, 0, 1, 0, 1, 65, 0, 0, 0, 0, 0, 0, 0, 0];
     const vector = [1, ...actor, 1, 0];
@@ -181,7 +181,7 @@ describe("what a writer of ours never writes", () => {
     expect(refused(...push, ...vector, 1, 2, 2, 0, 0)).toMatch("already in the vector");
   });
 
-  test("text that is no UTF-8, a key of no bytes, a bucket with a zero byte", () => {
+  test("invalid UTF-8, an empty key and a bucket name with a zero byte", () => {
     expect(refused(kinds.survey, 0, 2, 0xc3, 0x28)).toBe("2: text is not valid UTF-8");
     const token = Array(8).fill(0);
     expect(refused(kinds.read, 0, 0, 0, 0, ...token, 1)).toBe(
@@ -190,7 +190,7 @@ describe("what a writer of ours never writes", () => {
     expect(refused(kinds.read, 0, 0, 1, 0, 1, 65, ...token, 1)).toMatch(/^3: bucket name/);
   });
 
-  test("a write that is to be passed on, to nobody", () => {
+  test("a relayed write with an empty relay list", () => {
     const about = [1, 2, 0, 1, 65, ...Array(8).fill(0), 0, 0, 0, 0, 0, 0];
     expect(refused(kinds.write, ...about, 1, 7, 9)).toBe("taken");
     expect(refused(kinds.write, ...about, 0, 9)).toBe(
@@ -198,7 +198,7 @@ describe("what a writer of ours never writes", () => {
     );
   });
 
-  test("more messages than any frame of ours has", () => {
+  test("a frame with more than 16,384 messages", () => {
     const bytes = new Uint8Array(headerBytes + 5 * 20_000);
     bytes.set(headerOf());
     for (let at = headerBytes; at < bytes.length; at += 5) {
@@ -210,7 +210,7 @@ describe("what a writer of ours never writes", () => {
   });
 });
 
-test("a megabyte that promises the most costs little time", () => {
+test("decoding a malformed 1 MiB message of every kind takes under 5 seconds", () => {
   const bytes = new Uint8Array(1 << 20).fill(1);
   const started = performance.now();
   for (const code of Object.values(kinds)) {

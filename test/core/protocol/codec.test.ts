@@ -1,4 +1,4 @@
-/** Messages come back from their bytes as they went, and nothing else comes from any bytes. */
+/** Message round trips, lanes and framing. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -18,7 +18,7 @@ function frameOf(...messages: readonly Message[]): Uint8Array {
   const writer = new FrameWriter();
   for (const message of messages) expect(writer.add(message)).toBe(true);
   const [frame, ...more] = writer.take();
-  if (frame === undefined || more.length > 0) throw new Error("not one frame");
+  if (frame === undefined || more.length > 0) throw new Error("expected exactly one frame");
   return frame;
 }
 
@@ -53,7 +53,7 @@ describe("round trips", () => {
   });
 });
 
-test("what goes to several peers is the same in each frame, wherever it stands there", () => {
+test("a message sent to several peers decodes identically at any frame offset", () => {
   const several = fc.array(fc.tuple(fc.constantFrom(0, 1, 2), fc.nat({ max: 3 })), {
     minLength: 1,
     maxLength: 30,
@@ -68,7 +68,7 @@ test("what goes to several peers is the same in each frame, wherever it stands t
       for (const [to, which] of sends) {
         writers[to]?.add(any[which] as Message);
         sent[to]?.push(any[which] as Message);
-        // Now and then one of them leaves, and what it held is written over.
+        // Drain a writer occasionally so that its buffer is reused.
         if (which === 3) expect(writers[to]?.take().flatMap(messagesIn)).toEqual(sent[to]);
         if (which === 3) sent[to] = [];
       }
@@ -80,13 +80,13 @@ test("what goes to several peers is the same in each frame, wherever it stands t
   );
 });
 
-test("every kind has a number of its own", () => {
+test("every message kind has a unique code", () => {
   const numbers = Object.values(kinds);
   expect(new Set(numbers).size).toBe(numbers.length);
   expect(Object.keys(kinds).sort()).toEqual([...everyKind].sort());
 });
 
-test("pages and repairs between nodes never travel before what a client waits for", () => {
+test("scans and repairs use the bulk lane, separate from requests and control messages", () => {
   const lanes = new Map(everyKind.map((kind) => [kind, laneOf(kind)]));
   const bulk = everyKind.filter((kind) => lanes.get(kind) === "bulk");
   expect(bulk).toEqual([
@@ -131,12 +131,12 @@ describe("frames", () => {
     tokens: Array.from({ length: tokens }, (_, i) => ({ high: i, low: i })),
   });
 
-  test("many messages share one, in order", () => {
+  test("hold several messages in order", () => {
     const messages = [pull(3), { kind: "ring-ask" }, pull(0)] as const;
     expect(messagesIn(frameOf(...messages))).toEqual(messages);
   });
 
-  test("are cut at about the size to aim at, and none is longer by more than one message", () => {
+  test("exceed the target size by at most one message", () => {
     const writer = new FrameWriter();
     const message = pull(100);
     for (let i = 0; i < 500; i++) writer.add(message);
@@ -151,7 +151,7 @@ describe("frames", () => {
     expect([writer.bufferedBytes, writer.take()]).toEqual([0, []]);
   });
 
-  test("say the cluster and the epoch of their sender", () => {
+  test("carry the sender's cluster tag and epoch", () => {
     let epoch = 7;
     const writer = new FrameWriter(1, () => ({ clusterTag: 0xdeadbeef, epoch }));
     writer.add({ kind: "ring-ask" });
@@ -163,7 +163,7 @@ describe("frames", () => {
     expect(decodeFrame(second)).toMatchObject({ epoch: 8 });
   });
 
-  test("a message that no frame can hold is not added, and hurts no other", () => {
+  test("reject an oversized message without affecting the others", () => {
     const writer = new FrameWriter();
     expect(writer.add(pull(listLengthMax + 1))).toBe(false);
     expect(writer.bufferedBytes).toBe(0);
@@ -173,7 +173,7 @@ describe("frames", () => {
     expect(writer.take().flatMap(messagesIn)).toEqual([pull(1), pull(2)]);
   });
 
-  test("keys and values outlive the frame, whose bytes may be used again", () => {
+  test("can be overwritten without changing decoded keys and values", () => {
     const key = keyOf("carts", new Uint8Array([1, 2, 3]));
     const value = new Uint8Array(5000).fill(9);
     const sibling = { dot: { actor: "0".repeat(15).concat("1"), counter: 1 }, value };

@@ -1,4 +1,4 @@
-/** Sealed contexts: given back as they were, for their key and cluster, unaltered, or refused. */
+/** A signed causal context verifies only if it is unmodified and used with its key and cluster. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -18,7 +18,7 @@ const cart = keyOf("carts", new TextEncoder().encode("ann"));
 const place = { clusterId, key: cart };
 const keys: [MacKey, MacKey] = [macKey(8), macKey(7)];
 
-/** However many the replicas remember. */
+/** Non-retried operation IDs per token, regardless of how many the replicas store. */
 const operationsKept = 8;
 
 const context: CausalContext = {
@@ -37,7 +37,7 @@ function codeOf(token: Uint8Array, other: Partial<typeof place> = {}, accepted =
   return opened.kind === "failed" ? opened.code : opened.kind;
 }
 
-test("a context comes back as it was sealed, for any key", () => {
+test("a signed context round-trips for any key", () => {
   const property = fc.property(anyContext, anyKey, fc.nat({ max: 900 }), (drawn, key, fastest) => {
     const any = { ...drawn, operations: drawn.operations.slice(0, operationsKept) };
     const token = signContext({ context: any, fastest }, { clusterId, key }, keys);
@@ -48,7 +48,7 @@ test("a context comes back as it was sealed, for any key", () => {
   fc.assert(property, { seed, numRuns: 200 });
 });
 
-test("of the operations the newest go along, and all that were retried", () => {
+test("a token keeps the 8 newest operation IDs and all retried ones", () => {
   const operations = Array.from({ length: 40 }, (_, i) => {
     return { at: 1_763_700_000_000 - i, nonce: i, retried: i % 10 === 9 };
   });
@@ -58,7 +58,7 @@ test("of the operations the newest go along, and all that were retried", () => {
   expect(verifyContext(token, place, keys)).toMatchObject({ context: { operations: kept } });
 });
 
-test("a context that is too long leaves out what it can do without", () => {
+test("an oversized context drops timestamps and operation IDs", () => {
   const actorOf = (i: number): string => (i + 1).toString(16).padStart(16, "0");
   const times = Array.from({ length: 520 }, (_, i) => {
     return { actor: actorOf(i), counter: i + 1, time: 1_763_700_000_000 };
@@ -74,22 +74,22 @@ test("a context that is too long leaves out what it can do without", () => {
 describe("a context is refused", () => {
   const token = signContext(seen, place, keys);
 
-  test("of another key", () => {
+  test("for a different key", () => {
     const others = [keyOf("", cart.bytes), keyOf("carts", new Uint8Array([1]))];
     expect(others.map((key) => codeOf(token, { key }))).toEqual(Array(2).fill("CONTEXT_WRONG_KEY"));
   });
 
-  test("of another key whose token begins alike", () => {
+  test("for a different key with the same hash", () => {
     const key = { ...keyOf("", new Uint8Array([1])), high: cart.high, low: cart.low };
     expect(codeOf(token, { key })).toBe("CONTEXT_INVALID");
   });
 
-  test("of another cluster, also one whose id begins alike", () => {
+  test("for a different cluster, even with the same ID prefix", () => {
     expect(codeOf(token, { clusterId: "f".repeat(32) })).toBe("CONTEXT_WRONG_CLUSTER");
     expect(codeOf(token, { clusterId: `${clusterId.slice(0, 31)}0` })).toBe("CONTEXT_INVALID");
   });
 
-  test("with any bit flipped, any end cut off, or something added", () => {
+  test("if it is truncated, extended or has any bit flipped", () => {
     for (let bit = 0; bit < 8 * token.length; bit++) {
       const forged = token.slice();
       forged[bit >> 3] = (forged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
@@ -101,29 +101,29 @@ describe("a context is refused", () => {
     expect(codeOf(Uint8Array.from([...token, 0]))).toBe("CONTEXT_INVALID");
   });
 
-  test("that is longer than any of ours", () => {
+  test("if it exceeds the size limit", () => {
     expect(codeOf(new Uint8Array(contextBytesMax + 1).fill(1))).toBe("CONTEXT_TOO_LARGE");
     expect(codeOf(new Uint8Array(contextBytesMax).fill(1))).toBe("CONTEXT_WRONG_CLUSTER");
   });
 
-  test("with words that say what to do", () => {
+  test("with a message that states the remedy", () => {
     const opened = verifyContext(token.slice(1), place, keys);
     expect(opened).toMatchObject({ applied: "no", message: /read the key again/ });
   });
 });
 
-test("the last two keys are accepted, and older ones are not", () => {
+test("only the two newest signing keys are accepted", () => {
   const token = signContext(seen, place, keys);
   expect(codeOf(token, {}, [macKey(9), macKey(8)])).toBe("context");
   expect(codeOf(token, {}, [macKey(10), macKey(9)])).toBe("CONTEXT_INVALID");
 });
 
-test("the number of a key may go beyond a byte", () => {
+test("a signing key number can exceed 255", () => {
   const token = signContext(seen, place, [macKey(300)]);
   expect(codeOf(token, {}, [macKey(301), macKey(300)])).toBe("context");
 });
 
-test("what is no token reads as a context that knows nothing", () => {
+test("an invalid token decodes as the empty context when it is not verified", () => {
   for (const length of [0, 5, 17, 30]) {
     expect(decodeUnverifiedContext(new Uint8Array(length).fill(1))).toEqual(emptyContext);
   }

@@ -1,4 +1,4 @@
-/** WIRE.md says what the codec does, byte for byte, in both directions. */
+/** Checks the examples, tables and limits in docs/formats/protocol.md against the codec. */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import {
@@ -174,7 +174,7 @@ function frameOf(...messages: readonly Message[]): Uint8Array {
   return writer.take()[0] ?? new Uint8Array(0);
 }
 
-describe("the worked examples", () => {
+describe("documented examples match the codec", () => {
   test("a frame of two messages", () => {
     const messages: readonly Message[] = [read, { kind: "ping", sequence: 9 }];
     const shown = bytesInPage("frame", path);
@@ -197,7 +197,7 @@ describe("the worked examples", () => {
     expect(decodeRing(shown)).toEqual(ring);
   });
 
-  test("a sealed context", () => {
+  test("a signed context", () => {
     const seen = { context: { ...versions, dots: [], operations: [] }, fastest: 2 };
     const { vector, dots, operations } = seen.context;
     const place = { clusterId: ring.clusterId, key: shopCart };
@@ -211,7 +211,7 @@ describe("the worked examples", () => {
     });
   });
 
-  test("are all of the page's", () => {
+  test("every example on the page is tested", () => {
     const names = [...page.matchAll(/```hex (\S+)/g)].map(([, name]) => name);
     expect(names.sort()).toEqual(
       [...Object.keys(examples), "frame", "saved-ring", "context"].sort(),
@@ -219,7 +219,7 @@ describe("the worked examples", () => {
   });
 });
 
-test("the table of kinds and lanes", () => {
+test("the documented message codes and lanes match the codec", () => {
   const rows = [...page.matchAll(/^\| 0x(..) \| `(\S+)` +\| (\w+) +\|$/gm)];
   expect(rows.map(([, code, name]) => [name, Number.parseInt(code ?? "", 16)])).toEqual(
     Object.entries(kinds),
@@ -229,14 +229,14 @@ test("the table of kinds and lanes", () => {
   );
 });
 
-test("the fields of every kind are told", () => {
+test("the fields of every message kind are documented", () => {
   const told = [...page.matchAll(/^\| (`[^|]*`) +\|/gm)].flatMap(([, names = ""]) =>
     [...names.matchAll(/`([^`]+)`/g)].map(([, name]) => name),
   );
   expect(Object.keys(kinds).filter((kind) => !told.includes(kind))).toEqual([]);
 });
 
-test("the limits", () => {
+test("the documented limits match the constants", () => {
   for (const claim of [
     `begins a new frame once there are ${frameBytesTarget >> 10} KiB`,
     `at most 16384 messages and ${frameBytesMax >> 20} MiB`,

@@ -1,4 +1,4 @@
-/** Giving away what a node holds no longer: how often it looks, and what it does not repeat. */
+/** Rate limits on handing over partitions that a node no longer owns. */
 import { expect, test } from "vitest";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import {
@@ -11,7 +11,7 @@ import type { RingView } from "../../../src/core/ring/ring.ts";
 const partitions = 1024;
 const seconds = 20;
 
-/** A node that holds nothing any more, and what its store and the owners say. */
+/** Runs a node that owns nothing. `outcome` is the store's reply to every tree read. */
 function run(outcome: StoreOutcome, isTaken: boolean) {
   const counts = { looks: 0, gives: 0, given: 0 };
   const due: (() => void)[] = [];
@@ -54,15 +54,15 @@ function run(outcome: StoreOutcome, isTaken: boolean) {
 
 const full: StoreOutcome = { kind: "tree", ready: true, round: 0, hashes: [{ high: 1, low: 1 }] };
 
-test("every partition is given once", () => {
+test("every partition is handed over once", () => {
   expect(run(full, true)).toEqual({ looks: partitions, gives: partitions, given: partitions });
 });
 
-test("what nobody takes is offered a few at a time, and all of it in turn", () => {
+test("failed handovers are retried at a limited rate", () => {
   const { looks, gives, given } = run(full, false);
   expect(given).toBe(0);
   expect(looks).toBe(gives);
-  // Sixteen at each look, two looks a second, once the ring has settled.
+  // After the ring change delay, two scans run per second, with 16 partitions each.
   expect(gives).toBeLessThanOrEqual(16 * 2 * seconds);
   expect(gives).toBeGreaterThan(16 * seconds);
 });

@@ -1,4 +1,4 @@
-/** Who finishes moves, when, and when data that moved away is dropped. */
+/** Completion of moves, and cleanup of data on former owners. */
 
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
@@ -17,11 +17,11 @@ import { leave, remove } from "../../support/ring-changes.ts";
 
 const graceMs = 60_000;
 
-/** One node's machines; proposals, gifts and drops are carried out at once, or by hand. */
+/** One node's MoveCoordinator and FormerOwnerCleanup, with synchronous dependencies. */
 class Bench {
   now = 1_000;
   ring: Ring;
-  /** Nodes that are filled, but for partitions named below. */
+  /** Nodes with complete replicas, except for the "node/partition" pairs in `incomplete`. */
   filled = new Set<number>();
   readonly unfilled = new Set<string>();
   down = new Set<number>();
@@ -121,8 +121,8 @@ function joining(partitions?: number): RingState {
   return state;
 }
 
-describe("moves end", () => {
-  test("when all owners to come are filled, and not before", () => {
+describe("moves", () => {
+  test("complete only when all pending owners have the data", () => {
     const bench = new Bench(joining(), 1);
     bench.filled = new Set([1, 2, 3]);
     bench.run(5_000);
@@ -133,7 +133,7 @@ describe("moves end", () => {
     expect(bench.proposed).toBe(1);
   });
 
-  test("though an owner that stays is dead, unless nobody comes for who goes", () => {
+  test("complete while a remaining owner is down, unless the owner set shrinks", () => {
     const bench = new Bench(joining(), 1);
     bench.down = new Set([2]);
     bench.filled = new Set([1, 3, 4]);
@@ -151,7 +151,7 @@ describe("moves end", () => {
     expect(bench.state.moves.map(({ partition }) => partition)).toEqual([shrinking!.partition]);
   });
 
-  test("one by one: none waits for another, and several share an epoch", () => {
+  test("complete independently and are batched into epochs", () => {
     const bench = new Bench(joining(), 1);
     const { moves } = bench.state;
     expect(moves.length).toBeGreaterThan(3);
@@ -172,7 +172,7 @@ describe("moves end", () => {
     expect(bench.state.moves).toEqual([]);
   });
 
-  test("only once they have begun: who has yet to hold a partition is not asked", () => {
+  test("do not complete while they are still queued", () => {
     const bench = new Bench(joining(256), 1);
     const { moves } = bench.state;
     bench.filled = new Set([1, 2, 3, 4]);
@@ -183,7 +183,7 @@ describe("moves end", () => {
     expect(activeMoves.length).toBeLessThan(moves.length / 2);
   });
 
-  test("and let go who was leaving, once nothing is lost with it", () => {
+  test("release a leaving node only after it has handed over all data", () => {
     const four = finishMoves(joining(), joining().moves);
     const leaving = leave(four, 2);
     if ("kind" in leaving) throw new Error(leaving.message);
@@ -201,14 +201,14 @@ describe("moves end", () => {
     expect(bench.state.members[1]).toMatchObject({ id: 2, state: "left" });
   });
 
-  test("elsewhere, where who was to take over from one that leaves stays away", () => {
+  test("from a leaving node are redirected if the target stays down", () => {
     const state = leave(ringOf([1, 2, 3, 4, 5].map((id) => memberOf(id))), 4);
     if ("kind" in state) throw new Error(state.message);
     const bench = new Bench(state, 1);
     const waiting = () => bench.state.moves.filter(({ to }) => to.includes(5)).length;
     expect(waiting()).toBeGreaterThan(0);
     bench.filled = new Set([1, 2, 3, 4]);
-    // A node that is only started again keeps what it was to get.
+    // A short restart does not redirect the node's moves.
     for (let starts = 0; starts < 3; starts++) {
       bench.down.add(5);
       bench.run(50_000);
@@ -221,7 +221,7 @@ describe("moves end", () => {
     expect(bench.state.moves).toEqual([]);
     expect(bench.state.owners.every((row) => row.length === 3 && !row.includes(4))).toBe(true);
     expect(bench.state.members[3]).toMatchObject({ id: 4, state: "left" });
-    // Once it is back it gets its share.
+    // Node 5 gets its share after it returns.
     const shareOf5 = () => bench.state.owners.filter((row) => row.includes(5)).length;
     const before = shareOf5();
     bench.filled = new Set([1, 2, 3, 5]);
@@ -232,7 +232,7 @@ describe("moves end", () => {
     expect(shareOf5()).toBe((3 * bench.state.owners.length) / 4);
   });
 
-  test("elsewhere, though those who were to take over go down one after the other", () => {
+  test("are redirected when several targets go down in sequence", () => {
     const state = leave(ringOf([1, 2, 3, 4, 5, 6].map((id) => memberOf(id))), 6);
     if ("kind" in state) throw new Error(state.message);
     const bench = new Bench(state, 1);
@@ -245,7 +245,7 @@ describe("moves end", () => {
     expect(bench.state.members[5]).toMatchObject({ id: 6, state: "left" });
   });
 
-  test("with a notice when none has ended for half an hour", () => {
+  test("are reported as stuck after 30 minutes without progress", () => {
     const bench = new Bench(joining(), 1);
     bench.filled = new Set([1, 2, 3]);
     bench.run(29 * 60_000);
@@ -255,7 +255,7 @@ describe("moves end", () => {
     expect(bench.notices).toEqual([{ kind: "moves-stuck", moves, nodes: [4] }]);
   });
 
-  test("by the lowest live member alone", () => {
+  test("are completed only by the live member with the lowest ID", () => {
     for (const [self, down, proposes] of [
       [1, [], true],
       [2, [], false],
@@ -270,7 +270,7 @@ describe("moves end", () => {
     }
   });
 
-  test("only in the epoch in which that was seen", () => {
+  test("complete only in the epoch in which the replicas were checked", () => {
     const bench = new Bench(joining(), 1);
     bench.filled = new Set([1, 2, 3, 4]);
     bench.changesBetween = (state) => ({ ...state, epoch: state.epoch + 1 });
@@ -283,14 +283,14 @@ describe("moves end", () => {
   });
 });
 
-describe("data that moved away", () => {
+describe("data on a former owner", () => {
   const filledAll = new Set([1, 2, 3, 4]);
   const lost = (before: RingState, after: RingState, node: number): number[] =>
     before.owners.flatMap((row, p) =>
       row.includes(node) && !after.owners[p]!.includes(node) ? [p] : [],
     );
 
-  test("is dropped after a time of grace, once", () => {
+  test("is dropped once, after the grace period", () => {
     const before = joining();
     const bench = new Bench(before, 3);
     bench.filled = filledAll;
@@ -305,7 +305,7 @@ describe("data that moved away", () => {
     expect([...bench.dropped].sort()).toEqual(gone);
   });
 
-  test("stays while an owner is not known to be filled", () => {
+  test("is kept until every owner is known to be complete", () => {
     const before = joining();
     const bench = new Bench(finishMoves(before, before.moves), 3);
     bench.filled = new Set([1, 3, 4]);
@@ -316,7 +316,7 @@ describe("data that moved away", () => {
     expect(bench.dropped.length).toBeGreaterThan(0);
   });
 
-  test("stays when it comes back before the time is over", () => {
+  test("is kept if ownership returns during the grace period", () => {
     const before = joining();
     const bench = new Bench(finishMoves(before, before.moves), 3);
     bench.filled = filledAll;
@@ -328,7 +328,7 @@ describe("data that moved away", () => {
     expect(bench.dropped).toEqual([]);
   });
 
-  test("is tried again later when it could not be dropped", () => {
+  test("is dropped on a later attempt if the first one fails", () => {
     const before = joining();
     const bench = new Bench(finishMoves(before, before.moves), 3);
     bench.filled = filledAll;
@@ -343,7 +343,7 @@ describe("data that moved away", () => {
     expect(bench.dropped.length).toBe(2 * tried);
   });
 
-  test("is given to the owners first, once the ring has settled", () => {
+  test("is handed over to the owners before it is dropped", () => {
     const before = joining();
     const bench = new Bench(before, 3);
     bench.filled = filledAll;
@@ -362,7 +362,7 @@ describe("data that moved away", () => {
     expect([...bench.dropped].sort()).toEqual(gone);
   });
 
-  test("is not given where there is none", () => {
+  test("needs no handover if the partition is empty", () => {
     const before = joining();
     const bench = new Bench(finishMoves(before, before.moves), 3);
     bench.filled = filledAll;
@@ -372,7 +372,7 @@ describe("data that moved away", () => {
     expect(bench.departed.isHandedOver(lost(before, bench.state, 3)[0]!)).toBe(true);
   });
 
-  test("that an earlier life left behind is found by looking at everything", () => {
+  test("is found and dropped after a restart", () => {
     const state = ringOf(
       [1, 2, 3, 4].map((id) => memberOf(id)),
       8,

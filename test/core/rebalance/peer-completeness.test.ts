@@ -1,4 +1,4 @@
-/** Who holds all of a partition, in its own words: what moves and removals go by. */
+/** Peers' reports of complete replicas, which gate move completion and data removal. */
 
 import { expect, test } from "vitest";
 import type { Message, ReplicaStatus } from "../../../src/core/messages.ts";
@@ -7,7 +7,7 @@ import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-cluster.ts";
 
-/** Node 1 owns partition 0, is to own 1, and holds nothing of 2. */
+/** Node 1 owns partition 0, is a pending owner of 1, and has no replica of 2. */
 function ringIn(epoch: number): Ring {
   const state = {
     clusterId: "5eed".repeat(8),
@@ -44,17 +44,17 @@ function answerOf(standing: ReplicaStatus, isHandedOver = false): Message | unde
   return sent[0];
 }
 
-test("a node says so of what it holds and has compared, not of what it still fills", () => {
+test("a node reports its replicas as complete unless they are rebuilding", () => {
   expect(answerOf("current")).toEqual({ kind: "filled", epoch: 5, partitions: [0, 1] });
   expect(answerOf("catching-up")).toEqual({ kind: "filled", epoch: 5, partitions: [0, 1] });
   expect(answerOf("rebuilding")).toEqual({ kind: "filled", epoch: 5, partitions: [] });
 });
 
-test("of what it does not hold it says so once nothing would be lost with it", () => {
+test("a node reports an unowned partition as complete after handing it over", () => {
   expect(answerOf("current", true)).toMatchObject({ partitions: [0, 1, 2] });
 });
 
-test("what another node said is believed for a moment", () => {
+test("a peer's report expires after 3 seconds", () => {
   const { filled } = filledAt("current");
   expect(filled.isComplete(0, 2, 2)).toBe(false);
   filled.receive(0, 2, { kind: "filled", epoch: 5, partitions: [2] });
@@ -63,7 +63,7 @@ test("what another node said is believed for a moment", () => {
   expect(filled.isComplete(3_000, 2, 2)).toBe(false);
 });
 
-test("and for the epoch in which it was said", () => {
+test("a peer's report is valid only in its epoch", () => {
   const { filled, world } = filledAt("current");
   filled.receive(0, 2, { kind: "filled", epoch: 4, partitions: [2] });
   expect(filled.isComplete(0, 2, 2)).toBe(false);

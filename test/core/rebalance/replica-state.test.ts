@@ -1,4 +1,4 @@
-/** How far a node believes its own copies: after a start, a lost disk, a new epoch. */
+/** Replica state transitions after a start, a disk loss and an epoch change. */
 import { describe, expect, test } from "vitest";
 import type { ReplicaStatus } from "../../../src/core/messages.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
@@ -22,17 +22,16 @@ function areCurrent(town: ReplicaCluster, ...nodes: readonly number[]): boolean 
   return nodes.every((node) => [...standingsOf(town, node)].join() === "current");
 }
 
-/** Runs until all are current, and says how long it took. */
+/** Returns the elapsed time in ms. */
 function settle(town: ReplicaCluster, ...nodes: readonly number[]): number {
   const begun = town.now;
   town.run(70_000, () => areCurrent(town, ...nodes));
   const took = town.now - begun;
-  // What was found is written down a little later.
+  // Wait for the delayed save of the replica state.
   town.run(600);
   return took;
 }
 
-/** Stops a node, and starts it again without or with its data. */
 function bounce(
   town: ReplicaCluster,
   node: number,
@@ -45,7 +44,7 @@ function bounce(
 }
 
 describe("at the first start", () => {
-  test("a founder is current at once, and so it stays", () => {
+  test("a single node is current immediately, also after a restart", () => {
     const town = new ReplicaCluster({ seed, nodes: 1 });
     town.start();
     town.run(50);
@@ -56,13 +55,13 @@ describe("at the first start", () => {
     expect([...standingsOf(town, 1)]).toEqual(["current"]);
   });
 
-  test("a cluster without data is not stuck", () => {
+  test("an empty cluster becomes current within 2.5 seconds", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     expect(settle(town, 1, 2, 3)).toBeLessThan(2_500);
   });
 
-  test("nothing is believed before the record was read", () => {
+  test("replicas are rebuilding until the saved state is loaded", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     expect([...standingsOf(town, 1)]).toEqual(["rebuilding"]);
@@ -70,8 +69,8 @@ describe("at the first start", () => {
   });
 });
 
-describe("a node that was away", () => {
-  test("is catching up until every live member has told it of its hints", () => {
+describe("a restarted node", () => {
+  test("is catching up until every live member has delivered its hints", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);
@@ -89,7 +88,7 @@ describe("a node that was away", () => {
     for (const key of keys) expect(town.store(1).versionsOf(key).siblings).toHaveLength(1);
   });
 
-  test("does not wait for a member that is down, but gives it time to appear", () => {
+  test("waits 5 seconds for a member that is down", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);
@@ -100,7 +99,7 @@ describe("a node that was away", () => {
     expect(took).toBeLessThan(5_200);
   });
 
-  test("catches up for a minute at most when nobody answers", () => {
+  test("stops catching up after a minute if no peer replies", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);
@@ -111,7 +110,7 @@ describe("a node that was away", () => {
     expect(took).toBeLessThan(60_200);
   });
 
-  test("is not misled by what was said to the process before it", () => {
+  test("ignores no-hints messages for its previous incarnation", () => {
     const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     town.start();
     settle(town, 1, 2);
@@ -126,8 +125,8 @@ describe("a node that was away", () => {
   });
 });
 
-describe("a node whose disk was lost", () => {
-  test("is rebuilding until it was compared with the other owners", () => {
+describe("a node that lost its disk", () => {
+  test("is rebuilding until it has synced with the other owners", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     const value = "x".repeat(3_000);
     for (let i = 0; i < 300; i++) town.put(2, numberedKey(i), value, [1, 2, 3]);
@@ -141,7 +140,7 @@ describe("a node whose disk was lost", () => {
     expect(town.store(1).data.size).toBe(300);
   });
 
-  test("is filled with each key once, by whichever owner", () => {
+  test("receives each key about once across all owners", () => {
     for (const wiped of [1, 2, 3]) {
       const town = new ReplicaCluster({ seed, nodes: 3, partitions: 16 });
       for (let i = 0; i < 2_000; i++) town.put(2, numberedKey(i), "x".repeat(500), [1, 2, 3]);
@@ -159,12 +158,12 @@ describe("a node whose disk was lost", () => {
     }
   });
 
-  test("does not believe itself before it met whoever may hold what it acknowledged", () => {
+  test("keeps rebuilding while an owner that may hold acknowledged writes is down", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);
     town.stop(2);
-    // Acknowledged by two of three, the one that is about to lose it and the one about to go.
+    // Nodes 1 and 3 acknowledge the write. Then node 1 is wiped and node 3 stops.
     const { key } = town.put(1, keysIn(0, 4, 1)[0]!, "acknowledged", [1, 3]);
     town.stop(3);
     town.start(2);
@@ -177,7 +176,7 @@ describe("a node whose disk was lost", () => {
     expect(town.store(1).versionsOf(key).siblings).toHaveLength(1);
   });
 
-  test("counts nobody who is being filled, too, towards the majority that it has to meet", () => {
+  test("does not count rebuilding peers towards the required majority", () => {
     const town = new ReplicaCluster({ seed, nodes: 5, n: 5 });
     town.start();
     settle(town, 1, 2, 3, 4, 5);
@@ -192,7 +191,7 @@ describe("a node whose disk was lost", () => {
     for (const id of [1, 2]) expect(town.store(id).versionsOf(key).siblings).toHaveLength(1);
   });
 
-  test("meets a majority also in one that was filled meanwhile, before another went", () => {
+  test("counts a peer towards the majority once that peer has rebuilt", () => {
     const town = new ReplicaCluster({ seed, nodes: 5, n: 5 });
     town.start();
     settle(town, 1, 2, 3, 4, 5);
@@ -206,7 +205,7 @@ describe("a node whose disk was lost", () => {
     expect(areCurrent(town, 1)).toBe(true);
   });
 
-  test("goes on rebuilding after another restart", () => {
+  test("continues rebuilding after another restart", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     for (let i = 0; i < 300; i++) town.put(2, numberedKey(i), `value ${i}`, [1, 2, 3]);
     town.start();
@@ -233,7 +232,7 @@ describe("a node whose disk was lost", () => {
     expect(areCurrent(town, 1)).toBe(true);
   });
 
-  test("rebuilds nothing that it does not hold", () => {
+  test("does not rebuild a partition that it does not own", () => {
     const town = new ReplicaCluster({ seed, nodes: 4 });
     town.start();
     settle(town, 1, 2, 3, 4);
@@ -242,7 +241,7 @@ describe("a node whose disk was lost", () => {
     expect(town.services(1).replicaState.rebuildingCount()).toBe(0);
   });
 
-  test("rebuilds also what was found lost before its record was read", () => {
+  test("rebuilds a partition marked lost before the saved state was loaded", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);
@@ -256,7 +255,7 @@ describe("a node whose disk was lost", () => {
     expect(areCurrent(town, 1)).toBe(true);
   });
 
-  test("rebuilds too when its record is damaged, or of another form", () => {
+  test("rebuilds if the saved state is corrupt or has an unknown format", () => {
     for (const record of [new Uint8Array(0), new Uint8Array(9), new Uint8Array(9).fill(255)]) {
       const town = new ReplicaCluster({ seed, nodes: 3 });
       town.start();
@@ -273,7 +272,7 @@ describe("a node whose disk was lost", () => {
 });
 
 describe("a new owner", () => {
-  /** Node 4 joins: it is to own every partition in the place of node 1. */
+  /** Adds node 4, which replaces node 1 as an owner of every partition. */
   function join(town: ReplicaCluster): void {
     town.change((state) => ({
       members: [...state.members, memberOf(4)],
@@ -284,7 +283,7 @@ describe("a new owner", () => {
     }));
   }
 
-  test("is rebuilding until it holds what the present owners hold", () => {
+  test("is rebuilding until it has the current owners' data", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     for (let i = 0; i < 300; i++) town.put(2, numberedKey(i), `value ${i}`, [1, 2, 3]);
     town.start();
@@ -301,7 +300,7 @@ describe("a new owner", () => {
     expect(town.services(1).replicaState.of(0)).not.toBe("current");
   });
 
-  test("need not meet an owner that is down, once it has met a majority", () => {
+  test("finishes rebuilding from a majority while one owner is down", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     for (let i = 0; i < 300; i++) town.put(2, numberedKey(i), `value ${i}`, [1, 2]);
     town.start();
@@ -314,7 +313,7 @@ describe("a new owner", () => {
     expect(town.store(4).data.size).toBe(300);
   });
 
-  test("does not count what it compared before the epoch had settled", () => {
+  test("does not count exchanges from the first second of the epoch", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     const state = town.state;
     town.change(({ members }) => ({ members: [...members, memberOf(4)] }));
@@ -330,7 +329,7 @@ describe("a new owner", () => {
     expect(replicaState.of(0)).not.toBe("rebuilding");
   });
 
-  test("waits for an owner that has not heard of the epoch: it may still write past it", () => {
+  test("waits for an owner on an older epoch, which could omit it from writes", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     for (let i = 0; i < 100; i++) town.put(2, numberedKey(i), `value ${i}`, [1, 2, 3]);
     town.start();
@@ -345,7 +344,7 @@ describe("a new owner", () => {
     expect(town.services(4).replicaState.rebuildingCount()).toBe(0);
   });
 
-  test("that loses a partition and gets it again has to fill it again", () => {
+  test("rebuilds a partition that it loses and regains", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);
@@ -356,7 +355,7 @@ describe("a new owner", () => {
     expect(areCurrent(town, 2, 3)).toBe(true);
   });
 
-  test("of epochs that were not seen trusts what cannot have been lost meanwhile", () => {
+  test("stays current after missing one epoch, but rebuilds after missing two", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);
@@ -369,7 +368,7 @@ describe("a new owner", () => {
     expect(areCurrent(town, 1, 2, 3)).toBe(true);
   });
 
-  test("of epochs that were not seen does not trust what it was about to lose", () => {
+  test("rebuilds a partition that was moving away before a missed epoch", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);
@@ -379,14 +378,14 @@ describe("a new owner", () => {
       moves: [{ partition: 0, to: [2, 3, 4] }],
     }));
     expect(areCurrent(town, 1, 2, 3)).toBe(true);
-    // Unseen, the move has ended; then the newcomer was struck out, and node 1 owns again.
+    // The move completed in the missed epoch. Then node 4 was removed and node 1 is an owner again.
     town.change(({ members }) => ({ members: members.slice(0, 3), moves: [], epoch: epoch + 3 }));
     expect(town.services(1).replicaState.of(0)).toBe("rebuilding");
     expect(town.services(1).replicaState.of(1)).toBe("current");
     expect(areCurrent(town, 2, 3)).toBe(true);
   });
 
-  test("knows after a crash what the epoch gave it, though nothing was written of it", () => {
+  test("rebuilds partitions that it gained while it was down", () => {
     const town = new ReplicaCluster({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);

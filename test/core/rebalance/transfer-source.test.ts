@@ -1,4 +1,4 @@
-/** Who streams a partition to a new owner: holders that have all of it, and nobody else. */
+/** Only a complete replica can be the source of a transfer. */
 
 import { expect, test } from "vitest";
 import type { StoreWork } from "../../../src/core/events.ts";
@@ -19,7 +19,7 @@ const ask: TransferMessage & { readonly kind: "transfer-ask" } = {
   after: undefined,
 };
 
-/** What node 1, which owns partition 0 alone, answers with this standing of its own. */
+/** Returns the replies of node 1, the sole owner of partition 0, in the given replica state. */
 function answersOf(standing: ReplicaStatus, partition = 0): readonly Message[] {
   const sent: Message[] = [];
   const state = {
@@ -57,17 +57,17 @@ function answerTo({ kind }: StoreWork) {
   return { kind: "entries", entries: [], isEnd: true, round: 0 } as const;
 }
 
-test("an owner that holds everything streams it, also while it catches up", () => {
+test("a current or catching-up owner streams the partition", () => {
   for (const standing of ["current", "catching-up"] as const) {
     expect(answersOf(standing)).toMatchObject([{ kind: "transfer-chunk", next: undefined }]);
   }
 });
 
-test("one that is rebuilding refuses: what it lacks would be missing for good", () => {
+test("a rebuilding owner refuses, because its data is incomplete", () => {
   expect(answersOf("rebuilding")).toMatchObject([{ kind: "transfer-close", outcome: "refused" }]);
 });
 
-test("one that does not hold the partition refuses, and where there is no such partition", () => {
+test("a request for an unowned or nonexistent partition is refused", () => {
   for (const partition of [1, 7]) {
     const answers = answersOf("current", partition);
     expect(answers).toMatchObject([{ kind: "transfer-close", outcome: "refused" }]);

@@ -1,4 +1,4 @@
-/** Partitions that stream to a node that is to hold them: what it costs, and what it survives. */
+/** Cost and fault tolerance of partition transfers. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Message } from "../../../src/core/messages.ts";
@@ -15,7 +15,7 @@ import {
 const seed = Number(process.env["SEED"] ?? 1);
 const keys = 2_000;
 
-/** Three nodes with data, and a fourth that is to own everything in the place of the first. */
+/** Creates three nodes with data, then starts moving all of node 1's replicas to node 4. */
 function joined(options: Partial<ReplicaClusterOptions> = {}, count = keys): ReplicaCluster {
   const town = new ReplicaCluster({ seed, nodes: 3, partitions: 8, ...options });
   for (let i = 0; i < count; i++) town.put(2, numberedKey(i), "x".repeat(200), [1, 2, 3]);
@@ -55,7 +55,7 @@ function keysSent(town: ReplicaCluster): number {
   return carried.reduce((sum, each) => sum + each, 0);
 }
 
-/** What one key takes in a message, by itself. */
+/** Returns the encoded size of all entries, at one entry per message. */
 function bytesOfAll(town: ReplicaCluster): number {
   const writer = new FrameWriter();
   for (const entry of town.store(2).data.values()) {
@@ -64,8 +64,8 @@ function bytesOfAll(town: ReplicaCluster): number {
   return writer.take().reduce((sum, { length }) => sum + length, 0);
 }
 
-describe("a stream", () => {
-  test("brings every key once, in chunks of bounded size", () => {
+describe("a transfer", () => {
+  test("sends every key once, in chunks of bounded size", () => {
     const town = joined();
     fill(town);
     expect(town.store(4).data.size).toBe(keys);
@@ -75,7 +75,7 @@ describe("a stream", () => {
     expect(Math.max(...chunks(town).map(({ bytes }) => bytes))).toBeLessThan(75_000);
   });
 
-  test("takes little more than the keys themselves take", () => {
+  test("adds less than 5 % of network overhead", () => {
     const town = joined({}, 8_000);
     fill(town);
     const bytes = town.sent
@@ -98,7 +98,7 @@ describe("a stream", () => {
     for (const id of [1, 2, 3]) expect(sources.filter((from) => from === id)).not.toEqual([]);
   });
 
-  test("is refused by a source that serves as many as it may", () => {
+  test("is refused by a source at its concurrency limit", () => {
     const town = joined({ transfers: { inboundMax: 8, outboundMax: 1 } });
     fill(town);
     const busy = town.sent.filter(
@@ -122,14 +122,14 @@ describe("a stream", () => {
     expect(most).toBe(4);
   });
 
-  test("leaves out what the target has got already", () => {
+  test("skips data that the target already has", () => {
     const town = joined();
     for (const entry of town.store(2).data.values()) town.store(4).mergeEntry(entry);
     fill(town);
     expect(keysSent(town)).toBe(0);
   });
 
-  test("goes slower where the budget leaves little", () => {
+  test("slows down when the background budget is low", () => {
     const took = [1, 0.1].map((share) => {
       const town = joined({ partitions: 2 }, 6_000);
       town.share = share;
@@ -140,7 +140,7 @@ describe("a stream", () => {
     expect(took[1]).toBeGreaterThan(2 * took[0]!);
   });
 
-  test("brings writes along that happen meanwhile", () => {
+  test("preserves concurrent writes", () => {
     const town = joined();
     for (let i = 0; !isFilled(town, 4); i++) {
       town.put(1, numberedKey(town.random.below(keys)), `newer ${i}`, [1, 2, 3, 4]);
@@ -153,8 +153,8 @@ describe("a stream", () => {
   });
 });
 
-describe("a stream that is cut off", () => {
-  test("goes on at another owner when the source dies, from where it was", () => {
+describe("an interrupted transfer", () => {
+  test("resumes from another owner when the source crashes", () => {
     const town = joined();
     const sources = () =>
       town
@@ -169,7 +169,7 @@ describe("a stream that is cut off", () => {
     expect(keysSent(town)).toBeLessThan(keys * 1.15);
   });
 
-  test("goes on where it was when the target starts again", () => {
+  test("resumes at its last position when the target restarts", () => {
     const town = joined({ partitions: 2, transfers: { chunks: 2, chunkKeys: 50 } });
     for (const part of [0.2, 0.5, 0.8]) {
       town.run(60_000, () => town.store(4).data.size > keys * part);
@@ -179,7 +179,7 @@ describe("a stream that is cut off", () => {
     }
     fill(town);
     expect(town.store(4).data.size).toBe(keys);
-    // In flight each time were at most two chunks of each of two partitions.
+    // Each restart loses at most two in-flight chunks for each of two partitions.
     expect(keysSent(town)).toBeLessThanOrEqual(keys + 3 * 2 * 2 * 50 + 100);
   });
 
@@ -188,7 +188,7 @@ describe("a stream that is cut off", () => {
     { loss: 0, repeat: 50, delayMsMax: 5 },
     { loss: 0, repeat: 30, delayMsMax: 200 },
     { loss: 10, repeat: 20, delayMsMax: 100 },
-  ])("comes to an end with $loss % lost, $repeat % repeated, $delayMsMax ms apart", (weather) => {
+  ])("completes with $loss % loss, $repeat % duplicates, $delayMsMax ms delay", (weather) => {
     for (let round = 0; round < 3; round++) {
       const town = joined({ ...weather, seed: seed + round, partitions: 4 }, 500);
       fill(town);
@@ -196,7 +196,7 @@ describe("a stream that is cut off", () => {
     }
   });
 
-  test("resumes wherever in it source or target die", () => {
+  test("resumes after the source or target crashes at any point", () => {
     const kinds = new Set<Message["kind"]>();
     const whole = joined({ partitions: 2 }, 400);
     fill(whole);
@@ -219,7 +219,7 @@ describe("a stream that is cut off", () => {
     }
   });
 
-  test("waits for its source where there is no other", () => {
+  test("waits for its only source to return", () => {
     const town = new ReplicaCluster({ seed, nodes: 1, n: 1, partitions: 4 });
     for (let i = 0; i < 500; i++) town.put(1, numberedKey(i), "x".repeat(200));
     town.start();
@@ -237,7 +237,7 @@ describe("a stream that is cut off", () => {
     fill(town, 2);
   });
 
-  test("is left out where every owner refuses: comparing brings everything", () => {
+  test("falls back to anti-entropy if every owner refuses", () => {
     const town = joined();
     for (const id of [1, 2, 3]) {
       for (let p = 0; p < 8; p++) town.services(id).replicaState.markLost(town.now, p);
@@ -248,15 +248,15 @@ describe("a stream that is cut off", () => {
   });
 });
 
-describe("messages that make no sense", () => {
+describe("invalid messages", () => {
   const nothing = { root: { high: 1, low: 1 }, skip: new Uint8Array(0), after: undefined };
 
   test.each([
     ["a partition that the source does not hold", { partition: 1, chunks: 1 }],
-    ["a partition that there is not", { partition: 99, chunks: 1 }],
-    ["more chunks than anybody needs", { partition: 0, chunks: 100 }],
-    ["leaves that a tree has not", { partition: 0, chunks: 1, skip: new Uint8Array(5) }],
-  ])("a question about %s is refused", (_what, asked) => {
+    ["a nonexistent partition", { partition: 99, chunks: 1 }],
+    ["too many chunks", { partition: 0, chunks: 100 }],
+    ["a leaf bitmap of the wrong size", { partition: 0, chunks: 1, skip: new Uint8Array(5) }],
+  ])("a request with %s is refused", (_what, asked) => {
     const town = new ReplicaCluster({ seed, nodes: 4, partitions: 4 });
     town.start();
     town.run(4_000);
@@ -272,7 +272,7 @@ describe("messages that make no sense", () => {
     ]);
   });
 
-  test("a chunk that nobody asked for, or from somebody else, is left unheard", () => {
+  test("a chunk that is unsolicited or from the wrong peer is ignored", () => {
     const town = joined({ partitions: 2 });
     const entry = town.put(3, numberedKey(keys + 1), "stray", [3]);
     const partition = Math.floor(entry.key.high / 2 ** 31);
@@ -290,11 +290,11 @@ describe("messages that make no sense", () => {
     expect(town.store(4).data.size).toBe(keys + 1);
   });
 
-  test("a chunk with keys of another partition is taken from nobody", () => {
+  test("a chunk with keys of another partition is rejected", () => {
     const town = joined({ partitions: 2 });
     town.run(5_000, () => town.sent.some(({ message }) => isStreamAsk(message)));
     const asked = town.sent.find(({ message }) => isStreamAsk(message));
-    if (asked?.message.kind !== "transfer-ask") throw new Error("nothing was asked for");
+    if (asked?.message.kind !== "transfer-ask") throw new Error("no transfer was requested");
     const { transfer, partition } = asked.message;
     const alien = [...town.store(2).data.values()].find(
       ({ key }) => Math.floor(key.high / 2 ** 31) !== partition,
@@ -313,8 +313,8 @@ function isStreamAsk(message: Message): boolean {
   return message.kind === "transfer-ask" && message.chunks > 0;
 }
 
-describe("what is told of a transfer", () => {
-  test("grows from nothing to all of it, with an estimate of the rest", () => {
+describe("transfer progress", () => {
+  test("includes keys, bytes and an estimate of the remaining time", () => {
     const town = joined({ partitions: 2, transfers: { inboundMax: 1 } }, 6_000);
     const seen: number[] = [];
     town.run(60_000, () => {
@@ -334,13 +334,13 @@ describe("what is told of a transfer", () => {
   });
 });
 
-describe("what a node holds no longer", () => {
-  test("reaches an owner, where it was nowhere else", () => {
+describe("data on a former owner", () => {
+  test("is handed over if the owners lack it", () => {
     const town = joined();
     fill(town);
     const partition = (number: number) => Math.floor(numberedKey(number).high / 2 ** 29);
     town.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));
-    // Node 1 had not heard of it yet when it took these.
+    // Simulate writes that node 1 accepted before it learned of the new epoch.
     for (let i = 0; i < 20; i++) town.put(1, numberedKey(keys + i), "late", [1]);
     for (let i = 0; i < 20; i++) town.put(1, numberedKey(i), "later", [1]);
     town.sent.length = 0;
@@ -360,7 +360,7 @@ describe("what a node holds no longer", () => {
     expect(toFirst).toEqual([]);
   });
 
-  test("is dropped once the owners hold all of it, and not before", () => {
+  test("is dropped only after all owners confirm complete replicas", () => {
     const town = joined();
     fill(town);
     town.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));

@@ -1,4 +1,4 @@
-/** What the coordinator shows besides single keys: the time line of a request, and scans. */
+/** Request traces, scans, and reads on a rebuilding coordinator. */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import {
@@ -11,7 +11,7 @@ const cart = keyNamed("cart");
 const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 describe("a trace", () => {
-  test("tells a read's time line: who was asked, who answered, who is behind", () => {
+  test("of a read lists requests, replies and stale replicas", () => {
     const world = new QuorumCluster(three);
     world.link(1, 2, "lost");
     world.request(1, world.put(cart, "milk", { w: 1 }));
@@ -32,7 +32,7 @@ describe("a trace", () => {
     ]);
   });
 
-  test("of a forwarded write holds both halves", () => {
+  test("of a forwarded write includes the events of both nodes", () => {
     const world = new QuorumCluster({ ...three, nodes: 4 });
     world.request(4, world.put(cart, "milk", { trace: true }));
     const result = world.results.at(-1);
@@ -69,7 +69,7 @@ describe("a scan", () => {
     }
   }
 
-  test("shows all keys once, also those that one of its replicas lacks", () => {
+  test("returns every key once, including keys that one replica lacks", () => {
     const world = new QuorumCluster({ ...three, w: 1 });
     for (const [i, name] of all.entries()) {
       world.link(1, 2, i % 3 === 0 ? "lost" : "open");
@@ -79,7 +79,7 @@ describe("a scan", () => {
     expect(scanned(world, 1_000)).toEqual([...all].sort());
   });
 
-  test("goes round a silent owner, and does without one that is rebuilding", () => {
+  test("skips unresponsive and rebuilding owners", () => {
     const world = new QuorumCluster({ ...three, w: 3 });
     for (const name of all) world.request(1, world.put(keyNamed(name), "v"));
     world.link(1, 2, "lost");
@@ -101,7 +101,7 @@ describe("a read at a node that is rebuilding", () => {
     return world;
   }
 
-  test("asks the others at once, and itself not at all", () => {
+  test("queries the other owners and skips the local replica", () => {
     const world = rebuilding();
     world.request(1, world.get(cart, { r: 2 }));
     expect(world.results.at(-1)).toMatchObject({ kind: "found" });
@@ -109,7 +109,7 @@ describe("a read at a node that is rebuilding", () => {
     expect(asked.map((line) => line.slice(0, 7))).toEqual(["n1 > n2", "n1 > n3"]);
   });
 
-  test("asks itself when another is dead: what it has counts, that it has nothing does not", () => {
+  test("counts a value from the local replica when another owner is down", () => {
     const world = rebuilding();
     world.down(3);
     world.request(1, world.get(cart, { r: 2 }));

@@ -1,4 +1,4 @@
-/** The coordinator as a whole: bounds, ceilings, time-outs, and what quorums promise. */
+/** Validation, limits, timeouts and quorum guarantees of the coordinator. */
 import { describe, expect, test, vi } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -25,11 +25,12 @@ const cart = keyNamed("cart");
 const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 function textsOf(result: Result | undefined): readonly string[] {
-  if (result?.kind !== "found") throw new Error(`not found but ${JSON.stringify(result)}`);
+  if (result?.kind !== "found")
+    throw new Error(`expected a found result, got ${JSON.stringify(result)}`);
   return result.values.map((value) => new TextDecoder().decode(value));
 }
 
-describe("what is refused before anything is sent", () => {
+describe("request validation", () => {
   const world = new QuorumCluster(three);
   const big = { value: new Uint8Array((1 << 20) + 1) };
   const key = (length: number) => keyOf("", new Uint8Array(length));
@@ -59,7 +60,7 @@ describe("what is refused before anything is sent", () => {
     });
   }
 
-  test("and what is at its bound is not", () => {
+  test("accepts arguments exactly at their limits", () => {
     const bound: DataCommand[] = [
       world.get(key(keyBytesMax), { r: 3, deadlineMs: deadlineMsMax }),
       world.put(key(1), "", { w: 3, deadlineMs: 10, ttlMs: ttlMsMax }),
@@ -72,15 +73,15 @@ describe("what is refused before anything is sent", () => {
   });
 });
 
-describe("the settings of the seeds, n=3", () => {
+describe("common quorum settings with n=3", () => {
   const settings = [
-    { name: "2-2: the usual", r: 2, w: 2, readsAfter: 1, writesAfter: 1 },
+    { name: "r=2, w=2: default", r: 2, w: 2, readsAfter: 1, writesAfter: 1 },
     { name: "r=1, w=n: fast reads", r: 1, w: 3, readsAfter: 2, writesAfter: 0 },
     { name: "w=1, r=n: fast writes", r: 3, w: 1, readsAfter: 0, writesAfter: 2 },
-    { name: "1-1: fastest, no promise", r: 1, w: 1, readsAfter: 2, writesAfter: 2 },
+    { name: "r=1, w=1: no quorum overlap", r: 1, w: 1, readsAfter: 2, writesAfter: 2 },
   ];
   for (const { name, r, w, readsAfter, writesAfter } of settings) {
-    test(`${name}: reads stand ${readsAfter} failures, writes ${writesAfter}`, () => {
+    test(`${name}: reads tolerate ${readsAfter} failures, writes ${writesAfter}`, () => {
       for (let dead = 0; dead <= 2; dead++) {
         const world = new QuorumCluster({ ...three, r, w });
         world.request(1, world.put(cart, "before"));
@@ -93,7 +94,7 @@ describe("the settings of the seeds, n=3", () => {
     });
   }
 
-  test("r + w > n, strict: a read finds every acknowledged write, whatever gets lost", () => {
+  test("r + w > n, strict: a read finds every acknowledged write despite message loss", () => {
     const random = seededRandom(seed);
     let acknowledged = 0;
     for (let round = 0; round < 300; round++) {
@@ -157,7 +158,7 @@ describe("one operation", () => {
     expect(textsOf(world.results.at(-1))).toEqual(["milk"]);
   });
 
-  test("forwarded to a node that owns nothing is coordinated there, and not passed on", () => {
+  test("forwarded to a non-owner is coordinated there and not forwarded again", () => {
     const world = new QuorumCluster({ ...three, nodes: 5 });
     const command = world.put(cart, "milk");
     world.receiveForwarded(4, command);
@@ -174,7 +175,7 @@ describe("one operation", () => {
 describe("a forwarded write", () => {
   const five: QuorumClusterOptions = { ...three, nodes: 5 };
 
-  test("goes to the node that answered the client's read fastest, if that owns the key", () => {
+  test("goes to the fastest node of the client's last read, if that node is an owner", () => {
     for (const [fastest, target] of [
       [3, 3],
       [4, 1],
@@ -185,7 +186,7 @@ describe("a forwarded write", () => {
     }
   });
 
-  test("goes elsewhere when its target has no room, and stays a first attempt", () => {
+  test("goes to another owner as a first attempt if the target's disk is full", () => {
     const world = new QuorumCluster(five);
     world.node(1).store.failure = "DISK_FULL";
     world.request(5, world.put(cart, "milk"));
@@ -197,7 +198,7 @@ describe("a forwarded write", () => {
     ]);
   });
 
-  test("is in doubt once a target fell silent: a later refusal does not say no", () => {
+  test("reports applied=maybe if one target timed out, even if the others refuse", () => {
     const world = new QuorumCluster(five);
     world.link(1, 5, "lost");
     for (const owner of [2, 3]) world.node(owner).store.failure = "DISK_FULL";
@@ -206,7 +207,7 @@ describe("a forwarded write", () => {
     expect(world.results).toMatchObject([{ code: "DISK_FULL", applied: "maybe" }]);
   });
 
-  test("is coordinated here when every owner dies, within its deadline", () => {
+  test("is coordinated locally within its deadline when all owners fail", () => {
     const world = new QuorumCluster(five);
     for (const owner of [1, 2, 3]) world.link(owner, 5, "lost");
     world.request(5, world.put(cart, "milk"));
@@ -215,7 +216,7 @@ describe("a forwarded write", () => {
     expect(world.results).toMatchObject([{ kind: "stored", fastest: 5 }]);
   });
 
-  test("an ill-formed one is refused by the receiver", () => {
+  test("is rejected by the receiver if it is invalid", () => {
     const world = new QuorumCluster(five);
     const command = world.put(cart, "milk", { w: 9 });
     world.receiveForwarded(1, command);
@@ -223,8 +224,8 @@ describe("a forwarded write", () => {
   });
 });
 
-describe("ceilings", () => {
-  test("beyond requestsMax a client is told when to come back; nothing else is touched", () => {
+describe("limits", () => {
+  test("requests beyond requestsMax fail with OVERLOADED and a retry delay", () => {
     const world = new QuorumCluster({ ...three, tuning: { requestsMax: 4 } });
     world.link(1, 2, "lost");
     world.link(1, 3, "lost");
@@ -237,7 +238,7 @@ describe("ceilings", () => {
     expect(world.node(1).coordinator.unanswered).toBe(0);
   });
 
-  test("answered writes that wait for a copy are bounded: the oldest becomes a hint", () => {
+  test("the oldest background write becomes a hint beyond backgroundRequestsMax", () => {
     const world = new QuorumCluster({ ...three, tuning: { backgroundRequestsMax: 10 } });
     world.link(1, 3, "lost");
     for (let i = 0; i < 25; i++) world.request(1, world.put(keyNamed(`key${i}`), "v"));
@@ -247,7 +248,7 @@ describe("ceilings", () => {
     expect(world.node(1).store.hints.get(3)?.size).toBe(25);
   });
 
-  test("the oldest is found without a look at every request since the start", () => {
+  test("the oldest background write is found without scanning all past request IDs", () => {
     const world = new QuorumCluster({ ...three, tuning: { backgroundRequestsMax: 10 } });
     for (let i = 0; i < 5000; i++) world.request(1, world.get(cart));
     world.link(1, 3, "lost");
@@ -259,7 +260,7 @@ describe("ceilings", () => {
     looks.mockRestore();
   });
 
-  test("a write that would be a sibling too many is refused", () => {
+  test("a write that would exceed the sibling limit is rejected", () => {
     const world = new QuorumCluster(three);
     for (let i = 0; i < siblingsMax; i++) world.request(1, world.put(cart, `v${i}`));
     expect(world.results.at(-1)?.kind).toBe("stored");
@@ -267,7 +268,7 @@ describe("ceilings", () => {
     expect(world.results.at(-1)).toMatchObject({ code: "TOO_MANY_SIBLINGS", applied: "no" });
   });
 
-  test("hedges stay within one in twenty of the reads", () => {
+  test("at most 1 in 20 reads is hedged", () => {
     const world = new QuorumCluster(three);
     world.link(1, 2, "lost");
     for (let i = 0; i < 200; i++) {
@@ -281,8 +282,8 @@ describe("ceilings", () => {
   });
 });
 
-describe("answers", () => {
-  test("late, repeated and unknown ones change nothing, and the late ones are timed", () => {
+describe("replies", () => {
+  test("late, duplicate and unknown replies are ignored, but late ones update latency", () => {
     const world = new QuorumCluster(three);
     const { coordinator, replies } = world.node(1);
     world.link(2, 1, "lost");
@@ -313,7 +314,7 @@ describe("answers", () => {
     expect(world.results).toHaveLength(1);
   });
 
-  test("a write that this node's own store takes up after the deadline still goes to all", () => {
+  test("a write that is stored locally after its deadline is still replicated", () => {
     const world = new QuorumCluster(three);
     const { store } = world.node(1);
     store.isFrozen = true;
@@ -329,7 +330,7 @@ describe("answers", () => {
     expect(world.node(1).coordinator.inFlight).toBe(0);
   });
 
-  test("one that its store then refuses is not answered a second time", () => {
+  test("a write that fails locally after its deadline gets no second reply", () => {
     const world = new QuorumCluster(three);
     const { store } = world.node(1);
     store.isFrozen = true;
@@ -342,7 +343,7 @@ describe("answers", () => {
     expect(world.node(1).coordinator.inFlight).toBe(0);
   });
 
-  test("a repeated acknowledgement is one acknowledgement", () => {
+  test("a duplicate acknowledgement counts once", () => {
     const world = new QuorumCluster({ ...three, w: 3 });
     world.link(1, 3, "lost");
     world.request(1, world.put(cart, "milk"));
@@ -358,7 +359,7 @@ describe("answers", () => {
     expect(world.results).toEqual([]);
   });
 
-  test("a refusal after an acknowledgement takes nothing back", () => {
+  test("a refusal does not cancel an earlier acknowledgement", () => {
     const world = new QuorumCluster({ ...three, w: 3 });
     world.link(1, 3, "held");
     world.request(1, world.put(cart, "milk"));
@@ -374,7 +375,7 @@ describe("answers", () => {
     expect(world.results).toMatchObject([{ kind: "stored", acks: 3 }]);
   });
 
-  test("a request leaves the table with its last one; a peer that owes one is missed once", () => {
+  test("a request is removed after its last reply, and a peer timeout is recorded once", () => {
     const world = new QuorumCluster(three);
     world.request(1, world.put(cart, "milk"));
     world.request(1, world.get(cart));
@@ -387,7 +388,7 @@ describe("answers", () => {
     expect(world.node(1).timeouts).toEqual([3]);
   });
 
-  test("every request gets exactly one, and nothing is left in the table", () => {
+  test("every request gets exactly one reply and none is leaked", () => {
     const random = seededRandom(seed);
     const world = new QuorumCluster({ ...three, nodes: 5 });
     let asked = 0;

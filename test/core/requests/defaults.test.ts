@@ -1,4 +1,4 @@
-/** What holds for a request that does not say: its bucket's word, then the node's. */
+/** Request defaults come from the bucket first, then from the node. */
 import { expect, test } from "vitest";
 import { requestDefaultsOf } from "../../../src/core/requests/pending-request.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
@@ -23,7 +23,7 @@ function withBucket(more: { readonly r?: number; readonly w?: number; readonly t
   return { r: 2, w: 2, ring: () => new Ring(state, 1) };
 }
 
-test("a bucket's quorums and time to live hold where they are given", () => {
+test("a bucket's quorums and TTL override the node's defaults", () => {
   const own = withBucket({ r: 1, w: 3, ttlMs: 5_000 });
   expect(requestDefaultsOf(own, "carts")).toEqual({ r: 1, w: 3, ttlMs: 5_000, resolver });
   expect(requestDefaultsOf(withBucket({ w: 1 }), "carts")).toEqual({
@@ -34,7 +34,7 @@ test("a bucket's quorums and time to live hold where they are given", () => {
   });
 });
 
-test("elsewhere the node's hold", () => {
+test("the node's defaults apply if the bucket sets none", () => {
   const own = withBucket({ r: 1, w: 3, ttlMs: 5_000 });
   for (const name of ["", "other"]) {
     expect(requestDefaultsOf(own, name)).toEqual({ r: 2, w: 2, ttlMs: 0, resolver });

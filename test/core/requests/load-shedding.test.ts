@@ -1,4 +1,4 @@
-/** When a node turns requests away because it could not answer them in time. */
+/** A node sheds requests that it could not answer before their deadline. */
 import { describe, expect, test } from "vitest";
 import { LoadShedder } from "../../../src/core/requests/load-shedding.ts";
 import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
@@ -6,7 +6,7 @@ import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
 const deadlineMs = 2_000;
 const cart = keyNamed("cart");
 
-/** One answer each `eachMs`, to whoever waits longest; requests come in each millisecond. */
+/** Simulates a FIFO queue with `arriving` requests per ms and one completion every `eachMs`. */
 function serve(
   pace: LoadShedder,
   load: {
@@ -34,8 +34,8 @@ function serve(
   return { waits, refused };
 }
 
-describe("the pace of a node", () => {
-  test("keeps the wait within half of what a request has, and the node busy", () => {
+describe("load shedding", () => {
+  test("limits queueing to about half of the deadline without reducing throughput", () => {
     const { waits, refused } = serve(new LoadShedder(), {
       arriving: 2,
       eachMs: 3,
@@ -47,14 +47,14 @@ describe("the pace of a node", () => {
     expect(refused).toBeGreaterThan(15_000);
   });
 
-  test("refuses nobody while it keeps up, or has time and waits for others", () => {
+  test("rejects nothing while the node keeps up or its event loop is idle", () => {
     const busy = { arriving: 1, eachMs: 1, forMs: 5_000, tickMs: 200 };
     expect(serve(new LoadShedder(), busy).refused).toBe(0);
     const idle = { arriving: 2, eachMs: 3, forMs: 5_000, tickMs: 10 };
     expect(serve(new LoadShedder(), idle).refused).toBe(0);
   });
 
-  test("always takes a few, and says nothing of a time in which nothing waited", () => {
+  test("always admits a short queue, and excludes idle time from the service rate", () => {
     const pace = new LoadShedder();
     serve(pace, { arriving: 2, eachMs: 4, forMs: 2_000, tickMs: 200 });
     expect(pace.shouldShed(2_000, 63, 10)).toBe(false);
@@ -66,7 +66,7 @@ describe("the pace of a node", () => {
   });
 });
 
-test("a node that is late itself, and answers slowly, takes no more than it can answer", () => {
+test("a slow coordinator sheds requests only if its ticks are late", () => {
   for (const isLate of [true, false]) {
     const world = new QuorumCluster({ nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
     world.link(1, 2, "lost");

@@ -1,8 +1,8 @@
-/** What a process sent that is no more may come late: it must not be done then. */
+/** Delayed forwarded writes from or to a previous incarnation must not be applied. */
 import { expect, test } from "vitest";
 import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
 
-test("a write that an earlier process of the sender passed on is not coordinated", () => {
+test("a write forwarded by the sender's previous incarnation is ignored", () => {
   const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
   const command = world.put(keyNamed("cart"), "milk");
   world.receiveForwarded(1, command, { started: world.started - 1 });
@@ -13,7 +13,7 @@ test("a write that an earlier process of the sender passed on is not coordinated
   expect(world.log).toContain("n1 > n5 forwarded: stored");
 });
 
-test("a second copy of a write that was refused does not do it after all", () => {
+test("a duplicate of a rejected forwarded write is also rejected", () => {
   const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
   const command = world.put(keyNamed("cart"), "milk");
   world.node(1).store.failure = "DISK_FULL";
@@ -27,14 +27,14 @@ test("a second copy of a write that was refused does not do it after all", () =>
   expect(world.node(1).store.versionsOf(keyNamed("cart")).siblings).toEqual([]);
 });
 
-test("a write that was passed on to an earlier process of the receiver is not coordinated", () => {
+test("a write forwarded to the receiver's previous incarnation is rejected", () => {
   const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
   world.receiveForwarded(1, world.put(keyNamed("cart"), "milk"), { receiver: world.started - 1 });
   world.drain();
   expect(world.log).toEqual(["n1 > n5 forwarded: failed"]);
 });
 
-test("a newcomer that has not heard of any owner yet coordinates a write itself", () => {
+test("a new node coordinates a write itself if it knows no owner's incarnation", () => {
   const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
   for (const owner of [1, 2, 3]) world.node(5).unknownIncarnations.add(owner);
   world.request(5, world.put(keyNamed("cart"), "milk"));
@@ -42,7 +42,7 @@ test("a newcomer that has not heard of any owner yet coordinates a write itself"
   expect(world.log.filter((line) => line.includes("forwarded: failed"))).toHaveLength(3);
 });
 
-test("a newcomer of whom no owner has heard yet coordinates a write itself", () => {
+test("a new node coordinates a write itself if no owner knows its incarnation", () => {
   const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
   for (const owner of [1, 2, 3]) world.node(owner).unknownIncarnations.add(5);
   world.request(5, world.put(keyNamed("cart"), "milk"));

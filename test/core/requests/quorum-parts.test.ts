@@ -1,4 +1,4 @@
-/** The small parts of the coordinator: placement, wheel, hedges, pages, traces, what is visible. */
+/** Coordinator components: placement, timer wheel, hedge budget, scan pages, expiry and traces. */
 import { describe, expect, test } from "vitest";
 import { HedgeBudget } from "../../../src/core/base/hedge-budget.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
@@ -54,7 +54,7 @@ function surroundings(wish: {
 }
 
 describe("placement", () => {
-  test("over random rings: every holder has its copy or a hint, nobody is asked twice", () => {
+  test("every replica gets a write or a hint, and no node is contacted twice", () => {
     const random = seededRandom(seed);
     for (let round = 0; round < 1_500; round++) {
       const nodes = 1 + random.below(8);
@@ -90,7 +90,7 @@ describe("placement", () => {
     }
   });
 
-  test("w=1 is in reach wherever one node lives, also in a move", () => {
+  test("w=1 is achievable with any one live node, also during a move", () => {
     for (const future of [undefined, [4, 5, 6], [1, 2, 4]]) {
       for (let self = 1; self <= 7; self++) {
         const dead = [1, 2, 3, 4, 5, 6, 7].filter((node) => node !== self);
@@ -106,7 +106,7 @@ describe("placement", () => {
     }
   });
 
-  test("a stand-in with nobody to stand in for counts for no quorum", () => {
+  test("a non-owner coordinator does not count towards the quorum while all owners are live", () => {
     const around = { self: 4, nodes: 4, owners: [1, 2, 3], dead: [] };
     const { copies } = placeWrite(surroundings(around));
     expect(copies[0]).toMatchObject({ node: 4, ownerSets: 0, hintFor: [1, 2, 3] });
@@ -117,7 +117,7 @@ describe("placement", () => {
     ]);
   });
 
-  test("readers: this node first, then owners by latency, then stand-ins clockwise", () => {
+  test("reads query the local node, then owners by latency, then fallback nodes clockwise", () => {
     const { ring } = surroundings({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const latencyOf = (node: NodeId): number => [0, 9, 5, 7, 1, 1, 1][node] ?? 1;
     const liveness = livenessOf(new Set([1, 4]), latencyOf);
@@ -127,7 +127,7 @@ describe("placement", () => {
     expect(strictly).toEqual({ nodes: [3, 2], owners: 2, remoteOwners: 0, reachable: 2 });
   });
 
-  test("readers: while all owners live, stand-ins are looked for only when one is asked", () => {
+  test("reads compute fallback nodes lazily while all owners are live", () => {
     const { ring } = surroundings({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const liveness = livenessOf(new Set([4]), () => 1);
     const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
@@ -135,7 +135,7 @@ describe("placement", () => {
     expect(liveFallbacksOf({ ring, partition: 0, liveness })).toEqual([5, 6]);
   });
 
-  test("readers: owners that are alike take turns, this node first and a slower one last", () => {
+  test("reads rotate among owners of similar latency, and query slower owners last", () => {
     const { ring } = surroundings({ self: 3, nodes: 5, owners: [1, 2, 3, 4], dead: [] });
     const firstsWith = (latencies: readonly number[]): readonly (readonly NodeId[])[] => {
       const liveness = livenessOf(new Set(), (node) => latencies[node] ?? 1);
@@ -157,7 +157,7 @@ describe("placement", () => {
   });
 });
 
-describe("the wheel", () => {
+describe("the timer wheel", () => {
   test("wakes each item once, not before its time, and at most a slot and a tick late", () => {
     const random = seededRandom(seed);
     const wheel = new TimerWheel<{ at: number; woken: number[] }>();
@@ -182,7 +182,7 @@ describe("the wheel", () => {
     expect(late).toEqual([]);
   });
 
-  test("wakes early what lies further ahead than it reaches, and all after a long pause", () => {
+  test("fires all timers after a long pause, including those beyond its range", () => {
     const wheel = new TimerWheel<string>();
     const woken: string[] = [];
     wheel.advance(1_000_000, () => {});
@@ -195,7 +195,7 @@ describe("the wheel", () => {
   });
 });
 
-test("hedges: one in twenty reads in the long run, and a few at once after a quiet time", () => {
+test("the hedge budget allows 1 hedge per 20 reads, with bursts of 16", () => {
   const hedges = new HedgeBudget(20);
   let taken = 0;
   for (let read = 0; read < 20_000; read++) {
@@ -210,7 +210,7 @@ test("hedges: one in twenty reads in the long run, and a few at once after a qui
   expect(atOnce).toBe(16);
 });
 
-describe("pages", () => {
+describe("scan pages", () => {
   const keys = Array.from({ length: 40 }, (_, i) => keyNamed(`key${i}`)).sort(compareKeys);
   const wish = { bucket: "", prefix: new Uint8Array(0), limit: 100, now: 1_000, resolver };
   const name = ({ key }: { key: Key }) => new TextDecoder().decode(key.bytes);
@@ -219,14 +219,14 @@ describe("pages", () => {
     isEnd,
   });
 
-  test("end where the shortest list ends, however long the others are", () => {
+  test("end at the last key of the shortest incomplete list", () => {
     const page = mergePages([listed(keys.slice(0, 10), false), listed(keys, true)], wish);
     expect(page.entries.map(({ key }) => key)).toEqual(keys.slice(0, 10));
     expect(page.next).toBe(keys[9]);
     expect(mergePages([listed(keys, true), listed(keys, true)], wish).next).toBeUndefined();
   });
 
-  test("stop at the limit and go on from there without a gap or a repeat", () => {
+  test("stop at the limit and resume without gaps or duplicates", () => {
     const seen: string[] = [];
     let after: Key | undefined;
     do {
@@ -242,7 +242,7 @@ describe("pages", () => {
     expect(seen).toEqual(keys.map((key) => name({ key })));
   });
 
-  test("hide the deleted, the expired, other buckets and other prefixes; merge the rest", () => {
+  test("merge versions and omit deleted, expired and non-matching keys", () => {
     const [one, two, three] = [keyNamed("a1"), keyNamed("a2"), keyNamed("b1")];
     const other = keyOf("bucket", one.bytes);
     const first = valued("v", 1);
@@ -275,7 +275,7 @@ describe("pages", () => {
   });
 });
 
-describe("what is visible", () => {
+describe("expiry", () => {
   test("an expired value is hidden, and its context still covers it", () => {
     const versions = merge(valued("old", 1, 500), valued("new", 2, 1_500));
     const more = { fastest: 1, degraded: false, trace: undefined, resolver };
@@ -288,7 +288,7 @@ describe("what is visible", () => {
     expect(toFoundResult(versions, { now: 2_000, ...more }).values).toEqual([]);
   });
 
-  test("where the last write wins, it does after it has expired, too", () => {
+  test("with lww, an expired newest value also hides older siblings", () => {
     const versions = merge(valued("old", 1, 0), valued("new", 2, 1_500));
     const shownAt = (now: number, by: "lww" | "union") =>
       withoutHidden(versions, { now, resolver: by }).siblings.length;
@@ -296,7 +296,7 @@ describe("what is visible", () => {
     expect([shownAt(1_500, "lww"), shownAt(1_500, "union")]).toEqual([0, 1]);
   });
 
-  test("without its expired siblings a version still replaces them", () => {
+  test("versions with expired siblings removed still supersede those siblings", () => {
     const versions = merge(valued("old", 1, 500), valued("new", 2, 1_500));
     const shown = withoutHidden(versions, { now: 600, resolver });
     expect(shown.siblings).toHaveLength(1);
@@ -305,7 +305,7 @@ describe("what is visible", () => {
   });
 });
 
-test("a trace takes in another node's lines, and no nonsense", () => {
+test("a trace merges another node's events and ignores malformed ones", () => {
   const trace = new Trace(100);
   trace.add(105.123, 1, "b");
   trace.append('[{"atMs":1,"node":2,"what":"a"},{"atMs":"x"},7]', 101);

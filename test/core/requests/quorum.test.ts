@@ -1,4 +1,4 @@
-/** The verdict on a quorum, enumerated for every n up to 7, alone and joint. */
+/** Exhaustive tests of simple quorums up to n = 7, and of joint quorums. */
 import { describe, expect, test } from "vitest";
 import {
   evaluateJointQuorum,
@@ -14,7 +14,7 @@ function* tallies(n: number): Generator<QuorumTally> {
   }
 }
 
-/** By definition: what every way in which the open questions may end has in common. */
+/** Evaluates a quorum by enumerating every outcome of the outstanding requests. */
 function byTrying({ need, asked, acked, failed }: QuorumTally): string {
   const open = asked - acked - failed;
   const ends = Array.from({ length: open + 1 }, (_, more) => acked + more >= need);
@@ -22,8 +22,8 @@ function byTrying({ need, asked, acked, failed }: QuorumTally): string {
   return ends.some(Boolean) ? "pending" : "impossible";
 }
 
-describe("judge", () => {
-  test("agrees with trying every end, for every n up to 7", () => {
+describe("evaluateQuorum", () => {
+  test("matches brute force for every n up to 7", () => {
     let cases = 0;
     for (let n = 1; n <= 7; n++) {
       for (const tally of tallies(n)) {
@@ -34,7 +34,7 @@ describe("judge", () => {
     expect(cases).toBe(1 * 3 + 2 * 6 + 3 * 10 + 4 * 15 + 5 * 21 + 6 * 28 + 7 * 36);
   });
 
-  test("one answer more never turns a verdict around", () => {
+  test("never changes a final result after another reply", () => {
     for (let n = 1; n <= 7; n++) {
       for (const tally of tallies(n)) {
         if (tally.acked + tally.failed === n || evaluateQuorum(tally) === "pending") continue;
@@ -44,7 +44,7 @@ describe("judge", () => {
     }
   });
 
-  test("more answers than questions is a bug", () => {
+  test("throws if replies outnumber requests", () => {
     expect(() => evaluateQuorum({ need: 1, asked: 1, acked: 1, failed: 1 })).toThrow(
       /must not outnumber/,
     );
@@ -52,7 +52,7 @@ describe("judge", () => {
 });
 
 describe("the joint quorum of a move", () => {
-  test("is met when both sets have met theirs, and impossible when one cannot", () => {
+  test("is met when both quorums are met, and impossible when either is impossible", () => {
     for (const present of tallies(3)) {
       for (const future of tallies(4)) {
         const verdicts = [evaluateQuorum(present), evaluateQuorum(future)];
@@ -65,8 +65,8 @@ describe("the joint quorum of a move", () => {
   });
 });
 
-describe("the seeds' settings", () => {
-  /** Every set of replicas that acknowledged a write meets every set that answers a read. */
+describe("quorum overlap", () => {
+  /** Returns true if every write quorum intersects every read quorum. */
   function overlap(n: number, r: number, w: number): boolean {
     const sets = Array.from({ length: 2 ** n }, (_, bits) => bits);
     const size = (bits: number) => [...bits.toString(2)].filter((bit) => bit === "1").length;
