@@ -15,7 +15,7 @@ import {
 } from "../../src/core/versions/versions.ts";
 
 const small = fc.nat({ max: 300 });
-const whole = fc.oneof(small, fc.maxSafeNat());
+const safeInteger = fc.oneof(small, fc.maxSafeNat());
 const word = fc.nat({ max: 0xffffffff });
 const time = fc.oneof(fc.constant(0), fc.nat({ max: 2 ** 48 - 1 }));
 const hash = fc.record({ high: word, low: word });
@@ -34,7 +34,10 @@ export const anyKey = fc
   .tuple(bucket, fc.uint8Array({ minLength: 1, maxLength: 60 }))
   .map(([name, bytes]) => keyOf(name, bytes));
 
-const dot: fc.Arbitrary<Dot> = fc.record({ actor, counter: whole.map((n) => n + Number(n === 0)) });
+const dot: fc.Arbitrary<Dot> = fc.record({
+  actor,
+  counter: safeInteger.map((n) => n + Number(n === 0)),
+});
 const operation: fc.Arbitrary<Operation> = fc.record({
   at: time,
   nonce: word,
@@ -102,7 +105,7 @@ const bucketRecord = fc.record({
   r: small,
   w: small,
   resolver: fc.constantFrom("siblings", "lww", "union", "counter"),
-  ttlMs: whole,
+  ttlMs: safeInteger,
 });
 
 const someNode = fc.integer({ min: 1, max: 1000 });
@@ -123,8 +126,8 @@ const staged = fc.oneof(
 export const anyRing: fc.Arbitrary<RingState> = fc.integer({ min: 1, max: 4 }).chain((bits) =>
   fc.record({
     clusterId: fc.tuple(word, word, word, word).map((words) => words.map(hexOf).join("")),
-    generation: whole,
-    epoch: whole,
+    generation: safeInteger,
+    epoch: safeInteger,
     n: fc.integer({ min: 1, max: 7 }),
     members: fc.array(member, { maxLength: 4 }),
     owners: fc.array(nodes, { minLength: 1 << bits, maxLength: 1 << bits }),
@@ -138,9 +141,9 @@ export const anyRing: fc.Arbitrary<RingState> = fc.integer({ min: 1, max: 4 }).c
 );
 
 const quorum = fc.option(small, { nil: undefined });
-const about = { strict: fc.boolean(), trace: fc.boolean(), deadlineMs: whole };
+const requestOptions = { strict: fc.boolean(), trace: fc.boolean(), deadlineMs: safeInteger };
 const command: fc.Arbitrary<Command> = fc.oneof(
-  fc.record({ kind: fc.constant("get" as const), key: anyKey, r: quorum, ...about }),
+  fc.record({ kind: fc.constant("get" as const), key: anyKey, r: quorum, ...requestOptions }),
   fc.record({
     kind: fc.constant("put" as const),
     key: anyKey,
@@ -149,7 +152,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     ttlMs: fc.option(fc.nat(), { nil: undefined }),
     operation,
     w: quorum,
-    ...about,
+    ...requestOptions,
   }),
   fc.record({
     kind: fc.constant("scan" as const),
@@ -158,13 +161,13 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     limit: small,
     bucket,
     prefix: fc.uint8Array({ maxLength: 8 }),
-    deadlineMs: whole,
+    deadlineMs: safeInteger,
   }),
   fc.record({
     kind: fc.constant("admin" as const),
     name: text,
     arguments: text,
-    deadlineMs: whole,
+    deadlineMs: safeInteger,
   }),
 );
 
@@ -199,24 +202,24 @@ const result: fc.Arbitrary<Result> = fc.oneof(
     code: text,
     message: text,
     applied: fc.constantFrom("no", "maybe", "yes"),
-    retryAfterMs: whole,
+    retryAfterMs: safeInteger,
   }),
 );
 
-const exchange = { exchange: whole, partition: small };
+const exchange = { exchange: safeInteger, partition: small };
 const hashes = fc.array(hash, { maxLength: 6 });
-const ballot = fc.record({ round: whole, node: small });
-const sequence = { sequence: whole };
+const ballot = fc.record({ round: safeInteger, node: small });
+const sequence = { sequence: safeInteger };
 const token = fc.option(fc.uint8Array({ maxLength: 50 }), { nil: undefined });
-const lives = fc.array(fc.record({ started: time, heartbeat: whole }), { maxLength: 4 });
+const lives = fc.array(fc.record({ started: time, heartbeat: safeInteger }), { maxLength: 4 });
 const heartbeats = fc.array(
   fc.record({
     node: small,
     started: time,
-    heartbeat: whole,
-    epoch: whole,
-    hints: whole,
-    filling: whole,
+    heartbeat: safeInteger,
+    epoch: safeInteger,
+    hints: safeInteger,
+    filling: safeInteger,
     suspects: nodes,
   }),
   { maxLength: 4 },
@@ -229,47 +232,47 @@ type Fields<K extends MessageKind> = {
 };
 
 const fields: { readonly [K in MessageKind]: Fields<K> } = {
-  read: { request: whole, key: anyKey, full: fc.boolean(), deadlineMs: whole },
+  read: { request: safeInteger, key: anyKey, full: fc.boolean(), deadlineMs: safeInteger },
   "read-reply": {
-    request: whole,
+    request: safeInteger,
     standing,
-    round: whole,
+    round: safeInteger,
     digest: hash,
     versions: fc.option(versions, { nil: undefined }),
     failure,
   },
   write: {
-    request: whole,
+    request: safeInteger,
     key: anyKey,
     versions,
-    round: whole,
+    round: safeInteger,
     hintFor: nodes,
     relay: nodes,
     repair: fc.boolean(),
-    deadlineMs: whole,
+    deadlineMs: safeInteger,
   },
   "write-reply": {
-    request: whole,
+    request: safeInteger,
     outcome: fc.constantFrom("stored", "stale-round", "not-owner", "refused"),
     failure,
   },
-  forward: { request: whole, started: whole, receiver: whole, command },
-  "forward-reply": { request: whole, result },
+  forward: { request: safeInteger, started: safeInteger, receiver: safeInteger, command },
+  "forward-reply": { request: safeInteger, result },
   list: {
-    request: whole,
+    request: safeInteger,
     partition: small,
     after: fc.option(anyKey, { nil: undefined }),
-    limit: whole,
+    limit: safeInteger,
   },
-  "list-reply": { request: whole, standing, entries, isEnd: fc.boolean(), failure },
+  "list-reply": { request: safeInteger, standing, entries, isEnd: fc.boolean(), failure },
   hints: {
-    request: whole,
+    request: safeInteger,
     entries,
     keepFor: fc.option(fc.integer({ min: 1, max: 400 }), { nil: undefined }),
   },
-  "hints-reply": { request: whole, stored: fc.boolean() },
+  "hints-reply": { request: safeInteger, stored: fc.boolean() },
   "no-hints": { since: time },
-  "tree-open": { ...exchange, round: whole, root: hash },
+  "tree-open": { ...exchange, round: safeInteger, root: hash },
   "tree-nodes": { ...exchange, level: small, parents: fc.array(small), hashes },
   "tree-leaves": {
     ...exchange,
@@ -277,13 +280,13 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
     digests: fc.array(fc.record({ token: hash, digest: hash }), { maxLength: 5 }),
   },
   "tree-pull": { ...exchange, tokens: hashes },
-  "tree-push": { ...exchange, entries, round: whole },
+  "tree-push": { ...exchange, entries, round: safeInteger },
   "tree-close": {
     ...exchange,
     outcome: fc.constantFrom("equal", "repaired", "busy", "refused"),
   },
   "transfer-ask": {
-    transfer: whole,
+    transfer: safeInteger,
     partition: small,
     root: hash,
     skip: fc.uint8Array({ maxLength: 128 }),
@@ -291,44 +294,54 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
     after: fc.option(anyKey, { nil: undefined }),
   },
   "transfer-chunk": {
-    transfer: whole,
+    transfer: safeInteger,
     partition: small,
     index: small,
-    round: whole,
+    round: safeInteger,
     entries,
     next: fc.option(anyKey, { nil: undefined }),
   },
   "transfer-close": {
-    transfer: whole,
+    transfer: safeInteger,
     partition: small,
     outcome: fc.constantFrom("equal", "differs", "busy", "refused"),
   },
-  "filled-ask": { epoch: whole, partitions: fc.array(small) },
-  filled: { epoch: whole, partitions: fc.array(small) },
-  "cut-ask": { partition: whole, attempt: whole, epoch: whole, expiredBefore: whole },
+  "filled-ask": { epoch: safeInteger, partitions: fc.array(small) },
+  filled: { epoch: safeInteger, partitions: fc.array(small) },
+  "cut-ask": {
+    partition: safeInteger,
+    attempt: safeInteger,
+    epoch: safeInteger,
+    expiredBefore: safeInteger,
+  },
   cut: {
-    partition: whole,
-    attempt: whole,
+    partition: safeInteger,
+    attempt: safeInteger,
     isReady: fc.boolean(),
-    round: whole,
-    promised: whole,
+    round: safeInteger,
+    promised: safeInteger,
     events,
   },
-  "loose-ask": { partition: whole, attempt: whole, epoch: whole },
-  loose: { partition: whole, attempt: whole, isFree: fc.boolean() },
-  seal: { partition: whole, attempt: whole, epoch: whole, round: whole },
-  sealed: { partition: whole, attempt: whole, isSealed: fc.boolean() },
-  floor: { partition: whole, floor: fc.record({ round: whole, expiredBefore: whole, events }) },
-  rounds: { rounds: fc.array(fc.record({ partition: whole, round: whole }), { maxLength: 5 }) },
-  prepare: { epoch: whole, ballot },
+  "loose-ask": { partition: safeInteger, attempt: safeInteger, epoch: safeInteger },
+  loose: { partition: safeInteger, attempt: safeInteger, isFree: fc.boolean() },
+  seal: { partition: safeInteger, attempt: safeInteger, epoch: safeInteger, round: safeInteger },
+  sealed: { partition: safeInteger, attempt: safeInteger, isSealed: fc.boolean() },
+  floor: {
+    partition: safeInteger,
+    floor: fc.record({ round: safeInteger, expiredBefore: safeInteger, events }),
+  },
+  rounds: {
+    rounds: fc.array(fc.record({ partition: safeInteger, round: safeInteger }), { maxLength: 5 }),
+  },
+  prepare: { epoch: safeInteger, ballot },
   promise: {
-    epoch: whole,
+    epoch: safeInteger,
     ballot,
     accepted: fc.option(fc.record({ ballot, state: anyRing }), { nil: undefined }),
   },
-  accept: { epoch: whole, ballot, state: anyRing },
-  accepted: { epoch: whole, ballot },
-  rejected: { epoch: whole, ballot },
+  accept: { epoch: safeInteger, ballot, state: anyRing },
+  accepted: { epoch: safeInteger, ballot },
+  rejected: { epoch: safeInteger, ballot },
   "ring-ask": {},
   ring: { state: anyRing },
   gossip: { heartbeats },
@@ -337,18 +350,18 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
   pong: sequence,
   "ping-for": { ...sequence, target: small },
   "pong-for": { ...sequence, target: small },
-  "lives-ask": { started: whole, lives },
-  lives: { started: whole, forgotten: lives },
-  survey: { request: whole, question: text },
-  "survey-reply": { request: whole, answer: text },
+  "lives-ask": { started: safeInteger, lives },
+  lives: { started: safeInteger, forgotten: lives },
+  survey: { request: safeInteger, question: text },
+  "survey-reply": { request: safeInteger, answer: text },
   "context-keys": {
     keys: fc.array(
-      fc.record({ number: whole, bytes: fc.uint8Array({ minLength: 16, maxLength: 16 }) }),
+      fc.record({ number: safeInteger, bytes: fc.uint8Array({ minLength: 16, maxLength: 16 }) }),
       { maxLength: 8 },
     ),
   },
-  request: { request: whole, command, token },
-  result: { request: whole, result, token },
+  request: { request: safeInteger, command, token },
+  result: { request: safeInteger, result, token },
   "watch-ring": {},
   "ring-news": { state: anyRing, down: nodes },
   "go-away": {},

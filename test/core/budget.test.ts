@@ -47,6 +47,6 @@ test("a long or changing tick interval does not reduce the budget", () => {
 });
 
 test("the budget recovers within 3 seconds of a stall", () => {
-  const calm = Array.from({ length: 300 }, (_, i) => [410 + 10 * i, 10] as const);
-  expect(shareAfter([[0, 10], [400, 10], ...calm])).toBe(1);
+  const onTimeTicks = Array.from({ length: 300 }, (_, i) => [410 + 10 * i, 10] as const);
+  expect(shareAfter([[0, 10], [400, 10], ...onTimeTicks])).toBe(1);
 });

@@ -43,7 +43,7 @@ interface Put {
   readonly context: CausalContext;
 }
 
-export class CausalWorld {
+export class CausalModel {
   readonly replicas: Copy[];
   readonly messages: Copy[] = [];
   readonly events = new Map<Id, Event>();
@@ -59,7 +59,7 @@ export class CausalWorld {
 
   /** Reads several replicas and merges their replies, as a coordinator does. */
   read(client: number, replicas: readonly number[]): Versions {
-    const found = replicas.map((replica) => this.replicas[replica]!).reduce(joined);
+    const found = replicas.map((replica) => this.replicas[replica]!).reduce(mergeCopies);
     const seen = this.#closure(found.known);
     Object.assign(this.#clients[client]!, {
       context: contextOf(found.versions),
@@ -70,7 +70,7 @@ export class CausalWorld {
     return found.versions;
   }
 
-  forget(client: number): void {
+  resetClient(client: number): void {
     Object.assign(this.#clients[client]!, newClient());
   }
 
@@ -80,36 +80,36 @@ export class CausalWorld {
     replica: number,
     options: { readonly hasValue: boolean; readonly isAnswered: boolean; readonly skip?: number },
   ): void {
-    const asking = this.#clients[client]!;
+    const writer = this.#clients[client]!;
     this.#counters[replica]! += options.skip ?? 0;
-    const { least, most, context } = asking;
+    const { least, most, context } = writer;
     const put = { id: ++this.#lastId, hasValue: options.hasValue, context };
     this.events.set(put.id, { hasValue: options.hasValue, least, most });
-    this.#coordinate(asking, replica, { put, retried: false, isAnswered: options.isAnswered });
+    this.#coordinate(writer, replica, { put, retried: false, isAnswered: options.isAnswered });
   }
 
   /** Resends the client's unacknowledged write. Returns false if there is none. */
   retry(client: number, replica: number, isAnswered: boolean): boolean {
-    const asking = this.#clients[client]!;
-    const put = asking.pending;
+    const writer = this.#clients[client]!;
+    const put = writer.pending;
     if (put === undefined) return false;
-    this.#coordinate(asking, replica, { put, retried: true, isAnswered });
+    this.#coordinate(writer, replica, { put, retried: true, isAnswered });
     return true;
   }
 
   deliver(message: number, replica: number): void {
     const copy = this.messages[message % Math.max(1, this.messages.length)];
-    if (copy !== undefined) this.replicas[replica] = joined(this.replicas[replica]!, copy);
+    if (copy !== undefined) this.replicas[replica] = mergeCopies(this.replicas[replica]!, copy);
   }
 
   sync(one: number, other: number): void {
-    const both = joined(this.replicas[one]!, this.replicas[other]!);
+    const both = mergeCopies(this.replicas[one]!, this.replicas[other]!);
     this.replicas[one] = both;
     this.replicas[other] = both;
   }
 
   syncAll(): Copy {
-    const all = [...this.replicas, ...this.messages].reduce(joined);
+    const all = [...this.replicas, ...this.messages].reduce(mergeCopies);
     this.replicas.fill(all);
     return all;
   }
@@ -132,12 +132,12 @@ export class CausalWorld {
   #coordinate(
     client: Client,
     replica: number,
-    how: { readonly put: Put; readonly retried: boolean; readonly isAnswered: boolean },
+    attempt: { readonly put: Put; readonly retried: boolean; readonly isAnswered: boolean },
   ): void {
-    const { id, hasValue, context } = how.put;
+    const { id, hasValue, context } = attempt.put;
     const before = this.replicas[replica]!;
     const dot = { actor: actorOf(replica), counter: ++this.#counters[replica]! };
-    const operation: Operation = { at: id, nonce: 7, retried: how.retried };
+    const operation: Operation = { at: id, nonce: 7, retried: attempt.retried };
     const value = hasValue ? Uint8Array.of(id) : undefined;
     const change = { operation, time: id, expiresAt: 0, value };
     const written = applyWrite(before.versions, context, dot, change);
@@ -145,8 +145,8 @@ export class CausalWorld {
     const after = { versions: written.versions, known };
     this.replicas[replica] = after;
     this.messages.push(after);
-    client.pending = how.put;
-    if (!how.isAnswered) return;
+    client.pending = attempt.put;
+    if (!attempt.isAnswered) return;
     client.pending = undefined;
     client.context = written.context;
     const { least, most } = this.events.get(id)!;
@@ -181,7 +181,7 @@ export function siblingsOf({ siblings }: Versions): readonly Id[] {
 
 const noCopy: Copy = { versions: noVersions, known: new Set() };
 
-function joined(a: Copy, b: Copy): Copy {
+function mergeCopies(a: Copy, b: Copy): Copy {
   return { versions: merge(a.versions, b.versions), known: new Set([...a.known, ...b.known]) };
 }
 

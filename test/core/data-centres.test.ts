@@ -14,7 +14,7 @@ import type { Member, Move, RingState } from "../../src/core/ring/ring-state.ts"
 import { pick, randomFrom, seed } from "../support/random.ts";
 import { leave, remove, setWeight } from "../support/ring-changes.ts";
 
-const fresh = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
+const emptyOwners = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
 
 function memberOf(id: number, dc: string, more: Partial<Member> = {}): Member {
   return { id, address: `n${id}:7400`, dc, rack: "r1", weight: 1, state: "member", ...more };
@@ -48,7 +48,7 @@ function stateOf(
   };
 }
 
-function inside(owners: Owners, members: readonly Member[], dc: string): Owners {
+function ownersInDc(owners: Owners, members: readonly Member[], dc: string): Owners {
   const ids = new Set(members.filter((member) => member.dc === dc).map(({ id }) => id));
   return owners.map((row) => row.filter((node) => ids.has(node)));
 }
@@ -62,10 +62,10 @@ function spreadOf(owners: Owners, members: readonly Member[]): number {
 describe("a plan", () => {
   test("gives each data centre n copies of each partition, evenly over its members", () => {
     const members = membersIn({ east: 5, west: 4, south: 3 });
-    const owners = planOwners(members, 3, fresh(64));
+    const owners = planOwners(members, 3, emptyOwners(64));
     expect(checkRing(stateOf(members, owners))).toEqual([]);
     for (const dc of ["east", "west", "south"]) {
-      const rows = inside(owners, members, dc);
+      const rows = ownersInDc(owners, members, dc);
       expect(new Set(rows.map((row) => row.length))).toEqual(new Set([3]));
       expect(
         spreadOf(
@@ -86,16 +86,16 @@ describe("a plan", () => {
 
   test("gives a data centre with fewer than n members one copy on each", () => {
     const members = membersIn({ east: 4, west: 2, south: 1 });
-    const owners = planOwners(members, 3, fresh(32));
+    const owners = planOwners(members, 3, emptyOwners(32));
     expect(checkRing(stateOf(members, owners))).toEqual([]);
     for (const row of owners) expect(row.length).toBe(3 + 2 + 1);
-    for (const row of inside(owners, members, "west")) expect([...row].sort()).toEqual([5, 6]);
+    for (const row of ownersInDc(owners, members, "west")) expect([...row].sort()).toEqual([5, 6]);
   });
 
   test("orders owners by data centre regardless of member order", () => {
     const members = membersIn({ west: 3, east: 3 });
-    const owners = planOwners(members, 3, fresh(16));
-    expect(planOwners([...members].reverse(), 3, fresh(16))).toEqual(owners);
+    const owners = planOwners(members, 3, emptyOwners(16));
+    expect(planOwners([...members].reverse(), 3, emptyOwners(16))).toEqual(owners);
     for (const row of owners) expect(row.slice(0, 3).every((id) => id > 3)).toBe(true);
   });
 
@@ -103,12 +103,12 @@ describe("a plan", () => {
     const random = randomFrom(seed);
     const names = ["east", "west", "south"];
     let members = membersIn({ east: 4, west: 4, south: 4 });
-    let owners = planOwners(members, 3, fresh(32));
+    let owners = planOwners(members, 3, emptyOwners(32));
     for (let step = 0, last = 12; step < 60; step++) {
       const dc = names[pick(random, 3)] ?? "east";
-      const there = members.filter((member) => member.dc === dc);
-      const grows = there.length < 3 || (there.length < 8 && pick(random, 2) === 0);
-      const gone = there[pick(random, there.length)];
+      const dcMembers = members.filter((member) => member.dc === dc);
+      const grows = dcMembers.length < 3 || (dcMembers.length < 8 && pick(random, 2) === 0);
+      const gone = dcMembers[pick(random, dcMembers.length)];
       last += Number(grows);
       members = grows
         ? [...members, memberOf(last, dc)]
@@ -117,8 +117,8 @@ describe("a plan", () => {
       const message = `seed ${seed}, step ${step}`;
       expect(checkRing(stateOf(members, next)), message).toEqual([]);
       for (const other of names) {
-        const before = inside(owners, members, other);
-        const after = inside(next, members, other);
+        const before = ownersInDc(owners, members, other);
+        const after = ownersInDc(next, members, other);
         if (other !== dc) expect(after, message).toEqual(before);
       }
       owners = next;
@@ -127,11 +127,11 @@ describe("a plan", () => {
 
   test("assigns replicas to a new data centre, and drops one when its last member leaves", () => {
     const members = membersIn({ east: 3 });
-    const before = planOwners(members, 3, fresh(16));
+    const before = planOwners(members, 3, emptyOwners(16));
     const more = [...members, memberOf(4, "west"), memberOf(5, "west")];
     const grown = planOwners(more, 3, before);
-    expect(inside(grown, more, "east")).toEqual(before);
-    for (const row of inside(grown, more, "west")) expect([...row].sort()).toEqual([4, 5]);
+    expect(ownersInDc(grown, more, "east")).toEqual(before);
+    for (const row of ownersInDc(grown, more, "west")) expect([...row].sort()).toEqual([4, 5]);
     const leaving = more.map((one) =>
       one.dc === "east" ? { ...one, state: "leaving" as const } : one,
     );
@@ -143,7 +143,7 @@ describe("a plan", () => {
     const members = ["east", "west"].flatMap((dc, d) =>
       Array.from({ length: 6 }, (_, i) => memberOf(d * 6 + i + 1, dc, { rack: racks[i % 3]! })),
     );
-    const owners = planOwners(members, 3, fresh(64));
+    const owners = planOwners(members, 3, emptyOwners(64));
     expect(findRackConflicts(members, owners)).toEqual([]);
     const swapped = owners.map((row, p) => (p === 7 ? [1, 4, 2, ...row.slice(3)] : row));
     expect(findRackConflicts(members, swapped)).toEqual([7]);
@@ -152,7 +152,7 @@ describe("a plan", () => {
 
 describe("a ring state", () => {
   const members = membersIn({ east: 4, west: 4 });
-  const owners = planOwners(members, 3, fresh(4));
+  const owners = planOwners(members, 3, emptyOwners(4));
 
   test("may hold n copies in each data centre", () => {
     expect(checkRing(stateOf(members, owners))).toEqual([]);
@@ -220,28 +220,28 @@ describe("a node", () => {
 describe("a random history of changes in several data centres", () => {
   const names = ["east", "west", "south"];
 
-  function changed(state: RingState, random: () => number, step: number): RingState {
+  function applyRandomChange(state: RingState, random: () => number, step: number): RingState {
     const owning = state.members.filter((one) => one.state === "member");
     const one = owning[pick(random, owning.length)] ?? memberOf(1, "east");
-    const die = pick(random, 12);
+    const roll = pick(random, 12);
     const many = owning.length > 9;
-    if (die < 3 && !many) {
+    if (roll < 3 && !many) {
       const { address, rack, weight } = memberOf(1_000 + step, "east");
       const dc = names[pick(random, 3)] ?? "east";
       const next = admitNode(state, { address, rack, weight, dc });
       return "kind" in next ? state : next;
     }
-    if (die < 8) {
+    if (roll < 8) {
       const some = state.moves.filter(() => pick(random, 2) === 0);
       return finishMoves(state, some);
     }
     const ids = state.members.map(({ id }) => id);
     const next =
-      die === 8
+      roll === 8
         ? leave(state, one.id)
-        : die === 9
+        : roll === 9
           ? remove(state, one.id)
-          : die === 10
+          : roll === 10
             ? setWeight(state, one.id, 1 + pick(random, 3))
             : finishLeaves(state, ids);
     return "kind" in next ? state : next;
@@ -253,7 +253,7 @@ describe("a random history of changes in several data centres", () => {
       const member = memberOf(1, "east");
       let state = createInitialRing({ clusterId: "5eed".repeat(8), member, n: 3, partitions: 16 });
       for (let step = 0; step < 80; step++) {
-        const next = changed(state, random, round * 1_000 + step);
+        const next = applyRandomChange(state, random, round * 1_000 + step);
         const why = `seed ${seed}, round ${round}, step ${step}`;
         expect(checkRing(next), why).toEqual([]);
         if (next !== state) expect(checkSuccessor(state, next), why).toEqual([]);
@@ -261,9 +261,9 @@ describe("a random history of changes in several data centres", () => {
       }
       while (state.moves.length > 0) state = finishMoves(state, state.moves);
       for (const dc of names) {
-        const here = state.members.filter((one) => one.dc === dc && one.state === "member");
-        for (const owners of inside(state.owners, here, dc)) {
-          expect(owners.length, `seed ${seed}, round ${round}`).toBe(Math.min(3, here.length));
+        const dcMembers = state.members.filter((one) => one.dc === dc && one.state === "member");
+        for (const owners of ownersInDc(state.owners, dcMembers, dc)) {
+          expect(owners.length, `seed ${seed}, round ${round}`).toBe(Math.min(3, dcMembers.length));
         }
       }
     }
@@ -271,11 +271,11 @@ describe("a random history of changes in several data centres", () => {
 
   test("forcing the ring without a lost data centre moves no other replicas", () => {
     const members = membersIn({ east: 3, west: 3 });
-    const before = stateOf(members, planOwners(members, 3, fresh(16)));
+    const before = stateOf(members, planOwners(members, 3, emptyOwners(16)));
     const after = forceGeneration(before, [4, 5, 6]);
     if ("kind" in after) throw new Error(after.message);
     expect(checkRing(after)).toEqual([]);
     expect(after.moves).toEqual([]);
-    expect(after.owners).toEqual(inside(before.owners, members, "east"));
+    expect(after.owners).toEqual(ownersInDc(before.owners, members, "east"));
   });
 });

@@ -13,7 +13,7 @@ const dot = { actor: "a".repeat(16), counter: 1 };
 const operation = { at: 1, nonce: 1, retried: false };
 const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(2) };
 const { versions } = applyWrite(noVersions, emptyContext, dot, change);
-const copy: Message = {
+const replicaWrite: Message = {
   kind: "write",
   request: 5,
   key: keyOf("", Uint8Array.of(1)),
@@ -26,7 +26,7 @@ const copy: Message = {
 };
 
 /** Starts node 1 of three that own every partition. `third` overrides fields of member 3. */
-function nodeBeside(third: Partial<Member>): Node {
+function startNode(third: Partial<Member>): Node {
   const members = [memberOf(1), memberOf(2), { ...memberOf(3), ...third }];
   const row = third.state === "left" ? [1, 2] : [1, 2, 3];
   const ring = {
@@ -46,19 +46,19 @@ function nodeBeside(third: Partial<Member>): Node {
 }
 
 /** Returns the lists of rebuilding nodes published to clients, oldest first. */
-function askedLast(effects: readonly Effect[]): readonly (readonly number[])[] {
+function rebuildingUpdates(effects: readonly Effect[]): readonly (readonly number[])[] {
   return effects.flatMap((effect) => (effect.kind === "down" ? [effect.filling] : []));
 }
 
-function worksIn(effects: readonly Effect[]): readonly StoreWork["kind"][] {
+function storeWorkKinds(effects: readonly Effect[]): readonly StoreWork["kind"][] {
   return effects.flatMap((effect) => (effect.kind === "store" ? [effect.work.kind] : []));
 }
 
 test("a message from a node that left is ignored and answered with the ring", () => {
-  const event = { kind: "message", now: 2, from: 3, message: copy } as const;
-  expect(worksIn(nodeBeside({}).step(event))).toEqual(["merge"]);
-  const effects = nodeBeside({ state: "left" }).step(event);
-  expect(worksIn(effects)).toEqual([]);
+  const event = { kind: "message", now: 2, from: 3, message: replicaWrite } as const;
+  expect(storeWorkKinds(startNode({}).step(event))).toEqual(["merge"]);
+  const effects = startNode({ state: "left" }).step(event);
+  expect(storeWorkKinds(effects)).toEqual([]);
   expect(effects).toContainEqual(
     expect.objectContaining({
       kind: "send",
@@ -69,34 +69,34 @@ test("a message from a node that left is ignored and answered with the ring", ()
 });
 
 test("a message from an unknown node is ignored", () => {
-  const event = { kind: "message", now: 2, from: 9, message: copy } as const;
-  expect(worksIn(nodeBeside({}).step(event))).toEqual([]);
+  const event = { kind: "message", now: 2, from: 9, message: replicaWrite } as const;
+  expect(storeWorkKinds(startNode({}).step(event))).toEqual([]);
 });
 
 test("corruption renews the partition's actor, because writes may have been lost", () => {
-  const effects = nodeBeside({}).step({ kind: "damage", now: 2, partition: 1 });
+  const effects = startNode({}).step({ kind: "damage", now: 2, partition: 1 });
   expect(effects).toContainEqual(
     expect.objectContaining({ kind: "store", work: { kind: "renew-actor", partition: 1 } }),
   );
 });
 
 test("clients are notified when a peer starts and finishes rebuilding", () => {
-  const node = nodeBeside({});
-  const tell = (heartbeat: number, filling: number) => {
-    const usual = { started: 1, epoch: 5, hints: 0, suspects: [] };
+  const node = startNode({});
+  const sendHeartbeat = (heartbeat: number, filling: number) => {
+    const defaults = { started: 1, epoch: 5, hints: 0, suspects: [] };
     const message: Message = {
       kind: "gossip",
-      heartbeats: [{ node: 2, heartbeat, filling, ...usual }],
+      heartbeats: [{ node: 2, heartbeat, filling, ...defaults }],
     };
-    return askedLast(node.step({ kind: "message", now: 2, from: 3, message }));
+    return rebuildingUpdates(node.step({ kind: "message", now: 2, from: 3, message }));
   };
-  expect(tell(1, 7)).toEqual([[2]]);
-  expect(tell(2, 1)).toEqual([]);
-  expect(tell(3, 0)).toEqual([[]]);
+  expect(sendHeartbeat(1, 7)).toEqual([[2]]);
+  expect(sendHeartbeat(2, 1)).toEqual([]);
+  expect(sendHeartbeat(3, 0)).toEqual([[]]);
 });
 
 test("an unreachable rebuilding node is reported only as down", () => {
-  const node = nodeBeside({});
+  const node = startNode({});
   const heartbeats = [
     { node: 2, started: 1, heartbeat: 1, epoch: 5, hints: 0, filling: 7, suspects: [] },
   ];
@@ -106,25 +106,25 @@ test("an unreachable rebuilding node is reported only as down", () => {
     ...node.step({ kind: "link", now: 3, peer: 2, up: false }),
     ...node.step({ kind: "tick", now: 4, everyMs: 10 }),
   ];
-  const told = effects.flatMap((effect) => (effect.kind === "down" ? [effect] : [])).at(-1);
-  expect(told?.nodes).toContain(2);
-  expect(told?.filling).not.toContain(2);
+  const update = effects.flatMap((effect) => (effect.kind === "down" ? [effect] : [])).at(-1);
+  expect(update?.nodes).toContain(2);
+  expect(update?.filling).not.toContain(2);
 });
 
 test("a node that rebuilds at most half of its partitions is not reported to clients", () => {
-  const usual = { started: 1, epoch: 5, hints: 0, suspects: [] };
-  const heartbeats = [{ node: 2, heartbeat: 1, filling: 1, ...usual }];
+  const defaults = { started: 1, epoch: 5, hints: 0, suspects: [] };
+  const heartbeats = [{ node: 2, heartbeat: 1, filling: 1, ...defaults }];
   const event = {
     kind: "message",
     now: 2,
     from: 3,
     message: { kind: "gossip", heartbeats },
   } as const;
-  expect(askedLast(nodeBeside({}).step(event))).toEqual([]);
+  expect(rebuildingUpdates(startNode({}).step(event))).toEqual([]);
 });
 
 test("a node reports its own rebuild to clients", () => {
-  const node = nodeBeside({});
+  const node = startNode({});
   // The node has not loaded its replica state yet.
-  expect(askedLast(node.step({ kind: "tick", now: 2, everyMs: 10 })).at(-1)).toEqual([1]);
+  expect(rebuildingUpdates(node.step({ kind: "tick", now: 2, everyMs: 10 })).at(-1)).toEqual([1]);
 });

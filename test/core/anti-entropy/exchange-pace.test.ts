@@ -22,23 +22,23 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
     town.start();
     town.run(120_000, () => haveConverged(town));
     expect(haveConverged(town)).toBe(true);
-    const most = { entries: 0, digests: 0 };
+    const largest = { entries: 0, digests: 0 };
     for (const { message } of town.sent) {
       if (message.kind === "tree-push") {
-        most.entries = Math.max(most.entries, message.entries.length);
+        largest.entries = Math.max(largest.entries, message.entries.length);
       } else if (message.kind === "tree-leaves") {
-        most.digests = Math.max(most.digests, message.digests.length);
+        largest.digests = Math.max(largest.digests, message.digests.length);
       }
     }
-    expect(most.entries).toBeGreaterThan(64);
-    expect(most.entries).toBeLessThanOrEqual(128);
-    expect(most.digests).toBeGreaterThan(512);
+    expect(largest.entries).toBeGreaterThan(64);
+    expect(largest.entries).toBeLessThanOrEqual(128);
+    expect(largest.digests).toBeGreaterThan(512);
     // The digest limit is approximate: leaf sizes are estimated from earlier leaves.
-    expect(most.digests).toBeLessThan(1_300);
+    expect(largest.digests).toBeLessThan(1_300);
   });
 
   test("are throttled during a rebuild, but not during a manual repair", () => {
-    const tradeMs = (begin: (town: ReplicaCluster) => void): number => {
+    const measureSyncMs = (begin: (town: ReplicaCluster) => void): number => {
       const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
       for (let i = 0; i < 1_500; i++) town.put(1, numberedKey(i), "older", [1, 2]);
       town.start();
@@ -54,10 +54,12 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
       expect(haveConverged(town)).toBe(true);
       return town.now - (from ?? town.now);
     };
-    const filling = tradeMs((town) => {
+    const rebuildMs = measureSyncMs((town) => {
       for (const partition of [0, 1]) town.services(1).replicaState.markLost(town.now, partition);
     });
-    const commanded = tradeMs((town) => town.services(1).exchanges.exchangeNow(() => undefined));
-    expect(filling).toBeGreaterThan(2 * commanded);
+    const manualMs = measureSyncMs((town) =>
+      town.services(1).exchanges.exchangeNow(() => undefined),
+    );
+    expect(rebuildMs).toBeGreaterThan(2 * manualMs);
   });
 });

@@ -11,7 +11,7 @@ import { memberOf } from "../../support/replica-cluster.ts";
 const root = { high: 1, low: 2 };
 
 /** Creates a responder in GC round 5 and records its messages and round mismatches. */
-function responder(hash = root) {
+function createResponder(hash = root) {
   const sent: Message[] = [];
   const rounds: object[] = [];
   const members = [memberOf(1), memberOf(2)];
@@ -47,7 +47,7 @@ function responder(hash = root) {
 test.each([4, 6])(
   "a peer in round %i gets a busy reply and the round mismatch is reported",
   (round) => {
-    const { open, sent, rounds } = responder();
+    const { open, sent, rounds } = createResponder();
     open(round);
     expect(sent).toEqual([{ kind: "tree-close", exchange: 1, partition: 0, outcome: "busy" }]);
     expect(rounds).toEqual([{ peer: 2, partition: 0, round }]);
@@ -55,14 +55,14 @@ test.each([4, 6])(
 );
 
 test("an equal root in the same round closes the exchange as equal", () => {
-  const { open, sent, rounds } = responder();
+  const { open, sent, rounds } = createResponder();
   open(5);
   expect(sent).toEqual([{ kind: "tree-close", exchange: 1, partition: 0, outcome: "equal" }]);
   expect(rounds).toEqual([]);
 });
 
 test("a different root in the same round is answered with the child hashes", () => {
-  const { open, sent } = responder({ high: 7, low: 7 });
+  const { open, sent } = createResponder({ high: 7, low: 7 });
   open(5);
   expect(sent.map(({ kind }) => kind)).toEqual(["tree-nodes"]);
 });

@@ -7,7 +7,7 @@ import { keysIn, numberedKey, ReplicaCluster } from "../../support/replica-clust
 
 const seed = Number(process.env["SEED"] ?? 1);
 
-function known(town: ReplicaCluster): Map<string, { key: Key; versions: Versions }> {
+function mergeAllReplicas(town: ReplicaCluster): Map<string, { key: Key; versions: Versions }> {
   const all = new Map<string, { key: Key; versions: Versions }>();
   for (const id of town.ids) {
     for (const { key, versions } of town.store(id).data.values()) {
@@ -32,8 +32,8 @@ function diverge(town: ReplicaCluster, { keys, writes }: { keys: number; writes:
     const key = numberedKey(random.below(keys));
     const owners = state.owners[Math.floor(key.high / (2 ** 32 / state.owners.length))]!;
     const at = owners[random.below(owners.length)]!;
-    const told = owners.filter((id) => id === at || random.below(3) === 0);
-    town.put(at, key, random.below(8) === 0 ? undefined : `value ${i}`, told);
+    const recipients = owners.filter((id) => id === at || random.below(3) === 0);
+    town.put(at, key, random.below(8) === 0 ? undefined : `value ${i}`, recipients);
   }
 }
 
@@ -51,17 +51,17 @@ function countOf(town: ReplicaCluster, kind: TreeMessage["kind"]): number {
 }
 
 describe("replicas that differ", () => {
-  const worlds = [
+  const scenarios = [
     { nodes: 2, loss: 0, repeat: 0 },
     { nodes: 3, loss: 0, repeat: 0 },
     { nodes: 3, loss: 10, repeat: 20 },
     { nodes: 5, loss: 10, repeat: 20 },
   ];
-  test.each(worlds)("converge with $nodes nodes and $loss % message loss", (world) => {
+  test.each(scenarios)("converge with $nodes nodes and $loss % message loss", (scenario) => {
     for (let round = 0; round < 5; round++) {
-      const town = new ReplicaCluster({ ...world, seed: seed + round, delayMsMax: 40 });
+      const town = new ReplicaCluster({ ...scenario, seed: seed + round, delayMsMax: 40 });
       diverge(town, { keys: 60, writes: 200 });
-      const all = known(town);
+      const all = mergeAllReplicas(town);
       town.start();
       town.run(120_000, () => haveConverged(town));
       expect(haveConverged(town), `seed ${seed + round}`).toBe(true);
@@ -310,17 +310,17 @@ describe("manual repair", () => {
 });
 
 describe("invalid messages", () => {
-  const about = { exchange: 7, partition: 0 };
+  const header = { exchange: 7, partition: 0 };
   const bad: readonly TreeMessage[] = [
     { kind: "tree-open", exchange: 7, partition: 99, round: 0, root: { high: 0, low: 0 } },
-    { kind: "tree-nodes", ...about, level: 1, parents: [32], hashes: [] },
-    { kind: "tree-nodes", ...about, level: 1, parents: Array(33).fill(1), hashes: [] },
-    { kind: "tree-leaves", ...about, leaves: [1024], digests: [] },
-    { kind: "tree-leaves", ...about, leaves: Array(1025).fill(1), digests: [] },
-    { kind: "tree-pull", ...about, tokens: Array(5_000).fill({ high: 1, low: 1 }) },
+    { kind: "tree-nodes", ...header, level: 1, parents: [32], hashes: [] },
+    { kind: "tree-nodes", ...header, level: 1, parents: Array(33).fill(1), hashes: [] },
+    { kind: "tree-leaves", ...header, leaves: [1024], digests: [] },
+    { kind: "tree-leaves", ...header, leaves: Array(1025).fill(1), digests: [] },
+    { kind: "tree-pull", ...header, tokens: Array(5_000).fill({ high: 1, low: 1 }) },
     {
       kind: "tree-push",
-      ...about,
+      ...header,
       entries: [{ key: keysIn(1, 4, 1)[0]!, versions: noVersions }],
       round: 0,
     },
@@ -350,9 +350,9 @@ describe("invalid messages", () => {
     town.run(1_000, () => opens().length === 2);
     for (const { to, message } of opens()) {
       const { exchange } = message as TreeMessage;
-      const liar = to === 2 ? 3 : 2;
-      const lie = { kind: "tree-close", exchange, partition: 0, outcome: "equal" } as const;
-      town.services(1).exchanges.receive(town.now, liar, lie);
+      const wrongPeer = to === 2 ? 3 : 2;
+      const strayReply = { kind: "tree-close", exchange, partition: 0, outcome: "equal" } as const;
+      town.services(1).exchanges.receive(town.now, wrongPeer, strayReply);
     }
     town.run(5_000, () => done.length > 0);
     expect(done).toEqual([{ partitions: 2, sent: 2, received: 0, failed: 0 }]);
@@ -367,10 +367,10 @@ describe("invalid messages", () => {
     for (const outcome of ["equal", "repaired", "busy", "refused"] as const) {
       town
         .services(1)
-        .exchanges.receive(town.now, 2, { ...about, kind: "tree-close", exchange: 8, outcome });
+        .exchanges.receive(town.now, 2, { ...header, kind: "tree-close", exchange: 8, outcome });
     }
     town.services(1).exchanges.receive(town.now, 2, {
-      ...about,
+      ...header,
       kind: "tree-push",
       exchange: 8,
       entries,

@@ -15,7 +15,7 @@ function tokenIn(partition: number, partitions: number): fc.Arbitrary<Hash> {
   return fc.record({ high: few.map((at) => Math.floor(partition * width + at)), low: word });
 }
 
-function nameOf({ high, low }: Hash): string {
+function formatHash({ high, low }: Hash): string {
   return `${high}/${low}`;
 }
 
@@ -46,10 +46,10 @@ describe("a Merkle tree", () => {
         const tree = new MerkleTree(place);
         const keys = new Map<string, { token: Hash; digest: Hash }>();
         for (const { token, to } of steps) {
-          const before = keys.get(nameOf(token))?.digest;
+          const before = keys.get(formatHash(token))?.digest;
           tree.replace(token, before, to ?? undefined);
-          if (to === null) keys.delete(nameOf(token));
-          else keys.set(nameOf(token), { token, digest: to });
+          if (to === null) keys.delete(formatHash(token));
+          else keys.set(formatHash(token), { token, digest: to });
         }
         const fresh = new MerkleTree(place);
         for (const { token, digest } of keys.values()) fresh.replace(token, undefined, digest);
@@ -79,7 +79,7 @@ describe("a Merkle tree", () => {
       tree.replace(key, undefined, digest());
       const after = tree.leaves(parents);
       const changed = after.flatMap((leaf, at) =>
-        nameOf(leaf) === nameOf(before[at]!) ? [] : [at],
+        formatHash(leaf) === formatHash(before[at]!) ? [] : [at],
       );
       expect(changed, `seed ${seed}`).toEqual([tree.leafOf(key)]);
     }

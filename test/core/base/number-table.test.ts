@@ -38,13 +38,13 @@ test("behaves like a Map for any sequence of add and take", () => {
 
 test("keeps long-lived entries while 50,000 sequential keys are added and removed", () => {
   const table = new NumberTable<number>();
-  const stayed: number[] = [];
+  const longLived: number[] = [];
   for (let number = 0; number < 50_000; number++) {
     table.add(number, -number);
-    if (number % 1_000 === 0) stayed.push(number);
+    if (number % 1_000 === 0) longLived.push(number);
     const old = number - 3_000;
     if (old >= 0 && old % 1_000 !== 0) expect(table.take(old)).toBe(-old);
   }
-  expect(stayed.every((number) => table.get(number) === -number)).toBe(true);
-  expect(table.size).toBe(stayed.length - 3 + 3_000);
+  expect(longLived.every((number) => table.get(number) === -number)).toBe(true);
+  expect(table.size).toBe(longLived.length - 3 + 3_000);
 });

@@ -26,7 +26,7 @@ const vectors = [
 ];
 
 test("SipHash matches the published test vectors", () => {
-  expect(vectors.map((_, length) => print(sipHash(key, input, length)))).toEqual(vectors);
+  expect(vectors.map((_, length) => toHex(sipHash(key, input, length)))).toEqual(vectors);
 });
 
 test("SipHash matches a BigInt implementation for random keys and lengths 0 to 64", () => {
@@ -38,22 +38,22 @@ test("SipHash matches a BigInt implementation for random keys and lengths 0 to 6
   for (let length = 0; length <= 64; length++) {
     const anyKey = Uint8Array.from({ length: 16 }, next);
     const bytes = Uint8Array.from({ length }, next);
-    expect(print(sipHash(anyKey, bytes))).toBe(plain(anyKey, bytes));
+    expect(toHex(sipHash(anyKey, bytes))).toBe(referenceSipHash(anyKey, bytes));
   }
 });
 
-function print({ high, low }: { readonly high: number; readonly low: number }): string {
+function toHex({ high, low }: { readonly high: number; readonly low: number }): string {
   return high.toString(16).padStart(8, "0") + low.toString(16).padStart(8, "0");
 }
 
-function plain(anyKey: Uint8Array, bytes: Uint8Array): string {
+function referenceSipHash(anyKey: Uint8Array, bytes: Uint8Array): string {
   const word = (from: Uint8Array, at: number): bigint => {
     let value = 0n;
     for (let i = 7; i >= 0; i--) value = (value << 8n) | BigInt(from[at + i] ?? 0);
     return value;
   };
   const wrap = (value: bigint): bigint => BigInt.asUintN(64, value);
-  const turn = (value: bigint, by: bigint): bigint =>
+  const rotateLeft = (value: bigint, by: bigint): bigint =>
     wrap(value << by) | (wrap(value) >> (64n - by));
   const [k0, k1] = [word(anyKey, 0), word(anyKey, 8)];
   let [a, b, c, d] = [
@@ -65,17 +65,17 @@ function plain(anyKey: Uint8Array, bytes: Uint8Array): string {
   const round = (): void => {
     a = wrap(a + b);
     c = wrap(c + d);
-    b = turn(b, 13n) ^ a;
-    d = turn(d, 16n) ^ c;
-    a = wrap(turn(a, 32n) + d);
+    b = rotateLeft(b, 13n) ^ a;
+    d = rotateLeft(d, 16n) ^ c;
+    a = wrap(rotateLeft(a, 32n) + d);
     c = wrap(c + b);
-    b = turn(b, 17n) ^ c;
-    d = turn(d, 21n) ^ a;
-    c = turn(c, 32n);
+    b = rotateLeft(b, 17n) ^ c;
+    d = rotateLeft(d, 21n) ^ a;
+    c = rotateLeft(c, 32n);
   };
-  const whole = bytes.length - (bytes.length % 8);
-  for (let at = 0; at <= whole; at += 8) {
-    const last = at === whole ? BigInt(bytes.length & 255) << 56n : 0n;
+  const alignedLength = bytes.length - (bytes.length % 8);
+  for (let at = 0; at <= alignedLength; at += 8) {
+    const last = at === alignedLength ? BigInt(bytes.length & 255) << 56n : 0n;
     const input = word(bytes, at) | last;
     d ^= input;
     round();

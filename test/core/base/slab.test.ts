@@ -3,17 +3,17 @@ import { expect, test } from "vitest";
 import { copyToSlab, tryEncodeAscii } from "../../../src/core/base/slab.ts";
 
 test("a copy is unaffected by writes to its source or to other copies", () => {
-  const made = Array.from({ length: 600 }, (_, i) => {
+  const copies = Array.from({ length: 600 }, (_, i) => {
     const source = Buffer.alloc(i % 150, i & 0xff);
     const copy = copyToSlab(source);
     source.fill(0xee);
     return copy;
   });
-  for (const [i, copy] of made.entries()) {
+  for (const [i, copy] of copies.entries()) {
     expect([...copy]).toEqual(Array(i % 150).fill(i & 0xff));
     copy.fill(0xdd);
   }
-  expect(made.every((copy) => copy.every((byte) => byte === 0xdd))).toBe(true);
+  expect(copies.every((copy) => copy.every((byte) => byte === 0xdd))).toBe(true);
 });
 
 test("copyToSlab copies the requested prefix for small and large lengths", () => {

@@ -19,12 +19,12 @@ function candidateOf(address: string): JoinCandidate {
   return { address, dc: "dc1", rack: "r1", weight: 1 };
 }
 
-const admitting =
+const joinChange =
   (address: string): ProposedChange =>
   (state) =>
     admitNode(state, candidateOf(address));
 
-const weighing =
+const weightChange =
   (node: number, weight: number): ProposedChange =>
   (state) =>
     setWeight(state, node, weight);
@@ -37,9 +37,9 @@ describe("a single-node cluster", () => {
   test("decides immediately and durably", () => {
     const council = new ConsensusCluster({ seed, members: 1 });
     council.run(20);
-    const box = council.propose(1, weighing(1, 2));
+    const proposal = council.propose(1, weightChange(1, 2));
     council.run(20);
-    expect(isDecided(box.outcome)).toBe(true);
+    expect(isDecided(proposal.outcome)).toBe(true);
     council.crash(1);
     council.start(1);
     expect(council.nodes.get(1)!.state.epoch).toBe(2);
@@ -51,12 +51,12 @@ describe("a single-node cluster", () => {
     const council = new ConsensusCluster({ seed, members: 1 });
     council.run(20);
     council.shouldFailSave = () => true;
-    const box = council.propose(1, weighing(1, 2));
+    const proposal = council.propose(1, weightChange(1, 2));
     council.run(1_000);
     expect(council.nodes.get(1)!.state.epoch).toBe(1);
     council.shouldFailSave = () => false;
     council.run(2_000);
-    expect(isDecided(box.outcome)).toBe(true);
+    expect(isDecided(proposal.outcome)).toBe(true);
     expect(council.nodes.get(1)!.state.epoch).toBe(2);
   });
 });
@@ -65,9 +65,9 @@ describe("members", () => {
   test("all install a decision using five messages per peer", () => {
     const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
-    const box = council.propose(3, weighing(1, 2));
+    const proposal = council.propose(3, weightChange(1, 2));
     council.run(100);
-    expect(isDecided(box.outcome)).toBe(true);
+    expect(isDecided(proposal.outcome)).toBe(true);
     expect(council.live.map(({ state }) => state.epoch)).toEqual([2, 2, 2, 2, 2]);
     // Prepare, promise, accept, accepted and ring, for each of four peers.
     expect(council.messages).toBe(20);
@@ -76,7 +76,7 @@ describe("members", () => {
   test("use the same V8 object shapes for proposed and decoded rings", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
-    council.propose(1, admitting("new:1"));
+    council.propose(1, joinChange("new:1"));
     council.run(500);
     const { state } = council.nodes.get(1)!;
     const read = decodeRing(encodeRing(state))!;
@@ -90,9 +90,9 @@ describe("members", () => {
   test("admit concurrent joins in consecutive epochs", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
-    const boxes = [1, 2, 3].map((id) => council.propose(id, admitting(`new${id}:1`)));
+    const proposals = [1, 2, 3].map((id) => council.propose(id, joinChange(`new${id}:1`)));
     council.run(5_000);
-    expect(boxes.every(({ outcome }) => isDecided(outcome))).toBe(true);
+    expect(proposals.every(({ outcome }) => isDecided(outcome))).toBe(true);
     const { epoch, members } = council.newest;
     expect(epoch).toBe(4);
     expect(members.map(({ id }) => id)).toEqual([1, 2, 3, 4, 5, 6]);
@@ -102,10 +102,10 @@ describe("members", () => {
   test("admit an address once when it joins through two members", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
-    const boxes = [1, 2].map((id) => council.propose(id, admitting("new:1")));
+    const proposals = [1, 2].map((id) => council.propose(id, joinChange("new:1")));
     council.run(5_000);
-    expect(boxes.filter(({ outcome }) => isDecided(outcome))).toHaveLength(1);
-    const other = boxes.find(({ outcome }) => !isDecided(outcome))?.outcome;
+    expect(proposals.filter(({ outcome }) => isDecided(outcome))).toHaveLength(1);
+    const other = proposals.find(({ outcome }) => !isDecided(outcome))?.outcome;
     expect(other).toMatchObject({ code: "NODE_ID_IN_USE" });
     expect(council.newest.members).toHaveLength(4);
   });
@@ -113,9 +113,9 @@ describe("members", () => {
   test("complete a no-op proposal without a new epoch", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
-    const box = council.propose(2, weighing(1, 1));
+    const proposal = council.propose(2, weightChange(1, 1));
     council.run(200);
-    expect(isDecided(box.outcome)).toBe(true);
+    expect(isDecided(proposal.outcome)).toBe(true);
     expect(council.newest.epoch).toBe(1);
   });
 
@@ -124,15 +124,15 @@ describe("members", () => {
     council.run(20);
     council.crash(3);
     for (const weight of [2, 3, 4]) {
-      council.propose(1, weighing(2, weight));
+      council.propose(1, weightChange(2, weight));
       council.run(500);
     }
     council.start(3);
     council.run(1_500);
     expect(council.nodes.get(3)!.state.epoch).toBe(4);
-    const box = council.propose(3, weighing(2, 5));
+    const proposal = council.propose(3, weightChange(2, 5));
     council.run(500);
-    expect(isDecided(box.outcome)).toBe(true);
+    expect(isDecided(proposal.outcome)).toBe(true);
   });
 });
 
@@ -141,11 +141,11 @@ describe("a minority", () => {
     const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     council.isCut = (from, to) => from <= 2 !== to <= 2;
-    const early = council.propose(1, weighing(1, 2), 3_000);
+    const early = council.propose(1, weightChange(1, 2), 3_000);
     council.run(10_000);
     expect(early.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no" });
     expect(council.newest.epoch).toBe(1);
-    const late = council.propose(1, weighing(1, 2), 60_000);
+    const late = council.propose(1, weightChange(1, 2), 60_000);
     council.run(10_000);
     expect(late.outcome).toBeUndefined();
     council.isCut = () => false;
@@ -157,7 +157,7 @@ describe("a minority", () => {
     const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     // Node 2 promises and durably accepts, but its `accepted` reply is lost.
-    const box = council.propose(1, weighing(1, 2), 3_000);
+    const proposal = council.propose(1, weightChange(1, 2), 3_000);
     council.isCut = (from, to) => from === 3 || to === 3;
     let voted = false;
     for (let i = 0; i < 50 && !voted; i++) {
@@ -167,10 +167,10 @@ describe("a minority", () => {
     }
     council.nodes.get(1)!.epochs?.tick(council.now);
     council.run(4_000);
-    if (!isDecided(box.outcome)) {
-      expect(box.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "maybe" });
+    if (!isDecided(proposal.outcome)) {
+      expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "maybe" });
     }
-    const other = council.propose(3, weighing(3, 5));
+    const other = council.propose(3, weightChange(3, 5));
     council.run(3_000);
     expect(isDecided(other.outcome)).toBe(true);
     // The earlier state was decided, so the later change was made on top of it.
@@ -183,14 +183,14 @@ describe("a minority", () => {
     const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     council.isCut = (from, to) => from <= 2 !== to <= 2;
-    const few = council.propose(1, (state) => remove(state, 4), 20_000);
-    const many = council.propose(4, (state) => remove(state, 1), 20_000);
+    const minority = council.propose(1, (state) => remove(state, 4), 20_000);
+    const majority = council.propose(4, (state) => remove(state, 1), 20_000);
     council.run(10_000);
-    expect(isDecided(many.outcome)).toBe(true);
-    expect(few.outcome).toBeUndefined();
+    expect(isDecided(majority.outcome)).toBe(true);
+    expect(minority.outcome).toBeUndefined();
     council.isCut = () => false;
     council.run(5_000);
-    expect(few.outcome).toMatchObject({ code: "NOT_READY" });
+    expect(minority.outcome).toMatchObject({ code: "NOT_READY" });
     expect(council.nodes.get(1)!.state.members[0]!.state).toBe("left");
     expect(council.violations).toEqual([]);
   });
@@ -200,9 +200,10 @@ test("half of the members cannot decide", () => {
   const council = new ConsensusCluster({ seed, members: 4 });
   council.run(20);
   council.isCut = (from, to) => from <= 2 !== to <= 2;
-  const boxes = [1, 3].map((id) => council.propose(id, weighing(id, 2), 3_000));
+  const proposals = [1, 3].map((id) => council.propose(id, weightChange(id, 2), 3_000));
   council.run(4_000);
-  for (const { outcome } of boxes) expect(outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+  for (const { outcome } of proposals)
+    expect(outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
   expect(council.history.size).toBe(1);
 });
 
@@ -211,16 +212,16 @@ test("promises from non-voters are ignored", () => {
   council.run(20);
   council.crash(2);
   council.crash(3);
-  const box = council.propose(1, weighing(1, 2), 3_000);
+  const proposal = council.propose(1, weightChange(1, 2), 3_000);
   council.run(100);
   const ballot = { round: 1, node: 1 };
-  for (const stranger of [4, 5]) {
-    council.receive(1, stranger, { kind: "promise", epoch: 2, ballot, accepted: undefined });
-    council.receive(1, stranger, { kind: "accepted", epoch: 2, ballot });
+  for (const nonVoter of [4, 5]) {
+    council.receive(1, nonVoter, { kind: "promise", epoch: 2, ballot, accepted: undefined });
+    council.receive(1, nonVoter, { kind: "accepted", epoch: 2, ballot });
   }
   council.run(4_000);
   // The accept phase never started, so the proposal was definitely not applied.
-  expect(box.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no" });
+  expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no" });
 });
 
 describe("a voter rejects", () => {
@@ -278,9 +279,9 @@ test("a forced generation outranks later epochs of the old one", () => {
   const council = new ConsensusCluster({ seed, members: 5 });
   council.run(20);
   council.isCut = (from, to) => from <= 2 !== to <= 2;
-  council.propose(4, weighing(4, 2));
+  council.propose(4, weightChange(4, 2));
   council.run(500);
-  council.propose(4, weighing(4, 3));
+  council.propose(4, weightChange(4, 3));
   council.run(500);
   const state = forceGeneration(council.nodes.get(1)!.state, [3, 4, 5]) as RingState;
   council.receive(1, 1, { kind: "ring", state });
@@ -299,53 +300,57 @@ test("a node with a corrupt vote record abstains until it recovers", () => {
   council.nodes.get(3)!.meta.set("vote", Uint8Array.of(1, 2, 3));
   council.start(3);
   council.crash(2);
-  const box = council.propose(1, weighing(1, 2), 3_000);
+  const proposal = council.propose(1, weightChange(1, 2), 3_000);
   council.run(4_000);
-  expect(box.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+  expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
   expect(council.notices.join()).toMatch(/corrupt/);
   council.start(2);
-  council.propose(1, weighing(1, 3));
+  council.propose(1, weightChange(1, 3));
   council.run(2_000);
   expect(council.nodes.get(3)!.state.epoch).toBe(2);
   council.crash(2);
-  const later = council.propose(3, weighing(1, 4));
+  const later = council.propose(3, weightChange(1, 4));
   council.run(3_000);
   expect(isDecided(later.outcome)).toBe(true);
 });
 
 describe("random message loss, duplication, reordering and crashes", () => {
   for (let run = 0; run < seeds; run++) {
-    test(`never decide an epoch twice (seed ${seed + run})`, () => storm(seed + run));
+    test(`never decide an epoch twice (seed ${seed + run})`, () => runFaults(seed + run));
   }
 });
 
 /** Runs random proposals and crashes, then stops the faults and checks that all members agree. */
-function storm(stormSeed: number): void {
-  const members = 3 + (stormSeed % 3);
+function runFaults(runSeed: number): void {
+  const members = 3 + (runSeed % 3);
   const council = new ConsensusCluster({
-    seed: stormSeed,
+    seed: runSeed,
     members,
-    loss: [0, 0.05, 0.25][stormSeed % 3]!,
+    loss: [0, 0.05, 0.25][runSeed % 3]!,
     repeat: 0.1,
-    delayMsMax: [5, 60, 400][(stormSeed >> 1) % 3]!,
-    saveMsMax: [0, 20, 100][(stormSeed >> 2) % 3]!,
+    delayMsMax: [5, 60, 400][(runSeed >> 1) % 3]!,
+    saveMsMax: [0, 20, 100][(runSeed >> 2) % 3]!,
   });
   const { random } = council;
   // Short pauses crash nodes mid-proposal. Long pauses let several epochs pass between crashes.
-  const pauseMs = [400, 40][(stormSeed >> 3) % 2]!;
-  const wishes: { mark: string; box: { outcome?: RingState | Failed } }[] = [];
+  const pauseMs = [400, 40][(runSeed >> 3) % 2]!;
+  const submitted: { mark: string; proposal: { outcome?: RingState | Failed } }[] = [];
   for (let step = 0; step < 60; step++) {
     council.run(random.below(pauseMs));
     const { id } = council.live[random.below(council.live.length)]!;
-    const die = random.below(10);
-    if (die < 3 && wishes.length < 40) {
-      const mark = `w${wishes.length}:1`;
+    const roll = random.below(10);
+    if (roll < 3 && submitted.length < 40) {
+      const mark = `w${submitted.length}:1`;
       const isJoin = random.below(3) === 0 && council.nodes.size < 9;
-      const weight = 2 + wishes.length / 1000;
+      const weight = 2 + submitted.length / 1000;
       const node = 1 + random.below(members);
-      const box = council.propose(id, isJoin ? admitting(mark) : weighing(node, weight), 8_000);
-      wishes.push({ mark: isJoin ? mark : `${node}=${weight}`, box });
-    } else if (die < 6 && council.live.length > 1) council.crash(id);
+      const proposal = council.propose(
+        id,
+        isJoin ? joinChange(mark) : weightChange(node, weight),
+        8_000,
+      );
+      submitted.push({ mark: isJoin ? mark : `${node}=${weight}`, proposal });
+    } else if (roll < 6 && council.live.length > 1) council.crash(id);
     else {
       for (const seat of council.nodes.values()) {
         if (seat.epochs === undefined && random.below(2) === 0) council.start(seat.id);
@@ -355,10 +360,10 @@ function storm(stormSeed: number): void {
   council.loss = 0;
   for (const seat of council.nodes.values()) if (seat.epochs === undefined) council.start(seat.id);
   council.run(12_000);
-  const last = council.propose(1, weighing(1, 50), 20_000);
+  const last = council.propose(1, weightChange(1, 50), 20_000);
   council.run(20_000);
 
-  const why = `seed ${stormSeed}`;
+  const why = `seed ${runSeed}`;
   expect(council.violations, why).toEqual([]);
   expect(isDecided(last.outcome), why).toBe(true);
   for (const { state } of council.live) expect(state, why).toEqual(council.newest);
@@ -370,8 +375,9 @@ function storm(stormSeed: number): void {
       marks.add(address).add(`${id}=${weight}`);
     }
   }
-  for (const { mark, box } of wishes) {
-    if (isDecided(box.outcome)) expect(marks.has(mark), `${why}: ${mark}`).toBe(true);
-    else if (box.outcome?.applied === "no") expect(marks.has(mark), `${why}: ${mark}`).toBe(false);
+  for (const { mark, proposal } of submitted) {
+    if (isDecided(proposal.outcome)) expect(marks.has(mark), `${why}: ${mark}`).toBe(true);
+    else if (proposal.outcome?.applied === "no")
+      expect(marks.has(mark), `${why}: ${mark}`).toBe(false);
   }
 }

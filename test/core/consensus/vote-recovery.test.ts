@@ -10,7 +10,7 @@ import { setWeight } from "../../support/ring-changes.ts";
 const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? 20);
 
-const weighing =
+const weightChange =
   (node: number, weight: number): ProposedChange =>
   (state) =>
     setWeight(state, node, weight);
@@ -20,11 +20,11 @@ function isDecided(outcome: RingState | Failed | undefined): outcome is RingStat
 }
 
 function force(council: ConsensusCluster, node: number, lost: readonly number[]) {
-  const box: { outcome?: RingState | Failed } = {};
+  const proposal: { outcome?: RingState | Failed } = {};
   council.nodes.get(node)!.epochs!.force(lost, (outcome) => {
-    box.outcome = outcome;
+    proposal.outcome = outcome;
   });
-  return box;
+  return proposal;
 }
 
 /** Copies the node's disk. The returned function restarts the node from that copy. */
@@ -40,15 +40,18 @@ function snapshot(council: ConsensusCluster, node: number): () => void {
 }
 
 /** Nodes 1 and 3 decide an epoch while node 2 is isolated. Then node 1 crashes. */
-function decidedInSecret(): { readonly council: ConsensusCluster; readonly rollBack: () => void } {
+function decideWithoutNode2(): {
+  readonly council: ConsensusCluster;
+  readonly rollBack: () => void;
+} {
   const council = new ConsensusCluster({ seed, members: 3 });
   council.run(20);
   const rollBack = snapshot(council, 3);
   council.isCut = (from, to) =>
     from === 2 || to === 2 || (from === 1 && council.nodes.get(1)!.state.epoch > 1);
-  const box = council.propose(1, weighing(1, 2));
-  for (let i = 0; i < 50 && box.outcome === undefined; i++) council.run(10);
-  expect(isDecided(box.outcome)).toBe(true);
+  const proposal = council.propose(1, weightChange(1, 2));
+  for (let i = 0; i < 50 && proposal.outcome === undefined; i++) council.run(10);
+  expect(isDecided(proposal.outcome)).toBe(true);
   council.crash(1);
   // Drop node 1's in-flight messages before the network heals.
   council.run(50);
@@ -58,20 +61,20 @@ function decidedInSecret(): { readonly council: ConsensusCluster; readonly rollB
 
 describe("a voter with a rolled-back disk", () => {
   test("allows a conflicting decision if it skips vote recovery", () => {
-    const { council, rollBack } = decidedInSecret();
+    const { council, rollBack } = decideWithoutNode2();
     rollBack();
-    council.propose(2, weighing(1, 9));
+    council.propose(2, weightChange(1, 9));
     council.run(3_000);
     expect(council.violations.join()).toMatch(/another state/);
   });
 
   test("abstains until all peers report their votes, which preserves the decision", () => {
-    const { council, rollBack } = decidedInSecret();
+    const { council, rollBack } = decideWithoutNode2();
     rollBack();
     council.nodes.get(3)!.epochs!.startVoteRecovery();
-    const rival = council.propose(2, weighing(1, 9), 3_000);
+    const conflicting = council.propose(2, weightChange(1, 9), 3_000);
     council.run(4_000);
-    expect(rival.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+    expect(conflicting.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
     // The node must still abstain after a restart that detects no new rollback.
     council.crash(3);
     council.start(3);
@@ -79,7 +82,7 @@ describe("a voter with a rolled-back disk", () => {
     expect(council.nodes.get(2)!.state.epoch).toBe(1);
     council.start(1);
     council.run(3_000);
-    const later = council.propose(3, weighing(2, 5));
+    const later = council.propose(3, weightChange(2, 5));
     council.run(5_000);
     expect(isDecided(later.outcome)).toBe(true);
     expect(council.newest.members.map(({ weight }) => weight)).toEqual([2, 5, 1]);
@@ -90,14 +93,14 @@ describe("a voter with a rolled-back disk", () => {
     const council = new ConsensusCluster({ seed, members: 2 });
     council.run(20);
     const rollBack = snapshot(council, 2);
-    council.propose(1, weighing(1, 3));
+    council.propose(1, weightChange(1, 3));
     council.run(500);
     rollBack();
     council.nodes.get(2)!.epochs!.startVoteRecovery();
     council.run(3_000);
-    const boxes = [1, 2].map((node) => council.propose(node, weighing(node, 7)));
+    const proposals = [1, 2].map((node) => council.propose(node, weightChange(node, 7)));
     council.run(5_000);
-    for (const { outcome } of boxes) expect(isDecided(outcome)).toBe(true);
+    for (const { outcome } of proposals) expect(isDecided(outcome)).toBe(true);
     expect(council.newest.members.map(({ weight }) => weight)).toEqual([7, 7]);
     expect(council.violations).toEqual([]);
   });
@@ -106,14 +109,14 @@ describe("a voter with a rolled-back disk", () => {
     const council = new ConsensusCluster({ seed, members: 2, startsNewMembers: false });
     council.run(20);
     for (const node of [1, 2]) council.nodes.get(node)!.epochs!.startVoteRecovery();
-    const stuck = council.propose(1, weighing(1, 2), 5_000);
+    const stuck = council.propose(1, weightChange(1, 2), 5_000);
     council.run(6_000);
     expect(stuck.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
     expect(isDecided(force(council, 1, []).outcome)).toBe(false);
     council.run(3_000);
-    const box = council.propose(2, weighing(1, 2), 5_000);
+    const proposal = council.propose(2, weightChange(1, 2), 5_000);
     council.run(5_000);
-    expect(isDecided(box.outcome)).toBe(true);
+    expect(isDecided(proposal.outcome)).toBe(true);
     expect(council.violations).toEqual([]);
   });
 
@@ -123,19 +126,19 @@ describe("a voter with a rolled-back disk", () => {
     council.crash(2);
     council.nodes.get(2)!.meta.set("vote", new Uint8Array([9, 9]));
     council.start(2);
-    const box = council.propose(1, weighing(1, 2));
+    const proposal = council.propose(1, weightChange(1, 2));
     council.run(4_000);
-    expect(isDecided(box.outcome)).toBe(true);
+    expect(isDecided(proposal.outcome)).toBe(true);
     expect(council.violations).toEqual([]);
   });
 });
 
 describe("random detected disk rollbacks", () => {
   for (let i = 0; i < seeds; i++) {
-    const stormSeed = seed * 1_000 + i;
-    test(`never decide an epoch twice (seed ${stormSeed})`, () => {
+    const runSeed = seed * 1_000 + i;
+    test(`never decide an epoch twice (seed ${runSeed})`, () => {
       const council = new ConsensusCluster({
-        seed: stormSeed,
+        seed: runSeed,
         members: 3,
         loss: 0.1,
         startsNewMembers: false,
@@ -146,7 +149,7 @@ describe("random detected disk rollbacks", () => {
       for (let step = 0; step < 40; step++) {
         const node = 1 + random.below(3);
         if (random.below(3) > 0)
-          council.propose(node, weighing(1 + random.below(3), 1 + step), 900);
+          council.propose(node, weightChange(1 + random.below(3), 1 + step), 900);
         if (random.below(6) === 0) copies = [1, 2, 3].map((other) => snapshot(council, other));
         if (random.below(8) === 0) {
           // Roll back only node 3: consensus cannot recover if a majority loses its votes.
@@ -159,13 +162,13 @@ describe("random detected disk rollbacks", () => {
         }
         council.run(20 + random.below(400));
       }
-      expect(council.violations, `seed ${stormSeed}`).toEqual([]);
+      expect(council.violations, `seed ${runSeed}`).toEqual([]);
       council.loss = 0;
       council.run(10_000);
-      const last = council.propose(1, weighing(1, 99), 10_000);
+      const last = council.propose(1, weightChange(1, 99), 10_000);
       council.run(12_000);
-      expect(council.violations, `seed ${stormSeed}`).toEqual([]);
-      expect(isDecided(last.outcome), `seed ${stormSeed}`).toBe(true);
+      expect(council.violations, `seed ${runSeed}`).toEqual([]);
+      expect(isDecided(last.outcome), `seed ${runSeed}`).toBe(true);
     });
   }
 });
@@ -175,12 +178,12 @@ describe("a forced ring", () => {
     const council = new ConsensusCluster({ seed, members: 2, startsNewMembers: false });
     council.run(20);
     council.crash(2);
-    const stuck = council.propose(1, weighing(1, 2), 1_000);
+    const stuck = council.propose(1, weightChange(1, 2), 1_000);
     council.run(2_000);
     expect(stuck.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
-    const box = force(council, 1, [2]);
+    const proposal = force(council, 1, [2]);
     council.run(100);
-    expect(isDecided(box.outcome)).toBe(true);
+    expect(isDecided(proposal.outcome)).toBe(true);
     const { state } = council.nodes.get(1)!;
     expect(state).toMatchObject({ generation: 2, epoch: 1_000_002 });
     expect(state.owners.every((row) => row.length === 1 && row[0] === 1)).toBe(true);
@@ -203,23 +206,23 @@ describe("a forced ring", () => {
   test("is adopted by the survivors and fences off a majority that is still running", () => {
     const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
-    const isAway = (node: number): boolean => node <= 3;
-    council.isCut = (from, to) => isAway(from) !== isAway(to);
-    const box = force(council, 4, [1, 2, 3]);
+    const isDeclaredLost = (node: number): boolean => node <= 3;
+    council.isCut = (from, to) => isDeclaredLost(from) !== isDeclaredLost(to);
+    const proposal = force(council, 4, [1, 2, 3]);
     council.run(1_500);
-    expect(isDecided(box.outcome)).toBe(true);
+    expect(isDecided(proposal.outcome)).toBe(true);
     expect(council.nodes.get(5)!.state.generation).toBe(2);
     // The majority decides seven epochs in the old generation. All will be discarded.
     for (let weight = 2; weight < 9; weight++) {
-      council.propose(1, weighing(1, weight));
+      council.propose(1, weightChange(1, weight));
       council.run(500);
     }
     expect(council.nodes.get(1)!.state).toMatchObject({ generation: 1, epoch: 8 });
     council.isCut = () => false;
     council.run(3_000);
     for (const seat of council.live) expect(seat.state).toEqual(council.newest);
-    const late = council.propose(1, weighing(4, 2), 2_000);
-    const vote = council.propose(4, weighing(4, 3), 2_000);
+    const late = council.propose(1, weightChange(4, 2), 2_000);
+    const vote = council.propose(4, weightChange(4, 3), 2_000);
     council.run(3_000);
     expect(late.outcome).toMatchObject({ code: "NOT_READY" });
     expect(isDecided(vote.outcome)).toBe(true);
@@ -255,16 +258,16 @@ describe("conflicting proposals across a network partition", () => {
       const council = new ConsensusCluster({ seed, members });
       council.run(20);
       council.isCut = (from, to) => from <= side !== to <= side;
-      const few = council.propose(1, weighing(1, 2), 3_000);
-      const many = council.propose(members, weighing(1, 3), 3_000);
+      const smallSide = council.propose(1, weightChange(1, 2), 3_000);
+      const largeSide = council.propose(members, weightChange(1, 3), 3_000);
       council.run(4_000);
-      expect(few.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
-      expect(isDecided(many.outcome)).toBe(members - side > members / 2);
+      expect(smallSide.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+      expect(isDecided(largeSide.outcome)).toBe(members - side > members / 2);
       council.isCut = () => false;
       council.run(3_000);
       expect(council.violations).toEqual([]);
       for (const seat of council.live) expect(seat.state).toEqual(council.newest);
-      expect(council.newest.members[0]!.weight).toBe(isDecided(many.outcome) ? 3 : 1);
+      expect(council.newest.members[0]!.weight).toBe(isDecided(largeSide.outcome) ? 3 : 1);
     });
   }
 });

@@ -28,21 +28,21 @@ function ringOf(count: number, self: NodeId): RingView {
 }
 
 /** Simulated gossip nodes. `cut` selects the links that drop messages. */
-class Town {
+class GossipCluster {
   now = 1_000;
   readonly nodes: { gossip: Gossip; liveness: Liveness; stopped: boolean }[] = [];
-  #mail: { at: number; from: NodeId; to: NodeId; message: Message }[] = [];
+  #inFlight: { at: number; from: NodeId; to: NodeId; message: Message }[] = [];
   readonly #random = seededRandom(seed);
   cut: (from: NodeId, to: NodeId) => boolean = () => false;
   messages = 0;
-  longest = 0;
+  heartbeatsPerMessageMax = 0;
   /** The hint count that each node reports. */
   readonly hints: number[] = [];
 
   /** One-way delay. Jitter can double it. */
   delayMs: (from: NodeId, to: NodeId) => number = () => 5;
   /** Sum of the number of suspected peers over all liveness changes. */
-  falls = 0;
+  suspicions = 0;
 
   constructor(count: number) {
     for (let id = 1; id <= count; id++) {
@@ -52,11 +52,14 @@ class Town {
         send: (to, message) => {
           this.messages += 1;
           if ("heartbeats" in message) {
-            this.longest = Math.max(this.longest, message.heartbeats.length);
+            this.heartbeatsPerMessageMax = Math.max(
+              this.heartbeatsPerMessageMax,
+              message.heartbeats.length,
+            );
           }
           const delayMs = this.delayMs(id, to);
           const at = this.now + (delayMs === 5 ? 1 : delayMs) + this.#random.below(delayMs);
-          this.#mail.push({ at, from: id, to, message });
+          this.#inFlight.push({ at, from: id, to, message });
         },
         store: () => {},
         notice: () => {},
@@ -86,20 +89,20 @@ class Town {
         node.gossip.tick(this.now);
         if (node.liveness.takeChanged()) {
           node.gossip.gossipNow();
-          this.falls += node.liveness.suspects().length;
+          this.suspicions += node.liveness.suspects().length;
         }
       }
-      const due = this.#mail.filter(({ at }) => at <= this.now);
-      this.#mail = this.#mail.filter(({ at }) => at > this.now);
-      for (const letter of due) this.#deliver(letter);
+      const due = this.#inFlight.filter(({ at }) => at <= this.now);
+      this.#inFlight = this.#inFlight.filter(({ at }) => at > this.now);
+      for (const envelope of due) this.#deliver(envelope);
     }
   }
 
-  #deliver(letter: { at: number; from: NodeId; to: NodeId; message: Message }): void {
-    const receiver = this.nodes[letter.to - 1];
-    if (receiver === undefined || receiver.stopped || this.cut(letter.from, letter.to)) return;
-    receiver.liveness.onMessage(letter.from, this.now);
-    receiver.gossip.receive(this.now, letter.from, letter.message as GossipMessage);
+  #deliver(envelope: { at: number; from: NodeId; to: NodeId; message: Message }): void {
+    const receiver = this.nodes[envelope.to - 1];
+    if (receiver === undefined || receiver.stopped || this.cut(envelope.from, envelope.to)) return;
+    receiver.liveness.onMessage(envelope.from, this.now);
+    receiver.gossip.receive(this.now, envelope.from, envelope.message as GossipMessage);
   }
 
   states(of: NodeId): string[] {
@@ -133,7 +136,7 @@ describe("phi", () => {
 
 describe("gossip", () => {
   test("all nodes see each other as live", () => {
-    const town = new Town(5);
+    const town = new GossipCluster(5);
     town.run(5_000);
     for (let id = 1; id <= 5; id++) {
       expect(town.states(id).filter((state) => state === "live")).toHaveLength(4);
@@ -141,7 +144,7 @@ describe("gossip", () => {
   });
 
   test("all peers mark a silent node down within 5 seconds, and live when it returns", () => {
-    const town = new Town(5);
+    const town = new GossipCluster(5);
     town.run(10_000);
     town.nodes[2]!.stopped = true;
     town.run(5_000);
@@ -153,10 +156,10 @@ describe("gossip", () => {
 
   for (const delayMs of [40, 250, 900]) {
     test(`no node is suspected at a round-trip time of ${2 * delayMs} ms or more`, () => {
-      const town = new Town(6);
+      const town = new GossipCluster(6);
       town.delayMs = (from, to) => (from < 4 === to < 4 ? 5 : delayMs);
       town.run(120_000);
-      expect(town.falls).toBe(0);
+      expect(town.suspicions).toBe(0);
       // Latency estimates must be correct even when probes overlap.
       for (const [i, { liveness }] of town.nodes.entries()) {
         const [near, far] = i < 3 ? [((i + 1) % 3) + 1, 5] : [4 + ((i - 2) % 3), 2];
@@ -173,7 +176,7 @@ describe("gossip", () => {
   }
 
   test("a broken connection is noticed at once, and agreed on within a second", () => {
-    const town = new Town(3);
+    const town = new GossipCluster(3);
     town.run(10_000);
     town.nodes[2]!.stopped = true;
     for (const id of [1, 2]) town.nodes[id - 1]!.liveness.linkChanged(3, false, town.now);
@@ -183,7 +186,7 @@ describe("gossip", () => {
   });
 
   test("a node is not marked down while other peers can reach it", () => {
-    const town = new Town(4);
+    const town = new GossipCluster(4);
     town.run(10_000);
     town.cut = (from, to) => (from === 3 && to === 1) || (from === 1 && to === 3);
     let wasDown = false;
@@ -197,7 +200,7 @@ describe("gossip", () => {
   });
 
   test("the survivor of two nodes marks its peer down without confirmation", () => {
-    const town = new Town(2);
+    const town = new GossipCluster(2);
     town.run(10_000);
     town.nodes[1]!.stopped = true;
     town.run(5_000);
@@ -205,7 +208,7 @@ describe("gossip", () => {
   });
 
   test("a node does not suspect its peers after its own stall", () => {
-    const town = new Town(3);
+    const town = new GossipCluster(3);
     town.run(10_000);
     town.nodes[0]!.stopped = true;
     town.run(2_000);
@@ -218,7 +221,7 @@ describe("gossip", () => {
   });
 
   test("peers keep a node live through a 2-second stall", () => {
-    const town = new Town(3);
+    const town = new GossipCluster(3);
     town.run(10_000);
     for (let i = 0; i < 5; i++) {
       town.nodes[0]!.stopped = true;
@@ -230,13 +233,13 @@ describe("gossip", () => {
   });
 
   test("infrequent probes cause no false suspicion among 50 nodes", () => {
-    const town = new Town(50);
+    const town = new GossipCluster(50);
     town.run(30_000);
-    expect(town.falls).toBe(0);
+    expect(town.suspicions).toBe(0);
   });
 
   test("all peers mark a silent node down within 15 seconds in a 50-node cluster", () => {
-    const town = new Town(50);
+    const town = new GossipCluster(50);
     town.run(10_000);
     town.nodes[20]!.stopped = true;
     town.run(15_000);
@@ -245,7 +248,7 @@ describe("gossip", () => {
   });
 
   test("suspicions reported by a dead node stop triggering probes", () => {
-    const town = new Town(40);
+    const town = new GossipCluster(40);
     town.run(10_000);
     town.cut = (from, to) => (from === 1 && to > 20) || (to === 1 && from > 20);
     town.run(30_000);
@@ -260,17 +263,17 @@ describe("gossip", () => {
   });
 
   test("an update reaches 160 nodes within 12 seconds despite the message size limit", () => {
-    const town = new Town(160);
+    const town = new GossipCluster(160);
     town.run(20_000);
-    expect(town.longest).toBe(gossipDefaults.heartbeatsMax);
+    expect(town.heartbeatsPerMessageMax).toBe(gossipDefaults.heartbeatsMax);
     town.hints[0] = 1;
     town.run(12_000);
-    const told = town.nodes.filter(({ gossip }) => gossip.heartbeatOf(1)?.hints === 1);
-    expect(told).toHaveLength(160);
+    const updated = town.nodes.filter(({ gossip }) => gossip.heartbeatOf(1)?.hints === 1);
+    expect(updated).toHaveLength(160);
   });
 
   test("a heartbeat reaches 32 nodes within ceil(log2 n) + 3 rounds", () => {
-    const town = new Town(32);
+    const town = new GossipCluster(32);
     town.run(2_000);
     const heartbeat = town.nodes[0]!.gossip.heartbeatOf(1)!.heartbeat;
     town.run(8_000);

@@ -5,84 +5,97 @@ import type { Heartbeat } from "../../../src/core/messages.ts";
 
 const self = 100;
 /** The sender, in tests where its identity is irrelevant. */
-const stranger = 99;
+const relayNode = 99;
 
-function beatOf(node: number, more: Partial<Heartbeat> = {}): Heartbeat {
-  const usual = { started: 1, heartbeat: 1, epoch: 1, hints: 0, filling: 0, suspects: [] };
-  return { node, ...usual, ...more };
+function heartbeatOf(node: number, more: Partial<Heartbeat> = {}): Heartbeat {
+  const defaults = { started: 1, heartbeat: 1, epoch: 1, hints: 0, filling: 0, suspects: [] };
+  return { node, ...defaults, ...more };
 }
 
 /** Creates a table of nodes 1 to `count`, none of which changed recently. */
-function heardOf(count: number, max: number): Heartbeats {
+function createTable(count: number, max: number): Heartbeats {
   const heartbeats = new Heartbeats(max);
-  for (let node = 1; node <= count; node++) heartbeats.merge(beatOf(node), stranger);
+  for (let node = 1; node <= count; node++) heartbeats.merge(heartbeatOf(node), relayNode);
   for (let round = 0; round < 20; round++) heartbeats.endRound();
   return heartbeats;
 }
 
-const nodesIn = (told: readonly Heartbeat[]): number[] => told.map(({ node }) => node);
+const nodesIn = (sent: readonly Heartbeat[]): number[] => sent.map(({ node }) => node);
 
 test("all heartbeats are sent if they fit in one message", () => {
-  const heartbeats = heardOf(7, 8);
-  expect(nodesIn(heartbeats.selectForGossip(beatOf(self)))).toEqual([self, 1, 2, 3, 4, 5, 6, 7]);
+  const heartbeats = createTable(7, 8);
+  expect(nodesIn(heartbeats.selectForGossip(heartbeatOf(self)))).toEqual([
+    self,
+    1,
+    2,
+    3,
+    4,
+    5,
+    6,
+    7,
+  ]);
   expect(nodesIn(heartbeats.selectForGossip(undefined))).toEqual([1, 2, 3, 4, 5, 6, 7]);
 });
 
 test("changed heartbeats are sent first and the rest round-robin", () => {
-  const heartbeats = heardOf(30, 8);
+  const heartbeats = createTable(30, 8);
   // A new suspicion counts as a change. A higher counter alone does not.
-  for (let node = 1; node <= 20; node++) heartbeats.merge(beatOf(node, { heartbeat: 2 }), stranger);
-  heartbeats.merge(beatOf(21, { heartbeat: 2, suspects: [3] }), stranger);
-  const told = new Set<number>();
+  for (let node = 1; node <= 20; node++)
+    heartbeats.merge(heartbeatOf(node, { heartbeat: 2 }), relayNode);
+  heartbeats.merge(heartbeatOf(21, { heartbeat: 2, suspects: [3] }), relayNode);
+  const sent = new Set<number>();
   for (let message = 0; message < 6; message++) {
-    const nodes = nodesIn(heartbeats.selectForGossip(beatOf(self)));
+    const nodes = nodesIn(heartbeats.selectForGossip(heartbeatOf(self)));
     expect(nodes).toHaveLength(8);
     expect(nodes.slice(0, 2)).toEqual([self, 21]);
-    for (const node of nodes) told.add(node);
+    for (const node of nodes) sent.add(node);
   }
-  expect(told.size).toBe(31);
+  expect(sent.size).toBe(31);
 });
 
 test("every heartbeat is eventually sent when the changes exceed one message", () => {
-  const heartbeats = heardOf(30, 8);
+  const heartbeats = createTable(30, 8);
   for (let node = 1; node <= 25; node++)
-    heartbeats.merge(beatOf(node, { epoch: 2, heartbeat: 2 }), stranger);
-  const told = new Set<number>();
+    heartbeats.merge(heartbeatOf(node, { epoch: 2, heartbeat: 2 }), relayNode);
+  const sent = new Set<number>();
   for (let message = 0; message < 5; message++) {
-    for (const node of nodesIn(heartbeats.selectForGossip(beatOf(self)))) told.add(node);
+    for (const node of nodesIn(heartbeats.selectForGossip(heartbeatOf(self)))) sent.add(node);
   }
-  expect(told.size).toBe(31);
+  expect(sent.size).toBe(31);
 });
 
 test("the reply to an empty list is full; a partial list gets only newer or changed entries", () => {
-  const heartbeats = heardOf(12, 8);
-  expect(heartbeats.selectForReply([], beatOf(self))).toHaveLength(8);
-  heartbeats.merge(beatOf(3, { heartbeat: 9 }), stranger);
-  const part = Array.from({ length: 8 }, (_, i) => beatOf(i + 1));
-  expect(nodesIn(heartbeats.selectForReply(part, beatOf(self)))).toEqual([3]);
-  heartbeats.merge(beatOf(12, { heartbeat: 9, epoch: 2 }), stranger);
-  expect(nodesIn(heartbeats.selectForReply(part, beatOf(self)))).toEqual([3, 12]);
+  const heartbeats = createTable(12, 8);
+  expect(heartbeats.selectForReply([], heartbeatOf(self))).toHaveLength(8);
+  heartbeats.merge(heartbeatOf(3, { heartbeat: 9 }), relayNode);
+  const part = Array.from({ length: 8 }, (_, i) => heartbeatOf(i + 1));
+  expect(nodesIn(heartbeats.selectForReply(part, heartbeatOf(self)))).toEqual([3]);
+  heartbeats.merge(heartbeatOf(12, { heartbeat: 9, epoch: 2 }), relayNode);
+  expect(nodesIn(heartbeats.selectForReply(part, heartbeatOf(self)))).toEqual([3, 12]);
 });
 
 test("stale and duplicate heartbeats are ignored", () => {
   const heartbeats = new Heartbeats(8);
-  expect(heartbeats.merge(beatOf(1, { started: 5, heartbeat: 3 }), stranger)).toBe(true);
-  expect(heartbeats.merge(beatOf(1, { started: 5, heartbeat: 3 }), stranger)).toBe(false);
-  expect(heartbeats.merge(beatOf(1, { started: 4, heartbeat: 9 }), stranger)).toBe(false);
-  expect(heartbeats.merge(beatOf(1, { started: 6, heartbeat: 0 }), stranger)).toBe(true);
+  expect(heartbeats.merge(heartbeatOf(1, { started: 5, heartbeat: 3 }), relayNode)).toBe(true);
+  expect(heartbeats.merge(heartbeatOf(1, { started: 5, heartbeat: 3 }), relayNode)).toBe(false);
+  expect(heartbeats.merge(heartbeatOf(1, { started: 4, heartbeat: 9 }), relayNode)).toBe(false);
+  expect(heartbeats.merge(heartbeatOf(1, { started: 6, heartbeat: 0 }), relayNode)).toBe(true);
   expect(heartbeats.of(1)?.started).toBe(6);
 });
 
 test("a heartbeat from the node itself overrides an incarnation with a later start time", () => {
   const heartbeats = new Heartbeats(8);
-  const [before, now] = [beatOf(1, { started: 900 }), beatOf(1, { started: 500, epoch: 2 })];
-  heartbeats.merge(before, stranger);
-  expect(heartbeats.merge(now, stranger)).toBe(false);
+  const [before, now] = [
+    heartbeatOf(1, { started: 900 }),
+    heartbeatOf(1, { started: 500, epoch: 2 }),
+  ];
+  heartbeats.merge(before, relayNode);
+  expect(heartbeats.merge(now, relayNode)).toBe(false);
   expect(heartbeats.merge(now, 1)).toBe(true);
   // Peers may still gossip the previous incarnation.
-  expect(heartbeats.merge({ ...before, heartbeat: 7 }, stranger)).toBe(false);
+  expect(heartbeats.merge({ ...before, heartbeat: 7 }, relayNode)).toBe(false);
   expect(heartbeats.of(1)).toBe(now);
-  const next = beatOf(1, { started: 900, heartbeat: 8 });
+  const next = heartbeatOf(1, { started: 900, heartbeat: 8 });
   expect(heartbeats.merge(next, 1)).toBe(true);
-  expect(heartbeats.merge({ ...next, heartbeat: 9 }, stranger)).toBe(true);
+  expect(heartbeats.merge({ ...next, heartbeat: 9 }, relayNode)).toBe(true);
 });

@@ -18,31 +18,31 @@ const seed = Number(process.env["SEED"] ?? 20261121);
 
 type Disk = Map<string, Uint8Array>;
 
-interface House {
+interface Host {
   disk: Disk;
   started: number;
-  life: Process | undefined;
-  forgotten: number;
+  running: Process | undefined;
+  rollbacks: number;
 }
 
 interface Process {
-  readonly lives: Incarnations;
+  readonly incarnations: Incarnations;
   heartbeat: number;
-  isFilled: boolean;
+  isRebuilt: boolean;
   readonly pending: (() => void)[];
 }
 
 /** Simulated nodes that gossip their heartbeats once per second. */
-class Town {
+class IncarnationCluster {
   now = 1_000_000;
   readonly notices: Notice[] = [];
-  readonly houses: readonly House[];
+  readonly hosts: readonly Host[];
   loss = 0;
   readonly #random = seededRandom(seed);
-  #mail: { at: number; from: NodeId; to: NodeId; message: Message | Beat }[] = [];
+  #inFlight: { at: number; from: NodeId; to: NodeId; message: Message | Beat }[] = [];
 
   constructor(count: number) {
-    this.houses = Array.from({ length: count }, () => ({
+    this.hosts = Array.from({ length: count }, () => ({
       disk: new Map(),
       started: 0,
       life: undefined,
@@ -51,17 +51,17 @@ class Town {
     for (let id = 1; id <= count; id++) this.start(id);
   }
 
-  house(id: NodeId): House {
-    const house = this.houses[id - 1];
-    if (house === undefined) throw new Error(`there is no node ${id}`);
-    return house;
+  host(id: NodeId): Host {
+    const host = this.hosts[id - 1];
+    if (host === undefined) throw new Error(`there is no node ${id}`);
+    return host;
   }
 
   start(id: NodeId): void {
-    const house = this.house(id);
-    house.started = Math.max(this.now, house.started + 1);
+    const host = this.host(id);
+    host.started = Math.max(this.now, host.started + 1);
     const pending: (() => void)[] = [];
-    const { disk, started } = house;
+    const { disk, started } = host;
     const out: EffectSink = {
       send: (to, message) => this.#send(id, to, message),
       store: (work, then) => {
@@ -76,75 +76,75 @@ class Town {
       },
       notice: (notice) => this.notices.push(notice),
     };
-    const members = this.houses.map((_, i) => ({ id: i + 1, state: "member" as const }));
-    const life: Process = {
-      lives: new Incarnations({
+    const members = this.hosts.map((_, i) => ({ id: i + 1, state: "member" as const }));
+    const running: Process = {
+      incarnations: new Incarnations({
         ...stubContext(),
         self: id,
         started,
         out,
-        liveness: { isLive: (node: NodeId) => this.house(node).life !== undefined } as never,
+        liveness: { isLive: (node: NodeId) => this.host(node).running !== undefined } as never,
         ring: () => ({ state: { members } }) as unknown as RingView,
-        heartbeat: () => life.heartbeat,
-        isRebuilt: () => life.isFilled,
+        heartbeat: () => running.heartbeat,
+        isRebuilt: () => running.isRebuilt,
         onRollback: () => {
-          house.forgotten += 1;
-          life.isFilled = false;
+          host.rollbacks += 1;
+          running.isRebuilt = false;
         },
       }),
       heartbeat: 0,
-      isFilled: true,
+      isRebuilt: true,
       pending,
     };
-    house.life = life;
-    life.lives.start();
+    host.running = running;
+    running.incarnations.start();
   }
 
   stop(id: NodeId): void {
-    this.house(id).life = undefined;
+    this.host(id).running = undefined;
   }
 
-  copyOf(id: NodeId): Pick<House, "disk" | "started"> {
-    const { disk, started } = this.house(id);
+  copyDisk(id: NodeId): Pick<Host, "disk" | "started"> {
+    const { disk, started } = this.host(id);
     return { disk: new Map(disk), started };
   }
 
-  putBack(id: NodeId, copy: Pick<House, "disk" | "started">): void {
+  restoreDisk(id: NodeId, copy: Pick<Host, "disk" | "started">): void {
     this.stop(id);
-    Object.assign(this.house(id), { disk: new Map(copy.disk), started: copy.started });
+    Object.assign(this.host(id), { disk: new Map(copy.disk), started: copy.started });
   }
 
   run(ms: number): void {
     for (const end = this.now + ms; this.now < end; ) {
       this.now += 100;
-      for (const [i, { life, started }] of this.houses.entries()) {
-        if (life === undefined) continue;
-        for (const work of life.pending.splice(0)) work();
-        life.lives.tick(this.now);
-        if (this.now % 1_000 === 0) this.#beat(i + 1, life, started);
+      for (const [i, { running, started }] of this.hosts.entries()) {
+        if (running === undefined) continue;
+        for (const work of running.pending.splice(0)) work();
+        running.incarnations.tick(this.now);
+        if (this.now % 1_000 === 0) this.#sendHeartbeat(i + 1, running, started);
       }
-      const due = this.#mail.filter(({ at }) => at <= this.now);
-      this.#mail = this.#mail.filter(({ at }) => at > this.now);
+      const due = this.#inFlight.filter(({ at }) => at <= this.now);
+      this.#inFlight = this.#inFlight.filter(({ at }) => at > this.now);
       for (const { from, to, message } of due) {
-        const lives = this.house(to).life?.lives;
-        if ("node" in message) lives?.onHeartbeat(message);
-        else lives?.receive(this.now, from, message as IncarnationMessage);
+        const incarnations = this.host(to).running?.incarnations;
+        if ("node" in message) incarnations?.onHeartbeat(message);
+        else incarnations?.receive(this.now, from, message as IncarnationMessage);
       }
     }
   }
 
   /** Sends a heartbeat to one random peer. */
-  #beat(id: NodeId, life: Process, started: number): void {
-    life.heartbeat = Math.min(life.heartbeat + 1, life.lives.heartbeatMax);
-    if (life.lives.heartbeatMax === 0) return;
-    const others = this.houses.map((_, i) => i + 1).filter((other) => other !== id);
+  #sendHeartbeat(id: NodeId, running: Process, started: number): void {
+    running.heartbeat = Math.min(running.heartbeat + 1, running.incarnations.heartbeatMax);
+    if (running.incarnations.heartbeatMax === 0) return;
+    const others = this.hosts.map((_, i) => i + 1).filter((other) => other !== id);
     const to = others[this.#random.below(others.length)] ?? id;
-    this.#send(id, to, { node: id, started, heartbeat: life.heartbeat });
+    this.#send(id, to, { node: id, started, heartbeat: running.heartbeat });
   }
 
   #send(from: NodeId, to: NodeId, message: Message | Beat): void {
     if (this.#random.below(100) < this.loss) return;
-    this.#mail.push({ at: this.now + this.#random.below(300), from, to, message });
+    this.#inFlight.push({ at: this.now + this.#random.below(300), from, to, message });
   }
 }
 
@@ -155,50 +155,50 @@ interface Beat {
 }
 
 test("the rollback check completes once a majority of voters has replied", () => {
-  const town = new Town(3);
+  const town = new IncarnationCluster(3);
   town.stop(2);
   town.stop(3);
-  const { life } = town.house(1);
-  if (life === undefined) throw new Error("node 1 must be running");
+  const { running } = town.host(1);
+  if (running === undefined) throw new Error("node 1 must be running");
   town.run(5_000);
-  expect(life.lives.isCheckedByMajority([1])).toBe(true);
-  expect(life.lives.isCheckedByMajority([1, 2, 3])).toBe(false);
+  expect(running.incarnations.isCheckedByMajority([1])).toBe(true);
+  expect(running.incarnations.isCheckedByMajority([1, 2, 3])).toBe(false);
   town.start(2);
   town.run(2_000);
-  expect(life.lives.isCheckedByMajority([1, 2, 3])).toBe(true);
-  expect(life.lives.isCheckedByMajority([1, 3])).toBe(false);
+  expect(running.incarnations.isCheckedByMajority([1, 2, 3])).toBe(true);
+  expect(running.incarnations.isCheckedByMajority([1, 3])).toBe(false);
 });
 
 describe("a data directory rollback", () => {
   test("is detected if the node restarted after the copy was made", () => {
-    const town = new Town(3);
+    const town = new IncarnationCluster(3);
     town.run(5_000);
     town.stop(1);
-    const copy = town.copyOf(1);
+    const copy = town.copyDisk(1);
     town.start(1);
     town.run(5_000);
-    town.putBack(1, copy);
+    town.restoreDisk(1, copy);
     town.start(1);
     town.run(5_000);
-    expect(town.house(1).forgotten).toBe(1);
+    expect(town.host(1).rollbacks).toBe(1);
     expect(town.notices).toContainEqual(expect.objectContaining({ kind: "forgotten" }));
   });
 
   test("is detected if the process kept running after the copy was made", () => {
-    const town = new Town(2);
+    const town = new IncarnationCluster(2);
     town.run(5_000);
-    const snapshot = town.copyOf(1);
+    const snapshot = town.copyDisk(1);
     town.run(300_000);
-    town.putBack(1, snapshot);
+    town.restoreDisk(1, snapshot);
     town.start(1);
     town.run(5_000);
-    expect(town.house(1).forgotten).toBe(1);
+    expect(town.host(1).rollbacks).toBe(1);
   });
 
   test("is detected when the only peer that saw the lost incarnation returns", () => {
-    const town = new Town(3);
+    const town = new IncarnationCluster(3);
     town.stop(3);
-    const copy = town.copyOf(1);
+    const copy = town.copyDisk(1);
     town.start(3);
     town.stop(2);
     town.stop(1);
@@ -206,37 +206,37 @@ describe("a data directory rollback", () => {
     // Only node 3 sees this incarnation, and it stops before node 1 restarts.
     town.run(30_000);
     town.stop(3);
-    town.putBack(1, copy);
+    town.restoreDisk(1, copy);
     // Drop in-flight messages while all nodes are stopped.
     town.run(1_000);
     town.start(2);
     town.start(1);
     town.run(3_600_000);
-    expect(town.house(1).forgotten).toBe(0);
+    expect(town.host(1).rollbacks).toBe(0);
     town.start(3);
     town.run(10_000);
-    expect(town.house(1).forgotten).toBe(1);
+    expect(town.host(1).rollbacks).toBe(1);
   });
 
   test("is detected at every start until the rebuild completes", () => {
-    const town = new Town(3);
+    const town = new IncarnationCluster(3);
     town.run(5_000);
     town.stop(1);
-    const copy = town.copyOf(1);
+    const copy = town.copyDisk(1);
     town.start(1);
     town.run(5_000);
-    town.putBack(1, copy);
+    town.restoreDisk(1, copy);
     for (let start = 1; start <= 3; start++) {
       town.start(1);
       town.run(5_000);
-      expect(town.house(1).forgotten).toBe(start);
+      expect(town.host(1).rollbacks).toBe(start);
       town.stop(1);
     }
     town.start(1);
     town.run(5_000);
-    const { life } = town.house(1);
-    if (life === undefined) throw new Error("node 1 must be running");
-    life.isFilled = true;
+    const { running } = town.host(1);
+    if (running === undefined) throw new Error("node 1 must be running");
+    running.isRebuilt = true;
     town.run(5_000);
     town.stop(1);
     for (let start = 1; start <= 3; start++) {
@@ -244,56 +244,56 @@ describe("a data directory rollback", () => {
       town.run(5_000);
       town.stop(1);
     }
-    expect(town.house(1).forgotten).toBe(4);
+    expect(town.host(1).rollbacks).toBe(4);
   });
 
   test("is detected from the saved records of restarted peers", () => {
-    const town = new Town(3);
-    const copy = town.copyOf(1);
+    const town = new IncarnationCluster(3);
+    const copy = town.copyDisk(1);
     town.run(200_000);
     for (const id of [1, 2, 3]) town.stop(id);
-    town.putBack(1, copy);
+    town.restoreDisk(1, copy);
     for (const id of [1, 2, 3]) town.start(id);
     town.run(5_000);
-    expect(town.house(1).forgotten).toBe(1);
-    expect([2, 3].map((id) => town.house(id).forgotten)).toEqual([0, 0]);
+    expect(town.host(1).rollbacks).toBe(1);
+    expect([2, 3].map((id) => town.host(id).rollbacks)).toEqual([0, 0]);
   });
 
   test("is assumed if the node's incarnation record is corrupt", () => {
-    const town = new Town(2);
+    const town = new IncarnationCluster(2);
     town.run(5_000);
     town.stop(1);
-    town.house(1).disk.set("lives", Uint8Array.of(1, 200));
+    town.host(1).disk.set("lives", Uint8Array.of(1, 200));
     town.start(1);
     town.run(5_000);
-    expect(town.house(1).forgotten).toBe(1);
+    expect(town.host(1).rollbacks).toBe(1);
   });
 });
 
 test("restarts, crashes and message loss are never reported as a rollback", () => {
   for (let round = 0; round < 10; round++) {
     const random = seededRandom(seed + round);
-    const town = new Town(4);
+    const town = new IncarnationCluster(4);
     town.loss = 20;
     for (let step = 0; step < 60; step++) {
       const id = 1 + random.below(4);
-      if (town.house(id).life === undefined) town.start(id);
+      if (town.host(id).running === undefined) town.start(id);
       else if (random.below(2) === 0) town.stop(id);
       town.run(100 * (1 + random.below(random.below(4) === 0 ? 2_000 : 30)));
     }
-    const forgotten = town.houses.map((house) => house.forgotten);
-    expect(forgotten, `seed ${seed}, round ${round}`).toEqual([0, 0, 0, 0]);
+    const rollbacks = town.hosts.map((host) => host.rollbacks);
+    expect(rollbacks, `seed ${seed}, round ${round}`).toEqual([0, 0, 0, 0]);
   }
 });
 
 describe("incarnation records", () => {
   test("round-trip, and decode as empty from invalid bytes", () => {
-    const lives = [
+    const incarnations = [
       { started: 1, heartbeat: 120 },
       { started: 1_700_000_000_000, heartbeat: 2 ** 40 },
     ];
-    const bytes = encodeIncarnations(lives);
-    expect(decodeIncarnations(bytes)).toEqual(lives);
+    const bytes = encodeIncarnations(incarnations);
+    expect(decodeIncarnations(bytes)).toEqual(incarnations);
     for (let cut = 0; cut < bytes.length; cut++) {
       expect(decodeIncarnations(bytes.subarray(0, cut))).toEqual([]);
     }
@@ -303,14 +303,14 @@ describe("incarnation records", () => {
   });
 
   test("do not grow with the number of starts", () => {
-    const town = new Town(2);
+    const town = new IncarnationCluster(2);
     for (let start = 0; start < 200; start++) {
       town.stop(1);
       town.start(1);
       town.run(3_000);
     }
-    expect(town.house(1).forgotten).toBe(0);
-    expect(town.house(1).disk.get("lives")?.length).toBeLessThan(1_000);
-    expect(town.house(2).disk.get("lives-seen")?.length).toBeLessThan(250);
+    expect(town.host(1).rollbacks).toBe(0);
+    expect(town.host(1).disk.get("lives")?.length).toBeLessThan(1_000);
+    expect(town.host(2).disk.get("lives-seen")?.length).toBeLessThan(250);
   });
 });

@@ -14,7 +14,7 @@ import { keysIn, memberOf, ReplicaCluster } from "../../support/replica-cluster.
 const seed = Number(process.env["SEED"] ?? 1);
 
 /** Writes keys on node 3 and stores hints for node 2 on fallback node 4. */
-function keepHints(town: ReplicaCluster, count: number, value = "kept"): readonly Entry[] {
+function storeHints(town: ReplicaCluster, count: number, value = "kept"): readonly Entry[] {
   return keysIn(1, 4, count).map((key) => {
     const entry = town.put(3, key, value, [3]);
     town.store(4).storeHint(2, entry);
@@ -23,17 +23,17 @@ function keepHints(town: ReplicaCluster, count: number, value = "kept"): readonl
 }
 
 /** Creates four nodes. Nodes 2 and 3 own partition 1. */
-function townOfFour(
+function createCluster(
   more: { readonly loss?: number; readonly repeat?: number } = {},
 ): ReplicaCluster {
   return new ReplicaCluster({ seed, nodes: 4, n: 2, partitions: 4, ...more });
 }
 
-function has(town: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
+function hasEntries(town: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
   return entries.every(({ key, versions }) => isEqual(town.store(node).versionsOf(key), versions));
 }
 
-function keptFor(town: ReplicaCluster, holder: number, target: number): number {
+function hintCount(town: ReplicaCluster, holder: number, target: number): number {
   return town.store(holder).hints.get(target)?.size ?? 0;
 }
 
@@ -47,96 +47,96 @@ function isHints({ message }: { message: { kind: string } }): boolean {
 
 describe("hints", () => {
   test("wait while their target is down, and reach it when it is back", () => {
-    const town = townOfFour();
+    const town = createCluster();
     town.start(1, 3, 4);
-    const entries = keepHints(town, 300);
+    const entries = storeHints(town, 300);
     town.run(10_000);
     expect(batches(town, 4, 2)).toEqual([]);
     expect(town.services(4).handoff.pending()).toBe(300);
     town.start(2);
-    town.run(2_600, () => has(town, 2, entries));
-    expect(has(town, 2, entries)).toBe(true);
+    town.run(2_600, () => hasEntries(town, 2, entries));
+    expect(hasEntries(town, 2, entries)).toBe(true);
     town.run(1_000);
-    expect(keptFor(town, 4, 2)).toBe(0);
+    expect(hintCount(town, 4, 2)).toBe(0);
     expect(town.services(4).handoff.pending()).toBe(0);
   });
 
   test("kept before a restart are delivered by the next process", () => {
-    const town = townOfFour();
-    const entries = keepHints(town, 20);
+    const town = createCluster();
+    const entries = storeHints(town, 20);
     town.start();
     town.run(3_000);
-    expect(has(town, 2, entries)).toBe(true);
-    expect(keptFor(town, 4, 2)).toBe(0);
+    expect(hasEntries(town, 2, entries)).toBe(true);
+    expect(hintCount(town, 4, 2)).toBe(0);
   });
 
   test("travel in batches of bounded size, one at a time", () => {
-    const town = townOfFour();
-    const entries = keepHints(town, 300, "x".repeat(3_000));
+    const town = createCluster();
+    const entries = storeHints(town, 300, "x".repeat(3_000));
     town.start();
     town.run(6_000);
-    expect(has(town, 2, entries)).toBe(true);
+    expect(hasEntries(town, 2, entries)).toBe(true);
     const sent = batches(town, 4, 2);
     expect(sent.length).toBeGreaterThan(10);
     expect(Math.max(...sent.map(({ bytes }) => bytes))).toBeLessThan(75_000);
   });
 
   test("are delivered despite message loss and duplication", () => {
-    const town = townOfFour({ loss: 30, repeat: 30 });
-    const entries = keepHints(town, 300, "x".repeat(3_000));
+    const town = createCluster({ loss: 30, repeat: 30 });
+    const entries = storeHints(town, 300, "x".repeat(3_000));
     town.start();
-    town.run(600_000, () => keptFor(town, 4, 2) === 0);
-    expect(keptFor(town, 4, 2), `seed ${seed}`).toBe(0);
-    expect(has(town, 2, entries), `seed ${seed}`).toBe(true);
+    town.run(600_000, () => hintCount(town, 4, 2) === 0);
+    expect(hintCount(town, 4, 2), `seed ${seed}`).toBe(0);
+    expect(hasEntries(town, 2, entries), `seed ${seed}`).toBe(true);
   });
 
   test("stay while the target cannot make them durable", () => {
-    const town = townOfFour();
-    const entries = keepHints(town, 20);
+    const town = createCluster();
+    const entries = storeHints(town, 20);
     town.store(2).failing.add("merge");
     town.start();
     town.run(60_000);
-    expect(keptFor(town, 4, 2)).toBe(20);
+    expect(hintCount(town, 4, 2)).toBe(20);
     expect(batches(town, 4, 2).length).toBeGreaterThan(2);
     expect(batches(town, 4, 2).length).toBeLessThan(15);
     town.store(2).failing.clear();
     town.run(40_000);
-    expect(keptFor(town, 4, 2)).toBe(0);
-    expect(has(town, 2, entries)).toBe(true);
+    expect(hintCount(town, 4, 2)).toBe(0);
+    expect(hasEntries(town, 2, entries)).toBe(true);
   });
 
   test("are delivered again if they change during delivery", () => {
-    const town = townOfFour();
-    const [entry] = keepHints(town, 1);
+    const town = createCluster();
+    const [entry] = storeHints(town, 1);
     town.start();
     town.run(5_000, () => batches(town, 4, 2).length > 0);
     const newer = town.put(3, entry!.key, "newer", [3]);
     town.store(4).storeHint(2, newer);
     town.run(5_000);
     expect(batches(town, 4, 2)).toHaveLength(2);
-    expect(has(town, 2, [newer])).toBe(true);
-    expect(keptFor(town, 4, 2)).toBe(0);
+    expect(hasEntries(town, 2, [newer])).toBe(true);
+    expect(hintCount(town, 4, 2)).toBe(0);
   });
 
   test("for a node that left go to the current owners", () => {
-    const town = townOfFour();
+    const town = createCluster();
     town.start(1, 3, 4);
-    const entries = keepHints(town, 50);
+    const entries = storeHints(town, 50);
     town.run(2_000);
     town.change((state) => ({
       members: state.members.map((one) => (one.id === 2 ? { ...one, state: "left" } : one)),
       owners: state.owners.map((owners) => owners.map((id) => (id === 2 ? 1 : id))),
     }));
-    town.run(6_000, () => has(town, 1, entries));
-    expect(has(town, 1, entries)).toBe(true);
+    town.run(6_000, () => hasEntries(town, 1, entries));
+    expect(hasEntries(town, 1, entries)).toBe(true);
     town.run(6_000);
-    for (const target of [1, 2, 3]) expect(keptFor(town, 4, target)).toBe(0);
+    for (const target of [1, 2, 3]) expect(hintCount(town, 4, target)).toBe(0);
   });
 
   test("for a replaced node go to its replacement", () => {
-    const town = townOfFour();
+    const town = createCluster();
     town.start(1, 3, 4);
-    const entries = keepHints(town, 50);
+    const entries = storeHints(town, 50);
     town.run(2_000);
     town.change((state) => ({
       members: [
@@ -147,44 +147,44 @@ describe("hints", () => {
     }));
     town.run(2_000);
     // Node 5 has not started yet, so the hints must remain.
-    expect(keptFor(town, 4, 2) + keptFor(town, 4, 5)).toBeGreaterThanOrEqual(50);
+    expect(hintCount(town, 4, 2) + hintCount(town, 4, 5)).toBeGreaterThanOrEqual(50);
     town.start(5);
     town.run(8_000);
-    expect(has(town, 5, entries)).toBe(true);
-    for (const target of [2, 5]) expect(keptFor(town, 4, target)).toBe(0);
+    expect(hasEntries(town, 5, entries)).toBe(true);
+    for (const target of [2, 5]) expect(hintCount(town, 4, target)).toBe(0);
   });
 
   test("for moved keys go to the new owners, including the local node", () => {
-    const town = townOfFour();
+    const town = createCluster();
     town.start(1, 4);
-    const entries = keepHints(town, 50);
+    const entries = storeHints(town, 50);
     town.run(2_000);
     town.change((state) => ({ owners: state.owners.map(() => [4, 1]) }));
     town.start(2);
     town.run(8_000);
-    expect(has(town, 4, entries)).toBe(true);
-    expect(has(town, 1, entries)).toBe(true);
+    expect(hasEntries(town, 4, entries)).toBe(true);
+    expect(hasEntries(town, 1, entries)).toBe(true);
     expect(town.store(2).data.size).toBe(0);
-    expect(keptFor(town, 4, 2)).toBe(0);
+    expect(hintCount(town, 4, 2)).toBe(0);
   });
 
   test("are kept if storing them for the new owners fails", () => {
-    const town = townOfFour();
+    const town = createCluster();
     town.start(1, 3, 4);
-    keepHints(town, 50);
+    storeHints(town, 50);
     town.run(2_000);
     town.store(4).failing.add("keep-hints");
     town.change((state) => ({ owners: state.owners.map(() => [1, 3]) }));
     town.start(2);
     town.run(30_000);
-    expect(keptFor(town, 4, 2)).toBe(50);
+    expect(hintCount(town, 4, 2)).toBe(50);
   });
 
   test("on a leaving node move to another fallback node while their target is down", () => {
     for (const dc of ["dc1", "far away"]) {
-      const town = townOfFour();
+      const town = createCluster();
       town.start(1, 3, 4);
-      keepHints(town, 50);
+      storeHints(town, 50);
       town.run(2_000);
       town.change((state) => ({
         members: state.members.map((one) => {
@@ -194,7 +194,7 @@ describe("hints", () => {
         owners: state.owners.map((_, partition) => (partition === 1 ? [2, 3] : [1, 3])),
       }));
       town.run(8_000);
-      const kept = [1, 3, 4].map((holder) => keptFor(town, holder, 2));
+      const kept = [1, 3, 4].map((holder) => hintCount(town, holder, 2));
       // An owner may store the hints only if their target is in another data centre.
       expect([dc, kept[2], kept[0]! + kept[1]!]).toEqual([dc, 0, 50]);
       if (dc === "dc1") expect(kept[0]).toBe(50);
@@ -205,7 +205,7 @@ describe("hints", () => {
     for (const full of [1, 5]) {
       const town = new ReplicaCluster({ seed, nodes: 5, n: 2, partitions: 4 });
       town.start(1, 3, 4, 5);
-      keepHints(town, 50);
+      storeHints(town, 50);
       town.run(2_000);
       town.store(full).failing.add("keep-hints");
       town.change((state) => ({
@@ -213,12 +213,12 @@ describe("hints", () => {
         owners: state.owners.map(() => [2, 3]),
       }));
       town.run(20_000);
-      expect([keptFor(town, 4, 2), keptFor(town, 6 - full, 2)]).toEqual([0, 50]);
+      expect([hintCount(town, 4, 2), hintCount(town, 6 - full, 2)]).toEqual([0, 50]);
     }
   });
 
   test("are refused by a node that does not hold their keys", () => {
-    const town = townOfFour();
+    const town = createCluster();
     town.start();
     town.run(3_000);
     const entry = town.put(3, keysIn(1, 4, 1)[0]!, "kept", [3]);
@@ -241,14 +241,14 @@ describe("hints", () => {
     for (let id = 4; id <= 12; id++)
       for (const entry of entries) town.store(id).storeHint(2, entry);
     town.start();
-    town.run(30_000, () => keepers(town).length === 0);
-    expect(keepers(town)).toEqual([]);
-    expect(has(town, 2, entries)).toBe(true);
+    town.run(30_000, () => nodesWithHints(town).length === 0);
+    expect(nodesWithHints(town)).toEqual([]);
+    expect(hasEntries(town, 2, entries)).toBe(true);
   });
 });
 
 test("a node accepts four concurrent hint batches and rejects further ones", () => {
-  const town = townOfFour();
+  const town = createCluster();
   town.start();
   town.run(3_000);
   town.sent.length = 0;
@@ -270,7 +270,7 @@ test("a node accepts four concurrent hint batches and rejects further ones", () 
 });
 
 test("a hint count that began before the target came up does not trigger no-hints", () => {
-  const town = townOfFour();
+  const town = createCluster();
   town.start(1, 3, 4);
   town.run(3_000);
   const counts: ((outcome: StoreOutcome, now: number) => void)[] = [];
@@ -307,27 +307,29 @@ test("a hint count that began before the target came up does not trigger no-hint
   expect(sent).toEqual(Array(2).fill({ kind: "no-hints", since: 77 }));
 });
 
-function keepers(town: ReplicaCluster): readonly number[] {
-  return town.ids.filter((id) => keptFor(town, id, 2) > 0);
+function nodesWithHints(town: ReplicaCluster): readonly number[] {
+  return town.ids.filter((id) => hintCount(town, id, 2) > 0);
 }
 
 describe("the no-hints message", () => {
-  const says = (town: ReplicaCluster, from: number, to: number) =>
+  const noHintsMessages = (town: ReplicaCluster, from: number, to: number) =>
     town.sent.filter(
       (each) => each.from === from && each.to === to && each.message.kind === "no-hints",
     );
 
   test("is sent three times with the target's current incarnation", () => {
-    const town = townOfFour();
+    const town = createCluster();
     town.start();
     const since = town.now;
     town.run(60_000);
-    const said = says(town, 4, 2);
-    expect(said.map(({ message }) => message)).toEqual(Array(3).fill({ kind: "no-hints", since }));
+    const messages = noHintsMessages(town, 4, 2);
+    expect(messages.map(({ message }) => message)).toEqual(
+      Array(3).fill({ kind: "no-hints", since }),
+    );
   });
 
   test("is sent again after the target restarts", () => {
-    const town = townOfFour();
+    const town = createCluster();
     town.start();
     town.run(20_000);
     town.stop(2);
@@ -336,12 +338,12 @@ describe("the no-hints message", () => {
     town.start(2);
     const since = town.now;
     town.run(20_000);
-    expect(says(town, 4, 2)[0]!.message).toEqual({ kind: "no-hints", since });
+    expect(noHintsMessages(town, 4, 2)[0]!.message).toEqual({ kind: "no-hints", since });
   });
 
   test("is sent only after the last hint is delivered", () => {
-    const town = townOfFour();
-    keepHints(town, 300, "x".repeat(3_000));
+    const town = createCluster();
+    storeHints(town, 300, "x".repeat(3_000));
     town.start();
     town.run(20_000);
     const order = town.sent

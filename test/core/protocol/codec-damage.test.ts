@@ -31,7 +31,7 @@ function frameOf(...messages: readonly Message[]): Uint8Array {
 }
 
 /** Asserts that the frame is rejected at a valid offset or re-encodes to the same bytes. */
-function judge(bytes: Uint8Array): Frame {
+function checkDecode(bytes: Uint8Array): Frame {
   const frame = decodeFrame(bytes);
   if (frame.kind === "invalid") {
     expect(frame.at).toBeGreaterThanOrEqual(0);
@@ -53,7 +53,7 @@ test("every kind has a sample", () => {
 
 test.each(samples)("$kind is rejected when truncated at any offset", ({ frame }) => {
   for (let length = 0; length < frame.length; length++) {
-    const cut = judge(frame.subarray(0, length));
+    const cut = checkDecode(frame.subarray(0, length));
     // A header alone is a frame without messages.
     if (length !== headerBytes) expect(cut.kind).toBe("invalid");
   }
@@ -64,19 +64,19 @@ test.each(samples)("$kind with any byte changed is rejected or round-trips", ({ 
     const before = frame[at] ?? 0;
     for (const flip of isLongRun ? [1, 2, 4, 8, 16, 32, 64, 128, 255] : [1 << (at % 8), 255]) {
       frame[at] = before ^ flip;
-      judge(frame);
+      checkDecode(frame);
     }
     frame[at] = before;
   }
 });
 
 test.each(samples)("$kind is rejected with a trailing byte", ({ frame }) => {
-  expect(judge(Uint8Array.from([...frame, 0]))).toMatchObject({ at: frame.length });
+  expect(checkDecode(Uint8Array.from([...frame, 0]))).toMatchObject({ at: frame.length });
   const longer = Uint8Array.from([...frame, 0]);
   const length = frame.length + 1 - headerBytes - 4;
   longer.set([length, length >>> 8, length >>> 16, length >>> 24], headerBytes);
   // An extra byte inside the message is rejected unless it extends a list.
-  judge(longer);
+  checkDecode(longer);
 });
 
 test(`3,000 mutated multi-message frames are rejected or round-trip (SEED=${seed})`, () => {
@@ -87,8 +87,8 @@ test(`3,000 mutated multi-message frames are rejected or round-trip (SEED=${seed
       return [...(sample?.frame.subarray(headerBytes) ?? [])];
     });
     const whole = Uint8Array.from([...headerOf(), ...parts.flat()]);
-    expect(judge(whole).kind).toBe("frame");
-    judge(mutate(random, whole));
+    expect(checkDecode(whole).kind).toBe("frame");
+    checkDecode(mutate(random, whole));
   }
 });
 
@@ -99,23 +99,23 @@ test(`3,000 random message bodies are rejected or round-trip (SEED=${seed})`, ()
     const length = 1 + pick(random, 60);
     const body = Array.from({ length }, () => pick(random, pick(random, 2) === 0 ? 4 : 256));
     body[0] = codes[pick(random, codes.length)] ?? 0;
-    judge(Uint8Array.from([...headerOf(), length, 0, 0, 0, ...body]));
+    checkDecode(Uint8Array.from([...headerOf(), length, 0, 0, 0, ...body]));
   }
 });
 
 describe("the decoder rejects", () => {
-  const refused = (...body: readonly number[]): string => {
-    const frame = judge(Uint8Array.from([...headerOf(), body.length, 0, 0, 0, ...body]));
+  const decodeOutcome = (...body: readonly number[]): string => {
+    const frame = checkDecode(Uint8Array.from([...headerOf(), body.length, 0, 0, 0, ...body]));
     return frame.kind === "invalid" ? `${frame.at - headerBytes - 4}: ${frame.why}` : "taken";
   };
 
   test("an unknown kind", () => {
-    expect(refused(0x7f)).toBe("1: unknown message kind 127");
-    expect(refused(0x09, 0)).toBe("2: unknown message kind 9");
+    expect(decodeOutcome(0x7f)).toBe("1: unknown message kind 127");
+    expect(decodeOutcome(0x09, 0)).toBe("2: unknown message kind 9");
   });
 
   test("another version of the protocol", () => {
-    const frame = judge(Uint8Array.from([2, ...headerOf().slice(1)]));
+    const frame = checkDecode(Uint8Array.from([2, ...headerOf().slice(1)]));
     expect(frame).toEqual({
       kind: "invalid",
       at: 0,
@@ -124,23 +124,23 @@ describe("the decoder rejects", () => {
   });
 
   test("a reserved flag", () => {
-    const frame = judge(Uint8Array.from([1, 1, ...headerOf().slice(2)]));
+    const frame = checkDecode(Uint8Array.from([1, 1, ...headerOf().slice(2)]));
     expect(frame).toMatchObject({ kind: "invalid", at: 1 });
   });
 
   test("a varint that is overlong or exceeds 53 bits", () => {
     const why = "1: varint exceeds 53 bits or is not minimally encoded";
-    expect(refused(kinds.ping, 0x80, 0)).toBe(why);
-    expect(refused(kinds.ping, ...Array(7).fill(0xff), 0x1f)).toBe(why);
-    expect(refused(kinds.ping, ...Array(9).fill(0xff), 1)).toBe(why);
-    expect(refused(kinds.ping, ...Array(7).fill(0xff), 0x0f)).toBe("taken");
+    expect(decodeOutcome(kinds.ping, 0x80, 0)).toBe(why);
+    expect(decodeOutcome(kinds.ping, ...Array(7).fill(0xff), 0x1f)).toBe(why);
+    expect(decodeOutcome(kinds.ping, ...Array(9).fill(0xff), 1)).toBe(why);
+    expect(decodeOutcome(kinds.ping, ...Array(7).fill(0xff), 0x0f)).toBe("taken");
   });
 
   test("a list longer than the remaining bytes, before allocating it", () => {
     // 2^49 tokens of eight bytes each.
     const count = [...Array(7).fill(0x80), 0x01];
     const why = "3: list is too long: 562949953421312 elements (limit 65536) in 0 bytes";
-    expect(refused(kinds["tree-pull"], 1, 1, ...count)).toBe(why);
+    expect(decodeOutcome(kinds["tree-pull"], 1, 1, ...count)).toBe(why);
   });
 
   test("unordered or duplicate dots, siblings, vector entries and operations", () => {
@@ -150,24 +150,29 @@ describe("the decoder rejects", () => {
       number[],
       number[],
     ];
-    expect(refused(...push, 0, 2, ...later, ...earlier, 0, 0)).toMatch("dots out of order");
-    expect(refused(...push, 0, 2, ...earlier, ...earlier, 0, 0)).toMatch("dots out of order");
-    expect(refused(...push, 0, 2, ...earlier, ...later, 0, 0)).toBe("taken");
+    expect(decodeOutcome(...push, 0, 2, ...later, ...earlier, 0, 0)).toMatch("dots out of order");
+    expect(decodeOutcome(...push, 0, 2, ...earlier, ...earlier, 0, 0)).toMatch("dots out of order");
+    expect(decodeOutcome(...push, 0, 2, ...earlier, ...later, 0, 0)).toBe("taken");
     const entry = [...actor, 1, 0];
-    expect(refused(...push, 2, ...entry, ...entry, 0, 0, 0)).toMatch("vector entries out of order");
+    expect(decodeOutcome(...push, 2, ...entry, ...entry, 0, 0, 0)).toMatch(
+      "vector entries out of order",
+    );
     const operation = [4, 1, 0, 0, 0];
-    const next = (...told: number[]) => refused(...push, 0, 0, 2, ...operation, ...told, 0);
+    const next = (...encoded: number[]) =>
+      decodeOutcome(...push, 0, 0, 2, ...operation, ...encoded, 0);
     expect(next(2, 9, 0, 0, 0)).toBe("taken");
     expect(next(0, 1, 0, 0, 0)).toMatch("operations out of order");
     expect(next(0, 9, 0, 0, 0)).toMatch("operations out of order");
     expect(next(6, 1, 0, 0, 0)).toMatch("operations out of order");
     const sibling = [0, ...earlier, 0, 0];
-    expect(refused(...push, 0, 0, 0, 2, ...sibling, ...sibling)).toMatch("siblings out of order");
+    expect(decodeOutcome(...push, 0, 0, 0, 2, ...sibling, ...sibling)).toMatch(
+      "siblings out of order",
+    );
   });
 
   test("an operation timestamp that exceeds 48 bits", () => {
     const put = (...at: number[]) =>
-      refused(kinds.request, 1, 0, 2, 0, 0, 1, 65, 0, ...at, 1, 0, 0, 0, 0, 1);
+      decodeOutcome(kinds.request, 1, 0, 2, 0, 0, 1, 65, 0, ...at, 1, 0, 0, 0, 0, 1);
     expect(put(...Array(6).fill(0xff), 0x3f)).toBe("taken");
     expect(put(...Array(6).fill(0xff), 0x7f)).toMatch("exceeds 48 bits");
   });
@@ -176,24 +181,26 @@ describe("the decoder rejects", () => {
     const actor = [0, 0, 0, 0, 0, 0, 0, 1];
     const push = [kinds["tree-push"], 0, 0, 0, 1, 0, 1, 65, 0, 0, 0, 0, 0, 0, 0, 0];
     const vector = [1, ...actor, 1, 0];
-    expect(refused(...push, ...vector, 1, 1, 2, 0, 0)).toBe("taken");
-    expect(refused(...push, ...vector, 1, 0, ...actor, 2, 0, 0)).toMatch("already in the vector");
-    expect(refused(...push, ...vector, 1, 2, 2, 0, 0)).toMatch("already in the vector");
+    expect(decodeOutcome(...push, ...vector, 1, 1, 2, 0, 0)).toBe("taken");
+    expect(decodeOutcome(...push, ...vector, 1, 0, ...actor, 2, 0, 0)).toMatch(
+      "already in the vector",
+    );
+    expect(decodeOutcome(...push, ...vector, 1, 2, 2, 0, 0)).toMatch("already in the vector");
   });
 
   test("invalid UTF-8, an empty key and a bucket name with a zero byte", () => {
-    expect(refused(kinds.survey, 0, 2, 0xc3, 0x28)).toBe("2: text is not valid UTF-8");
+    expect(decodeOutcome(kinds.survey, 0, 2, 0xc3, 0x28)).toBe("2: text is not valid UTF-8");
     const token = Array(8).fill(0);
-    expect(refused(kinds.read, 0, 0, 0, 0, ...token, 1)).toBe(
+    expect(decodeOutcome(kinds.read, 0, 0, 0, 0, ...token, 1)).toBe(
       "4: key must be 1..1024 bytes, got 0",
     );
-    expect(refused(kinds.read, 0, 0, 1, 0, 1, 65, ...token, 1)).toMatch(/^3: bucket name/);
+    expect(decodeOutcome(kinds.read, 0, 0, 1, 0, 1, 65, ...token, 1)).toMatch(/^3: bucket name/);
   });
 
   test("a relayed write with an empty relay list", () => {
-    const about = [1, 2, 0, 1, 65, ...Array(8).fill(0), 0, 0, 0, 0, 0, 0];
-    expect(refused(kinds.write, ...about, 1, 7, 9)).toBe("taken");
-    expect(refused(kinds.write, ...about, 0, 9)).toBe(
+    const prefix = [1, 2, 0, 1, 65, ...Array(8).fill(0), 0, 0, 0, 0, 0, 0];
+    expect(decodeOutcome(kinds.write, ...prefix, 1, 7, 9)).toBe("taken");
+    expect(decodeOutcome(kinds.write, ...prefix, 0, 9)).toBe(
       "20: relay flag is set but the relay list is empty",
     );
   });
@@ -205,8 +212,8 @@ describe("the decoder rejects", () => {
       bytes[at] = 1;
       bytes[at + 4] = kinds["go-away"];
     }
-    expect(judge(bytes.subarray(0, headerBytes + 5 * 100))).toMatchObject({ kind: "frame" });
-    expect(judge(bytes)).toMatchObject({ kind: "invalid", at: headerBytes + 5 * 16_384 });
+    expect(checkDecode(bytes.subarray(0, headerBytes + 5 * 100))).toMatchObject({ kind: "frame" });
+    expect(checkDecode(bytes)).toMatchObject({ kind: "invalid", at: headerBytes + 5 * 16_384 });
   });
 });
 

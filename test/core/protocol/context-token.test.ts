@@ -15,7 +15,7 @@ import { anyContext, anyKey } from "../any-message.ts";
 const seed = 20251121;
 const clusterId = "0123456789abcdef0123456789abcdef";
 const cart = keyOf("carts", new TextEncoder().encode("ann"));
-const place = { clusterId, key: cart };
+const scope = { clusterId, key: cart };
 const keys: [MacKey, MacKey] = [macKey(8), macKey(7)];
 
 /** Non-retried operation IDs per token, regardless of how many the replicas store. */
@@ -26,23 +26,23 @@ const context: CausalContext = {
   dots: [],
   operations: [{ at: 1_763_700_000_000, nonce: 5, retried: false }],
 };
-const seen = { context, fastest: 3 };
+const payload = { context, fastest: 3 };
 
 function macKey(number: number): MacKey {
   return { number, bytes: new Uint8Array(16).fill(number) };
 }
 
-function codeOf(token: Uint8Array, other: Partial<typeof place> = {}, accepted = keys): string {
-  const opened = verifyContext(token, { ...place, ...other }, accepted);
-  return opened.kind === "failed" ? opened.code : opened.kind;
+function codeOf(token: Uint8Array, other: Partial<typeof scope> = {}, accepted = keys): string {
+  const verified = verifyContext(token, { ...scope, ...other }, accepted);
+  return verified.kind === "failed" ? verified.code : verified.kind;
 }
 
 test("a signed context round-trips for any key", () => {
   const property = fc.property(anyContext, anyKey, fc.nat({ max: 900 }), (drawn, key, fastest) => {
     const any = { ...drawn, operations: drawn.operations.slice(0, operationsKept) };
     const token = signContext({ context: any, fastest }, { clusterId, key }, keys);
-    const opened = verifyContext(token, { clusterId, key }, keys);
-    expect(opened).toEqual({ kind: "context", context: any, fastest });
+    const verified = verifyContext(token, { clusterId, key }, keys);
+    expect(verified).toEqual({ kind: "context", context: any, fastest });
     expect(decodeUnverifiedContext(token)).toEqual(any);
   });
   fc.assert(property, { seed, numRuns: 200 });
@@ -52,10 +52,10 @@ test("a token keeps the 8 newest operation IDs and all retried ones", () => {
   const operations = Array.from({ length: 40 }, (_, i) => {
     return { at: 1_763_700_000_000 - i, nonce: i, retried: i % 10 === 9 };
   });
-  const token = signContext({ context: { ...context, operations }, fastest: 3 }, place, keys);
+  const token = signContext({ context: { ...context, operations }, fastest: 3 }, scope, keys);
   const kept = operations.filter(({ retried }, i) => retried || i < operationsKept);
   expect(decodeUnverifiedContext(token)).toEqual({ ...context, operations: kept });
-  expect(verifyContext(token, place, keys)).toMatchObject({ context: { operations: kept } });
+  expect(verifyContext(token, scope, keys)).toMatchObject({ context: { operations: kept } });
 });
 
 test("an oversized context drops timestamps and operation IDs", () => {
@@ -64,15 +64,15 @@ test("an oversized context drops timestamps and operation IDs", () => {
     return { actor: actorOf(i), counter: i + 1, time: 1_763_700_000_000 };
   });
   const long = { ...context, vector: times };
-  const token = signContext({ context: long, fastest: 3 }, place, keys);
+  const token = signContext({ context: long, fastest: 3 }, scope, keys);
   expect(token.length).toBeLessThanOrEqual(contextBytesMax);
   const vector = times.map((entry) => ({ ...entry, time: 0 }));
-  const opened = verifyContext(token, place, keys);
-  expect(opened).toMatchObject({ context: { vector, dots: [], operations: [] } });
+  const verified = verifyContext(token, scope, keys);
+  expect(verified).toMatchObject({ context: { vector, dots: [], operations: [] } });
 });
 
 describe("a context is refused", () => {
-  const token = signContext(seen, place, keys);
+  const token = signContext(payload, scope, keys);
 
   test("for a different key", () => {
     const others = [keyOf("", cart.bytes), keyOf("carts", new Uint8Array([1]))];
@@ -107,19 +107,19 @@ describe("a context is refused", () => {
   });
 
   test("with a message that states the remedy", () => {
-    const opened = verifyContext(token.slice(1), place, keys);
-    expect(opened).toMatchObject({ applied: "no", message: /read the key again/ });
+    const verified = verifyContext(token.slice(1), scope, keys);
+    expect(verified).toMatchObject({ applied: "no", message: /read the key again/ });
   });
 });
 
 test("only the two newest signing keys are accepted", () => {
-  const token = signContext(seen, place, keys);
+  const token = signContext(payload, scope, keys);
   expect(codeOf(token, {}, [macKey(9), macKey(8)])).toBe("context");
   expect(codeOf(token, {}, [macKey(10), macKey(9)])).toBe("CONTEXT_INVALID");
 });
 
 test("a signing key number can exceed 255", () => {
-  const token = signContext(seen, place, [macKey(300)]);
+  const token = signContext(payload, scope, [macKey(300)]);
   expect(codeOf(token, {}, [macKey(301), macKey(300)])).toBe("context");
 });
 

@@ -22,38 +22,38 @@ import { bytesInPage, hex, textOfPage } from "../../support/format-page.ts";
 
 const path = "docs/formats/protocol.md";
 const page = textOfPage(path);
-const mark = { clusterTag: 0xdeadbeef, epoch: 7 };
+const header = { clusterTag: 0xdeadbeef, epoch: 7 };
 const headerBytes = 10;
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const cart = keyOf("", bytes("cart"));
 const shopCart = keyOf("shop", bytes("cart"));
-const one = "0645e1b2c0f00001";
-const two = "0645e1b2c0f00002";
-const then = 1_700_000_000_000;
+const actorA = "0645e1b2c0f00001";
+const actorB = "0645e1b2c0f00002";
+const timestamp = 1_700_000_000_000;
 
 const milk = {
-  dot: { actor: one, counter: 3 },
+  dot: { actor: actorA, counter: 3 },
   operation: undefined,
-  time: then,
+  time: timestamp,
   expiresAt: 0,
   value: bytes("milk"),
 };
 
 const versions: Versions = {
   vector: [
-    { actor: one, counter: 3, time: 0 },
-    { actor: two, counter: 300, time: then },
+    { actor: actorA, counter: 3, time: 0 },
+    { actor: actorB, counter: 300, time: timestamp },
   ],
   dots: [{ actor: "0645e1b2c0f00003", counter: 1 }],
-  operations: [{ at: then, nonce: 0x01020304, retried: true }],
+  operations: [{ at: timestamp, nonce: 0x01020304, retried: true }],
   siblings: [
     milk,
     {
-      dot: { actor: two, counter: 300 },
-      operation: { at: then + 1, nonce: 5, retried: false },
-      time: then + 1,
-      expiresAt: then + 60_001,
+      dot: { actor: actorB, counter: 300 },
+      operation: { at: timestamp + 1, nonce: 5, retried: false },
+      time: timestamp + 1,
+      expiresAt: timestamp + 60_001,
       value: bytes("eggs"),
     },
   ],
@@ -131,7 +131,7 @@ const examples: Readonly<Record<string, Message>> = {
   gossip: {
     kind: "gossip",
     heartbeats: [
-      { node: 1, started: then, heartbeat: 41, epoch: 7, hints: 0, filling: 0, suspects: [3] },
+      { node: 1, started: timestamp, heartbeat: 41, epoch: 7, hints: 0, filling: 0, suspects: [3] },
     ],
   },
   put: {
@@ -144,7 +144,7 @@ const examples: Readonly<Record<string, Message>> = {
       context: undefined,
       value: bytes("milk"),
       ttlMs: undefined,
-      operation: { at: then, nonce: 5, retried: false },
+      operation: { at: timestamp, nonce: 5, retried: false },
       w: 2,
       strict: false,
       deadlineMs: 5000,
@@ -161,7 +161,7 @@ const examples: Readonly<Record<string, Message>> = {
       context: { vector: [], dots: [], operations: [] },
       fastest: 2,
       degraded: true,
-      written: [{ time: then, actor: one }],
+      written: [{ time: timestamp, actor: actorA }],
       trace: undefined,
     },
   },
@@ -169,7 +169,7 @@ const examples: Readonly<Record<string, Message>> = {
 };
 
 function frameOf(...messages: readonly Message[]): Uint8Array {
-  const writer = new FrameWriter(1, () => mark);
+  const writer = new FrameWriter(1, () => header);
   for (const message of messages) writer.add(message);
   return writer.take()[0] ?? new Uint8Array(0);
 }
@@ -177,34 +177,34 @@ function frameOf(...messages: readonly Message[]): Uint8Array {
 describe("documented examples match the codec", () => {
   test("a frame of two messages", () => {
     const messages: readonly Message[] = [read, { kind: "ping", sequence: 9 }];
-    const shown = bytesInPage("frame", path);
-    expect(hex(frameOf(...messages))).toBe(hex(shown));
-    expect(decodeFrame(shown)).toEqual({ kind: "frame", ...mark, messages });
+    const documented = bytesInPage("frame", path);
+    expect(hex(frameOf(...messages))).toBe(hex(documented));
+    expect(decodeFrame(documented)).toEqual({ kind: "frame", ...header, messages });
   });
 
   test.each(Object.keys(examples))("%s", (name) => {
     const message = examples[name] ?? read;
-    const shown = bytesInPage(name, path);
+    const documented = bytesInPage(name, path);
     const frame = frameOf(message);
-    expect(hex(frame.subarray(headerBytes + 4))).toBe(hex(shown));
+    expect(hex(frame.subarray(headerBytes + 4))).toBe(hex(documented));
     const decoded = decodeFrame(frame);
     expect(decoded).toMatchObject({ messages: [message] });
   });
 
   test("a saved ring", () => {
-    const shown = bytesInPage("saved-ring", path);
-    expect(hex(encodeRing(ring))).toBe(hex(shown));
-    expect(decodeRing(shown)).toEqual(ring);
+    const documented = bytesInPage("saved-ring", path);
+    expect(hex(encodeRing(ring))).toBe(hex(documented));
+    expect(decodeRing(documented)).toEqual(ring);
   });
 
   test("a signed context", () => {
     const seen = { context: { ...versions, dots: [], operations: [] }, fastest: 2 };
     const { vector, dots, operations } = seen.context;
-    const place = { clusterId: ring.clusterId, key: shopCart };
+    const scope = { clusterId: ring.clusterId, key: shopCart };
     const key = { number: 3, bytes: Uint8Array.from({ length: 16 }, (_, i) => i) };
-    const shown = bytesInPage("context", path);
-    expect(hex(signContext(seen, place, [key]))).toBe(hex(shown));
-    expect(verifyContext(shown, place, [key])).toEqual({
+    const documented = bytesInPage("context", path);
+    expect(hex(signContext(seen, scope, [key]))).toBe(hex(documented));
+    expect(verifyContext(documented, scope, [key])).toEqual({
       kind: "context",
       context: { vector, dots, operations },
       fastest: 2,
@@ -230,10 +230,10 @@ test("the documented message codes and lanes match the codec", () => {
 });
 
 test("the fields of every message kind are documented", () => {
-  const told = [...page.matchAll(/^\| (`[^|]*`) +\|/gm)].flatMap(([, names = ""]) =>
+  const documented = [...page.matchAll(/^\| (`[^|]*`) +\|/gm)].flatMap(([, names = ""]) =>
     [...names.matchAll(/`([^`]+)`/g)].map(([, name]) => name),
   );
-  expect(Object.keys(kinds).filter((kind) => !told.includes(kind))).toEqual([]);
+  expect(Object.keys(kinds).filter((kind) => !documented.includes(kind))).toEqual([]);
 });
 
 test("the documented limits match the constants", () => {

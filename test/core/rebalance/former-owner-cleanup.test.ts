@@ -12,7 +12,7 @@ const partitions = 1024;
 const seconds = 20;
 
 /** Runs a node that owns nothing. `outcome` is the store's reply to every tree read. */
-function run(outcome: StoreOutcome, isTaken: boolean) {
+function run(outcome: StoreOutcome, isAccepted: boolean) {
   const counts = { looks: 0, gives: 0, given: 0 };
   const due: (() => void)[] = [];
   let now = 0;
@@ -25,7 +25,7 @@ function run(outcome: StoreOutcome, isTaken: boolean) {
     dcOf: () => "dc1",
     pendingOwners: () => undefined,
   } as unknown as RingView;
-  const parts = {
+  const deps = {
     self: 1,
     tuning: formerOwnerDefaults,
     ring: () => ring,
@@ -40,29 +40,38 @@ function run(outcome: StoreOutcome, isTaken: boolean) {
     queryCompleteness: () => undefined,
     handOver: (_: unknown, done: (isGiven: boolean) => void) => {
       counts.gives += 1;
-      due.push(() => done(isTaken));
+      due.push(() => done(isAccepted));
     },
   } as unknown as FormerOwnerCleanupDeps;
-  const departed = new FormerOwnerCleanup(parts);
+  const cleanup = new FormerOwnerCleanup(deps);
   for (; now < seconds * 1000; now += 10) {
-    departed.tick(now);
+    cleanup.tick(now);
     for (let next = due.shift(); next !== undefined; next = due.shift()) next();
   }
-  for (let each = 0; each < partitions; each++) counts.given += Number(departed.isHandedOver(each));
+  for (let each = 0; each < partitions; each++) counts.given += Number(cleanup.isHandedOver(each));
   return counts;
 }
 
-const full: StoreOutcome = { kind: "tree", ready: true, round: 0, hashes: [{ high: 1, low: 1 }] };
+const nonEmptyTree: StoreOutcome = {
+  kind: "tree",
+  ready: true,
+  round: 0,
+  hashes: [{ high: 1, low: 1 }],
+};
 
 test("every partition is handed over once", () => {
-  expect(run(full, true)).toEqual({ looks: partitions, gives: partitions, given: partitions });
+  expect(run(nonEmptyTree, true)).toEqual({
+    looks: partitions,
+    gives: partitions,
+    given: partitions,
+  });
 });
 
 test("failed handovers are retried at a limited rate", () => {
-  const { looks, gives, given } = run(full, false);
-  expect(given).toBe(0);
-  expect(looks).toBe(gives);
+  const { looks: treeReads, gives: attempts, given: handedOver } = run(nonEmptyTree, false);
+  expect(handedOver).toBe(0);
+  expect(treeReads).toBe(attempts);
   // After the ring change delay, two scans run per second, with 16 partitions each.
-  expect(gives).toBeLessThanOrEqual(16 * 2 * seconds);
-  expect(gives).toBeGreaterThan(16 * seconds);
+  expect(attempts).toBeLessThanOrEqual(16 * 2 * seconds);
+  expect(attempts).toBeGreaterThan(16 * seconds);
 });

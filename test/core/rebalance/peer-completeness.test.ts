@@ -23,24 +23,24 @@ function ringIn(epoch: number): Ring {
   return new Ring(state, 1);
 }
 
-function filledAt(standing: ReplicaStatus) {
+function createTracker(status: ReplicaStatus) {
   const sent: Message[] = [];
-  const world = { ring: ringIn(5), isHandedOver: false };
-  const filled = new PeerCompleteness({
+  const env = { ring: ringIn(5), isHandedOver: false };
+  const tracker = new PeerCompleteness({
     ...stubContext(),
     self: 1,
     out: { send: (_to, message) => sent.push(message), store: () => {}, notice: () => {} },
-    replicaState: { of: () => standing },
-    ring: () => world.ring,
-    isHandedOver: () => world.isHandedOver,
+    replicaState: { of: () => status },
+    ring: () => env.ring,
+    isHandedOver: () => env.isHandedOver,
   });
-  return { filled, sent, world };
+  return { filled: tracker, sent, world: env };
 }
 
-function answerOf(standing: ReplicaStatus, isHandedOver = false): Message | undefined {
-  const { filled, sent, world } = filledAt(standing);
-  world.isHandedOver = isHandedOver;
-  filled.receive(0, 2, { kind: "filled-ask", epoch: 5, partitions: [0, 1, 2, 99] });
+function answerOf(status: ReplicaStatus, isHandedOver = false): Message | undefined {
+  const { filled: tracker, sent, world: env } = createTracker(status);
+  env.isHandedOver = isHandedOver;
+  tracker.receive(0, 2, { kind: "filled-ask", epoch: 5, partitions: [0, 1, 2, 99] });
   return sent[0];
 }
 
@@ -55,19 +55,19 @@ test("a node reports an unowned partition as complete after handing it over", ()
 });
 
 test("a peer's report expires after 3 seconds", () => {
-  const { filled } = filledAt("current");
-  expect(filled.isComplete(0, 2, 2)).toBe(false);
-  filled.receive(0, 2, { kind: "filled", epoch: 5, partitions: [2] });
-  expect(filled.isComplete(2_999, 2, 2)).toBe(true);
-  expect(filled.isComplete(2_999, 2, 3)).toBe(false);
-  expect(filled.isComplete(3_000, 2, 2)).toBe(false);
+  const { filled: tracker } = createTracker("current");
+  expect(tracker.isComplete(0, 2, 2)).toBe(false);
+  tracker.receive(0, 2, { kind: "filled", epoch: 5, partitions: [2] });
+  expect(tracker.isComplete(2_999, 2, 2)).toBe(true);
+  expect(tracker.isComplete(2_999, 2, 3)).toBe(false);
+  expect(tracker.isComplete(3_000, 2, 2)).toBe(false);
 });
 
 test("a peer's report is valid only in its epoch", () => {
-  const { filled, world } = filledAt("current");
-  filled.receive(0, 2, { kind: "filled", epoch: 4, partitions: [2] });
-  expect(filled.isComplete(0, 2, 2)).toBe(false);
-  filled.receive(0, 2, { kind: "filled", epoch: 5, partitions: [2] });
-  world.ring = ringIn(6);
-  expect(filled.isComplete(0, 2, 2)).toBe(false);
+  const { filled: tracker, world: env } = createTracker("current");
+  tracker.receive(0, 2, { kind: "filled", epoch: 4, partitions: [2] });
+  expect(tracker.isComplete(0, 2, 2)).toBe(false);
+  tracker.receive(0, 2, { kind: "filled", epoch: 5, partitions: [2] });
+  env.ring = ringIn(6);
+  expect(tracker.isComplete(0, 2, 2)).toBe(false);
 });

@@ -9,7 +9,7 @@ import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-cluster.ts";
 
-const ask: TransferMessage & { readonly kind: "transfer-ask" } = {
+const request: TransferMessage & { readonly kind: "transfer-ask" } = {
   kind: "transfer-ask",
   transfer: 3,
   partition: 0,
@@ -20,7 +20,7 @@ const ask: TransferMessage & { readonly kind: "transfer-ask" } = {
 };
 
 /** Returns the replies of node 1, the sole owner of partition 0, in the given replica state. */
-function answersOf(standing: ReplicaStatus, partition = 0): readonly Message[] {
+function answersOf(status: ReplicaStatus, partition = 0): readonly Message[] {
   const sent: Message[] = [];
   const state = {
     clusterId: "5eed".repeat(8),
@@ -42,11 +42,11 @@ function answersOf(standing: ReplicaStatus, partition = 0): readonly Message[] {
       notice: () => {},
     },
     ring: () => ring,
-    replicaState: { of: () => standing },
+    replicaState: { of: () => status },
     tuning: transferDefaults,
     share: () => 1,
   });
-  outbound.receive(0, 2, { ...ask, partition });
+  outbound.receive(0, 2, { ...request, partition });
   return sent;
 }
 
@@ -58,8 +58,8 @@ function answerTo({ kind }: StoreWork) {
 }
 
 test("a current or catching-up owner streams the partition", () => {
-  for (const standing of ["current", "catching-up"] as const) {
-    expect(answersOf(standing)).toMatchObject([{ kind: "transfer-chunk", next: undefined }]);
+  for (const status of ["current", "catching-up"] as const) {
+    expect(answersOf(status)).toMatchObject([{ kind: "transfer-chunk", next: undefined }]);
   }
 });
 

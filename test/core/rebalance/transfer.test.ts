@@ -16,7 +16,7 @@ const seed = Number(process.env["SEED"] ?? 1);
 const keys = 2_000;
 
 /** Creates three nodes with data, then starts moving all of node 1's replicas to node 4. */
-function joined(options: Partial<ReplicaClusterOptions> = {}, count = keys): ReplicaCluster {
+function startJoin(options: Partial<ReplicaClusterOptions> = {}, count = keys): ReplicaCluster {
   const town = new ReplicaCluster({ seed, nodes: 3, partitions: 8, ...options });
   for (let i = 0; i < count; i++) town.put(2, numberedKey(i), "x".repeat(200), [1, 2, 3]);
   town.start();
@@ -33,12 +33,12 @@ function joined(options: Partial<ReplicaClusterOptions> = {}, count = keys): Rep
   return town;
 }
 
-function fill(town: ReplicaCluster, node: NodeId = 4): void {
-  town.run(120_000, () => isFilled(town, node));
-  expect(isFilled(town, node), `seed ${seed}`).toBe(true);
+function runUntilRebuilt(town: ReplicaCluster, node: NodeId = 4): void {
+  town.run(120_000, () => isRebuilt(town, node));
+  expect(isRebuilt(town, node), `seed ${seed}`).toBe(true);
 }
 
-function isFilled(town: ReplicaCluster, node: NodeId): boolean {
+function isRebuilt(town: ReplicaCluster, node: NodeId): boolean {
   return town.isUp(node) && town.services(node).replicaState.rebuildingCount() === 0;
 }
 
@@ -66,8 +66,8 @@ function bytesOfAll(town: ReplicaCluster): number {
 
 describe("a transfer", () => {
   test("sends every key once, in chunks of bounded size", () => {
-    const town = joined();
-    fill(town);
+    const town = startJoin();
+    runUntilRebuilt(town);
     expect(town.store(4).data.size).toBe(keys);
     expect(keysSent(town)).toBe(keys);
     const sizes = chunks(town).map(({ message }) => message.entries.length);
@@ -76,8 +76,8 @@ describe("a transfer", () => {
   });
 
   test("adds less than 5 % of network overhead", () => {
-    const town = joined({}, 8_000);
-    fill(town);
+    const town = startJoin({}, 8_000);
+    runUntilRebuilt(town);
     const bytes = town.sent
       .filter(({ message: { kind } }) => /^(transfer|tree|filled)/.test(kind))
       .filter(({ from, to }) => from === 4 || to === 4)
@@ -86,21 +86,21 @@ describe("a transfer", () => {
   });
 
   test("comes from several owners, a few partitions at a time", () => {
-    const town = joined();
-    let most = 0;
+    const town = startJoin();
+    let peak = 0;
     town.run(60_000, () => {
       const reports = town.services(4).transfers.report();
-      most = Math.max(most, reports.filter(({ phase }) => phase === "streaming").length);
-      return isFilled(town, 4);
+      peak = Math.max(peak, reports.filter(({ phase }) => phase === "streaming").length);
+      return isRebuilt(town, 4);
     });
-    expect(most).toBe(2);
+    expect(peak).toBe(2);
     const sources = chunks(town).map(({ from }) => from);
     for (const id of [1, 2, 3]) expect(sources.filter((from) => from === id)).not.toEqual([]);
   });
 
   test("is refused by a source at its concurrency limit", () => {
-    const town = joined({ transfers: { inboundMax: 8, outboundMax: 1 } });
-    fill(town);
+    const town = startJoin({ transfers: { inboundMax: 8, outboundMax: 1 } });
+    runUntilRebuilt(town);
     const busy = town.sent.filter(
       ({ message }) => message.kind === "transfer-close" && message.outcome === "busy",
     );
@@ -109,40 +109,40 @@ describe("a transfer", () => {
   });
 
   test("keeps a bounded number of chunks in flight", () => {
-    const town = joined({ partitions: 2, transfers: { inboundMax: 1 } });
-    let [asked, came, most] = [0, 0, 0];
-    for (let at = 0; !isFilled(town, 4); at = town.sent.length) {
+    const town = startJoin({ partitions: 2, transfers: { inboundMax: 1 } });
+    let [asked, received, peak] = [0, 0, 0];
+    for (let at = 0; !isRebuilt(town, 4); at = town.sent.length) {
       town.run(10);
       for (const { message } of town.sent.slice(at)) {
-        if (message.kind === "transfer-ask" && message.chunks > 0) asked = came;
-        else if (message.kind === "transfer-chunk") came += 1;
-        most = Math.max(most, came - asked);
+        if (message.kind === "transfer-ask" && message.chunks > 0) asked = received;
+        else if (message.kind === "transfer-chunk") received += 1;
+        peak = Math.max(peak, received - asked);
       }
     }
-    expect(most).toBe(4);
+    expect(peak).toBe(4);
   });
 
   test("skips data that the target already has", () => {
-    const town = joined();
+    const town = startJoin();
     for (const entry of town.store(2).data.values()) town.store(4).mergeEntry(entry);
-    fill(town);
+    runUntilRebuilt(town);
     expect(keysSent(town)).toBe(0);
   });
 
   test("slows down when the background budget is low", () => {
     const took = [1, 0.1].map((share) => {
-      const town = joined({ partitions: 2 }, 6_000);
+      const town = startJoin({ partitions: 2 }, 6_000);
       town.share = share;
       const from = town.now + transferDefaults.startDelayMs;
-      fill(town);
+      runUntilRebuilt(town);
       return town.now - from;
     });
     expect(took[1]).toBeGreaterThan(2 * took[0]!);
   });
 
   test("preserves concurrent writes", () => {
-    const town = joined();
-    for (let i = 0; !isFilled(town, 4); i++) {
+    const town = startJoin();
+    for (let i = 0; !isRebuilt(town, 4); i++) {
       town.put(1, numberedKey(town.random.below(keys)), `newer ${i}`, [1, 2, 3, 4]);
       town.run(10);
     }
@@ -155,7 +155,7 @@ describe("a transfer", () => {
 
 describe("an interrupted transfer", () => {
   test("resumes from another owner when the source crashes", () => {
-    const town = joined();
+    const town = startJoin();
     const sources = () =>
       town
         .services(4)
@@ -164,20 +164,20 @@ describe("an interrupted transfer", () => {
     town.run(60_000, () => town.store(4).data.size > keys / 4 && sources().length > 0);
     const [source] = sources();
     town.stop(source!);
-    fill(town);
+    runUntilRebuilt(town);
     expect(town.store(4).data.size).toBe(keys);
     expect(keysSent(town)).toBeLessThan(keys * 1.15);
   });
 
   test("resumes at its last position when the target restarts", () => {
-    const town = joined({ partitions: 2, transfers: { chunks: 2, chunkKeys: 50 } });
+    const town = startJoin({ partitions: 2, transfers: { chunks: 2, chunkKeys: 50 } });
     for (const part of [0.2, 0.5, 0.8]) {
       town.run(60_000, () => town.store(4).data.size > keys * part);
       town.stop(4);
       town.run(2_000);
       town.start(4);
     }
-    fill(town);
+    runUntilRebuilt(town);
     expect(town.store(4).data.size).toBe(keys);
     // Each restart loses at most two in-flight chunks for each of two partitions.
     expect(keysSent(town)).toBeLessThanOrEqual(keys + 3 * 2 * 2 * 50 + 100);
@@ -188,30 +188,30 @@ describe("an interrupted transfer", () => {
     { loss: 0, repeat: 50, delayMsMax: 5 },
     { loss: 0, repeat: 30, delayMsMax: 200 },
     { loss: 10, repeat: 20, delayMsMax: 100 },
-  ])("completes with $loss % loss, $repeat % duplicates, $delayMsMax ms delay", (weather) => {
+  ])("completes with $loss % loss, $repeat % duplicates, $delayMsMax ms delay", (network) => {
     for (let round = 0; round < 3; round++) {
-      const town = joined({ ...weather, seed: seed + round, partitions: 4 }, 500);
-      fill(town);
+      const town = startJoin({ ...network, seed: seed + round, partitions: 4 }, 500);
+      runUntilRebuilt(town);
       expect(town.store(4).data.size, `seed ${seed + round}`).toBe(500);
     }
   });
 
   test("resumes after the source or target crashes at any point", () => {
     const kinds = new Set<Message["kind"]>();
-    const whole = joined({ partitions: 2 }, 400);
-    fill(whole);
+    const whole = startJoin({ partitions: 2 }, 400);
+    runUntilRebuilt(whole);
     for (const { message } of whole.sent) kinds.add(message.kind);
     const stages = whole.sent.length;
     for (const kind of ["transfer-ask", "transfer-chunk", "tree-open"])
       expect(kinds).toContain(kind);
     for (const victim of [2, 3, 4]) {
       for (let stage = 1; stage < stages; stage += 2) {
-        const town = joined({ partitions: 2 }, 400);
+        const town = startJoin({ partitions: 2 }, 400);
         town.run(60_000, () => town.sent.length >= stage);
         town.stop(victim);
         town.run(500);
         town.start(victim);
-        fill(town);
+        runUntilRebuilt(town);
         const where = `seed ${seed}, node ${victim} at message ${stage}`;
         expect(town.store(4).data.size, where).toBe(400);
         expect(keysSent(town), where).toBeLessThanOrEqual(800);
@@ -232,24 +232,24 @@ describe("an interrupted transfer", () => {
     town.run(150);
     town.stop(1);
     town.run(30_000);
-    expect(isFilled(town, 2)).toBe(false);
+    expect(isRebuilt(town, 2)).toBe(false);
     town.start(1);
-    fill(town, 2);
+    runUntilRebuilt(town, 2);
   });
 
   test("falls back to anti-entropy if every owner refuses", () => {
-    const town = joined();
+    const town = startJoin();
     for (const id of [1, 2, 3]) {
       for (let p = 0; p < 8; p++) town.services(id).replicaState.markLost(town.now, p);
     }
     for (const id of [1, 2, 3]) town.store(id).data.delete([...town.store(id).data.keys()][id]!);
-    fill(town);
+    runUntilRebuilt(town);
     expect(town.store(4).data.size).toBe(keys);
   });
 });
 
 describe("invalid messages", () => {
-  const nothing = { root: { high: 1, low: 1 }, skip: new Uint8Array(0), after: undefined };
+  const defaults = { root: { high: 1, low: 1 }, skip: new Uint8Array(0), after: undefined };
 
   test.each([
     ["a partition that the source does not hold", { partition: 1, chunks: 1 }],
@@ -261,7 +261,7 @@ describe("invalid messages", () => {
     town.start();
     town.run(4_000);
     town.sent.length = 0;
-    const ask = { kind: "transfer-ask", transfer: 7, ...nothing, ...asked } as const;
+    const ask = { kind: "transfer-ask", transfer: 7, ...defaults, ...asked } as const;
     // Node 1 owns all partitions but the second.
     town.services(1).transfers.receive(town.now, 2, ask);
     town.run(1_000);
@@ -273,7 +273,7 @@ describe("invalid messages", () => {
   });
 
   test("a chunk that is unsolicited or from the wrong peer is ignored", () => {
-    const town = joined({ partitions: 2 });
+    const town = startJoin({ partitions: 2 });
     const entry = town.put(3, numberedKey(keys + 1), "stray", [3]);
     const partition = Math.floor(entry.key.high / 2 ** 31);
     const stray = { kind: "transfer-chunk", partition, round: 0, index: 0 } as const;
@@ -282,40 +282,40 @@ describe("invalid messages", () => {
       town.services(4).transfers.receive(town.now, 1 + (i % 3), { ...chunk, transfer: i });
       const asked = town.sent.findLast(({ message }) => message.kind === "transfer-ask");
       const transfer = asked?.message.kind === "transfer-ask" ? asked.message.transfer : 0;
-      const stranger = asked?.to === 1 ? 2 : 1;
-      town.services(4).transfers.receive(town.now, stranger, { ...chunk, transfer });
+      const wrongPeer = asked?.to === 1 ? 2 : 1;
+      town.services(4).transfers.receive(town.now, wrongPeer, { ...chunk, transfer });
     }
     expect(town.store(4).data.size).toBe(0);
-    fill(town);
+    runUntilRebuilt(town);
     expect(town.store(4).data.size).toBe(keys + 1);
   });
 
   test("a chunk with keys of another partition is rejected", () => {
-    const town = joined({ partitions: 2 });
-    town.run(5_000, () => town.sent.some(({ message }) => isStreamAsk(message)));
-    const asked = town.sent.find(({ message }) => isStreamAsk(message));
+    const town = startJoin({ partitions: 2 });
+    town.run(5_000, () => town.sent.some(({ message }) => isChunkRequest(message)));
+    const asked = town.sent.find(({ message }) => isChunkRequest(message));
     if (asked?.message.kind !== "transfer-ask") throw new Error("no transfer was requested");
     const { transfer, partition } = asked.message;
-    const alien = [...town.store(2).data.values()].find(
+    const misplaced = [...town.store(2).data.values()].find(
       ({ key }) => Math.floor(key.high / 2 ** 31) !== partition,
     );
-    const about = { kind: "transfer-chunk", transfer, partition, index: 0, round: 0 } as const;
-    const chunk = { ...about, entries: [alien!], next: undefined };
+    const header = { kind: "transfer-chunk", transfer, partition, index: 0, round: 0 } as const;
+    const chunk = { ...header, entries: [misplaced!], next: undefined };
     const had = town.store(4).data.size;
     town.services(4).transfers.receive(town.now, asked.to, chunk);
     expect(town.store(4).data.size).toBe(had);
-    fill(town);
+    runUntilRebuilt(town);
     expect(town.store(4).data.size).toBe(keys);
   });
 });
 
-function isStreamAsk(message: Message): boolean {
+function isChunkRequest(message: Message): boolean {
   return message.kind === "transfer-ask" && message.chunks > 0;
 }
 
 describe("transfer progress", () => {
   test("includes keys, bytes and an estimate of the remaining time", () => {
-    const town = joined({ partitions: 2, transfers: { inboundMax: 1 } }, 6_000);
+    const town = startJoin({ partitions: 2, transfers: { inboundMax: 1 } }, 6_000);
     const seen: number[] = [];
     town.run(60_000, () => {
       for (const report of town.services(4).transfers.report()) {
@@ -326,7 +326,7 @@ describe("transfer progress", () => {
         expect(report).toMatchObject({ target: 4, etaMs: expect.any(Number) });
         expect(report.bytesDone).toBeGreaterThan(report.keysDone * 200);
       }
-      return isFilled(town, 4);
+      return isRebuilt(town, 4);
     });
     expect(seen.length).toBeGreaterThan(3);
     town.run(100);
@@ -336,8 +336,8 @@ describe("transfer progress", () => {
 
 describe("data on a former owner", () => {
   test("is handed over if the owners lack it", () => {
-    const town = joined();
-    fill(town);
+    const town = startJoin();
+    runUntilRebuilt(town);
     const partition = (number: number) => Math.floor(numberedKey(number).high / 2 ** 29);
     town.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));
     // Simulate writes that node 1 accepted before it learned of the new epoch.
@@ -361,8 +361,8 @@ describe("data on a former owner", () => {
   });
 
   test("is dropped only after all owners confirm complete replicas", () => {
-    const town = joined();
-    fill(town);
+    const town = startJoin();
+    runUntilRebuilt(town);
     town.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));
     town.run(5_000);
     town.stop(3);

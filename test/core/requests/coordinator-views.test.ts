@@ -8,11 +8,11 @@ import {
 } from "../../support/quorum-cluster.ts";
 
 const cart = keyNamed("cart");
-const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
+const threeNodes: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 describe("a trace", () => {
   test("of a read lists requests, replies and stale replicas", () => {
-    const world = new QuorumCluster(three);
+    const world = new QuorumCluster(threeNodes);
     world.link(1, 2, "lost");
     world.request(1, world.put(cart, "milk", { w: 1 }));
     world.link(1, 2, "open");
@@ -33,21 +33,21 @@ describe("a trace", () => {
   });
 
   test("of a forwarded write includes the events of both nodes", () => {
-    const world = new QuorumCluster({ ...three, nodes: 4 });
+    const world = new QuorumCluster({ ...threeNodes, nodes: 4 });
     world.request(4, world.put(cart, "milk", { trace: true }));
     const result = world.results.at(-1);
     const lines = JSON.parse((result?.kind === "stored" && result.trace) || "[]");
-    const said = lines.map(({ node, what }: { node: number; what: string }) => `${node} ${what}`);
-    expect(said).toContain("1 asked to coordinate");
-    expect(said).toContain("1 sends the version");
-    expect(said).toContain("1 answers after 2 acks");
+    const events = lines.map(({ node, what }: { node: number; what: string }) => `${node} ${what}`);
+    expect(events).toContain("1 asked to coordinate");
+    expect(events).toContain("1 sends the version");
+    expect(events).toContain("1 answers after 2 acks");
   });
 });
 
 describe("a scan", () => {
   const all = Array.from({ length: 60 }, (_, i) => `key${i}`);
 
-  function scanned(world: QuorumCluster, limit: number): string[] {
+  function scanAll(world: QuorumCluster, limit: number): string[] {
     const found: string[] = [];
     let after: Parameters<typeof keyOf>[1] | undefined;
     for (;;) {
@@ -70,31 +70,31 @@ describe("a scan", () => {
   }
 
   test("returns every key once, including keys that one replica lacks", () => {
-    const world = new QuorumCluster({ ...three, w: 1 });
+    const world = new QuorumCluster({ ...threeNodes, w: 1 });
     for (const [i, name] of all.entries()) {
       world.link(1, 2, i % 3 === 0 ? "lost" : "open");
       world.request(1, world.put(keyNamed(name), "v"));
     }
-    expect(scanned(world, 7)).toEqual([...all].sort());
-    expect(scanned(world, 1_000)).toEqual([...all].sort());
+    expect(scanAll(world, 7)).toEqual([...all].sort());
+    expect(scanAll(world, 1_000)).toEqual([...all].sort());
   });
 
   test("skips unresponsive and rebuilding owners", () => {
-    const world = new QuorumCluster({ ...three, w: 3 });
+    const world = new QuorumCluster({ ...threeNodes, w: 3 });
     for (const name of all) world.request(1, world.put(keyNamed(name), "v"));
     world.link(1, 2, "lost");
-    expect(scanned(world, 50)).toHaveLength(60);
+    expect(scanAll(world, 50)).toHaveLength(60);
     world.link(1, 2, "open");
     world.node(2).standing = "rebuilding";
-    expect(scanned(world, 50)).toHaveLength(60);
+    expect(scanAll(world, 50)).toHaveLength(60);
     world.down(3);
-    expect(() => scanned(world, 50)).toThrow(/QUORUM_UNAVAILABLE/);
+    expect(() => scanAll(world, 50)).toThrow(/QUORUM_UNAVAILABLE/);
   });
 });
 
 describe("a read at a node that is rebuilding", () => {
-  function rebuilding(): QuorumCluster {
-    const world = new QuorumCluster({ ...three, w: 3 });
+  function createRebuildingCluster(): QuorumCluster {
+    const world = new QuorumCluster({ ...threeNodes, w: 3 });
     world.request(2, world.put(cart, "milk"));
     world.node(1).standing = "rebuilding";
     world.log.length = 0;
@@ -102,7 +102,7 @@ describe("a read at a node that is rebuilding", () => {
   }
 
   test("queries the other owners and skips the local replica", () => {
-    const world = rebuilding();
+    const world = createRebuildingCluster();
     world.request(1, world.get(cart, { r: 2 }));
     expect(world.results.at(-1)).toMatchObject({ kind: "found" });
     const asked = world.log.filter((line) => line.startsWith("n1 > "));
@@ -110,7 +110,7 @@ describe("a read at a node that is rebuilding", () => {
   });
 
   test("counts a value from the local replica when another owner is down", () => {
-    const world = rebuilding();
+    const world = createRebuildingCluster();
     world.down(3);
     world.request(1, world.get(cart, { r: 2 }));
     expect(world.results.at(-1)).toMatchObject({ kind: "found" });

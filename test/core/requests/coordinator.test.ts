@@ -22,7 +22,7 @@ import {
 
 const seed = Number(process.env["SEED"] ?? 1);
 const cart = keyNamed("cart");
-const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
+const threeNodes: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 function textsOf(result: Result | undefined): readonly string[] {
   if (result?.kind !== "found")
@@ -31,7 +31,7 @@ function textsOf(result: Result | undefined): readonly string[] {
 }
 
 describe("request validation", () => {
-  const world = new QuorumCluster(three);
+  const world = new QuorumCluster(threeNodes);
   const big = { value: new Uint8Array((1 << 20) + 1) };
   const key = (length: number) => keyOf("", new Uint8Array(length));
   const refused: [string, DataCommand, string][] = [
@@ -50,12 +50,12 @@ describe("request validation", () => {
     ["TTL_INVALID", world.put(cart, "", { ttlMs: ttlMsMax + 1 }), `got ${ttlMsMax + 1}`],
     ["TTL_INVALID", world.put(cart, "", { ttlMs: Number.NaN }), "got NaN"],
   ];
-  for (const [code, command, words] of refused) {
-    test(`${code}: ${words}`, () => {
+  for (const [code, command, expectedText] of refused) {
+    test(`${code}: ${expectedText}`, () => {
       const before = world.log.length;
       world.request(1, command);
       expect(world.results.at(-1)).toMatchObject({ kind: "failed", code, applied: "no" });
-      expect(world.describe(world.results.at(-1) as Result)).toContain(words);
+      expect(world.describe(world.results.at(-1) as Result)).toContain(expectedText);
       expect(world.log.slice(before)).toHaveLength(1);
     });
   }
@@ -83,7 +83,7 @@ describe("common quorum settings with n=3", () => {
   for (const { name, r, w, readsAfter, writesAfter } of settings) {
     test(`${name}: reads tolerate ${readsAfter} failures, writes ${writesAfter}`, () => {
       for (let dead = 0; dead <= 2; dead++) {
-        const world = new QuorumCluster({ ...three, r, w });
+        const world = new QuorumCluster({ ...threeNodes, r, w });
         world.request(1, world.put(cart, "before"));
         for (let node = 3; node > 3 - dead; node--) world.down(node);
         world.request(1, world.get(cart));
@@ -104,7 +104,7 @@ describe("common quorum settings with n=3", () => {
           [1, 3],
           [3, 1],
         ][random.below(3)] ?? [];
-      const world = new QuorumCluster({ ...three, r, w });
+      const world = new QuorumCluster({ ...threeNodes, r, w });
       const cut = [1, 2, 3].flatMap((from) => [1, 2, 3].map((to) => [from, to] as const));
       for (const [from, to] of cut) if (random.below(4) === 0) world.link(from, to, "lost");
       const writer = 1 + random.below(3);
@@ -123,7 +123,7 @@ describe("common quorum settings with n=3", () => {
 
 describe("one operation", () => {
   test("retried through every node makes one sibling", () => {
-    const world = new QuorumCluster({ ...three, nodes: 5 });
+    const world = new QuorumCluster({ ...threeNodes, nodes: 5 });
     const command = world.put(cart, "milk");
     for (const at of [1, 4, 2, 5, 3, 1]) {
       const operation = { ...command.operation, retried: at !== 1 };
@@ -135,7 +135,7 @@ describe("one operation", () => {
   });
 
   test("sent to two owners at once still ends as one sibling", () => {
-    const world = new QuorumCluster(three);
+    const world = new QuorumCluster(threeNodes);
     const command = world.put(cart, "milk");
     for (const [from, to] of [
       [1, 2],
@@ -159,7 +159,7 @@ describe("one operation", () => {
   });
 
   test("forwarded to a non-owner is coordinated there and not forwarded again", () => {
-    const world = new QuorumCluster({ ...three, nodes: 5 });
+    const world = new QuorumCluster({ ...threeNodes, nodes: 5 });
     const command = world.put(cart, "milk");
     world.receiveForwarded(4, command);
     world.drain();
@@ -173,21 +173,21 @@ describe("one operation", () => {
 });
 
 describe("a forwarded write", () => {
-  const five: QuorumClusterOptions = { ...three, nodes: 5 };
+  const fiveNodes: QuorumClusterOptions = { ...threeNodes, nodes: 5 };
 
   test("goes to the fastest node of the client's last read, if that node is an owner", () => {
     for (const [fastest, target] of [
       [3, 3],
       [4, 1],
     ] as const) {
-      const world = new QuorumCluster(five);
+      const world = new QuorumCluster(fiveNodes);
       world.request(5, world.put(cart, "milk", { fastest }));
       expect(world.log[0]).toBe(`n5 > n${target} forward`);
     }
   });
 
   test("goes to another owner as a first attempt if the target's disk is full", () => {
-    const world = new QuorumCluster(five);
+    const world = new QuorumCluster(fiveNodes);
     world.node(1).store.failure = "DISK_FULL";
     world.request(5, world.put(cart, "milk"));
     expect(world.log.filter((line) => line.includes("forward"))).toEqual([
@@ -199,7 +199,7 @@ describe("a forwarded write", () => {
   });
 
   test("reports applied=maybe if one target timed out, even if the others refuse", () => {
-    const world = new QuorumCluster(five);
+    const world = new QuorumCluster(fiveNodes);
     world.link(1, 5, "lost");
     for (const owner of [2, 3]) world.node(owner).store.failure = "DISK_FULL";
     world.request(5, world.put(cart, "milk"));
@@ -208,7 +208,7 @@ describe("a forwarded write", () => {
   });
 
   test("is coordinated locally within its deadline when all owners fail", () => {
-    const world = new QuorumCluster(five);
+    const world = new QuorumCluster(fiveNodes);
     for (const owner of [1, 2, 3]) world.link(owner, 5, "lost");
     world.request(5, world.put(cart, "milk"));
     for (const owner of [1, 2, 3]) world.node(5).dead.add(owner);
@@ -217,7 +217,7 @@ describe("a forwarded write", () => {
   });
 
   test("is rejected by the receiver if it is invalid", () => {
-    const world = new QuorumCluster(five);
+    const world = new QuorumCluster(fiveNodes);
     const command = world.put(cart, "milk", { w: 9 });
     world.receiveForwarded(1, command);
     expect(world.log).toEqual(["n1 > n5 forwarded: failed"]);
@@ -226,7 +226,7 @@ describe("a forwarded write", () => {
 
 describe("limits", () => {
   test("requests beyond requestsMax fail with OVERLOADED and a retry delay", () => {
-    const world = new QuorumCluster({ ...three, tuning: { requestsMax: 4 } });
+    const world = new QuorumCluster({ ...threeNodes, tuning: { requestsMax: 4 } });
     world.link(1, 2, "lost");
     world.link(1, 3, "lost");
     for (let i = 0; i < 6; i++) world.request(1, world.get(cart));
@@ -239,7 +239,7 @@ describe("limits", () => {
   });
 
   test("the oldest background write becomes a hint beyond backgroundRequestsMax", () => {
-    const world = new QuorumCluster({ ...three, tuning: { backgroundRequestsMax: 10 } });
+    const world = new QuorumCluster({ ...threeNodes, tuning: { backgroundRequestsMax: 10 } });
     world.link(1, 3, "lost");
     for (let i = 0; i < 25; i++) world.request(1, world.put(keyNamed(`key${i}`), "v"));
     expect(world.results.every(({ kind }) => kind === "stored")).toBe(true);
@@ -249,19 +249,19 @@ describe("limits", () => {
   });
 
   test("the oldest background write is found without scanning all past request IDs", () => {
-    const world = new QuorumCluster({ ...three, tuning: { backgroundRequestsMax: 10 } });
+    const world = new QuorumCluster({ ...threeNodes, tuning: { backgroundRequestsMax: 10 } });
     for (let i = 0; i < 5000; i++) world.request(1, world.get(cart));
     world.link(1, 3, "lost");
     world.request(1, world.put(cart, "v", { w: 3 }));
-    const looks = vi.spyOn(NumberTable.prototype, "get");
+    const lookups = vi.spyOn(NumberTable.prototype, "get");
     for (let i = 0; i < 500; i++) world.request(1, world.put(keyNamed(`key${i}`), "v"));
     expect(world.node(1).store.hints.get(3)?.size).toBe(490);
-    expect(looks.mock.calls.length).toBeLessThan(500 * 10);
-    looks.mockRestore();
+    expect(lookups.mock.calls.length).toBeLessThan(500 * 10);
+    lookups.mockRestore();
   });
 
   test("a write that would exceed the sibling limit is rejected", () => {
-    const world = new QuorumCluster(three);
+    const world = new QuorumCluster(threeNodes);
     for (let i = 0; i < siblingsMax; i++) world.request(1, world.put(cart, `v${i}`));
     expect(world.results.at(-1)?.kind).toBe("stored");
     world.request(1, world.put(cart, "one more"));
@@ -269,7 +269,7 @@ describe("limits", () => {
   });
 
   test("at most 1 in 20 reads is hedged", () => {
-    const world = new QuorumCluster(three);
+    const world = new QuorumCluster(threeNodes);
     world.link(1, 2, "lost");
     for (let i = 0; i < 200; i++) {
       world.request(1, world.get(cart));
@@ -284,7 +284,7 @@ describe("limits", () => {
 
 describe("replies", () => {
   test("late, duplicate and unknown replies are ignored, but late ones update latency", () => {
-    const world = new QuorumCluster(three);
+    const world = new QuorumCluster(threeNodes);
     const { coordinator, replies } = world.node(1);
     world.link(2, 1, "lost");
     world.request(1, world.get(cart));
@@ -315,7 +315,7 @@ describe("replies", () => {
   });
 
   test("a write that is stored locally after its deadline is still replicated", () => {
-    const world = new QuorumCluster(three);
+    const world = new QuorumCluster(threeNodes);
     const { store } = world.node(1);
     store.isFrozen = true;
     world.request(1, world.put(cart, "late", { deadlineMs: 500 }));
@@ -331,7 +331,7 @@ describe("replies", () => {
   });
 
   test("a write that fails locally after its deadline gets no second reply", () => {
-    const world = new QuorumCluster(three);
+    const world = new QuorumCluster(threeNodes);
     const { store } = world.node(1);
     store.isFrozen = true;
     world.request(1, world.put(cart, "late", { deadlineMs: 500 }));
@@ -344,7 +344,7 @@ describe("replies", () => {
   });
 
   test("a duplicate acknowledgement counts once", () => {
-    const world = new QuorumCluster({ ...three, w: 3 });
+    const world = new QuorumCluster({ ...threeNodes, w: 3 });
     world.link(1, 3, "lost");
     world.request(1, world.put(cart, "milk"));
     const { lastRequest: request } = world;
@@ -360,7 +360,7 @@ describe("replies", () => {
   });
 
   test("a refusal does not cancel an earlier acknowledgement", () => {
-    const world = new QuorumCluster({ ...three, w: 3 });
+    const world = new QuorumCluster({ ...threeNodes, w: 3 });
     world.link(1, 3, "held");
     world.request(1, world.put(cart, "milk"));
     const { lastRequest: request } = world;
@@ -376,7 +376,7 @@ describe("replies", () => {
   });
 
   test("a request is removed after its last reply, and a peer timeout is recorded once", () => {
-    const world = new QuorumCluster(three);
+    const world = new QuorumCluster(threeNodes);
     world.request(1, world.put(cart, "milk"));
     world.request(1, world.get(cart));
     expect(world.node(1).coordinator.inFlight).toBe(0);
@@ -390,21 +390,21 @@ describe("replies", () => {
 
   test("every request gets exactly one reply and none is leaked", () => {
     const random = seededRandom(seed);
-    const world = new QuorumCluster({ ...three, nodes: 5 });
+    const world = new QuorumCluster({ ...threeNodes, nodes: 5 });
     let asked = 0;
     for (let step = 0; step < 1_500; step++) {
       const [a, b]: NodeId[] = [1 + random.below(5), 1 + random.below(5)];
-      const dice = random.below(20);
-      if (dice < 3) world.link(a ?? 1, b ?? 1, dice === 0 ? "lost" : dice === 1 ? "held" : "open");
-      else if (dice === 3) world.down(a ?? 1);
-      else if (dice === 4) world.up(a ?? 1);
-      else if (dice === 5) world.wait(random.below(100));
+      const roll = random.below(20);
+      if (roll < 3) world.link(a ?? 1, b ?? 1, roll === 0 ? "lost" : roll === 1 ? "held" : "open");
+      else if (roll === 3) world.down(a ?? 1);
+      else if (roll === 4) world.up(a ?? 1);
+      else if (roll === 5) world.wait(random.below(100));
       else {
         asked += 1;
         const key = keyNamed(`key${random.below(10)}`);
         const deadlineMs = 10 + random.below(300);
         const strict = random.below(3) === 0;
-        const isPut = dice % 2 === 0;
+        const isPut = roll % 2 === 0;
         const more = { deadlineMs, strict, trace: random.below(2) === 0 };
         world.request(a ?? 1, isPut ? world.put(key, "v", more) : world.get(key, more));
       }

@@ -24,8 +24,8 @@ function withBucket(more: { readonly r?: number; readonly w?: number; readonly t
 }
 
 test("a bucket's quorums and TTL override the node's defaults", () => {
-  const own = withBucket({ r: 1, w: 3, ttlMs: 5_000 });
-  expect(requestDefaultsOf(own, "carts")).toEqual({ r: 1, w: 3, ttlMs: 5_000, resolver });
+  const deps = withBucket({ r: 1, w: 3, ttlMs: 5_000 });
+  expect(requestDefaultsOf(deps, "carts")).toEqual({ r: 1, w: 3, ttlMs: 5_000, resolver });
   expect(requestDefaultsOf(withBucket({ w: 1 }), "carts")).toEqual({
     r: 2,
     w: 1,
@@ -35,9 +35,9 @@ test("a bucket's quorums and TTL override the node's defaults", () => {
 });
 
 test("the node's defaults apply if the bucket sets none", () => {
-  const own = withBucket({ r: 1, w: 3, ttlMs: 5_000 });
+  const deps = withBucket({ r: 1, w: 3, ttlMs: 5_000 });
   for (const name of ["", "other"]) {
-    expect(requestDefaultsOf(own, name)).toEqual({ r: 2, w: 2, ttlMs: 0, resolver });
+    expect(requestDefaultsOf(deps, name)).toEqual({ r: 2, w: 2, ttlMs: 0, resolver });
   }
   expect(requestDefaultsOf(withBucket({}), "carts")).toEqual({ r: 2, w: 2, ttlMs: 0, resolver });
 });

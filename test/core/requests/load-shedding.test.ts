@@ -8,7 +8,7 @@ const cart = keyNamed("cart");
 
 /** Simulates a FIFO queue with `arriving` requests per ms and one completion every `eachMs`. */
 function serve(
-  pace: LoadShedder,
+  shedder: LoadShedder,
   load: {
     readonly arriving: number;
     readonly eachMs: number;
@@ -20,16 +20,16 @@ function serve(
   const waits: number[] = [];
   let refused = 0;
   for (let now = 1; now <= load.forMs; now++) {
-    if (now % load.tickMs === 0) pace.tick(now);
+    if (now % load.tickMs === 0) shedder.tick(now);
     for (let i = 0; i < load.arriving; i++) {
-      if (pace.shouldShed(now, waiting.length, deadlineMs)) refused += 1;
+      if (shedder.shouldShed(now, waiting.length, deadlineMs)) refused += 1;
       else waiting.push(now);
     }
     const since = now % load.eachMs === 0 ? waiting.shift() : undefined;
     if (since === undefined) continue;
     waits.push(now - since);
-    if (waiting.length > 0) pace.recordCompletion(now);
-    else pace.onIdle();
+    if (waiting.length > 0) shedder.recordCompletion(now);
+    else shedder.onIdle();
   }
   return { waits, refused };
 }
@@ -55,14 +55,14 @@ describe("load shedding", () => {
   });
 
   test("always admits a short queue, and excludes idle time from the service rate", () => {
-    const pace = new LoadShedder();
-    serve(pace, { arriving: 2, eachMs: 4, forMs: 2_000, tickMs: 200 });
-    expect(pace.shouldShed(2_000, 63, 10)).toBe(false);
-    expect(pace.shouldShed(2_000, 300, deadlineMs)).toBe(true);
-    pace.onIdle();
-    for (let now = 60_000; now < 61_000; now += 2) pace.recordCompletion(now);
-    pace.tick(61_000);
-    expect(pace.shouldShed(61_000, 300, deadlineMs)).toBe(false);
+    const shedder = new LoadShedder();
+    serve(shedder, { arriving: 2, eachMs: 4, forMs: 2_000, tickMs: 200 });
+    expect(shedder.shouldShed(2_000, 63, 10)).toBe(false);
+    expect(shedder.shouldShed(2_000, 300, deadlineMs)).toBe(true);
+    shedder.onIdle();
+    for (let now = 60_000; now < 61_000; now += 2) shedder.recordCompletion(now);
+    shedder.tick(61_000);
+    expect(shedder.shouldShed(61_000, 300, deadlineMs)).toBe(false);
   });
 });
 
@@ -84,7 +84,7 @@ test("a slow coordinator sheds requests only if its ticks are late", () => {
     const before = world.results.length;
     expect(before).toBe(4);
     world.request(1, world.get(cart));
-    const told = world.results.slice(before);
-    expect(told).toMatchObject(isLate ? [{ code: "OVERLOADED", applied: "no" }] : []);
+    const replies = world.results.slice(before);
+    expect(replies).toMatchObject(isLate ? [{ code: "OVERLOADED", applied: "no" }] : []);
   }
 });

@@ -38,7 +38,7 @@ function livenessOf(dead: ReadonlySet<NodeId>, latency: (node: NodeId) => number
   };
 }
 
-function surroundings(wish: {
+function placementInput(spec: {
   self: NodeId;
   nodes: number;
   owners: readonly NodeId[];
@@ -46,10 +46,10 @@ function surroundings(wish: {
   dead: readonly NodeId[];
   strict?: boolean;
 }) {
-  const { self, nodes, owners, future, strict = false } = wish;
+  const { self, nodes, owners, future, strict = false } = spec;
   const options = { nodes, n: 3, r: 2, w: 2, owners };
   const world = new QuorumCluster(future === undefined ? options : { ...options, future });
-  const liveness = livenessOf(new Set(wish.dead), () => 1);
+  const liveness = livenessOf(new Set(spec.dead), () => 1);
   return { ring: world.ringOf(self), partition: 0, liveness, strict };
 }
 
@@ -64,28 +64,28 @@ describe("placement", () => {
       const self = 1 + random.below(nodes);
       const dead = order.filter((node) => node !== self && random.below(3) === 0);
       const strict = random.below(4) === 0;
-      const around = { self, nodes, owners, dead, strict };
-      const given = surroundings(future === undefined ? around : { ...around, future });
-      const what = `seed ${seed}, round ${round}: ${JSON.stringify({ ...around, future })}`;
+      const topology = { self, nodes, owners, dead, strict };
+      const given = placementInput(future === undefined ? topology : { ...topology, future });
+      const label = `seed ${seed}, round ${round}: ${JSON.stringify({ ...topology, future })}`;
       const { copies, localHintTargets } = placeWrite(given);
       const [own, ...others] = copies;
       const asked = copies.map(({ node }) => node);
-      expect(own?.node, what).toBe(self);
-      expect(new Set(asked).size, what).toBe(asked.length);
+      expect(own?.node, label).toBe(self);
+      expect(new Set(asked).size, label).toBe(asked.length);
       expect(
         others.filter(({ node }) => dead.includes(node)),
-        what,
+        label,
       ).toEqual([]);
       const hinted = [...localHintTargets, ...copies.flatMap(({ hintFor }) => hintFor)];
       const holders = new Set([...owners, ...(future ?? [])]);
       for (const holder of holders) {
         const isThere = copies.some(({ node, isHolder }) => node === holder && isHolder);
-        expect(isThere || hinted.includes(holder), what).toBe(true);
+        expect(isThere || hinted.includes(holder), label).toBe(true);
       }
       if (strict)
         expect(
           others.every(({ isHolder }) => isHolder),
-          what,
+          label,
         ).toBe(true);
     }
   });
@@ -94,9 +94,9 @@ describe("placement", () => {
     for (const future of [undefined, [4, 5, 6], [1, 2, 4]]) {
       for (let self = 1; self <= 7; self++) {
         const dead = [1, 2, 3, 4, 5, 6, 7].filter((node) => node !== self);
-        const around = { self, nodes: 7, owners: [1, 2, 3], dead };
+        const topology = { self, nodes: 7, owners: [1, 2, 3], dead };
         const placement = placeWrite(
-          surroundings(future === undefined ? around : { ...around, future }),
+          placementInput(future === undefined ? topology : { ...topology, future }),
         );
         for (const set of [currentOwnersBit, pendingOwnersBit]) {
           const tally = tallyOf(placement, set, 1);
@@ -107,8 +107,8 @@ describe("placement", () => {
   });
 
   test("a non-owner coordinator does not count towards the quorum while all owners are live", () => {
-    const around = { self: 4, nodes: 4, owners: [1, 2, 3], dead: [] };
-    const { copies } = placeWrite(surroundings(around));
+    const topology = { self: 4, nodes: 4, owners: [1, 2, 3], dead: [] };
+    const { copies } = placeWrite(placementInput(topology));
     expect(copies[0]).toMatchObject({ node: 4, ownerSets: 0, hintFor: [1, 2, 3] });
     expect(copies.slice(1).map(({ ownerSets }) => ownerSets)).toEqual([
       currentOwnersBit,
@@ -118,7 +118,7 @@ describe("placement", () => {
   });
 
   test("reads query the local node, then owners by latency, then fallback nodes clockwise", () => {
-    const { ring } = surroundings({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
+    const { ring } = placementInput({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const latencyOf = (node: NodeId): number => [0, 9, 5, 7, 1, 1, 1][node] ?? 1;
     const liveness = livenessOf(new Set([1, 4]), latencyOf);
     const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
@@ -128,7 +128,7 @@ describe("placement", () => {
   });
 
   test("reads compute fallback nodes lazily while all owners are live", () => {
-    const { ring } = surroundings({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
+    const { ring } = placementInput({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const liveness = livenessOf(new Set([4]), () => 1);
     const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
     expect(readers).toEqual({ nodes: [3, 1, 2], owners: 3, remoteOwners: 0, reachable: 3 });
@@ -136,20 +136,20 @@ describe("placement", () => {
   });
 
   test("reads rotate among owners of similar latency, and query slower owners last", () => {
-    const { ring } = surroundings({ self: 3, nodes: 5, owners: [1, 2, 3, 4], dead: [] });
-    const firstsWith = (latencies: readonly number[]): readonly (readonly NodeId[])[] => {
+    const { ring } = placementInput({ self: 3, nodes: 5, owners: [1, 2, 3, 4], dead: [] });
+    const readOrders = (latencies: readonly number[]): readonly (readonly NodeId[])[] => {
       const liveness = livenessOf(new Set(), (node) => latencies[node] ?? 1);
       const of = { ring, partition: 0, liveness, strict: true };
       return [6, 7, 8].map((keyHash) => readCandidatesOf({ ...of, keyHash }).nodes);
     };
     const alike = [0, 3, 2, 0, 3, 1];
-    expect(firstsWith(alike)).toEqual([
+    expect(readOrders(alike)).toEqual([
       [3, 2, 1, 4],
       [3, 1, 4, 2],
       [3, 4, 2, 1],
     ]);
     const slower = [0, 2, 2, 0, 3.5, 1];
-    expect(firstsWith(slower)).toEqual([
+    expect(readOrders(slower)).toEqual([
       [3, 1, 2, 4],
       [3, 2, 1, 4],
       [3, 1, 2, 4],
@@ -205,25 +205,25 @@ test("the hedge budget allows 1 hedge per 20 reads, with bursts of 16", () => {
   expect(taken).toBeLessThanOrEqual(1_001);
   expect(taken).toBeGreaterThanOrEqual(999);
   for (let read = 0; read < 10_000; read++) hedges.recordRead();
-  let atOnce = 0;
-  while (hedges.tryAcquire()) atOnce += 1;
-  expect(atOnce).toBe(16);
+  let burst = 0;
+  while (hedges.tryAcquire()) burst += 1;
+  expect(burst).toBe(16);
 });
 
 describe("scan pages", () => {
   const keys = Array.from({ length: 40 }, (_, i) => keyNamed(`key${i}`)).sort(compareKeys);
-  const wish = { bucket: "", prefix: new Uint8Array(0), limit: 100, now: 1_000, resolver };
+  const spec = { bucket: "", prefix: new Uint8Array(0), limit: 100, now: 1_000, resolver };
   const name = ({ key }: { key: Key }) => new TextDecoder().decode(key.bytes);
-  const listed = (list: readonly Key[], isEnd: boolean, versions = valued("v", 1)) => ({
+  const listReply = (list: readonly Key[], isEnd: boolean, versions = versionsWith("v", 1)) => ({
     entries: list.map((key) => ({ key, versions })),
     isEnd,
   });
 
   test("end at the last key of the shortest incomplete list", () => {
-    const page = mergePages([listed(keys.slice(0, 10), false), listed(keys, true)], wish);
+    const page = mergePages([listReply(keys.slice(0, 10), false), listReply(keys, true)], spec);
     expect(page.entries.map(({ key }) => key)).toEqual(keys.slice(0, 10));
     expect(page.next).toBe(keys[9]);
-    expect(mergePages([listed(keys, true), listed(keys, true)], wish).next).toBeUndefined();
+    expect(mergePages([listReply(keys, true), listReply(keys, true)], spec).next).toBeUndefined();
   });
 
   test("stop at the limit and resume without gaps or duplicates", () => {
@@ -232,10 +232,10 @@ describe("scan pages", () => {
     do {
       const left = keys.filter((key) => after === undefined || compareKeys(key, after) > 0);
       const lists = [
-        listed(left.filter((_, i) => i % 2 === 0).slice(0, 9), left.length <= 18),
-        listed(left.slice(0, 9), left.length <= 9),
+        listReply(left.filter((_, i) => i % 2 === 0).slice(0, 9), left.length <= 18),
+        listReply(left.slice(0, 9), left.length <= 9),
       ];
-      const page = mergePages(lists, { ...wish, limit: 4 });
+      const page = mergePages(lists, { ...spec, limit: 4 });
       seen.push(...page.entries.map(name));
       after = page.next;
     } while (after !== undefined);
@@ -245,15 +245,15 @@ describe("scan pages", () => {
   test("merge versions and omit deleted, expired and non-matching keys", () => {
     const [one, two, three] = [keyNamed("a1"), keyNamed("a2"), keyNamed("b1")];
     const other = keyOf("bucket", one.bytes);
-    const first = valued("v", 1);
-    const sibling = valued("x", 2);
+    const first = versionsWith("v", 1);
+    const sibling = versionsWith("x", 2);
     const dead = applyWrite(
-      valued("v", 1),
-      valued("v", 1),
+      versionsWith("v", 1),
+      versionsWith("v", 1),
       dotOf(1, 2),
       changeOf(undefined),
     ).versions;
-    const old = valued("v", 3, 999);
+    const old = versionsWith("v", 3, 999);
     const lists = [
       {
         entries: [one, other, three].map((key) => ({ key, versions: first })),
@@ -269,7 +269,7 @@ describe("scan pages", () => {
       { entries: [{ key: keyNamed("a3"), versions: old }], isEnd: true },
     ];
     for (const { entries } of lists) entries.sort((a, b) => compareKeys(a.key, b.key));
-    const page = mergePages(lists, { ...wish, prefix: new TextEncoder().encode("a") });
+    const page = mergePages(lists, { ...spec, prefix: new TextEncoder().encode("a") });
     expect(page.entries.map(name)).toEqual(["a1"]);
     expect(page.entries[0]?.versions).toEqual(merge(first, sibling));
   });
@@ -277,7 +277,7 @@ describe("scan pages", () => {
 
 describe("expiry", () => {
   test("an expired value is hidden, and its context still covers it", () => {
-    const versions = merge(valued("old", 1, 500), valued("new", 2, 1_500));
+    const versions = merge(versionsWith("old", 1, 500), versionsWith("new", 2, 1_500));
     const more = { fastest: 1, degraded: false, trace: undefined, resolver };
     const found = toFoundResult(versions, { now: 500, ...more });
     expect(found.values.map((value) => new TextDecoder().decode(value))).toEqual(["new"]);
@@ -289,7 +289,7 @@ describe("expiry", () => {
   });
 
   test("with lww, an expired newest value also hides older siblings", () => {
-    const versions = merge(valued("old", 1, 0), valued("new", 2, 1_500));
+    const versions = merge(versionsWith("old", 1, 0), versionsWith("new", 2, 1_500));
     const shownAt = (now: number, by: "lww" | "union") =>
       withoutHidden(versions, { now, resolver: by }).siblings.length;
     expect([shownAt(1_499, "lww"), shownAt(1_499, "union")]).toEqual([2, 2]);
@@ -297,7 +297,7 @@ describe("expiry", () => {
   });
 
   test("versions with expired siblings removed still supersede those siblings", () => {
-    const versions = merge(valued("old", 1, 500), valued("new", 2, 1_500));
+    const versions = merge(versionsWith("old", 1, 500), versionsWith("new", 2, 1_500));
     const shown = withoutHidden(versions, { now: 600, resolver });
     expect(shown.siblings).toHaveLength(1);
     expect(merge(versions, shown).siblings).toEqual(shown.siblings);
@@ -334,6 +334,6 @@ function changeOf(value: string | undefined, expiresAt = 0) {
   return { operation, time: 1, expiresAt, value: bytes };
 }
 
-function valued(value: string, node: number, expiresAt = 0): Versions {
+function versionsWith(value: string, node: number, expiresAt = 0): Versions {
   return applyWrite(noVersions, noVersions, dotOf(node, 1), changeOf(value, expiresAt)).versions;
 }

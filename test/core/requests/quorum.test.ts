@@ -15,11 +15,11 @@ function* tallies(n: number): Generator<QuorumTally> {
 }
 
 /** Evaluates a quorum by enumerating every outcome of the outstanding requests. */
-function byTrying({ need, asked, acked, failed }: QuorumTally): string {
+function bruteForce({ need, asked, acked, failed }: QuorumTally): string {
   const open = asked - acked - failed;
-  const ends = Array.from({ length: open + 1 }, (_, more) => acked + more >= need);
+  const outcomes = Array.from({ length: open + 1 }, (_, more) => acked + more >= need);
   if (acked >= need) return "met";
-  return ends.some(Boolean) ? "pending" : "impossible";
+  return outcomes.some(Boolean) ? "pending" : "impossible";
 }
 
 describe("evaluateQuorum", () => {
@@ -27,7 +27,7 @@ describe("evaluateQuorum", () => {
     let cases = 0;
     for (let n = 1; n <= 7; n++) {
       for (const tally of tallies(n)) {
-        expect(evaluateQuorum(tally)).toBe(byTrying(tally));
+        expect(evaluateQuorum(tally)).toBe(bruteForce(tally));
         cases += 1;
       }
     }

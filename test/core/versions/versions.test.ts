@@ -22,7 +22,7 @@ import {
 } from "../../../src/core/versions/versions.ts";
 import { hex } from "../../support/format-page.ts";
 import { sized } from "../../support/test-size.ts";
-import { actorOf, CausalWorld, type Copy, siblingsOf } from "../causal-model.ts";
+import { actorOf, CausalModel, type Copy, siblingsOf } from "../causal-model.ts";
 
 const seed = 20251121;
 const replicas = 3;
@@ -40,14 +40,14 @@ const step: fc.Arbitrary<Step> = fc.tuple(
 /** Runs the steps, and looks at every replica after each. */
 function live(
   steps: readonly Step[],
-  options: { readonly retries: boolean; readonly look?: (world: CausalWorld) => void },
-): CausalWorld {
-  const world = new CausalWorld({ replicas, clients });
+  options: { readonly retries: boolean; readonly look?: (world: CausalModel) => void },
+): CausalModel {
+  const world = new CausalModel({ replicas, clients });
   for (const [what, client, replica, more] of steps) {
     const answered = { isAnswered: true, skip: more % 3 };
     if (what < 4) world.put(client, replica, { hasValue: true, ...answered });
     else if (what === 4) world.put(client, replica, { hasValue: false, ...answered });
-    else if (what === 5) world.forget(client);
+    else if (what === 5) world.resetClient(client);
     else if (what === 6) world.read(client, [replica]);
     else if (what === 7) world.read(client, [replica, (replica + 1) % replicas]);
     else if (what === 8) world.sync(replica, (replica + 1) % replicas);
@@ -60,7 +60,7 @@ function live(
   return world;
 }
 
-function check(world: CausalWorld): void {
+function check(world: CausalModel): void {
   for (const copy of world.replicas) {
     const { least, most } = world.expected(copy);
     const found = siblingsOf(copy.versions);
@@ -155,7 +155,7 @@ describe("a context includes another", () => {
 
 describe("writers that do not read", () => {
   test("two of them, 101 writes in turn, each over its own last: two siblings at most", () => {
-    const world = new CausalWorld({ replicas: 1, clients: 2 });
+    const world = new CausalModel({ replicas: 1, clients: 2 });
     for (let i = 0; i < 101; i++) {
       world.put(i % 2, 0, { hasValue: true, isAnswered: true });
       expect(world.replicas[0]?.versions.siblings.length).toBeLessThanOrEqual(2);
@@ -164,7 +164,7 @@ describe("writers that do not read", () => {
   });
 
   test("the same through two coordinators whose copies cross", () => {
-    const world = new CausalWorld({ replicas: 2, clients: 2 });
+    const world = new CausalModel({ replicas: 2, clients: 2 });
     for (let i = 0; i < 101; i++) {
       world.put(i % 2, i % 2, { hasValue: true, isAnswered: true });
       if (i % 3 === 0) world.sync(0, 1);
@@ -190,7 +190,7 @@ test("a client that loses three answers in ten, and retries elsewhere, leaves on
   fc.assert(
     fc.property(fc.infiniteStream(fc.nat({ max: 9 })), (chance) => {
       const next = (): number => chance.next().value ?? 0;
-      const world = new CausalWorld({ replicas, clients: 1 });
+      const world = new CausalModel({ replicas, clients: 1 });
       for (let write = 0; write < 40; write++) {
         let isAnswered = next() >= 3;
         world.put(0, next() % replicas, { hasValue: true, isAnswered });
@@ -212,7 +212,7 @@ test("a client that loses three answers in ten, and retries elsewhere, leaves on
 
 describe("the answer to a put", () => {
   test("does not cover a sibling that its writer has not seen", () => {
-    const world = new CausalWorld({ replicas: 1, clients: 2 });
+    const world = new CausalModel({ replicas: 1, clients: 2 });
     const write = { hasValue: true, isAnswered: true };
     world.put(0, 0, write);
     world.put(1, 0, write);
@@ -222,7 +222,7 @@ describe("the answer to a put", () => {
   });
 
   test("to a retry covers the first attempt", () => {
-    const world = new CausalWorld({ replicas: 2, clients: 1 });
+    const world = new CausalModel({ replicas: 2, clients: 1 });
     world.put(0, 0, { hasValue: true, isAnswered: false });
     world.retry(0, 0, true);
     world.put(0, 0, { hasValue: true, isAnswered: true });
@@ -235,7 +235,7 @@ describe("a delete", () => {
   const remove = { hasValue: false, isAnswered: true };
 
   test("leaves a tombstone, which a late copy of the value does not undo", () => {
-    const world = new CausalWorld({ replicas: 2, clients: 1 });
+    const world = new CausalModel({ replicas: 2, clients: 1 });
     world.put(0, 0, write);
     world.put(0, 0, remove);
     world.deliver(0, 1);
@@ -244,7 +244,7 @@ describe("a delete", () => {
   });
 
   test("removes what its client saw, and not what was written meanwhile", () => {
-    const world = new CausalWorld({ replicas: 2, clients: 2 });
+    const world = new CausalModel({ replicas: 2, clients: 2 });
     world.put(0, 0, write);
     world.sync(0, 1);
     world.read(1, [1]);
@@ -254,14 +254,14 @@ describe("a delete", () => {
   });
 
   test("without a context removes nothing", () => {
-    const world = new CausalWorld({ replicas: 1, clients: 2 });
+    const world = new CausalModel({ replicas: 1, clients: 2 });
     world.put(0, 0, write);
     world.put(1, 0, remove);
     expect(siblingsOf(world.replicas[0]!.versions)).toEqual([1]);
   });
 
   test("that is retried elsewhere happens once", () => {
-    const world = new CausalWorld({ replicas: 2, clients: 2 });
+    const world = new CausalModel({ replicas: 2, clients: 2 });
     world.put(0, 0, write);
     world.sync(0, 1);
     world.put(0, 0, { ...remove, isAnswered: false });
