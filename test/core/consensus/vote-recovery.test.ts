@@ -65,7 +65,7 @@ describe("a voter with a rolled-back disk", () => {
     rollBack();
     council.propose(2, weightChange(1, 9));
     council.run(3_000);
-    expect(council.violations.join()).toMatch(/another state/);
+    expect(council.violations.join()).toMatch(/conflicting ring/);
   });
 
   test("abstains until all peers report their votes, which preserves the decision", () => {
