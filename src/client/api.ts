@@ -40,6 +40,7 @@ export interface TlsOptions {
   readonly ca?: BytesInput | undefined;
   /** Client certificate for mutual TLS. Requires its private key in `key`. */
   readonly cert?: BytesInput | undefined;
+  /** The private key of `cert`. */
   readonly key?: BytesInput | undefined;
   /** Host name to verify node certificates against. Default: the host in the node's address. */
   readonly servername?: string | undefined;
@@ -108,6 +109,7 @@ export type PutSiblingsOptions = Omit<PutOptions, "ttlMs" | "expiresAt">;
 export interface DeleteOptions extends CallOptions {
   /** The causal context of the values to delete. Default: read the key and delete all values. */
   readonly context?: Context | undefined;
+  /** Write quorum, as in `PutOptions.w`. */
   readonly w?: number | undefined;
 }
 
@@ -138,16 +140,20 @@ export interface Found {
 export interface Stored {
   /** Covers this write and the context it was given. Pass it to the next write of the key. */
   readonly context: Context;
+  /** The number of replicas that had acknowledged the write when the coordinator replied. */
   readonly acks: number;
+  /** The request's timeline as JSON, if the `trace` option was set. */
   readonly trace?: string | undefined;
 }
 
 export interface ScanOptions {
+  /** Returns only keys that start with these bytes. Default: all keys. */
   readonly prefix?: BytesInput | undefined;
   /** Maximum number of keys to return. Default: no limit. */
   readonly limit?: number | undefined;
   /** Timeout per page. A scan reads at least one page per partition. Default: the client's. */
   readonly timeoutMs?: number | undefined;
+  /** Ends the scan with ABORTED. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -177,8 +183,18 @@ export interface ExportedSibling {
 
 /** Operations on the keys of one bucket. */
 export interface Bucket {
+  /**
+   * Reads a key. An absent key is not an error: its `values` are empty. Rejects with
+   * QUORUM_UNAVAILABLE or READ_TIMEOUT if too few replicas reply.
+   */
   get(key: BytesInput, options?: GetOptions): Promise<Found>;
+  /**
+   * Writes a value of up to 1 MiB. Pass `options.context` to replace the values of an earlier read.
+   * Rejects with QUORUM_UNAVAILABLE or WRITE_TIMEOUT if too few replicas acknowledge it, and with
+   * TOO_MANY_SIBLINGS if the key would exceed a sibling limit.
+   */
   put(key: BytesInput, object: BytesInput, options?: PutOptions): Promise<Stored>;
+  /** Deletes the values that `options.context` covers. Concurrently written values survive. */
   delete(key: BytesInput, options?: DeleteOptions): Promise<Stored>;
   /**
    * Reads the key, passes its values to `merge` and writes the result. The key keeps its expiry
@@ -229,6 +245,7 @@ export interface Bucket {
 export interface BucketProperties {
   /** Read quorum: 1 to n, or 0 (default) for the cluster's setting. */
   readonly r?: number | undefined;
+  /** Write quorum: 1 to n, or 0 (default) for the cluster's setting. */
   readonly w?: number | undefined;
   /** How reads merge siblings. `siblings` (default) leaves merging to the caller. */
   readonly resolver?: BucketRecord["resolver"] | undefined;
@@ -242,7 +259,7 @@ export interface BucketProperties {
 export interface Client extends Bucket, AsyncDisposable {
   /**
    * Returns a handle to a named bucket. Calling `createBucket` first is optional. Throws
-   * INVALID_ARGUMENT unless `name` has 1 to 64 bytes and is a valid bucket name.
+   * INVALID_ARGUMENT if `name` is invalid, for example empty or over 64 bytes.
    */
   bucket(name: string): NamedBucket;
   /**

@@ -82,7 +82,7 @@ class ClusterClient extends ClusterBucket implements Client {
       timeoutMs,
       ring: () => pool.ring,
       newOperation,
-      turns: new UpdateQueue(),
+      updateQueue: new UpdateQueue(),
       increments: new Incrementer(),
     };
     super("", deps);

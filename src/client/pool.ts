@@ -82,7 +82,7 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   choose(
-    { position, preferred }: Pick<CallRequest, "place" | "preferred">,
+    { position, preferred }: Pick<CallRequest, "position" | "preferred">,
     tried: TriedSet,
   ): Connection | undefined {
     const now = performance.now();

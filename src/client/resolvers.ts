@@ -80,6 +80,7 @@ const counter: Resolver = (siblings) => {
   return merged === undefined || values.length === 0 ? undefined : pnCounter.encode(merged);
 };
 
+/** The built-in resolvers, by the name used in `BucketProperties.resolver`. */
 export const resolvers = { lww, union, counter } as const satisfies Record<string, Resolver>;
 
 export type ResolverName = keyof typeof resolvers;

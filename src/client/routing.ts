@@ -115,6 +115,11 @@ export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlyS
  */
 const switchMarginMs = 2;
 
+/**
+ * Selects the requested data centre if it is reachable, and otherwise the nearest. Quorums are
+ * counted per data centre, so a client that stays with one has low latency and reads its own
+ * writes.
+ */
 export class DataCentreSelector {
   readonly #requested: string | undefined;
   #dc: string | undefined;

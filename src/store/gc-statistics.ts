@@ -36,7 +36,7 @@ export class GcStatistics {
 
   constructor(partitions: number) {
     this.#byPartition = Array.from({ length: partitions }, () => ({
-      seen: new Map<Actor, number>(),
+      newestCounters: new Map<Actor, number>(),
       keys: 0,
       reapable: 0,
       tombstones: 0,

@@ -31,7 +31,7 @@ export interface KeyTask {
   fail(error: unknown): void;
 }
 
-export type RecordState = Omit<CachedRecord, "target" | "flight">;
+export type RecordState = Omit<CachedRecord, "target" | "pendingWrite">;
 
 export interface KeyQueueDeps {
   /** Reads a record from the engine. An error here or in `decode` fails the current task. */

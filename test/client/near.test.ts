@@ -67,7 +67,7 @@ describe("the nearest data centre", () => {
     ["west", 40],
     ["east", 1],
   ]);
-  const none = { wanted: undefined, present: undefined };
+  const none = { requested: undefined, current: undefined };
 
   test("is the one that answers soonest", () => {
     expect(chooseDataCentre(distances, none)).toBe("east");

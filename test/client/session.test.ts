@@ -81,7 +81,7 @@ function sealed(context: Parameters<typeof signContext>[0]["context"]): Context 
 }
 
 function session(replicas: Replicas, token?: string): ClusterSession {
-  const parts = { timeoutMs: 5000, ring: () => undefined, turns: new UpdateQueue() };
+  const parts = { timeoutMs: 5000, ring: () => undefined, updateQueue: new UpdateQueue() };
   const newUpdate = (own, key, options) =>
     new Update(parts, own, keyOf("", Buffer.from(key)), options);
   return new ClusterSession({ ...parts, bucket: replicas.bucket, n: () => 3, newUpdate }, token);
