@@ -1,4 +1,4 @@
-/** Buckets through the client of a real node: their properties, resolvers and times to live. */
+/** Bucket properties, resolvers and TTLs, tested through a client of a real node. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -33,13 +33,13 @@ afterAll(async () => {
 
 async function refused(call: Promise<unknown>): Promise<unknown> {
   return call.then(
-    () => "it was done",
+    () => "the call succeeded",
     (error: unknown) => error,
   );
 }
 
-describe("properties", () => {
-  test("are given, changed and listed", async () => {
+describe("bucket properties", () => {
+  test("can be created, changed and listed", async () => {
     await client.createBucket("listed", { resolver: "lww", ttlMs: 86_400_000 });
     await client.setBucket("listed", { r: 1, ttlMs: Number.POSITIVE_INFINITY });
     const own = (await client.buckets()).filter(({ name }) => name === "listed");
@@ -47,7 +47,7 @@ describe("properties", () => {
     await client.createBucket("listed", { resolver: "lww", r: 1 });
   });
 
-  test("that cannot be are refused with a code", async () => {
+  test("invalid properties and names are rejected with an error code", async () => {
     await client.createBucket("there");
     const calls: readonly [() => Promise<unknown>, object][] = [
       [() => client.createBucket("there", { w: 1 }), { code: "BUCKET_EXISTS", applied: "no" }],
@@ -66,8 +66,8 @@ describe("properties", () => {
   });
 });
 
-describe("a resolver", () => {
-  test("makes one value of siblings for get, getMany, scan and update; all are there", async () => {
+describe("a bucket resolver", () => {
+  test("merges siblings in get, getMany, scan and update, and keeps them in values", async () => {
     await client.createBucket("tags", { resolver: "union" });
     const tags = client.bucket("tags");
     await tags.put("key", '["b","a"]');
@@ -88,7 +88,7 @@ describe("a resolver", () => {
     expect((await tags.get("key")).values.map(text)).toEqual(['["a","b","c","d"]']);
   });
 
-  test("leaves what is not of its form to the caller, whose own goes first", async () => {
+  test("skips values in another format, and the resolve option overrides it", async () => {
     const tags = client.bucket("tags");
     await tags.put("mixed", '["a"]');
     await tags.put("mixed", "no array");
@@ -98,7 +98,7 @@ describe("a resolver", () => {
     expect(text((await tags.get("mixed", { resolve })).value)).toBe('["a"] | no array');
   });
 
-  test("counts, and takes the last write, as its name says", async () => {
+  test("counter sums the siblings and lww picks the newest", async () => {
     await client.createBucket("counts", { resolver: "counter" });
     const counts = client.bucket("counts");
     for (const writer of ["a", "b"]) {
@@ -114,7 +114,7 @@ describe("a resolver", () => {
     expect(text((await last.get("key")).value)).toBe("second");
   });
 
-  test("is learnt by clients that were there before", async () => {
+  test("applies to clients that connected before the bucket was created", async () => {
     const other = await node.client();
     await client.createBucket("new", { resolver: "lww" });
     const bucket = other.bucket("new");
@@ -125,7 +125,7 @@ describe("a resolver", () => {
   });
 });
 
-test("a session may be of one bucket, and goes on elsewhere with its token", async () => {
+test("a session on a named bucket resumes from its token", async () => {
   const carts = client.bucket("carts");
   const session = carts.session();
   await session.put("ada", "book");
@@ -134,8 +134,8 @@ test("a session may be of one bucket, and goes on elsewhere with its token", asy
   expect((await client.session().get("ada")).values).toEqual([]);
 });
 
-describe("a time to live", () => {
-  test("is the bucket's, unless the write has its own", async () => {
+describe("TTL", () => {
+  test("a write uses the bucket's TTL unless it sets its own", async () => {
     await client.createBucket("short", { ttlMs: 1_000 });
     const short = client.bucket("short");
     await short.put("usual", "1");

@@ -1,4 +1,4 @@
-/** Calls under way, against lines that a test holds in its hands, in a time that stands still. */
+/** Timeouts, retries and cancellation of calls, with fake connections and fake timers. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/calls.ts";
 import { asking, getting, noToken, pass, putting, turn, watch, world } from "./fake-lines.ts";
@@ -12,8 +12,8 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-describe("the deadline", () => {
-  test("ends a call that nobody answers, and is told to the node a little shorter", async () => {
+describe("call deadline", () => {
+  test("an unanswered call times out, and the node receives a slightly shorter deadline", async () => {
     const { calls, lines } = world(1);
     const end = watch(calls.run(asking(getting, { timeoutMs: 300 })));
     expect(lines[0].sent[0]?.command).toMatchObject({ deadlineMs: 270 });
@@ -24,14 +24,14 @@ describe("the deadline", () => {
     expect(lines[0].forgotten).toEqual([1]);
   });
 
-  test("leaves a write in doubt", async () => {
+  test("a timed-out write reports applied: maybe", async () => {
     const { calls } = world(1);
     const end = watch(calls.run(asking(putting, { timeoutMs: 300 })));
     await pass(305);
     expect(end.error).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
   });
 
-  test("covers retries: what is left of it is what the next node gets", async () => {
+  test("a retry receives only the remaining time", async () => {
     const { calls, lines } = world(2, { hedge: false });
     const end = watch(calls.run(asking(getting, { timeoutMs: 1000 })));
     await pass(200);
@@ -41,7 +41,7 @@ describe("the deadline", () => {
     expect(end.error).toMatchObject({ code: "READ_TIMEOUT" });
   });
 
-  test("without any node names what was tried, and nothing was applied", async () => {
+  test("NO_ENDPOINT lists the endpoints tried and reports applied: no", async () => {
     const { calls, lines } = world(1);
     lines[0].isUsable = false;
     const end = watch(calls.run(asking(putting, { timeoutMs: 300 })));
@@ -53,7 +53,7 @@ describe("the deadline", () => {
     });
   });
 
-  test("after a lost connection a read is NO_ENDPOINT, a write is in doubt", async () => {
+  test("after a disconnect, a read fails with NO_ENDPOINT and a write with CONNECTION_LOST", async () => {
     const { calls, lines } = world(1);
     const ends = [getting, putting].map((command) =>
       watch(calls.run(asking(command, { timeoutMs: 300 }))),
@@ -67,11 +67,11 @@ describe("the deadline", () => {
     for (const { error } of ends) expect(error?.message).toContain("a:1 (refused)");
   });
 
-  test("is not held against the nodes while this process itself stood still", async () => {
+  test("a call does not time out on the first tick after an event-loop stall", async () => {
     const { calls, lines } = world(1);
     const end = watch(calls.run(asking(getting, { timeoutMs: 300 })));
     await pass(5);
-    // The answer is there, but timers come before sockets in a loop that stood still.
+    // After a stall, timers fire before the reply is read from the socket.
     const before = performance.now();
     vi.spyOn(performance, "now").mockReturnValueOnce(before + 2000);
     await pass(5);
@@ -82,8 +82,8 @@ describe("the deadline", () => {
   });
 });
 
-describe("a write that is tried again", () => {
-  test("keeps its operation and says so, wherever it goes", async () => {
+describe("a retried write", () => {
+  test("keeps its operation ID and sets the retried flag", async () => {
     const { calls, lines } = world(3);
     const end = watch(calls.run(asking(putting)));
     lines[0].lose();
@@ -101,7 +101,7 @@ describe("a write that is tried again", () => {
     expect(end.result).toEqual(stored);
   });
 
-  test("is in doubt for good once an attempt was lost, whatever the next node says", async () => {
+  test("reports applied: maybe after a lost attempt, even if the next node rejects it", async () => {
     const { calls, lines } = world(2);
     const end = watch(calls.run(asking(putting)));
     lines[0].lose();
@@ -110,7 +110,7 @@ describe("a write that is tried again", () => {
     expect(end.error).toMatchObject({ code: "QUORUM_INVALID", applied: "maybe" });
   });
 
-  test("is not in doubt when every node said no", async () => {
+  test("reports applied: no if every node rejected it", async () => {
     const { calls, lines } = world(2);
     const end = watch(calls.run(asking(putting)));
     lines[0].answer(refusal("DISK_FULL"));
@@ -119,7 +119,7 @@ describe("a write that is tried again", () => {
     expect(end.error).toMatchObject({ code: "DISK_FULL", applied: "no" });
   });
 
-  test("is not tried for ever on lines that break", async () => {
+  test("fails after 12 lost connections", async () => {
     const { calls, lines } = world(30);
     const end = watch(calls.run(asking(putting)));
     for (const line of lines) line.lose();
@@ -129,8 +129,8 @@ describe("a write that is tried again", () => {
   });
 });
 
-describe("a node that says that it cannot", () => {
-  test("is asked again when it said, not earlier", async () => {
+describe("error replies", () => {
+  test("a retry waits for retryAfterMs", async () => {
     const { calls, lines } = world(1);
     const end = watch(calls.run(asking(getting)));
     lines[0].answer(refusal("OVERLOADED", { retryAfterMs: 80 }));
@@ -143,7 +143,7 @@ describe("a node that says that it cannot", () => {
     expect(end.result).toEqual(found("value"));
   });
 
-  test("is not waited for beyond the deadline", async () => {
+  test("the call fails immediately if retryAfterMs is past the deadline", async () => {
     const { calls, lines } = world(1);
     const end = watch(calls.run(asking(getting, { timeoutMs: 100 })));
     lines[0].answer(refusal("OVERLOADED", { retryAfterMs: 200 }));
@@ -151,7 +151,7 @@ describe("a node that says that it cannot", () => {
     expect(end.error).toMatchObject({ code: "OVERLOADED", message: "it is OVERLOADED" });
   });
 
-  test("and leaves is passed over at once", async () => {
+  test("CLOSED is retried on another node immediately", async () => {
     const { calls, lines } = world(2);
     const end = watch(calls.run(asking(putting)));
     lines[0].answer(refusal("CLOSED"));
@@ -160,7 +160,7 @@ describe("a node that says that it cannot", () => {
     expect(end.result).toEqual(stored);
   });
 
-  test("and has no rival is asked with growing pauses, not as fast as it refuses", async () => {
+  test("retries on the only node back off exponentially", async () => {
     const { calls, lines } = world(1);
     const end = watch(calls.run(asking(getting)));
     let refused = 0;
@@ -174,7 +174,7 @@ describe("a node that says that it cannot", () => {
     expect(end).toEqual({});
   });
 
-  test("for reasons of its own has at most two others asked", async () => {
+  test("a node-local error is retried on at most two other nodes", async () => {
     const { calls, lines } = world(5);
     const end = watch(calls.run(asking(getting)));
     for (const line of lines) line.answer(refusal("QUORUM_UNAVAILABLE"), 0);
@@ -183,7 +183,7 @@ describe("a node that says that it cannot", () => {
     expect(lines.map(({ sent }) => sent.length)).toEqual([1, 1, 1, 0, 0]);
   });
 
-  test("because of what was asked is believed", async () => {
+  test("an invalid request is not retried", async () => {
     const { calls, lines } = world(2);
     const end = watch(calls.run(asking(getting)));
     lines[0].answer(refusal("QUORUM_INVALID"));
@@ -192,7 +192,7 @@ describe("a node that says that it cannot", () => {
     expect(lines[1].sent).toEqual([]);
   });
 
-  test("in words of a later version is INTERNAL, with its code in the message", async () => {
+  test("an unknown code becomes INTERNAL, with the code in the message", async () => {
     const { calls, lines } = world(1);
     const end = watch(calls.run(asking(getting)));
     lines[0].answer(refusal("toString"));
@@ -201,8 +201,8 @@ describe("a node that says that it cannot", () => {
   });
 });
 
-describe("an aborted signal", () => {
-  test("ends the call with its reason; a write that was sent is in doubt", async () => {
+describe("abort signal", () => {
+  test("rejects with the abort reason, and a sent write reports applied: maybe", async () => {
     const { calls } = world(1);
     const abort = new AbortController();
     const { signal } = abort;
@@ -218,7 +218,7 @@ describe("an aborted signal", () => {
     expect(late.error).toMatchObject({ code: "ABORTED", applied: "no" });
   });
 
-  test("may be that of many calls without a warning, and is let go after them", async () => {
+  test("calls share one listener, which is removed when they finish", async () => {
     const { calls, lines } = world(1);
     const { signal } = new AbortController();
     const [add, remove] = [
@@ -232,8 +232,8 @@ describe("an aborted signal", () => {
   });
 });
 
-describe("waiting calls", () => {
-  test("have a ceiling", async () => {
+describe("pending calls", () => {
+  test("fail with OVERLOADED above the limit", async () => {
     const { calls, lines } = world(1, { callsMax: 2 });
     for (let i = 0; i < 2; i++) watch(calls.run(asking(getting)));
     const third = watch(calls.run(asking(getting)));
@@ -244,7 +244,7 @@ describe("waiting calls", () => {
     expect(lines[0].sent.length).toBe(3);
   });
 
-  test("go on when a node is there, in the order in which they came", async () => {
+  test("are sent in FIFO order when a connection becomes usable", async () => {
     const { calls, lines } = world(1);
     lines[0].isUsable = false;
     for (const timeoutMs of [1000, 2000, 3000]) watch(calls.run(asking(getting, { timeoutMs })));
@@ -254,7 +254,7 @@ describe("waiting calls", () => {
     expect(left).toEqual([950, 1950, 2950]);
   });
 
-  test("that find every connection full are OVERLOADED at the deadline", async () => {
+  test("fail with OVERLOADED if every connection stays full", async () => {
     const calls = new CallDispatcher({
       connections: { choose: () => undefined, describeFailures: () => undefined },
       callsMax: 10,
@@ -266,7 +266,7 @@ describe("waiting calls", () => {
   });
 });
 
-test("close settles everything, says what is in doubt, and leaves no timer", async () => {
+test("close rejects all calls with the correct applied value and stops the timer", async () => {
   const { calls, lines } = world(2);
   const sent = [watch(calls.run(asking(getting))), watch(calls.run(asking(putting)))];
   lines[0].answer(refusal("OVERLOADED", { retryAfterMs: 100 }), 0);
@@ -284,7 +284,7 @@ test("close settles everything, says what is in doubt, and leaves no timer", asy
     ["CLOSED", "no"],
   ]);
   expect(vi.getTimerCount()).toBe(0);
-  // Late news of any kind changes nothing.
+  // Replies and disconnects after close have no effect.
   for (const { waiter } of lines[0].sent) waiter.onReply({ result: stored, ...noToken });
   lines[1].lose();
   calls.dispatchWaiting();

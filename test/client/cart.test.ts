@@ -1,7 +1,6 @@
 /**
- * The shopping cart of the system's source documents, on two replicas that lose sight of each
- * other. A cart that is a list, merged by union, keeps everything that was added, and brings back
- * what was taken out. A cart that is an OR-Set does not.
+ * Dynamo's shopping cart on two partitioned replicas. Removed items reappear in a list merged by
+ * union, but not in an OR-Set.
  */
 import { expect, test } from "vitest";
 import { fromSiblings } from "../../src/client/crdt/crdt.ts";
@@ -16,7 +15,7 @@ import {
   type Versions,
 } from "../../src/core/versions/versions.ts";
 
-/** One replica of one key, with the loop that every careful client runs. */
+/** One replica of one key. */
 class Replica {
   versions: Versions = noVersions;
   readonly #actor: string;
@@ -26,7 +25,7 @@ class Replica {
     this.#actor = actor;
   }
 
-  /** get, merge, put: what the client read is what its write takes the place of. */
+  /** A read-modify-write that passes the read's causal context to the write. */
   update(change: (values: readonly Uint8Array[]) => Uint8Array): void {
     const read = this.versions;
     this.#writes += 1;
@@ -41,7 +40,6 @@ class Replica {
     this.versions = applyWrite(read, contextOf(read), dot, what).versions;
   }
 
-  /** Both replicas hear of all that the other has. */
   meet(other: Replica): void {
     const both = merge(this.versions, other.versions);
     this.versions = both;
@@ -65,15 +63,15 @@ function list(...items: readonly string[]): Uint8Array {
 
 function cartIn(values: readonly Uint8Array[]): OrSet {
   const cart = fromSiblings<OrSet>(orSet, values);
-  if (cart === undefined) throw new Error("this is not a cart");
+  if (cart === undefined) throw new Error("value is not an OR-Set");
   return cart;
 }
 
-test("union keeps what was added on both sides, and brings back what was taken out", () => {
+test("union keeps concurrent adds but restores removed items", () => {
   const [phone, laptop] = [new Replica("phone"), new Replica("laptop")];
   phone.update(() => list("book", "pen"));
   phone.meet(laptop);
-  // The network breaks. Ann takes the pen out on her phone, and adds a lamp on her laptop.
+  // During a network partition, the phone removes the pen and the laptop adds a lamp.
   phone.update(() => list("book"));
   laptop.update(() => list("book", "pen", "lamp"));
   phone.meet(laptop);
@@ -81,7 +79,7 @@ test("union keeps what was added on both sides, and brings back what was taken o
   expect(listIn(phone)).toEqual(["book", "lamp", "pen"]);
 });
 
-test("an OR-Set keeps what was added on both sides, and what was taken out stays out", () => {
+test("an OR-Set keeps concurrent adds and removals", () => {
   const [phone, laptop] = [new Replica("phone"), new Replica("laptop")];
   const edit = (replica: Replica, change: (cart: OrSet) => OrSet): void =>
     replica.update((values) => orSet.encode(change(cartIn(values))));
@@ -93,7 +91,7 @@ test("an OR-Set keeps what was added on both sides, and what was taken out stays
   expect(phone.versions.siblings).toHaveLength(2);
   const values = phone.versions.siblings.map(({ value }) => value);
   expect(orSet.items(cartIn(values))).toEqual(["book", "lamp"]);
-  // Somebody who adds the pen again, later, gets it.
+  // A removed item can be added again.
   edit(laptop, (cart) => orSet.add(cart, "pen"));
   expect(orSet.items(cartIn(laptop.versions.siblings.map(({ value }) => value)))).toEqual([
     "book",

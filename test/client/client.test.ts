@@ -1,4 +1,4 @@
-/** The verbs of a client, against a node that says what a test wants. */
+/** The client API against a scripted fake node. */
 import { afterEach, describe, expect, test, vi } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
@@ -23,8 +23,8 @@ function kinds({ commands }: FakeNode): readonly string[] {
   return commands.map(({ kind }) => kind);
 }
 
-describe("what is found", () => {
-  test("nothing, one value, or siblings, of which none is the value", async () => {
+describe("read results", () => {
+  test("value is undefined for an absent key and throws CONFLICT for siblings", async () => {
     const { node, client } = await world();
     node.answer = () => found();
     expect((await client.get("key")).value).toBe(undefined);
@@ -36,7 +36,7 @@ describe("what is found", () => {
     expect(() => both.value).toThrow(expect.objectContaining({ code: "CONFLICT", applied: "no" }));
   });
 
-  test("siblings become one value where the caller says how, and are still there", async () => {
+  test("the resolve option merges siblings and leaves values unchanged", async () => {
     const { node, client } = await world();
     node.answer = () => found("b", "a");
     const resolve = (values: Uint8Array[]) => Buffer.concat(values.sort(Buffer.compare));
@@ -55,7 +55,7 @@ describe("what is found", () => {
     expect(kinds(node)).not.toContain("put");
   });
 
-  test("an answer to something else is INTERNAL", async () => {
+  test("an unexpected or malformed reply fails with INTERNAL", async () => {
     const { node, client } = await world();
     node.answer = () => stored;
     await expect(client.get("key")).rejects.toMatchObject({ code: "INTERNAL" });
@@ -65,8 +65,8 @@ describe("what is found", () => {
   });
 });
 
-describe("what goes in", () => {
-  test("is copied before the call returns, also out of Buffers", async () => {
+describe("arguments", () => {
+  test("Buffers are copied before the call returns", async () => {
     const { node, client } = await world();
     const [key, value] = [Buffer.from("key"), Buffer.from("value")];
     node.answer = () => refusal("OVERLOADED", { retryAfterMs: 10 });
@@ -80,12 +80,12 @@ describe("what goes in", () => {
     expect([text(last.key.bytes), text(last.value)]).toEqual(["key", "value"]);
   });
 
-  test("is refused where the name of an option is misspelt", async () => {
+  test("unknown options are rejected", async () => {
     const { node, client } = await world();
     const given = (options: object) => options as never;
     const refused = expect.objectContaining({
       code: "INVALID_ARGUMENT",
-      message: expect.stringMatching(/ has no option gte; there are .*timeoutMs/),
+      message: expect.stringMatching(/ has no option gte; valid options: .*timeoutMs/),
     });
     expect(() => client.scan(given({ gte: "a" }))).toThrow(refused);
     for (const verbs of [client, client.session()]) {
@@ -100,7 +100,7 @@ describe("what goes in", () => {
     expect(node.commands).toEqual([]);
   });
 
-  test("reaches the node as it was asked", async () => {
+  test("options reach the node unchanged", async () => {
     const { node, client } = await world();
     await client.get("key", { r: 1, strict: true, trace: true });
     await client.bucket("carts").put("key", "v", { w: 3, ttlMs: 1500 });
@@ -110,7 +110,7 @@ describe("what goes in", () => {
     ]);
   });
 
-  test("is refused before anything is sent", async () => {
+  test("invalid arguments are rejected before anything is sent", async () => {
     const { node, client } = await world();
     const refused: readonly [Promise<unknown>, string][] = [
       [client.get(""), "KEY_EMPTY"],
@@ -133,7 +133,7 @@ describe("what goes in", () => {
 });
 
 describe("one deadline covers", () => {
-  test("both halves of a delete", async () => {
+  test("the read and the write of a delete", async () => {
     const { node, client } = await world();
     node.answer = () => "silence";
     const end = client.delete("key", { timeoutMs: 300 }).catch((error: unknown) => error);
@@ -147,7 +147,7 @@ describe("one deadline covers", () => {
     expect(node.commands[1]?.deadlineMs).toBeLessThanOrEqual(150);
   });
 
-  test("a getMany of more keys than may be asked at a time", async () => {
+  test("a getMany with more keys than requestsMax", async () => {
     const { node, client } = await world({ requestsMax: 300 });
     const keys = Array.from({ length: 600 }, (_, i) => `key ${i}`);
     node.answer = (command) => found(command.kind === "get" ? text(command.key.bytes) : "");
@@ -164,7 +164,7 @@ describe("one deadline covers", () => {
 });
 
 describe("update", () => {
-  test("merges what the call's own resolver makes of siblings", async () => {
+  test("passes the result of the resolve option to merge", async () => {
     const { node, client } = await world();
     const reads = [found("a", "b"), found("ab!")];
     node.answer = ({ kind }) => (kind === "get" ? (reads.shift() ?? found()) : stored);
@@ -174,7 +174,7 @@ describe("update", () => {
     expect(node.commands).toMatchObject([{ kind: "get" }, { kind: "put", value }, { kind: "get" }]);
   });
 
-  test("reads, merges and writes until no rival's sibling is left", async () => {
+  test("repeats until no concurrent sibling remains", async () => {
     const { node, client } = await world();
     const reads = [found("a"), found("a+", "rival"), found("a++rival")];
     node.answer = ({ kind }) => (kind === "get" ? (reads.shift() ?? found()) : stored);
@@ -187,7 +187,7 @@ describe("update", () => {
     expect(kinds(node)).toEqual(["get", "put", "get", "put", "get"]);
   });
 
-  test("gives up when rivals never stop, and says that its write is there", async () => {
+  test("fails with CONFLICT and applied: yes after 16 rounds", async () => {
     const { node, client } = await world();
     node.answer = ({ kind }) => (kind === "get" ? found("a", "b") : stored);
     await expect(client.update("key", () => "merged")).rejects.toMatchObject({
@@ -197,7 +197,7 @@ describe("update", () => {
     expect(kinds(node).filter((kind) => kind === "put").length).toBe(16);
   });
 
-  test("that cannot look afterwards says that its write is there", async () => {
+  test("reports applied: yes if the read after the write times out", async () => {
     const { node, client } = await world();
     let reads = 0;
     node.answer = ({ kind }) => (kind === "put" ? stored : reads++ === 0 ? found() : "silence");
@@ -205,7 +205,7 @@ describe("update", () => {
     await expect(call).rejects.toMatchObject({ code: "READ_TIMEOUT", applied: "yes" });
   });
 
-  test("whose merge throws writes nothing", async () => {
+  test("writes nothing if merge throws", async () => {
     const { node, client } = await world();
     const thrown = new Error("cannot");
     const merge = (): never => {
@@ -217,7 +217,7 @@ describe("update", () => {
 });
 
 describe("scan", () => {
-  test("asks every partition, page after page, and shows values with their times", async () => {
+  test("reads every page of every partition and returns write times", async () => {
     const { node, client } = await world();
     node.answer = (command) => {
       if (command.kind !== "scan") return stored;
@@ -235,7 +235,7 @@ describe("scan", () => {
     expect(seen).toEqual(["p0", "a", "b", "c", "p2", "p3"]);
   });
 
-  test("asks for some partitions early; what fails there fails in its turn", async () => {
+  test("prefetches partitions and reports their errors in scan order", async () => {
     const { node, client } = await world();
     node.answer = () => "silence";
     const keys = client.scan({ timeoutMs: 5_000 })[Symbol.asyncIterator]();
@@ -255,7 +255,7 @@ describe("scan", () => {
     await expect(keys.next()).rejects.toMatchObject({ code: "FORBIDDEN" });
   });
 
-  test.each([1, 2, 3])("finds room where %i may wait at a time, page after page", async (most) => {
+  test.each([1, 2, 3])("completes with requestsMax %i", async (most) => {
     const { node, client } = await world({ requestsMax: most });
     node.answer = (command) =>
       command.kind === "scan" && command.after === undefined
@@ -266,7 +266,7 @@ describe("scan", () => {
     expect(seen.join("")).toBe("abababab");
   });
 
-  test("stops at its limit, also within a page, and asks no more", async () => {
+  test("stops mid-page at the limit and requests no further pages", async () => {
     const { node, client } = await world();
     node.answer = (command) => page("", command.kind === "scan" ? ["a", "b", "c"] : []);
     const seen: string[] = [];
@@ -276,7 +276,7 @@ describe("scan", () => {
     for await (const _ of client.scan({ limit: 0 })) expect.unreachable();
   });
 
-  test("asks for its bucket and prefix, whose buffer may be used again at once", async () => {
+  test("sends the bucket and a copy of the prefix", async () => {
     const { node, client } = await world();
     const prefix = Buffer.from("user:");
     const scan = client.bucket("people").scan({ prefix });
@@ -291,7 +291,7 @@ describe("scan", () => {
     }
   });
 
-  test("asks a page again whose node went away", async () => {
+  test("retries a page after a disconnect", async () => {
     const { node, client } = await world();
     let cuts = 0;
     node.answer = (command) =>

@@ -1,4 +1,4 @@
-/** The client on three whole nodes: one goes, all go, they come back, under the same client. */
+/** The client on a real three-node cluster, through node failures and restarts. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { Socket } from "node:net";
 import { tmpdir } from "node:os";
@@ -39,7 +39,7 @@ async function settled(client: Client): Promise<void> {
   await vi.waitUntil(isSettled, { timeout: 120_000, interval: 20 });
 }
 
-/** Ends all connections that a node has accepted, as if its process were killed; says how many. */
+/** Destroys a node's inbound sockets to simulate a crash, and returns their number. */
 function cutOff({ address }: RunningNode): number {
   const port = Number(address.split(":").at(-1));
   const { _getActiveHandles: handles } = process as unknown as { _getActiveHandles(): unknown[] };
@@ -67,7 +67,7 @@ afterAll(async () => {
   rmSync(base, { recursive: true, force: true });
 });
 
-test("both ways of routing show the same; a scan shows every key of its bucket once", async () => {
+test("both routing modes read the same data, and a scan yields each key once", async () => {
   const bucket = aware.bucket("scanned");
   const keys = Array.from({ length: 100 }, (_, i) => `key ${i}`).sort();
   await Promise.all(keys.map((key) => bucket.put(key, key)));
@@ -82,7 +82,7 @@ test("both ways of routing show the same; a scan shows every key of its bucket o
   }
 });
 
-test("rivals that update one key at the same time lose nothing", async () => {
+test("concurrent updates of one key lose no changes", async () => {
   const add = (item: string) => (values: Uint8Array[]) => {
     const items = values.flatMap((value) => JSON.parse(text(value)) as string[]);
     return JSON.stringify([...new Set([...items, item])].sort());
@@ -98,7 +98,7 @@ test("rivals that update one key at the same time lose nothing", async () => {
   expect((await aware.get("rivals")).values).toEqual([]);
 });
 
-test("a session reads its own writes with r and w of 1, and elsewhere with its token", async () => {
+test("a session reads its writes with r = w = 1, including after resuming in another client", async () => {
   const own = aware.session();
   for (let i = 0; i < 30; i++) {
     const { context } = await own.get("session", { r: 1 });
@@ -109,7 +109,7 @@ test("a session reads its own writes with r and w of 1, and elsewhere with its t
   expect((await elsewhere.get("session", { r: 1 })).values.map(text)).toContain("29");
 });
 
-test("one node goes without a word, and every call still succeeds", async () => {
+test("all calls succeed while one node crashes", async () => {
   const [, , third] = nodes as [RunningNode, RunningNode, RunningNode];
   let isOver = false;
   const done: string[] = [];
@@ -123,7 +123,7 @@ test("one node goes without a word, and every call still succeeds", async () => 
   };
   const lanes = Array.from({ length: 8 }, (_, i) => lane(i % 2 === 0 ? aware : any, `lane ${i}`));
   await expect.poll(() => done.length, { timeout: 20_000 }).toBeGreaterThan(40);
-  // Before it can say goodbye: what it was asked is lost with the connections.
+  // Destroy the sockets before the node sends go-away, so that in-flight requests are lost.
   expect(cutOff(third)).toBeGreaterThan(1);
   await third.close();
   const closedAt = done.length;
@@ -134,7 +134,7 @@ test("one node goes without a word, and every call still succeeds", async () => 
   await settled(aware);
 });
 
-test("all go: NO_ENDPOINT in time, naming each; they return, and the client works", async () => {
+test("calls fail with NO_ENDPOINT while all nodes are down and succeed after a restart", async () => {
   await aware.put("before", "1", { w: 3 });
   const addresses = nodes.map(({ address }) => address);
   await Promise.all(nodes.map((node) => node.close()));
@@ -145,7 +145,7 @@ test("all go: NO_ENDPOINT in time, naming each; they return, and the client work
     expect(error).toMatchObject({ code: "NO_ENDPOINT", applied: "no" });
     for (const address of addresses) expect(String(error)).toContain(address);
   }
-  // It waits for the first that returns, which alone is no quorum of two.
+  // Use r = 1 because the first node to restart cannot form a quorum of two.
   const early = aware.get("before", { r: 1, timeoutMs: 30_000 });
   nodes = [];
   for (const name of ["n1", "n2", "n3"]) nodes.push(await start(name));

@@ -1,4 +1,4 @@
-/** Values that merge by themselves: the laws, a model for each, and nothing else decodes. */
+/** Merge laws, semantics and strict decoding of the built-in CRDTs. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type Crdt, fromSiblings } from "../../src/client/crdt/crdt.ts";
@@ -9,7 +9,7 @@ import { type PnCounter, pnCounter } from "../../src/client/crdt/pn-counter.ts";
 const seed = 20251121;
 const replicas = 3;
 
-/** An edit at a replica, or news from another. */
+/** An edit on a replica, or a merge from another replica. */
 type Step = readonly [what: number, replica: number, item: number];
 
 const steps: fc.Arbitrary<Step[]> = fc.array(
@@ -26,7 +26,7 @@ function bytesOf(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-/** Lets replicas edit apart from each other, and checks the laws on what they come to. */
+/** Checks the merge laws on states produced by random concurrent edits. */
 function checkLaws<State>(
   crdt: Crdt<State>,
   edit: (state: State, step: Step, number: number) => State,
@@ -50,24 +50,24 @@ function checkLaws<State>(
     const encoded = states.map((state) => crdt.encode(state));
     expect(encoded.map((bytes) => crdt.decode(bytes))).toEqual(states);
     const merged = fromSiblings(crdt, encoded);
-    if (merged === undefined) throw new Error("a value of ours was not understood");
+    if (merged === undefined) throw new Error("an encoded state failed to decode");
     same(merged, crdt.merge(c, crdt.merge(a, b)));
   });
   fc.assert(property, { seed, numRuns: 500 });
 }
 
-describe("the laws", () => {
-  test("of a G-Set", () => {
+describe("merge is commutative, associative and idempotent", () => {
+  test("G-Set", () => {
     checkLaws<GSet>(gSet, (set, [, , item]) => gSet.add(set, items[item] ?? ""));
   });
 
-  test("of a PN-Counter", () => {
+  test("PN-Counter", () => {
     checkLaws<PnCounter>(pnCounter, (counter, [what, replica, item]) =>
       pnCounter.add(counter, { by: what === 0 ? -item : item, writer: items[replica] ?? "" }),
     );
   });
 
-  test("of an OR-Set", () => {
+  test("OR-Set", () => {
     checkLaws<OrSet>(orSet, (set, [what, , item], number) =>
       what === 0
         ? orSet.remove(set, items[item] ?? "")
@@ -76,14 +76,14 @@ describe("the laws", () => {
   });
 });
 
-describe("what they mean", () => {
-  test("a G-Set is the union of what was added", () => {
+describe("CRDT semantics", () => {
+  test("a G-Set contains every added item", () => {
     const a = gSet.add(gSet.add(gSet.empty, "x"), "y");
     const b = gSet.add(gSet.add(gSet.empty, "z"), "y");
     expect([...gSet.merge(a, b)].sort()).toEqual(["x", "y", "z"]);
   });
 
-  test("a PN-Counter is the sum of what every writer counted, also when each counts apart", () => {
+  test("a PN-Counter sums the changes of concurrent writers", () => {
     const count = (counter: PnCounter, writer: string, ...changes: readonly number[]): PnCounter =>
       changes.reduce((sum, by) => pnCounter.add(sum, { by, writer }), counter);
     const a = count(pnCounter.empty, "A", 5, 3);
@@ -93,16 +93,16 @@ describe("what they mean", () => {
     expect(pnCounter.value(pnCounter.merge(c, pnCounter.merge(a, b)))).toBe(-3);
   });
 
-  test("a PN-Counter refuses what is no whole number, rather than count wrong", () => {
+  test("a PN-Counter rejects amounts that are not safe integers", () => {
     for (const by of [0.5, Number.NaN, 2 ** 53, Number.POSITIVE_INFINITY]) {
       expect(() => pnCounter.add(pnCounter.empty, { by, writer: "a" })).toThrow(RangeError);
     }
   });
 
-  test("an OR-Set holds an item exactly when some adding of it was not seen by a removal", () => {
+  test("an OR-Set contains an item if and only if one of its adds was not observed by a remove", () => {
     const property = fc.property(steps, (taken) => {
       const states: OrSet[] = Array.from({ length: replicas }, () => orSet.empty);
-      // Beside each replica, all that happened before: addings with their tags, and removals.
+      // The model: each replica's known adds by tag, and whether each was removed.
       const seen = states.map(() => new Map<string, { item: string; isRemoved: boolean }>());
       for (const [number, [what, replica, choice]] of taken.entries()) {
         const item = items[choice] ?? "";
@@ -131,14 +131,14 @@ describe("what they mean", () => {
     fc.assert(property, { seed, numRuns: 500 });
   });
 
-  test("tags that nobody chose are all different", () => {
+  test("generated OR-Set tags are unique", () => {
     const once = orSet.add(orSet.empty, "x");
     const twice = orSet.add(once, "x");
     expect(twice.items.get("x")?.size).toBe(2);
   });
 });
 
-describe("what is not of the type", () => {
+describe("malformed values are rejected", () => {
   test.each([
     "",
     "[]",
@@ -166,7 +166,7 @@ describe("what is not of the type", () => {
     }
   });
 
-  test("makes the whole merge refuse", () => {
+  test("fromSiblings returns undefined if any sibling is malformed", () => {
     const good = gSet.encode(gSet.add(gSet.empty, "x"));
     expect(fromSiblings<GSet>(gSet, [good, Uint8Array.of(0xff)])).toBeUndefined();
     expect(fromSiblings<GSet>(gSet, [])).toBe(gSet.empty);

@@ -1,4 +1,4 @@
-/** Lines that a test holds in its hands, calls on them, and time that passes when it says so. */
+/** Fake connections, sample commands and timer helpers for tests of `CallDispatcher`. */
 import { vi } from "vitest";
 import type { CallRequest, NodeConnection } from "../../src/client/call.ts";
 import { CallDispatcher } from "../../src/client/calls.ts";
@@ -31,7 +31,7 @@ export class FakeLine implements NodeConnection {
 
   adjustWindow(_now: number, _ms: number, _timeoutMs: number): void {}
 
-  /** It says something, be it of no matter. */
+  /** Simulates receiving any message from the node. */
   speak(): void {
     this.lastReceivedAt = performance.now();
   }
@@ -43,7 +43,7 @@ export class FakeLine implements NodeConnection {
 
   lose(): void {
     this.isUsable = false;
-    for (const { waiter } of this.sent) waiter.onDisconnect("the line was cut");
+    for (const { waiter } of this.sent) waiter.onDisconnect("connection lost");
   }
 }
 
@@ -114,7 +114,7 @@ export function asking(command: Command, more: Partial<CallRequest> = {}): CallR
   };
 }
 
-/** How a call ended, seen without waiting: undefined while it is under way. */
+/** Returns an object that receives the call's result or error when the promise settles. */
 export function watch(promise: Promise<NodeReply>): {
   result?: NodeReply["result"];
   error?: ClusterError;

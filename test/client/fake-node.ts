@@ -1,4 +1,4 @@
-/** A node that says what a test wants it to say, on a real socket. */
+/** A fake node with scripted replies, listening on a real socket. */
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { ClientMessage, Message } from "../../src/core/messages.ts";
@@ -68,18 +68,17 @@ export function page(bucket: string, keys: readonly string[], next?: string): Re
 
 export class FakeNode {
   readonly address: string;
-  /** Everything it was asked, in order. */
   readonly asked: Asked[] = [];
-  /** Connections that it ever let in. */
+  /** Total connections accepted. */
   admitted = 0;
-  /** Those that it did not let in. */
+  /** Total connections rejected. */
   refused = 0;
   readonly #port: Awaited<ReturnType<typeof openPort>>;
   readonly #sockets = new Set<Socket>();
   ring: RingState;
   down: readonly number[] = [];
   tellsRing = true;
-  /** Lets nobody in, for this reason. */
+  /** If set, every handshake is rejected with this error. */
   refusal: Refusal | undefined;
   answer: (command: Command) => Answering;
 

@@ -21,8 +21,8 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-describe("a second node", () => {
-  test("is asked after an unusually long wait, and the first is then avoided", async () => {
+describe("hedging", () => {
+  test("a slow request is hedged and its node is then avoided", async () => {
     const { calls, lines } = world(2);
     const end = watch(calls.run(asking(getting)));
     lines[0].lastReceivedAt = performance.now();
@@ -37,7 +37,7 @@ describe("a second node", () => {
     expect(lines[0].forgotten).toEqual([1]);
   });
 
-  test("is asked later where answers take longer, and not at all if so chosen", async () => {
+  test("the hedge delay grows with latency, and hedge: false disables hedging", async () => {
     const { calls, lines } = world(2);
     lines[0].latencyMs = 20;
     watch(calls.run(asking(getting)));
@@ -53,7 +53,7 @@ describe("a second node", () => {
     expect(without.lines[1].sent.length).toBe(0);
   });
 
-  test("is asked for one call in twenty, beyond a first one", async () => {
+  test("the budget allows one hedge plus one per 20 calls", async () => {
     const { calls, lines } = world(2);
     lines[1].avoidUntil = Number.POSITIVE_INFINITY;
     for (let i = 0; i < 60; i++) watch(calls.run(asking(getting)));
@@ -64,7 +64,7 @@ describe("a second node", () => {
     expect(lines[1].sent.length).toBeLessThanOrEqual(4);
   });
 
-  test("gets everything once it speaks, when the first has said nothing to anybody", async () => {
+  test("all calls fail over from a silent node once another node responds", async () => {
     const { calls, lines } = world(2, { hedge: false });
     for (let i = 0; i < 60; i++) watch(calls.run(asking(putting, { timeoutMs: 2000 })));
     await pass(490);
@@ -76,12 +76,12 @@ describe("a second node", () => {
     await pass(25);
     expect(lines[1].sent.length).toBe(60);
     expect(lines[0].avoidUntil).toBeGreaterThan(performance.now() + 900);
-    // Who begins now is not sent there.
+    // New calls avoid the silent node.
     watch(calls.run(asking(getting)));
     expect([lines[0].sent.length, lines[1].sent.length]).toEqual([60, 61]);
   });
 
-  test("never gets an operator's command, which may take long", async () => {
+  test("admin commands are never hedged", async () => {
     const { calls, lines } = world(2);
     const end = watch(calls.run(asking(administering, { timeoutMs: 4000 })));
     await pass(4005);
@@ -90,7 +90,7 @@ describe("a second node", () => {
   });
 });
 
-describe("a node that says nothing at all", () => {
+describe("a silent node", () => {
   test("has a write hedged after 25 ms and is avoided for 500 ms", async () => {
     const { calls, lines } = world(2);
     const end = watch(calls.run(asking(putting)));
@@ -129,14 +129,14 @@ describe("a node that says nothing at all", () => {
     expect(lines[1].sent.length + lines[2].sent.length).toBe(1 + 60 / 20 + 900 / 100);
   });
 
-  test("may take its time over a scan", async () => {
+  test("does not have a scan hedged before the failover delay", async () => {
     const { calls, lines } = world(2);
     watch(calls.run(asking(scanning)));
     await pass(900);
     expect(lines[1].sent.length).toBe(0);
   });
 
-  test("is not accused when this process was late itself", async () => {
+  test("is not hedged because of a stall in the client's event loop", async () => {
     const { calls, lines } = world(2);
     watch(calls.run(asking(getting)));
     const began = performance.now();

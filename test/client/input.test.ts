@@ -1,4 +1,4 @@
-/** What callers pass in: what is refused, with which code and in which words. */
+/** Validation of client arguments: error codes and messages. */
 import { runInNewContext } from "node:vm";
 import { describe, expect, test } from "vitest";
 import { Context } from "../../src/client/context.ts";
@@ -11,11 +11,11 @@ function refused(act: () => unknown): unknown {
   } catch (error) {
     return error;
   }
-  return expect.unreachable("it was accepted");
+  return expect.unreachable("expected an error");
 }
 
 describe("endpoints", () => {
-  test("come with commas or as a list, each once, with the usual port filled in", () => {
+  test("are parsed from a string or array, deduplicated and given the default port", () => {
     expect(parseEndpoints("a:1, b ,[::1]:3,,a:1")).toEqual(["a:1", "b:7400", "[::1]:3"]);
     expect(parseEndpoints(["127.0.0.1", "[fe80::1]"])).toEqual([
       "127.0.0.1:7400",
@@ -34,7 +34,7 @@ describe("endpoints", () => {
     "a b:1",
     "[::1",
     "::1",
-    // Each of these is no host of a URL, or more than one.
+    // These are invalid URL hosts, or contain other URL components.
     "[::::]:1",
     "user@a:1",
     "a?b:1",
@@ -42,11 +42,11 @@ describe("endpoints", () => {
     "a\\b:1",
     "a%zz:1",
     "a<b:1",
-  ])("%j is none", (given) => {
+  ])("%j is rejected", (given) => {
     expect(refused(() => parseEndpoints(given))).toMatchObject({ code: "INVALID_ARGUMENT" });
   });
 
-  test("of another type are a TypeError", () => {
+  test("of the wrong type throw a TypeError", () => {
     for (const given of [undefined, null, 7400, [7400], {}]) {
       expect(refused(() => parseEndpoints(given as never))).toBeInstanceOf(TypeError);
     }
@@ -54,12 +54,12 @@ describe("endpoints", () => {
 });
 
 describe("keys and values", () => {
-  test("may come from another realm, which has a Uint8Array of its own", () => {
+  test("can be a Uint8Array from another realm", () => {
     const foreign: Uint8Array = runInNewContext("new Uint8Array([65, 66])");
     expect(input.copyInputBytes(foreign, "key")).toEqual(new Uint8Array([65, 66]));
   });
 
-  test("are copied, also out of a Buffer, whose slice would be a view", () => {
+  test("are copied from both Uint8Arrays and Buffers", () => {
     for (const given of [new Uint8Array([1, 2]), Buffer.from([1, 2])]) {
       const copy = input.copyInputBytes(given, "key");
       given[0] = 9;
@@ -92,13 +92,13 @@ describe("keys and values", () => {
     expect(() => input.checkBucket("ü".repeat(32))).not.toThrow();
   });
 
-  test("of another type are a TypeError that says which", () => {
+  test("of the wrong type throw a TypeError that names the type", () => {
     expect(refused(() => input.checkedKey("", 7 as never))).toMatchObject({
       name: "TypeError",
-      message: "a key is a string or a Uint8Array, not number",
+      message: "key must be a string or a Uint8Array, got number",
     });
     expect(refused(() => input.checkedKeyList("text" as never))).toMatchObject({
-      message: "keys are an array of strings or Uint8Arrays, not string",
+      message: "keys must be an array of strings or Uint8Arrays, got string",
     });
     expect(refused(() => input.checkedContext("text" as never))).toBeInstanceOf(TypeError);
     expect(refused(() => input.checkedSignal({} as never))).toBeInstanceOf(TypeError);
@@ -106,43 +106,43 @@ describe("keys and values", () => {
   });
 });
 
-describe("numbers", () => {
-  // A string would pass the comparisons, and be glued to the time of day.
-  test.each([9, 60_001, Number.NaN, -1, "100", {}, true])("timeoutMs is not %j", (given) => {
+describe("numeric options", () => {
+  // A numeric string would pass the range check and then be concatenated to the current time.
+  test.each([9, 60_001, Number.NaN, -1, "100", {}, true])("timeoutMs rejects %j", (given) => {
     expect(refused(() => input.checkedTimeout(given as never))).toMatchObject({
       code: "DEADLINE_INVALID",
       message: expect.stringContaining("10 to 60000"),
     });
   });
 
-  // A whole number that the wire cannot hold would fail where nobody expects it.
-  test.each([0, -1, 1.5, 8, 1e300, "2", Number.NaN])("r and w are not %j", (given) => {
+  // An integer such as 1e300 would otherwise fail later, in the wire encoder.
+  test.each([0, -1, 1.5, 8, 1e300, "2", Number.NaN])("r and w reject %j", (given) => {
     for (const name of ["r", "w"] as const) {
       expect(refused(() => input.checkedQuorum(name, given as never))).toMatchObject({
         code: "QUORUM_INVALID",
-        message: expect.stringContaining(`${name} is`),
+        message: expect.stringContaining(`${name} must be`),
       });
     }
   });
 
-  test.each([0, -5, Number.NEGATIVE_INFINITY, 4e14, "5"])("ttlMs is not %j", (given) => {
+  test.each([0, -5, Number.NEGATIVE_INFINITY, 4e14, "5"])("ttlMs rejects %j", (given) => {
     expect(refused(() => input.toWireTtl(given as never))).toMatchObject({ code: "TTL_INVALID" });
   });
 
-  test.each([-1, 0.5, "5"])("limit is not %j", (given) => {
+  test.each([-1, 0.5, "5"])("limit rejects %j", (given) => {
     expect(refused(() => input.checkedLimit(given as never))).toMatchObject({
       code: "RANGE_INVALID",
     });
   });
 
-  test("within their bounds are taken", () => {
+  test("values in range are accepted", () => {
     expect([
       input.checkedTimeout(10),
       input.checkedTimeout(60_000),
       input.checkedTimeout(undefined),
     ]).toEqual([10, 60_000, 5000]);
     expect([input.checkedQuorum("r", 7), input.toWireTtl(0.5)]).toEqual([7, 1]);
-    // Never, and what the bucket says.
+    // On the wire, 0 means no expiry and undefined means the bucket's TTL.
     expect([input.toWireTtl(Number.POSITIVE_INFINITY), input.toWireTtl(undefined)]).toEqual([
       0,
       undefined,
@@ -156,11 +156,11 @@ test.each([
   { requestsMax: 0 },
   { requestsMax: Number.NaN },
   { token: "" },
-  // It would begin another header.
+  // The line break would inject an HTTP header.
   { token: "a\r\nb: c" },
   { token: "ü" },
   { timeout: 1000 },
-])("connect does not take %j", (options) => {
+])("connect rejects %j", (options) => {
   expect(refused(() => input.resolveConnectOptions(options as never))).toMatchObject({
     code: "INVALID_ARGUMENT",
   });

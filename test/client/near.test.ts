@@ -1,4 +1,4 @@
-/** A client and the data centres of its cluster: which it works with, and when it changes over. */
+/** The client's data centre selection and failover. */
 import { afterEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
@@ -19,7 +19,7 @@ interface Place {
   readonly link: WanProxy;
 }
 
-/** Two nodes in the west, then two in the east, all of which own everything. */
+/** Starts two west nodes and then two east nodes. Each owns every partition. */
 async function places(delays: { readonly west: number; readonly east: number }): Promise<Place[]> {
   const opened: Place[] = [];
   for (const delayMs of [delays.west, delays.west, delays.east, delays.east]) {
@@ -42,7 +42,7 @@ async function places(delays: { readonly west: number; readonly east: number }):
 async function open(to: readonly Place[], options?: ConnectOptions): Promise<Client> {
   const client = await connect(
     to.map(({ link }) => link.address),
-    // A busy machine would make some be asked twice.
+    // On a busy machine, hedges would inflate the request counts.
     { hedge: false, ...options },
   );
   closers.push(() => client.close());
@@ -51,7 +51,7 @@ async function open(to: readonly Place[], options?: ConnectOptions): Promise<Cli
 
 const keys = Array.from({ length: 20 }, (_, i) => `key ${i}`);
 
-/** How many of so many requests each data centre was asked. */
+/** Reads all keys and returns the number of requests that each data centre received. */
 async function asked(client: Client, all: readonly Place[]): Promise<Record<string, number>> {
   for (const { node } of all) node.asked.length = 0;
   for (const key of keys) await client.get(key);
@@ -62,24 +62,24 @@ async function asked(client: Client, all: readonly Place[]): Promise<Record<stri
 const everybody = (all: readonly Place[]) => (): boolean =>
   all.every(({ node }) => node.connections > 0);
 
-describe("the nearest data centre", () => {
+describe("chooseDataCentre", () => {
   const distances = new Map([
     ["west", 40],
     ["east", 1],
   ]);
   const none = { requested: undefined, current: undefined };
 
-  test("is the one that answers soonest", () => {
+  test("picks the lowest latency", () => {
     expect(chooseDataCentre(distances, none)).toBe("east");
     expect(chooseDataCentre(distances, { ...none, current: "west" })).toBe("east");
   });
 
-  test("is the one that the program names, if anybody of it is there", () => {
+  test("picks the requested data centre if it is reachable", () => {
     expect(chooseDataCentre(distances, { ...none, requested: "west" })).toBe("west");
     expect(chooseDataCentre(distances, { ...none, requested: "south" })).toBe("east");
   });
 
-  test("stays what it is while another is hardly nearer", () => {
+  test("keeps the current data centre if another is only slightly faster", () => {
     const close = new Map([
       ["west", 3],
       ["east", 1.4],
@@ -91,14 +91,14 @@ describe("the nearest data centre", () => {
 
 describe("a client", () => {
   for (const routing of ["aware", "any"] as const) {
-    test(`asks the nodes of the data centre that it names (${routing})`, async () => {
+    test(`uses the requested data centre (${routing})`, async () => {
       const all = await places({ west: 0, east: 0 });
       const client = await open(all.slice(0, 2), { dc: "east", routing });
       expect(await asked(client, all)).toEqual({ west: 0, east: keys.length });
     });
   }
 
-  test("asks those that answer soonest when it names none", async () => {
+  test("uses the fastest data centre by default", async () => {
     const all = await places({ west: 40, east: 0 });
     const client = await open(all);
     await until(everybody(all));
@@ -106,7 +106,7 @@ describe("a client", () => {
     await expect.poll(() => asked(client, all)).toEqual({ west: 0, east: keys.length });
   });
 
-  test("falls back to the others while its own is gone, and comes back to it", async () => {
+  test("fails over while its data centre is unreachable, and then returns", async () => {
     const all = await places({ west: 0, east: 0 });
     const client = await open(all, { dc: "east" });
     await until(everybody(all));
@@ -118,7 +118,7 @@ describe("a client", () => {
     await expect.poll(() => asked(client, all), { timeout: 120_000 }).toEqual(back);
   });
 
-  test("goes to the others when its own has too few replicas left", async () => {
+  test("retries in another data centre after QUORUM_UNAVAILABLE", async () => {
     const all = await places({ west: 0, east: 0 });
     for (const { node } of all.slice(2)) node.answer = () => refusal("QUORUM_UNAVAILABLE");
     const client = await open(all, { dc: "east" });
@@ -127,7 +127,7 @@ describe("a client", () => {
     expect(all.slice(0, 2).some(({ node }) => node.asked.length > 0)).toBe(true);
   });
 
-  test("does without a data centre that nobody knows, or that says nothing", async () => {
+  test("connects even if the requested data centre is unknown or silent", async () => {
     const all = await places({ west: 0, east: 0 });
     const stranger = await open(all, { dc: "south" });
     expect((await asked(stranger, all))["west"]).toBeGreaterThanOrEqual(0);
@@ -139,6 +139,6 @@ describe("a client", () => {
   });
 });
 
-test("a data centre is named by text", async () => {
+test("dc must be a string", async () => {
   await expect(connect("127.0.0.1:1", { dc: 7 as never })).rejects.toBeInstanceOf(TypeError);
 });

@@ -1,4 +1,4 @@
-/** More requests than nodes can answer: what clients send, and whether it ends with the load. */
+/** The client's request window under overload, and recovery after the load drops. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/calls.ts";
 import { inFlightMax, RequestWindow } from "../../src/client/request-window.ts";
@@ -6,21 +6,21 @@ import { pickCandidate } from "../../src/client/routing.ts";
 import { asking, FakeLine, pass, putting } from "./fake-lines.ts";
 import { stored } from "./fake-node.ts";
 
-describe("the window of a connection", () => {
+describe("RequestWindow", () => {
   const late = { waited: 900, timeoutMs: 1_000 };
 
-  /** One answer each 10 ms for so long. */
+  /** Records one reply every 10 ms between `from` and `to`. */
   function answers(window: RequestWindow, from: number, to: number, waitedMs: number): void {
     for (let now = from; now < to; now += 10) window.record(now, waitedMs, late.timeoutMs);
   }
 
-  test("is as wide as a node takes, and stays so while answers come in time", () => {
+  test("stays at the maximum while replies are on time", () => {
     const window = new RequestWindow();
     answers(window, 1_000, 5_000, 200);
     expect(window.size).toBe(inFlightMax);
   });
 
-  test("narrows when even the quickest answer is late, and never closes", () => {
+  test("shrinks when the fastest reply is late, but not below 64", () => {
     const window = new RequestWindow();
     answers(window, 1_000, 1_200, late.waited);
     expect(window.size).toBe(139);
@@ -28,13 +28,13 @@ describe("the window of a connection", () => {
     expect(window.size).toBe(64);
   });
 
-  test("is not narrowed twice for what was sent before", () => {
+  test("ignores requests sent before the last resize", () => {
     const window = new RequestWindow();
     answers(window, 1_000, 1_900, late.waited);
     expect(window.size).toBe(139);
   });
 
-  test("does not mind slow answers among quick ones, and widens again", () => {
+  test("grows again despite some slow replies", () => {
     const window = new RequestWindow();
     answers(window, 1_000, 5_000, late.waited);
     const narrow = window.size;
@@ -45,14 +45,14 @@ describe("the window of a connection", () => {
   });
 });
 
-describe("nodes that are asked for more than they can", () => {
+describe("overloaded nodes", () => {
   const timeoutMs = 2_000;
   const serviceMs = 3;
   let lines: BusyLine[];
   let calls: CallDispatcher;
   let count: number;
 
-  /** Does one request after the other, also those whose client has long given up. */
+  /** Serves requests one at a time, including those that the client has cancelled. */
   class BusyLine extends FakeLine {
     readonly #window = new RequestWindow();
     readonly #open = new Set<number>();
@@ -116,7 +116,7 @@ describe("nodes that are asked for more than they can", () => {
     vi.useRealTimers();
   });
 
-  /** Writes answered in so long, while `offered` begin in each millisecond. */
+  /** Starts `writesPerMs` writes per millisecond for `forMs`, and returns how many succeeded. */
   async function answered(offered: number, forMs: number): Promise<number> {
     const before = count;
     for (let ms = 1, sent = 0; ms <= forMs; ms++) {
@@ -131,8 +131,8 @@ describe("nodes that are asked for more than they can", () => {
     return count - before;
   }
 
-  test("answer as many as they can, and everything once the load has gone", async () => {
-    // Three nodes do one each 3 ms: one a millisecond.
+  test("keep serving requests, and recover fully when the load drops", async () => {
+    // Capacity is one write per millisecond: three nodes at 3 ms each.
     expect(await answered(0.8, 1_000)).toBeGreaterThan(790);
     await answered(3, 7_000);
     expect(await answered(3, 1_000)).toBeGreaterThan(600);

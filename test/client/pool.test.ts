@@ -1,4 +1,4 @@
-/** The connections of a client, to nodes that do what a test wants, on real sockets. */
+/** The connection pool against fake nodes on real sockets. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
@@ -58,17 +58,17 @@ function isSlow(command: Command): boolean {
   return command.kind === "get" && text(command.key.bytes) === "slow";
 }
 
-/** Keys enough that every partition has some. */
+/** Enough keys to cover every partition. */
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 
-/** What they said before is known once each of them has been asked something after it. */
+/** Reads until each node has received a request, so the client has seen its earlier messages. */
 async function hear(client: Client, nodes: readonly FakeNode[]): Promise<void> {
   const before = nodes.map(({ asked }) => asked.length);
   do await Promise.all(keys.map((key) => client.get(key)));
   while (nodes.some(({ asked }, i) => asked.length === before[i]));
 }
 
-/** Two of three nodes say that the third is down, and the client knows it. */
+/** Starts three nodes and a client. Two of the nodes report the third as down. */
 async function withoutThird(options?: ConnectOptions) {
   const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
   const client = await open([a, b, c], options);
@@ -79,7 +79,7 @@ async function withoutThird(options?: ConnectOptions) {
 }
 
 describe("members", () => {
-  test("that no endpoint names are dialled, and asked for what they own", async () => {
+  test("are discovered from the ring and receive requests for their partitions", async () => {
     const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
     const owners = [[2], [3], [2], [3]];
     for (const node of [a, b, c]) node.ring = { ...node.ring, owners };
@@ -97,7 +97,7 @@ describe("members", () => {
     expect(asked.map((sides) => [...new Set(sides)])).toEqual([[0], [1]]);
   });
 
-  test("that left are dropped, once they have answered what they were asked", async () => {
+  test("that left are disconnected after their pending requests finish", async () => {
     const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
     const owners = [[2], [2], [2], [2]];
     for (const node of [a, b]) node.ring = { ...node.ring, owners };
@@ -122,24 +122,24 @@ describe("members", () => {
     await until(() => b.connections === 0);
   });
 
-  test("of an older epoch are not believed", async () => {
+  test("from a ring with an older epoch are ignored", async () => {
     const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
     b.ring = { ...ringOf([b.address]), epoch: 0 };
     const client = await open([a, b]);
     await until(() => b.connections > 0);
     await client.get("key");
-    // By the older one it owns nothing.
+    // Node `a` owns nothing in the older ring, so a request to it proves that ring was ignored.
     await hear(client, [a]);
   });
 
-  test("with an address that is none disturb nobody", async () => {
+  test("with an invalid address do not affect calls", async () => {
     const [a] = (await nodes(1)) as [FakeNode];
     a.ring = ringOf([a.address, "[fe80::1%eth0]:7400", "a b:1"]);
     const client = await open([a]);
     for (const key of keys) expect(text((await client.get(key)).value)).toBe("value");
   });
 
-  test("of another cluster are never asked", async () => {
+  test("of another cluster receive no requests", async () => {
     const [a, stranger] = (await nodes(2)) as [FakeNode, FakeNode];
     a.ring = ringOf([a.address]);
     const client = await open([a]);
@@ -152,11 +152,11 @@ describe("members", () => {
     await a.close();
     await expect(client.get("key", { timeoutMs: 200 })).rejects.toMatchObject({
       code: "NO_ENDPOINT",
-      message: expect.stringMatching(/is of cluster ffffffff…, this client of 01234567…/),
+      message: expect.stringMatching(/belongs to cluster ffffffff…, expected 01234567…/),
     });
   });
 
-  test("in a large cluster are dialled when they are needed, not all at once", async () => {
+  test("of a large cluster are connected on first use", async () => {
     const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
     const strangers = await Promise.all(Array.from({ length: 30 }, closedAddress));
     const owners = [
@@ -179,9 +179,9 @@ describe("members", () => {
 });
 
 describe("routing", () => {
-  test("any: the named nodes in turn, and members only without them", async () => {
+  test("any: round-robins over the endpoints, and uses other members only if those fail", async () => {
     const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
-    // On a busy machine a node may let a request wait, and would be passed over for that.
+    // On a busy machine, a hedge would make the client avoid one of the nodes.
     const client = await open([a, b], { routing: "any", hedge: false });
     await until(() => a.connections + b.connections === 2);
     await client.get("first");
@@ -200,7 +200,7 @@ describe("routing", () => {
       node.answer = ({ kind }) =>
         kind === "get" ? ({ ...found("x"), fastest: 3 } as never) : stored;
     }
-    // A second node that is asked beside the first would be chance.
+    // Hedges would make the request counts nondeterministic.
     const client = await open([a, b, c], { hedge: false });
     await until(() => a.connections + b.connections + c.connections === 3);
     for (const key of keys) {
@@ -213,9 +213,9 @@ describe("routing", () => {
     expect(puts).toEqual([0, 0, keys.length]);
   });
 
-  test("who is said to be down is asked last; one view of three does not count", async () => {
+  test("a node is tried last only if a majority reports it as down", async () => {
     const { client, a, b, c } = await withoutThird({ hedge: false });
-    // All requests would go to whom they are based on: what is counted is not left to chance.
+    // Writes prefer the context's `fastest` node, which makes the counts deterministic.
     const putFrom = async (fastest: number): Promise<void> => {
       for (const node of [a, b, c]) {
         node.answer = ({ kind }) =>
@@ -237,7 +237,7 @@ describe("routing", () => {
     expect([putsOf(a) - before, putsOf(c)]).toEqual([keys.length, keys.length]);
   });
 
-  test("who is said to be down is asked after those that let a request wait", async () => {
+  test("slow nodes are tried before nodes reported as down", async () => {
     const { client, a, b, c } = await withoutThird();
     const before = c.asked.length;
     for (const node of [a, b, c]) {
@@ -250,10 +250,10 @@ describe("routing", () => {
           .map(({ request }) => ({ node, request })),
       );
     const calls: Promise<unknown>[] = [];
-    // The second begins where the first went on, and so comes back to where that had to wait.
+    // The second call starts on the first call's hedge target, and must hedge to the avoided node.
     for (const asked of [2, 4]) {
       calls.push(client.get("slow", { timeoutMs: 4000 }));
-      // What is answered meanwhile earns what asking a second node costs.
+      // These reads refill the hedge budget.
       while (slow().length < asked) await Promise.all(keys.map((key) => client.get(key)));
     }
     expect(c.asked.length).toBe(before);
@@ -265,7 +265,7 @@ describe("routing", () => {
 });
 
 describe("a connection", () => {
-  test("that breaks is made again, and its calls go on elsewhere under one operation", async () => {
+  test("is reopened after a failure, and its write is retried with the same operation ID", async () => {
     const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
     const client = await open([a, b]);
     await until(() => a.connections + b.connections === 2);
@@ -281,7 +281,7 @@ describe("a connection", () => {
     await until(() => a.connections === 1 && b.connections === 1);
   });
 
-  test("over which nothing comes is passed over until something does", async () => {
+  test("is avoided while silent and used again after it recovers", async () => {
     const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
     const client = await open([a, b, c]);
     await until(() => a.connections + b.connections + c.connections === 3);
@@ -290,14 +290,14 @@ describe("a connection", () => {
     await hear(client, [a]);
     const before = a.asked.length;
     await Promise.all(keys.map((key) => client.get(key)));
-    // One may go there to see whether it is back.
+    // One request may still reach the silent node.
     expect(a.asked.length).toBeLessThanOrEqual(before + 1);
     a.answer = () => found("value");
     a.tellRing({}, []);
     await hear(client, [a]);
   });
 
-  test("over which the node said goodbye gets nothing more", async () => {
+  test("receives no new requests after go-away", async () => {
     const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
     const client = await open([a, b]);
     await until(() => a.connections + b.connections === 2);
@@ -310,7 +310,7 @@ describe("a connection", () => {
     expect(a.connections).toBe(1);
   });
 
-  test("that says what is no frame, or no message for a client, is given up", async () => {
+  test("that delivers a malformed frame or unexpected message does not fail calls", async () => {
     const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
     const client = await open([a, b]);
     await until(() => a.connections + b.connections === 2);
@@ -319,13 +319,13 @@ describe("a connection", () => {
     for (const key of keys) expect(text((await client.get(key)).value)).toBe("value");
   });
 
-  test("that never tells the ring is not used, and connect says so in time", async () => {
+  test("that never delivers the ring makes connect time out", async () => {
     const [a] = (await nodes(1)) as [FakeNode];
     a.tellsRing = false;
     await expect(open([a], { timeoutMs: 100 })).rejects.toMatchObject({ code: "NO_ENDPOINT" });
   });
 
-  test("to a node that is starting is tried until it has started", async () => {
+  test("to a starting node is retried until the node is ready", async () => {
     const [node] = await nodes(1);
     if (node === undefined) return;
     node.refusal = { status: 503, code: "NOT_READY", message: "the node is starting" };
@@ -340,7 +340,7 @@ describe("a connection", () => {
     expect(text((await (await opened).get("key")).value)).toBe("value");
   });
 
-  test("takes no more at a time than a node does; the rest waits for its turn", async () => {
+  test("stays below the node's in-flight limit and queues the excess", async () => {
     expect(inFlightMax).toBeLessThan(clientLimits.inFlightMax);
     const [a] = (await nodes(1)) as [FakeNode];
     a.answer = () => "silence";
@@ -355,7 +355,7 @@ describe("a connection", () => {
     expect(values.filter((value) => value === "later").length).toBe(50);
   });
 
-  test("is dialled with pauses that grow while the node drops it", async () => {
+  test("is reopened with growing backoff while the node keeps dropping it", async () => {
     const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
     await open([a, b]);
     b.tellsRing = false;
@@ -369,7 +369,7 @@ describe("a connection", () => {
   });
 });
 
-test("refusals of a handshake are told in the node's own words", async () => {
+test("the connect error includes the node's reason for rejecting the handshake", async () => {
   const { openPort } = await import("../server/helpers.ts");
   const port = await openPort();
   closers.push(() => port.listener.close());
@@ -381,7 +381,7 @@ test("refusals of a handshake are told in the node's own words", async () => {
   });
 });
 
-test("close settles every call and ends every connection", async () => {
+test("close rejects every call and closes every connection", async () => {
   const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
   for (const node of [a, b]) node.answer = () => "silence";
   const client = await open([a, b]);

@@ -1,4 +1,4 @@
-/** Resolvers: one outcome for the same siblings in any order, and hands off what is not theirs. */
+/** The built-in resolvers are independent of sibling order and skip values in other formats. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { pnCounter } from "../../src/client/crdt/pn-counter.ts";
@@ -17,18 +17,18 @@ function textOf(bytes: Uint8Array | undefined): string | undefined {
 }
 
 describe("last write wins", () => {
-  test("the newest, then the greater actor, then the greater bytes", () => {
+  test("compares by time, then actor, then bytes", () => {
     expect(textOf(lww([written("a", 2), written("b", 1)]))).toBe("a");
     expect(textOf(lww([written("a", 2, "x"), written("b", 2, "y")]))).toBe("b");
     expect(textOf(lww([written("b", 2), written("a", 2)]))).toBe("b");
   });
 
-  test("any bytes", () => {
+  test("accepts binary values", () => {
     const value = Uint8Array.of(0xff, 0);
     expect(lww([{ value, time: 9, actor: "a" }, written("{}")])).toBe(value);
   });
 
-  test("the same winner in any order and grouping", () => {
+  test("picks the same winner in any order", () => {
     const any = fc.record({
       value: fc.uint8Array({ maxLength: 2 }),
       time: fc.nat({ max: 3 }),
@@ -47,12 +47,12 @@ describe("union", () => {
   const unionOf = (...texts: readonly string[]): string | undefined =>
     textOf(union(texts.map((text) => written(text))));
 
-  test("every element of any array, once", () => {
+  test("returns the distinct elements of all arrays", () => {
     expect(unionOf('["book"]', '["pen", "book"]')).toBe('["book","pen"]');
     expect(unionOf("[]", "[]")).toBe("[]");
   });
 
-  test("elements are the same when they say the same", () => {
+  test("compares elements by canonical JSON", () => {
     expect(unionOf('[{"a":1,"b":[2]}, 1.0]', '[{"b":[2],"a":1}, 1]')).toBe('[1,{"a":1,"b":[2]}]');
   });
 
@@ -73,10 +73,10 @@ describe("union", () => {
   test.each([
     ["text", "milk"],
     ["an object", '{"a":1}'],
-    ["a number that JavaScript would change", "[12345678901234567890]"],
-    ["a number beyond all others", "[1e999]"],
-    ["what is nested too deep", `${"[".repeat(100)}${"]".repeat(100)}`],
-  ])("leaves %s alone", (_, text) => {
+    ["an integer that would lose precision", "[12345678901234567890]"],
+    ["a number that overflows", "[1e999]"],
+    ["deeply nested arrays", `${"[".repeat(100)}${"]".repeat(100)}`],
+  ])("does not merge %s", (_, text) => {
     expect(unionOf("[]", text)).toBeUndefined();
   });
 });
@@ -88,13 +88,13 @@ describe("counter", () => {
     actor: "a",
   });
 
-  test("adds up what writers counted apart", () => {
+  test("sums the counts of concurrent writers", () => {
     const value = counter([count(8, "A"), count(-2, "B"), count(8, "A")]);
     const merged = value && pnCounter.decode(value);
     expect(merged && pnCounter.value(merged)).toBe(6);
   });
 
-  test("leaves anything else alone", () => {
+  test("does not merge values that are not PN-Counters", () => {
     expect(counter([count(8, "A"), written("7")])).toBeUndefined();
     expect(counter([])).toBeUndefined();
   });

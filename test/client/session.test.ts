@@ -1,4 +1,4 @@
-/** Sessions: what one has seen it sees again, however few replicas a read asks. */
+/** Session guarantees: read-your-writes and monotonic reads with any read quorum. */
 
 import { describe, expect, test } from "vitest";
 import type { Bucket, Found, GetOptions, PutOptions } from "../../src/client/api.ts";
@@ -21,7 +21,7 @@ import { text } from "./fake-node.ts";
 const clusterId = "0123456789abcdef0123456789abcdef";
 const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
 
-/** Replicas of any key; a read asks the first r of those that are there, a write stores in one. */
+/** Three fake replicas of one key. A read merges the first r, and a write goes to only one. */
 class Replicas {
   readonly held = [noVersions, noVersions, noVersions];
   readonly reads: (number | undefined)[] = [];
@@ -30,7 +30,7 @@ class Replicas {
   #writes = 0;
 
   get bucket(): Bucket {
-    const refuse = (): never => expect.unreachable("not of these tests");
+    const refuse = (): never => expect.unreachable("not used by these tests");
     return {
       get: async (_key, options) => this.#get(options),
       put: async (_key, object, options) => this.put(2, text(object), options),
@@ -88,7 +88,7 @@ function session(replicas: Replicas, token?: string): ClusterSession {
 }
 
 describe("a session", () => {
-  test("reads what it wrote, asking more replicas only where one knows less", async () => {
+  test("reads its own writes, and raises r only after a stale read", async () => {
     const replicas = new Replicas();
     const own = session(replicas);
     await own.put("key", "mine");
@@ -100,7 +100,7 @@ describe("a session", () => {
     expect((await session(replicas).get("other", { r: 1 })).values.length).toBe(1);
   });
 
-  test("is satisfied by the replicas that are there, if they know enough together", async () => {
+  test("succeeds with a replica down if the others have its writes", async () => {
     const replicas = new Replicas();
     const own = session(replicas);
     await own.put("key", "mine");
@@ -110,7 +110,7 @@ describe("a session", () => {
     expect(replicas.reads).toEqual([1, 2]);
   });
 
-  test("fails rather than to go back", async () => {
+  test("fails instead of returning a stale value", async () => {
     const replicas = new Replicas();
     const own = session(replicas);
     await own.put("key", "mine");
@@ -125,7 +125,7 @@ describe("a session", () => {
     await expect(own.get("key")).rejects.toMatchObject({ code: "SESSION_NOT_SATISFIED" });
   });
 
-  test("does not go back behind what it has read, nor behind a delete", async () => {
+  test("never reads a state older than its last read or delete", async () => {
     const replicas = new Replicas();
     replicas.held[0] = noVersions;
     replicas.put(0, "first");
@@ -141,7 +141,7 @@ describe("a session", () => {
     });
   });
 
-  test("merges nothing older than what it has seen", async () => {
+  test("does not pass stale values to update", async () => {
     const replicas = new Replicas();
     const own = session(replicas);
     await own.put("key", "a");
@@ -154,7 +154,7 @@ describe("a session", () => {
     expect(text((await own.get("key")).value)).toBe("b");
   });
 
-  test("goes on elsewhere with its token, which is text", async () => {
+  test("resumes from its base64url token", async () => {
     const replicas = new Replicas();
     const own = session(replicas);
     await own.put("key", "mine");
@@ -173,13 +173,13 @@ describe("a session", () => {
     "W1tdXQ",
     "WzFd",
     Buffer.from('[["00",[7]]]').toString("base64url"),
-  ])("is not continued by %j", (token) => {
+  ])("rejects the malformed token %j", (token) => {
     expect(() => session(new Replicas(), token)).toThrow(
       expect.objectContaining({ code: "CONTEXT_INVALID" }),
     );
   });
 
-  test("has one deadline for a read and all its repetitions", async () => {
+  test("applies one deadline to a read and its retries", async () => {
     const replicas = new Replicas();
     const own = session(replicas);
     await own.put("key", "mine");

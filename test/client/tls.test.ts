@@ -1,4 +1,4 @@
-/** The client over TLS, and in front of doors that do not open, on real sockets. */
+/** TLS connections and rejected handshakes, on real sockets. */
 
 import type { AddressInfo } from "node:net";
 import { createServer } from "node:net";
@@ -41,12 +41,11 @@ async function open(to: string | readonly string[], options: ConnectOptions): Pr
   return client;
 }
 
-/** How an attempt to connect ends. */
 async function refused(to: string, options: ConnectOptions) {
   const error = await connect(to, { timeoutMs: 3000, ...options }).then(
     async (client) => {
       await client.close();
-      return new Error("was let in");
+      return new Error("expected connect to fail");
     },
     (error: unknown) => error,
   );
@@ -54,7 +53,7 @@ async function refused(to: string, options: ConnectOptions) {
 }
 
 describe("over TLS", () => {
-  test("every member that the ring names is dialled, and dialled again, by TLS", async () => {
+  test("the client connects and reconnects to every ring member", async () => {
     const nodes = [await openNode(), await openNode()];
     const doors = [
       await openDoor(nodes[0]?.address ?? ""),
@@ -71,7 +70,7 @@ describe("over TLS", () => {
     expect(text((await client.get("key")).value)).toBe("value");
   });
 
-  test("a node may be dialled by another name than its certificate's, if told so", async () => {
+  test("servername overrides the host name that the certificate must match", async () => {
     const node = await openNode();
     const door = await openDoor(node.address, issueNodeCertificate(["db.example.com"]));
     node.ring = ringOf([door.address]);
@@ -84,7 +83,7 @@ describe("over TLS", () => {
     ]);
   });
 
-  test("a node is not believed that nobody vouches for, no more, or by an old TLS", async () => {
+  test("an untrusted CA, an expired certificate and TLS 1.2 are rejected", async () => {
     const node = await openNode();
     const cases: readonly (readonly [
       Parameters<typeof issueNodeCertificate>[1],
@@ -106,7 +105,7 @@ describe("over TLS", () => {
     expect(node.connections).toBe(0);
   });
 
-  test("two authorities in one text are both believed: one can follow the other", async () => {
+  test("both CAs of a bundle are trusted, which allows CA rotation", async () => {
     const node = await openNode();
     for (const from of [authority, untrustedAuthority]) {
       const door = await openDoor(node.address, issueNodeCertificate(undefined, { from }));
@@ -118,7 +117,7 @@ describe("over TLS", () => {
     }
   });
 
-  test("a node that shows nobody the door without a certificate says so", async () => {
+  test("a missing client certificate fails with TLS_FAILED if the node requires one", async () => {
     const node = await openNode();
     const settings = { requestCert: true, rejectUnauthorized: true, ca };
     const door = await openDoor(node.address, issueNodeCertificate(), settings);
@@ -136,8 +135,8 @@ describe("over TLS", () => {
   });
 });
 
-describe("where one side speaks TLS and the other does not", () => {
-  test("both learn what to do", async () => {
+describe("TLS on only one side", () => {
+  test("the error gives the remedy in both directions", async () => {
     const node = await openNode();
     const door = await openDoor(node.address);
     const toPlain = await refused(node.address, { tls: { ca } });
@@ -152,7 +151,7 @@ describe("where one side speaks TLS and the other does not", () => {
     ]);
   });
 
-  test("a port that says nothing at all is given up at the deadline", async () => {
+  test("connect times out on a silent port", async () => {
     const silent = createServer((socket) => socket.on("error", () => {}));
     await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
     closers.push(() => silent.close());
@@ -162,19 +161,19 @@ describe("where one side speaks TLS and the other does not", () => {
   });
 });
 
-describe("a client that is not let in", () => {
-  test("is told the node's own reason, also beside a node that is not there", async () => {
+describe("authentication failure", () => {
+  test("connect reports AUTH_FAILED even if another endpoint is unreachable", async () => {
     const node = await openNode();
     node.refusal = { status: 401, code: "AUTH_FAILED", message: "this token is not known" };
     const { code, message } = await refused(`127.0.0.1:1,${node.address}`, { token: "secret" });
     expect([code, message]).toEqual([
       "AUTH_FAILED",
-      expect.stringMatching(/^not let in: .*127\.0\.0\.1:1, .*this token is not known/),
+      expect.stringMatching(/^connection rejected: .*127\.0\.0\.1:1, .*this token is not known/),
     ]);
     expect(message).not.toContain("secret");
   });
 
-  test("any more has its calls fail at once, and goes on once it is let in again", async () => {
+  test("calls fail fast after revocation and succeed when access is restored", async () => {
     const node = await openNode();
     const client = await open(node.address, {});
     node.refusal = { status: 401, code: "AUTH_FAILED", message: "revoked" };
@@ -183,7 +182,7 @@ describe("a client that is not let in", () => {
     await until(() => node.asked.length === 1);
     node.cut();
     const began = performance.now();
-    // It was sent, so nobody knows; the reason is told nevertheless.
+    // The write was sent, so it may have been applied. The error still mentions the revocation.
     await expect(waiting).rejects.toMatchObject({
       code: "CONNECTION_LOST",
       applied: "maybe",
@@ -201,19 +200,19 @@ describe("a client that is not let in", () => {
   });
 });
 
-test("what is said of TLS is checked before anything is dialled", async () => {
+test("TLS options are validated before connecting", async () => {
   const { certificate: cert, key } = issueNodeCertificate();
   const other = issueNodeCertificate().key;
   const wrong: readonly (readonly [unknown, RegExp])[] = [
-    [{ ca: "" }, /tls\.ca holds no certificate/],
-    [{ ca: key }, /tls\.ca holds no certificate/],
-    [{ cert }, /tls\.key is given without|tls\.cert is given without/],
-    [{ key }, /given without the other half/],
-    [{ cert, key: cert }, /tls\.key holds no private key/],
-    [{ cert, key: other }, /does not hold what TLS can use/],
-    [{ ca: cert.replace("MII", "AAA") }, /does not hold what TLS can use/],
+    [{ ca: "" }, /tls\.ca contains no PEM certificate/],
+    [{ ca: key }, /tls\.ca contains no PEM certificate/],
+    [{ cert }, /tls\.key is missing/],
+    [{ key }, /tls\.cert is missing/],
+    [{ cert, key: cert }, /tls\.key contains no PEM private key/],
+    [{ cert, key: other }, /invalid TLS certificate or key/],
+    [{ ca: cert.replace("MII", "AAA") }, /invalid TLS certificate or key/],
     [{ servername: "a b" }, /tls\.servername/],
-    [{ rejectUnauthorized: false }, /tls has no "rejectUnauthorized"/],
+    [{ rejectUnauthorized: false }, /unknown tls option "rejectUnauthorized"/],
   ];
   for (const [tls, words] of wrong) {
     const attempt = connect("127.0.0.1:1", { tls } as ConnectOptions);

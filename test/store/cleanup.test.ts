@@ -1,4 +1,4 @@
-/** Floors on a real store: what they forget, keep out, and survive. */
+/** Tombstone GC in the store: sweeps, filtering of stale data, and crash recovery. */
 import { describe, expect, test } from "vitest";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
@@ -32,7 +32,7 @@ async function cutOf(store: Store, of = partition): Promise<Cut> {
   return outcome;
 }
 
-/** As a round of this store alone: all that it has seen is below the floor. */
+/** Runs a single-node GC round with a watermark that covers every write so far. */
 async function cleanUp(store: Store, round: number, expiredBefore = 0, of = partition) {
   await store.ready();
   const { events } = await cutOf(store, of);
@@ -40,7 +40,6 @@ async function cleanUp(store: Store, round: number, expiredBefore = 0, of = part
   await swept(store, of);
 }
 
-/** A floor that was promised before. */
 async function raise(store: Store, floor: Floor, of = partition): Promise<void> {
   await ask(store, { kind: "promise", partition: of, round: floor.round });
   await ask(store, { kind: "raise-floor", partition: of, floor });
@@ -56,8 +55,8 @@ async function swept(store: Store, of = partition): Promise<void> {
   while ((await stateOf(store, of))?.isSweeping) await new Promise((go) => setTimeout(go, 1));
 }
 
-describe("below the floor", () => {
-  test("nothing is left of a tombstone, and of a value its dot", async () => {
+describe("GC sweep", () => {
+  test("removes tombstones and strips the causal metadata of values", async () => {
     const opened = await openStore();
     const { store, engine } = opened;
     await coordinate(store, cart, change("milk"));
@@ -75,7 +74,7 @@ describe("below the floor", () => {
     await closeStore(opened);
   });
 
-  test("a key that is written to after the cut keeps all of its past", async () => {
+  test("keeps the causal metadata of a key written after the cut", async () => {
     const opened = await openStore();
     const { store } = opened;
     await store.ready();
@@ -90,7 +89,7 @@ describe("below the floor", () => {
     await closeStore(opened);
   });
 
-  test("what has expired goes with the round that says so, not before", async () => {
+  test("removes an expired value only once expiredBefore reaches its expiry", async () => {
     const opened = await openStore();
     const { store } = opened;
     await coordinate(store, cart, change("milk", { expiresAt: 5_000 }));
@@ -103,7 +102,7 @@ describe("below the floor", () => {
     await closeStore(opened);
   });
 
-  test("10,000 keys take at most 12 bytes each besides their value", async () => {
+  test("leaves at most 12 bytes of overhead per record across 10,000 keys", async () => {
     const opened = await openStore();
     const { store, engine } = opened;
     await store.ready();
@@ -120,7 +119,7 @@ describe("below the floor", () => {
   });
 });
 
-/** Bytes of a record that are no value, on average. */
+/** The mean record size, excluding the 1-byte value. */
 async function bytesOf(
   engine: { get(key: Uint8Array): Promise<Uint8Array | undefined> },
   keys: readonly Key[],
@@ -131,10 +130,10 @@ async function bytesOf(
   return bytes / keys.length;
 }
 
-describe("from an older round", () => {
+describe("a merge from an older GC round", () => {
   const milk = foreign("milk");
 
-  /** The milk came, was deleted, and is forgotten. */
+  /** Opens a store in which "milk" was written, deleted and garbage-collected. */
   async function openWithoutMilk() {
     const opened = await openStore();
     const { store } = opened;
@@ -144,19 +143,19 @@ describe("from an older round", () => {
     return opened;
   }
 
-  test("a value that was deleted and forgotten does not come back", async () => {
+  test("does not restore a deleted and collected value", async () => {
     const opened = await openWithoutMilk();
     const { store } = opened;
     const late = { kind: "merge", entries: [{ key: cart, versions: milk }] } as const;
     expect(await ask(store, { ...late, round: 0 })).toMatchObject({ changed: 0, stale: 1 });
     expect(valuesIn(await heldOf(store, cart))).toEqual([]);
-    // From the same round it is what this store has lost.
+    // A sender in the same round is trusted: the store assumes that it lost the value.
     expect(await ask(store, { ...late, round: 1 })).toMatchObject({ changed: 1, stale: 0 });
     expect(valuesIn(await heldOf(store, cart))).toEqual(["milk"]);
     await closeStore(opened);
   });
 
-  test("what is new comes, without what is stale", async () => {
+  test("accepts new siblings and drops stale ones", async () => {
     const opened = await openWithoutMilk();
     const { store } = opened;
     const both = foreign("eggs");
@@ -168,8 +167,8 @@ describe("from an older round", () => {
   });
 });
 
-describe("a floor", () => {
-  test("survives, and a sweep that a crash cut off goes on", async () => {
+describe("GC watermark", () => {
+  test("survives a crash, and the interrupted sweep resumes", async () => {
     const opened = await openStore();
     const { store } = opened;
     await store.ready();
@@ -177,7 +176,7 @@ describe("a floor", () => {
     const { events } = await cutOf(store);
     const floor = { round: 1, events, expiredBefore: 0 };
     await raise(store, floor);
-    // The floor is durable; nothing that came after it is.
+    // The crash keeps the synced watermark and loses all later writes.
     const again = await openStore(opened.disk.crash({ survival: 0 }));
     await again.store.ready();
     await swept(again.store);
@@ -190,7 +189,7 @@ describe("a floor", () => {
     await closeStore(again);
   });
 
-  test("is taken over to the end, at whatever moment of it the power fails", async () => {
+  test("is applied completely or not at all after a power cut at any point", async () => {
     const left: MemoryDisk[] = [];
     let isWatched = false;
     const watch = (): void => {
@@ -199,7 +198,7 @@ describe("a floor", () => {
     const disk: MemoryDisk = new MemoryDisk({ watch });
     const opened = await openStore(disk);
     await coordinate(opened.store, cart, change("milk", { expiresAt: 5_000 }));
-    // No past is left of the value that would call for another sweep.
+    // Round 1 strips the causal metadata, so only the expiry can trigger another sweep.
     await cleanUp(opened.store, 1, 4_999);
     isWatched = true;
     await cleanUp(opened.store, 2, 5_000);
@@ -217,7 +216,7 @@ describe("a floor", () => {
     expect([...found]).toEqual(["round 1: there", "round 2: gone"]);
   });
 
-  test("that was proven without this store empties it of what lies below", async () => {
+  test("of an unpromised round drops all local values below it", async () => {
     const opened = await openStore();
     const { store } = opened;
     await store.ready();
@@ -234,21 +233,21 @@ describe("a floor", () => {
     await closeStore(opened);
   });
 
-  test("does so too where what the store holds has not been counted yet", async () => {
+  test("of an unpromised round drops values even during the startup scan", async () => {
     const first = await openStore();
     await coordinate(first.store, cart, change("deleted since by others"));
     const { events } = await cutOf(first.store);
     await closeStore(first);
     const opened = await openStore(first.disk);
     const floor = { round: 1, events, expiredBefore: 0 };
-    // The first thing that it is asked, as by a peer that hears of a node which comes back.
+    // A peer can send the watermark immediately after this node restarts.
     await ask(opened.store, { kind: "raise-floor", partition, floor });
     await opened.store.ready();
     expect(valuesIn(await heldOf(opened.store, cart))).toEqual([]);
     await closeStore(opened);
   });
 
-  test("is promised to one round once", async () => {
+  test("each round can be promised only once", async () => {
     const opened = await openStore();
     const { store } = opened;
     await store.ready();
@@ -259,7 +258,7 @@ describe("a floor", () => {
     await closeStore(opened);
   });
 
-  test("waits while hints are kept for the partition, or copies by no owner", async () => {
+  test("is blocked by hints for the partition or by data on a former owner", async () => {
     const opened = await openStore();
     const { store } = opened;
     const loose = { kind: "loose", partition, isHolder: true } as const;

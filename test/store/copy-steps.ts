@@ -1,4 +1,4 @@
-/** What the oracle of a store knows of one copy: a state, and the steps asked for since. */
+/** The store model's history of one record: its last verified state and the steps since then. */
 import { type Engine, EngineError } from "../../native-free-engine/index.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Key } from "../../src/core/base/key.ts";
@@ -11,7 +11,6 @@ export interface Step {
   answer: Answer;
 }
 
-/** Steps since the state was last known. */
 export interface Copy {
   readonly key: Key;
   readonly target: NodeId;
@@ -23,21 +22,21 @@ export function fold(copy: Copy, steps: readonly Step[] = copy.steps): Versions 
   return steps.reduce((state, step) => step.apply(state), copy.base);
 }
 
-/** A refused step may have come to be all the same, as part of one that was built on it. */
+/** Lists every combination of failed steps, since a later write may have stored their effects. */
 export function withAndWithoutRefused(steps: readonly Step[]): (readonly Step[])[] {
   let choices: (readonly Step[])[] = [[]];
   for (const step of steps) {
     const longer = choices.map((choice) => [...choice, step]);
     choices = step.answer === "refused" ? [...longer, ...choices] : longer;
-    if (choices.length > 4096) throw new Error("too many refusals to tell");
+    if (choices.length > 4096) throw new Error("too many failed steps: over 4096 combinations");
   }
   return choices;
 }
 
-/** An engine that says now and then that the disk is full. */
+/** Wraps an engine so that a write fails with DISK_FULL whenever `faults.next()` returns true. */
 export function refusing(engine: Engine, refusals: { next: () => boolean }): Engine {
   const full = (): Promise<void> =>
-    Promise.reject(new EngineError("DISK_FULL", "no space, says the test"));
+    Promise.reject(new EngineError("DISK_FULL", "injected disk full error"));
   return new Proxy(engine, {
     get(target, name) {
       const method = Reflect.get(target, name);

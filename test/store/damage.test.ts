@@ -1,4 +1,4 @@
-/** What the store makes of damage, of an engine that fails, and of the end. */
+/** The store's handling of corruption, engine failures, closing and unsupported versions. */
 import { describe, expect, test, vi } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import { Store } from "../../src/store/store.ts";
@@ -20,8 +20,8 @@ import {
 const cart = keyFrom("cart");
 const partition = partitionOf(cart, partitions);
 
-describe("a record that cannot be", () => {
-  test("is refused by name, for this key alone, and its partition has no tree", async () => {
+describe("a corrupt record", () => {
+  test("fails only its own key with CORRUPTION and disables its partition's Merkle tree", async () => {
     const opened = await openStore();
     await coordinate(opened.store, cart, change("milk"));
     const other = keyNotIn(partition);
@@ -79,8 +79,8 @@ test("a descriptor shortage in the startup scan is not reported as damage", asyn
   await engine.close();
 });
 
-describe("an engine that fails", () => {
-  test("is told once, and every write says what became of it", async () => {
+describe("a fatal engine error", () => {
+  test("calls onFatal once and fails pending and later writes", async () => {
     const onFatal = vi.fn();
     const opened = await openStore(undefined, { onFatal });
     const { disk, store } = opened;
@@ -99,7 +99,7 @@ describe("an engine that fails", () => {
 });
 
 describe("closing", () => {
-  test("answers what was begun, and refuses the rest", async () => {
+  test("completes pending writes and rejects new work", async () => {
     const opened = await openStore();
     const begun = coordinate(opened.store, cart, change("milk"));
     const closing = opened.store.close();
@@ -115,7 +115,7 @@ describe("opening", () => {
   test.each([
     [1, "DATA_DIR_INVALID"],
     [4, "FORMAT_TOO_NEW"],
-  ])("the store of another version is refused: %d is %s", async (version, code) => {
+  ])("rejects store version %d with %s", async (version, code) => {
     const opened = await openStore();
     await closeStore(opened);
     const engine = await openEngineOn(opened.disk);

@@ -1,4 +1,4 @@
-/** Forgetting a partition, and getting it back in the middle of that. */
+/** Dropping a partition, and regaining it during the drop. */
 import { expect, test } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import {
@@ -13,12 +13,12 @@ import {
   valuesIn,
 } from "./store-fixture.ts";
 
-/** Several pages of one partition. */
+/** Enough keys in partition 1 to need several delete batches. */
 const keys = Array.from({ length: 1_000 * partitions }, (_, i) => keyFrom(`key ${i}`)).filter(
   (key) => partitionOf(key, partitions) === 1,
 );
 
-test("a partition that is dropped leaves nothing", async () => {
+test("dropping a partition deletes all its keys", async () => {
   const opened = await openStore();
   await Promise.all(keys.map((key) => coordinate(opened.store, key, change("x"))));
   const outcome = await ask(opened.store, { kind: "drop-partition", partition: 1 });
@@ -27,7 +27,7 @@ test("a partition that is dropped leaves nothing", async () => {
   await closeStore(opened);
 });
 
-test("one that comes back while it is dropped keeps what is written from then on", async () => {
+test("a partition regained during a drop keeps new writes", async () => {
   const opened = await openStore();
   const { store } = opened;
   await Promise.all(keys.map((key) => coordinate(store, key, change("old"))));

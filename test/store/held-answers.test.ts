@@ -1,10 +1,10 @@
-/** Answers wait for the disk: also of work that found done already what it was to do. */
+/** The store acknowledges work only when its data is durable, even if the work changed nothing. */
 import { expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { Store } from "../../src/store/store.ts";
 import { ask, foreign, keyFrom, newActor, openStore, partitions } from "./store-fixture.ts";
 
-test("a merge of nothing new is answered once what is there is durable, not before", async () => {
+test("a duplicate merge is not acknowledged before the first merge is durable", async () => {
   const { engine, store: idle } = await openStore();
   await idle.close();
   const gate = { open: (): void => {}, isShut: true };
@@ -25,7 +25,7 @@ test("a merge of nothing new is answered once what is there is durable, not befo
   await engine.close();
 });
 
-/** The engine, whose writes wait for the gate. */
+/** Wraps an engine so that writes wait for `gate.open()`. */
 function slow(engine: Engine, gate: { open: () => void; readonly isShut: boolean }): Engine {
   const opened = new Promise<void>((resolve) => {
     gate.open = resolve;

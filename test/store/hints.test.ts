@@ -1,4 +1,4 @@
-/** Hints: merged, handed over in batches, let go only as they were, and never without bound. */
+/** Hint storage: merging, paging, conditional deletion and the size limit. */
 import { expect, test } from "vitest";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import { type Entry, merge } from "../../src/core/versions/versions.ts";
@@ -18,7 +18,7 @@ import {
 const cart = keyFrom("cart");
 const target = 7;
 
-test("a stand-in's write is kept as a hint, and not as the node's own", async () => {
+test("a fallback node stores a write as a hint, not as its own data", async () => {
   const opened = await openStore();
   const { store } = opened;
   await coordinate(store, cart, change("milk"), { targets: [target] });
@@ -28,7 +28,7 @@ test("a stand-in's write is kept as a hint, and not as the node's own", async ()
   await closeStore(opened);
 });
 
-test("hints for one key are one, and come in pages until all are dropped", async () => {
+test("hints for the same key are merged, and paging returns each key once", async () => {
   const opened = await openStore();
   const { store } = opened;
   for (let i = 0; i < 50; i++) {
@@ -52,7 +52,7 @@ test("hints for one key are one, and come in pages until all are dropped", async
   await closeStore(opened);
 });
 
-test("a hint that was added below those handed over is found by the next page", async () => {
+test("the next page includes a new hint that sorts before the delivered ones", async () => {
   const opened = await openStore();
   const { store } = opened;
   const keys = Array.from({ length: 20 }, (_, i) => keyFrom(`key ${i}`));
@@ -68,7 +68,7 @@ test("a hint that was added below those handed over is found by the next page", 
   await closeStore(opened);
 });
 
-test("a hint that changed since it was read stays", async () => {
+test("a hint that changed after it was read is not deleted", async () => {
   const opened = await openStore();
   const { store } = opened;
   await ask(store, keep({ key: cart, versions: foreign("old") }));
@@ -79,7 +79,7 @@ test("a hint that changed since it was read stays", async () => {
   await closeStore(opened);
 });
 
-test("a stand-in that handed over its hints does not claim what it gave away", async () => {
+test("a fallback node's write does not supersede hints that it already handed off", async () => {
   const opened = await openStore();
   const { store } = opened;
   const first = await coordinate(store, cart, change("first"), { targets: [target] });
@@ -90,7 +90,7 @@ test("a stand-in that handed over its hints does not claim what it gave away", a
   await closeStore(opened);
 });
 
-test("are counted again after opening, and bounded in bytes", async () => {
+test("hints are recounted after reopening and limited in bytes per target", async () => {
   const first = await openStore();
   for (let i = 0; i < 10; i++) {
     await ask(first.store, keep({ key: keyFrom(`key ${i}`), versions: foreign("x") }));

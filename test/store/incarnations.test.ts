@@ -1,6 +1,6 @@
 /**
- * No dot is given out that its actor could not answer for: whoever knows of a dot takes all earlier
- * ones of that actor on the key for known, so an actor goes where this store lost some of them.
+ * A dot implies all earlier writes of its actor to the key, so the store must switch actors
+ * whenever it may have lost one of those writes.
  */
 import { expect, test } from "vitest";
 import { EngineError } from "../../native-free-engine/errors.ts";
@@ -26,7 +26,7 @@ async function actorOfNext(store: Store): Promise<string | undefined> {
   return versions.siblings.at(-1)?.dot.actor;
 }
 
-test("keys of one partition share an actor, and never a counter", async () => {
+test("writes to one partition get distinct dots", async () => {
   const opened = await openStore();
   const keys = Array.from({ length: 200 }, (_, i) => keyFrom(`key ${i}`));
   const dots: string[] = [];
@@ -39,7 +39,7 @@ test("keys of one partition share an actor, and never a counter", async () => {
   await closeStore(opened);
 });
 
-test("a partition that is the node's again gets a new actor", async () => {
+test("a regained partition gets a new actor", async () => {
   const opened = await openStore();
   const { store } = opened;
   const before = await actorOfNext(store);
@@ -49,7 +49,7 @@ test("a partition that is the node's again gets a new actor", async () => {
   await closeStore(opened);
 });
 
-test("a write that failed takes its actor with it: others may have got the dot", async () => {
+test("a failed write renews the actor, because peers may have its dot", async () => {
   const { engine, store: idle } = await openStore();
   await idle.close();
   const broken = { isFull: false };
@@ -63,7 +63,7 @@ test("a write that failed takes its actor with it: others may have got the dot",
   await engine.close();
 });
 
-test("a store that lets go of what was proven without it goes on under a new actor", async () => {
+test("a GC watermark renews the actor only if its round was not promised", async () => {
   const opened = await openStore();
   const { store } = opened;
   await store.ready();
@@ -78,7 +78,7 @@ test("a store that lets go of what was proven without it goes on under a new act
   await closeStore(opened);
 });
 
-/** The engine, whose disk is full while the test says so. */
+/** Wraps an engine so that writes fail with DISK_FULL while `disk.isFull` is set. */
 function refusing(engine: Engine, disk: { readonly isFull: boolean }): Engine {
   const full = (): Promise<never> => Promise.reject(new EngineError("DISK_FULL", "no space"));
   return new Proxy(engine, {

@@ -1,7 +1,7 @@
 /**
- * Whatever is asked of the store, in whatever order, through crashes, reopenings and refused
- * writes: what it answered is there, sums and counts fit, and no dot is given out twice or claims
- * what is not so. SEED and SEEDS choose.
+ * Runs random store operations against a model, with crashes, restarts and failed writes. Checks
+ * that acknowledged writes survive, trees and counts match the data, and no dot is reused or
+ * supersedes an unseen write. SEED sets the first seed and SEEDS the number of runs.
  */
 import { describe, test } from "vitest";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -13,9 +13,9 @@ const seeds = Number(process.env["SEEDS"] ?? sized({ short: 2, long: 6 }));
 const steps = 250;
 const timeoutMs = 10_000 + seeds * 2_000;
 
-describe(`against a model, from seed ${seed}`, () => {
+describe(`the store matches its model, from seed ${seed}`, () => {
   test(
-    "with crashes and reopenings",
+    "with crashes and restarts",
     async () => {
       for (let i = 0; i < seeds; i++) await play(seed + i, { refusals: 0 });
     },
@@ -23,7 +23,7 @@ describe(`against a model, from seed ${seed}`, () => {
   );
 
   test(
-    "and with writes that the disk has no room for",
+    "with DISK_FULL errors as well",
     async () => {
       for (let i = 0; i < seeds; i++) await play(seed + 1000 + i, { refusals: 0.1 });
     },
@@ -60,7 +60,7 @@ async function play(start: number, { refusals }: { refusals: number }): Promise<
   }
 }
 
-/** One thing; tells whether it stirred everything. */
+/** Runs one random action. Returns true after a full check, a restart or a crash. */
 async function act(
   model: StoreModel,
   step: number,
@@ -69,7 +69,7 @@ async function act(
 ): Promise<boolean> {
   const key = model.keys[pick(random, model.keys.length)]!;
   const other = model.keys[pick(random, model.keys.length)]!;
-  // Which refused parts of a write to two copies a later one was built on is beyond the model.
+  // The model cannot track a partly failed write to two targets, so fault runs use only one.
   const pairs = model.refuses ? 0 : 1;
   const targets = [modelTargets.slice(0, 1), modelTargets.slice(1), modelTargets][
     pick(random, 2 + pairs)

@@ -1,4 +1,4 @@
-/** kvctl over the directory of a stopped node: the user's keys, and nothing that is local. */
+/** `kvctl --db` on a stopped node's directory shows user data and hides node-local state. */
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
@@ -15,7 +15,7 @@ const entries = [
 ];
 
 describe("a node's directory", () => {
-  test("exports the same bytes wherever replicas agree, whatever else they hold", async () => {
+  test("exports identical bytes for replicas in sync, regardless of local state", async () => {
     const ours = await directoryOf(entries);
     const theirs = await directoryOf([...entries].reverse(), { hints: true });
     const [first, second] = [await run(ours, "export"), await run(theirs, "export")];
@@ -35,7 +35,7 @@ describe("a node's directory", () => {
     expect(found.find(({ key }) => key === "plum")).toMatchObject({ bucket: "fruit" });
   });
 
-  test("is read by get and scan", async () => {
+  test("can be read with get and scan", async () => {
     const path = await directoryOf(entries);
     expect(await run(path, "get", "apple")).toMatchObject({ code: 0, stdout: "red" });
     expect(await run(path, "get", "pear")).toMatchObject({ code: 4, stdout: "" });
@@ -46,7 +46,7 @@ describe("a node's directory", () => {
     expect(await run(path, "scan", "--reverse")).toMatchObject({ code: 2 });
   });
 
-  test("refuses every write, and is left as it was", async () => {
+  test("rejects every write and stays unchanged", async () => {
     const path = await directoryOf(entries);
     const before = await run(path, "export");
     for (const args of [
@@ -62,7 +62,7 @@ describe("a node's directory", () => {
     expect(await run(path, "export")).toEqual(before);
   });
 
-  test("gives lines that an embedded database imports", async () => {
+  test("can be exported and imported into an embedded database", async () => {
     const path = await directoryOf(entries.filter(({ key }) => key.bucket === "").slice(0, 1));
     const { stdout } = await run(path, "export");
     const copy = join(scratch(), "copy");

@@ -1,4 +1,4 @@
-/** RECORDS.md says what a node's directory holds, byte for byte. */
+/** Checks the byte examples and metadata names in docs/formats/node.md against the code. */
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
@@ -52,7 +52,7 @@ const stripped: Versions = {
   siblings: [{ ...milk, operation: undefined }],
 };
 
-test("keys are as the page shows them", () => {
+test("key encoding matches the documented examples", () => {
   const data = encodeRecordKey(keyOf("", bytes("cart")), selfTarget).slice();
   expect(hex(data)).toBe(hex(bytesInPage("data-key", path)));
   const hint = encodeRecordKey(keyOf("shop", bytes("cart")), 4).slice();
@@ -64,14 +64,14 @@ for (const [name, versions] of [
   ["remembering-record", remembering],
   ["stripped-record", stripped],
 ] as const) {
-  test(`a ${name} is written and read as the page shows it`, () => {
+  test(`encoding and decoding match the documented ${name} example`, () => {
     const shown = bytesInPage(name, path);
     expect(hex(encodeRecord(versions, actors, { keepTimes: false }))).toBe(hex(shown));
     expect(decodeRecord(shown, actors)).toEqual({ kind: "versions", versions });
   });
 }
 
-test("a floor is saved as the page shows it, and read again", async () => {
+test("a GC watermark is saved as documented and survives reopening", async () => {
   const opened = await openStore();
   const { store, engine } = opened;
   await store.ready();
@@ -91,7 +91,7 @@ test("a floor is saved as the page shows it, and read again", async () => {
   await closeStore(again);
 });
 
-test("the page names every fact that a node saves", () => {
+test("every metadata record is documented", () => {
   const text = textOfPage(path);
   const sources = readSources(["src"]);
   const names = sources.flatMap(({ text: code }) =>
@@ -101,13 +101,13 @@ test("the page names every fact that a node saves", () => {
   expect(names.filter((name) => !text.includes(`| \`${name}\``))).toEqual([]);
 });
 
-test("operations that are not sorted are damage, not a guess", () => {
+test("a record with unsorted operations is invalid", () => {
   const shown = bytesInPage("remembering-record", path).slice();
-  // So much earlier that the second began before 1970.
+  // This time delta puts the second operation before 1970.
   const early = [...shown.subarray(0, 0x12), 0x81, 0xa0, 0xab, 0xfe, 0xf9, 0x7f];
   const bytesOf = Uint8Array.from([...early, ...shown.subarray(0x14)]);
   expect(decodeRecord(bytesOf, actors)).toMatchObject({
     kind: "invalid",
-    why: expect.stringContaining("operations that are not sorted"),
+    why: expect.stringContaining("unsorted operations"),
   });
 });

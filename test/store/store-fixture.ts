@@ -1,4 +1,4 @@
-/** A store on an engine on a disk in memory, asked by promises. */
+/** A store on an in-memory disk, with promise wrappers for its callbacks. */
 import type { Durability } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
@@ -21,7 +21,7 @@ import { ModelClock } from "../support/model-clock.ts";
 export const partitions = 16;
 let drawn = 0;
 
-/** Never the same twice, in the order of drawing. */
+/** Returns unique actor IDs in ascending order. */
 export function newActor(): string {
   drawn += 1;
   return drawn.toString(16).padStart(16, "0");
@@ -58,7 +58,7 @@ export async function closeStore({ store, engine }: OpenStore): Promise<void> {
   await engine.close();
 }
 
-/** The last answer to the work: `durable` or a failure for a write. */
+/** Resolves with the final outcome, skipping a write's intermediate `written`. */
 export function ask(store: Store, work: StoreWork): Promise<StoreOutcome> {
   return new Promise((resolve) => {
     store.run(work, (outcome) => {
@@ -67,12 +67,11 @@ export function ask(store: Store, work: StoreWork): Promise<StoreOutcome> {
   });
 }
 
-/** What a coordinator allows a key to hold. */
 export const room = { siblingsMax: 64, siblingBytesMax: 1 << 22 };
 
 export type Written = Extract<StoreOutcome, { kind: "written" }>;
 
-/** Both answers to a write that is expected to succeed. */
+/** Resolves with the `written` outcome once the write is durable. Rejects on any other outcome. */
 export function coordinate(
   store: Store,
   key: Key,
@@ -110,7 +109,7 @@ export function valuesIn(versions: Versions): string[] {
 
 let operations = 0;
 
-/** A write of a client, each a new operation. Without a text it deletes. */
+/** Creates a change with a new operation ID. An undefined `text` makes it a delete. */
 export function change(text: string | undefined, more: Partial<Change> = {}): Change {
   operations += 1;
   const value = text === undefined ? undefined : new TextEncoder().encode(text);
@@ -118,7 +117,7 @@ export function change(text: string | undefined, more: Partial<Change> = {}): Ch
   return { operation, time: 1_700_000_000_123, expiresAt: 0, value, ...more };
 }
 
-/** Versions as another node makes them. */
+/** Returns the versions of a write that another node coordinated. */
 export function foreign(text: string | undefined, seen: Versions = noVersions): Versions {
   return applyWrite(seen, seen, { actor: newActor(), counter: 1 }, change(text)).versions;
 }

@@ -1,8 +1,9 @@
 /**
- * A store and the oracle beside it: for each copy (of a key, for the node itself or as a hint) the
- * steps that were asked for, in order. What is found must be the outcome of a prefix of them that
- * has all that was answered. And a peer that got everything the store ever handed out shows that no
- * dot claims what is not so: its siblings are exactly those that no later write has seen.
+ * A store paired with a reference model. The model logs the steps applied to each data or hint
+ * record. The stored state must match a prefix of those steps that includes every acknowledged one.
+ *
+ * A simulated peer merges all versions that the store emits. Its siblings must be exactly the
+ * values that no later write has seen, which shows that no dot supersedes an unseen write.
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
@@ -87,13 +88,13 @@ export class StoreModel {
     let resolve = (): void => {};
     this.#wait(new Promise<void>((settle) => (resolve = settle)));
     let dot: Dot | undefined;
-    // Each step gives the state of all copies together, as the store is to compute it.
+    // Like the store, each step applies the write to the merged records of all targets.
     const group = copies.map((target) => this.#copy(key, target));
     for (const copy of group) {
       const before = group.map((one) => ({ one, at: one.steps.length }));
       const step: Step = {
         apply: (held) => {
-          if (dot === undefined) throw new Error("a write was never answered");
+          if (dot === undefined) throw new Error("a write produced no outcome");
           const others = before
             .filter(({ one }) => one !== copy)
             .map(({ one, at }) => fold(one, one.steps.slice(0, at)));
@@ -137,7 +138,7 @@ export class StoreModel {
     this.#run({ kind: "keep-hints", targets, entry: { key, versions } }, "durable", steps);
   }
 
-  /** What a target is given: it keeps that, and then the store need not. */
+  /** Simulates hinted handoff: the peer merges one page of hints, and the store deletes them. */
   async deliver(target: NodeId, bytes: number): Promise<void> {
     const outcome = await this.ask({ kind: "read-hints", target, bytes });
     if (outcome.kind !== "hints") throw new Error(JSON.stringify(outcome));
@@ -179,24 +180,24 @@ export class StoreModel {
     return outcome.versions;
   }
 
-  /** Waits for all answers, and takes over what is found if the steps explain it. */
+  /** Waits for all outcomes, checks the store against the model, and starts new histories. */
   async settle(): Promise<void> {
     await this.#allAnswered();
     const all = [...this.#copies.values()];
     await this.#adoptAll(
       all.map((copy) => ({ copy, least: copy.steps.length })),
-      "after all answers",
+      "after all outcomes",
     );
   }
 
-  /** The machine dies now, whatever is still on its way. */
+  /** Simulates a power cut without waiting for pending writes. */
   async crash(survival: number, random: () => number): Promise<void> {
     const left = this.disk.crash({ survival, random });
     const answered = [...this.#copies.values()].map((copy) => ({
       copy,
       least: copy.steps.findLastIndex(({ answer }) => answer === "done") + 1,
     }));
-    // The old process goes on in a world that nobody will see, so that its steps are known.
+    // Let the old store finish on the discarded disk, so that the model learns each write's dot.
     await this.#allAnswered();
     await this.store.close();
     await this.engine.close();
@@ -213,7 +214,7 @@ export class StoreModel {
     await this.settle();
   }
 
-  /** Trees, pages, leaves and counts say the same as the copies. */
+  /** Checks Merkle trees, listings and hint counts against the records. */
   async checkSums(): Promise<void> {
     await this.settle();
     await this.store.ready();
@@ -227,7 +228,7 @@ export class StoreModel {
     expectSame(
       await this.ask({ kind: "count-hints" }),
       { kind: "counts", hints: counts.filter(({ keys }) => keys > 0) },
-      "counts of hints",
+      "hint counts",
     );
     this.#checkPeers();
   }
@@ -243,7 +244,8 @@ export class StoreModel {
     const versions = foreign(text, seen);
     const sibling = versions.siblings.at(-1);
     const made = versions.siblings.find(({ value }) => Buffer.from(value).toString() === text);
-    if (sibling === undefined || made === undefined) throw new Error("a write without a value");
+    if (sibling === undefined || made === undefined)
+      throw new Error("the remote write produced no sibling");
     this.#handedOut(key, versions, made.dot, contextOf(seen), true);
     return versions;
   }
@@ -285,14 +287,14 @@ export class StoreModel {
     }
     for (const [name, { versions, alive }] of this.#peers) {
       const found = versions.siblings.map(({ dot }) => dotName(dot)).sort();
-      expectSame(found, [...alive.keys()].sort(), `siblings of ${name} at a peer that got all`);
+      expectSame(found, [...alive.keys()].sort(), `siblings of ${name} at the peer`);
     }
   }
 
   #handedOut(key: Key, versions: Versions, dot: Dot, seen: CausalContext, hasValue: boolean): void {
     const name = dotName(dot);
     const place = `${name} in ${partitionOf(key, modelPartitions)}`;
-    if (this.#dots.has(place)) throw new Error(`dot ${place} was given out twice`);
+    if (this.#dots.has(place)) throw new Error(`dot ${place} was issued twice`);
     this.#dots.add(place);
     const peer = this.#peer(key);
     peer.versions = merge(peer.versions, versions);
@@ -309,7 +311,7 @@ export class StoreModel {
     );
   }
 
-  /** What goes wrong in an answer is told where answers are waited for. */
+  /** Saves an error thrown in a store callback, for `#waitForOutcomes` to rethrow. */
   #guard(check: () => void): void {
     try {
       check();
@@ -347,11 +349,11 @@ export class StoreModel {
       }
     }
     const full = JSON.stringify(fold(copy));
-    const what = `${when}, copy ${copyName(copy.key, copy.target)}`;
+    const what = `${when}, record ${copyName(copy.key, copy.target)}`;
     throw new Error(`${what}: found ${JSON.stringify(found)}, all steps give ${full}`);
   }
 
-  /** Steps look at other copies too, so all states are taken over together. */
+  /** Steps read other records' histories, so verify all records before resetting any. */
   async #adoptAll(
     copies: readonly { readonly copy: Copy; readonly least: number }[],
     when: string,
@@ -380,7 +382,7 @@ export class StoreModel {
 
 function newDot(context: CausalContext, seen: CausalContext): Dot {
   const added = context.dots.filter((dot) => !coversDot(seen, dot));
-  if (added.length !== 1) throw new Error("a write adds one dot to what was seen");
+  if (added.length !== 1) throw new Error("a write must add exactly one dot to its context");
   return added[0]!;
 }
 

@@ -1,4 +1,4 @@
-/** What the store promises for one key at a time: versions, durability, order, failures. */
+/** Single-key behaviour of the store: versions, durability, ordering and failures. */
 import { describe, expect, test } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import {
@@ -30,7 +30,7 @@ import {
 const cart = keyFrom("cart");
 
 describe("a write", () => {
-  test("is read back with its version, also after reopening", async () => {
+  test("is read back with its version before and after reopening", async () => {
     const first = await openStore();
     const { versions } = await coordinate(first.store, cart, change("milk"));
     expect(valuesIn(versions)).toEqual(["milk"]);
@@ -41,7 +41,7 @@ describe("a write", () => {
     await closeStore(second);
   });
 
-  test("that names what it saw replaces it, and a blind one stays beside it", async () => {
+  test("replaces the values in its context, and becomes a sibling without one", async () => {
     const opened = await openStore();
     const { store } = opened;
     const { context } = await coordinate(store, cart, change("milk"));
@@ -52,7 +52,7 @@ describe("a write", () => {
     await closeStore(opened);
   });
 
-  test("replaces what has expired unseen, so that it takes nobody's room", async () => {
+  test("supersedes expired siblings, so they do not count towards the limit", async () => {
     const opened = await openStore();
     const { store } = opened;
     const old = { time: 1, expiresAt: 100 };
@@ -64,16 +64,16 @@ describe("a write", () => {
     const before = await heldOf(store, cart);
     const first = await coordinate(store, cart, change("milk", { ...lasting, time: 100 }));
     expect(valuesIn(await heldOf(store, cart))).toEqual(["milk"]);
-    // Its writer has as good as read them: a copy of one elsewhere goes with its next write.
+    // The returned context covers the expired siblings, so other replicas drop them too.
     expect(includesContext(first.context, contextOf(before))).toBe(true);
     expect(merge(before, first.versions).siblings).toEqual(first.versions.siblings);
-    // What has not expired stays.
+    // Unexpired siblings remain.
     await coordinate(store, cart, change("bread", { ...lasting, time: 101 }));
     expect(valuesIn(await heldOf(store, cart))).toEqual(["milk", "bread"]);
     await closeStore(opened);
   });
 
-  test("builds on those of the same key that are still on their way", async () => {
+  test("builds on pending writes of the same key", async () => {
     const opened = await openStore();
     const { store } = opened;
     const all = ["a", "b", "c", "d"].map((text) => coordinate(store, cart, change(text)));
@@ -83,7 +83,7 @@ describe("a write", () => {
     await closeStore(opened);
   });
 
-  test("without a value deletes what it names, and leaves a context", async () => {
+  test("without a value deletes the values in its context and leaves a tombstone", async () => {
     const opened = await openStore();
     const { versions } = await coordinate(opened.store, cart, change("milk"));
     await coordinate(opened.store, cart, change(undefined), { context: contextOf(versions) });
@@ -93,7 +93,7 @@ describe("a write", () => {
     await closeStore(opened);
   });
 
-  test("of an operation that is there already changes nothing", async () => {
+  test("with a duplicate operation ID changes nothing", async () => {
     const opened = await openStore();
     const once = change("milk");
     await coordinate(opened.store, cart, once);
@@ -106,7 +106,7 @@ describe("a write", () => {
     await closeStore(opened);
   });
 
-  test("that would make too many siblings is refused and leaves no trace", async () => {
+  test("over the sibling count limit is rejected and changes nothing", async () => {
     const opened = await openStore();
     await coordinate(opened.store, cart, change("a"));
     await coordinate(opened.store, cart, change("b"));
@@ -125,7 +125,7 @@ describe("a write", () => {
     await closeStore(opened);
   });
 
-  test("is refused where siblings grow too large together, and one alone is not", async () => {
+  test("over the sibling size limit is rejected unless it is the only value", async () => {
     const opened = await openStore();
     const large = (value: string) => ({ ...change(""), value: Buffer.alloc(8, value) });
     const put = (value: string) =>
@@ -143,13 +143,13 @@ describe("a write", () => {
     await closeStore(opened);
   });
 
-  test("truncates vectors by age where that is asked for", async () => {
+  test("truncates the version vector to vectorEntriesMax", async () => {
     const engine = await openEngineOn(new MemoryDisk());
     const store = await Store.open({ engine, partitions, newActor, vectorEntriesMax: 2 });
     let context: CausalContext = emptyContext;
     const partition = partitionOf(cart, partitions);
     for (const text of ["a", "b", "c", "d"]) {
-      // Each under another actor, as nodes that come and go would be.
+      // Use a new actor for each write, as membership changes would.
       await ask(store, { kind: "renew-actor", partition });
       const written = await coordinate(store, cart, change(text), { context });
       context = contextOf(written.versions);
@@ -160,7 +160,7 @@ describe("a write", () => {
     await engine.close();
   });
 
-  test("keeps keys of buckets apart", async () => {
+  test("does not affect the same key in another bucket", async () => {
     const opened = await openStore();
     await coordinate(opened.store, keyFrom("a", "red"), change("1"));
     await coordinate(opened.store, keyFrom("a", "blue"), change("2"));
@@ -171,7 +171,7 @@ describe("a write", () => {
 });
 
 describe("a merge", () => {
-  test("joins what comes, and tells how much of it was new", async () => {
+  test("combines versions and reports the number of changed keys", async () => {
     const opened = await openStore();
     const { store } = opened;
     const theirs = foreign("theirs");
@@ -188,7 +188,7 @@ describe("a merge", () => {
     await closeStore(opened);
   });
 
-  test("of nothing new waits until what is there is durable", async () => {
+  test("of duplicate versions waits until the earlier merge is durable", async () => {
     const opened = await openStore();
     const theirs = foreign("theirs");
     const entries = [{ key: cart, versions: theirs }];
@@ -202,7 +202,7 @@ describe("a merge", () => {
 });
 
 describe("a full disk", () => {
-  test("takes deletions and what the node itself must know, and no values", async () => {
+  test("accepts deletes and metadata but rejects new values", async () => {
     const opened = await openStore();
     const held = await coordinate(opened.store, cart, change("milk".repeat(1000)));
     await closeStore(opened);
@@ -223,8 +223,8 @@ describe("a full disk", () => {
   });
 });
 
-describe("meta", () => {
-  test("is kept by name, and survives a power cut whatever the durability", async () => {
+describe("metadata", () => {
+  test("is stored by name and survives a power cut with durability os", async () => {
     const opened = await openStore(undefined, { durability: "os" });
     const bytes = Uint8Array.of(1, 2, 3);
     await ask(opened.store, { kind: "save-meta", name: "vote", bytes });
@@ -241,8 +241,8 @@ describe("meta", () => {
   });
 });
 
-describe("the engine's state", () => {
-  test("a database that a program embeds is refused", async () => {
+describe("Store.open", () => {
+  test("rejects an embedded database", async () => {
     const engine = await openEngineOn(new MemoryDisk());
     await engine.put("user", "data");
     await expect(Store.open({ engine, partitions, newActor })).rejects.toMatchObject({
