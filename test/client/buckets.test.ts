@@ -31,7 +31,7 @@ afterAll(async () => {
   rmSync(base, { recursive: true, force: true });
 });
 
-async function refused(call: Promise<unknown>): Promise<unknown> {
+async function rejectionOf(call: Promise<unknown>): Promise<unknown> {
   return call.then(
     () => "the call succeeded",
     (error: unknown) => error,
@@ -62,7 +62,7 @@ describe("bucket properties", () => {
       ],
       [() => client.createBucket("x", { ttl: 5 } as never), { code: "INVALID_ARGUMENT" }],
     ];
-    for (const [call, error] of calls) expect(await refused(call())).toMatchObject(error);
+    for (const [call, error] of calls) expect(await rejectionOf(call())).toMatchObject(error);
   });
 });
 
@@ -141,8 +141,8 @@ describe("TTL", () => {
     await short.put("usual", "1");
     await short.put("kept", "2", { ttlMs: Number.POSITIVE_INFINITY });
     expect(text((await short.get("usual")).value)).toBe("1");
-    const usual = async () => (await short.get("usual")).value;
-    await expect.poll(usual, { timeout: 10_000 }).toBeUndefined();
+    const readDefaultTtlKey = async () => (await short.get("usual")).value;
+    await expect.poll(readDefaultTtlKey, { timeout: 10_000 }).toBeUndefined();
     expect(text((await short.get("kept")).value)).toBe("2");
     const keys: string[] = [];
     for await (const [key] of short.scan()) keys.push(text(key));

@@ -1,7 +1,16 @@
 /** Timeouts, retries and cancellation of calls, with fake connections and fake timers. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/calls.ts";
-import { asking, getting, noToken, pass, putting, turn, watch, world } from "./fake-lines.ts";
+import {
+  advanceTime,
+  createDispatcher,
+  getCommand,
+  nextMicrotask,
+  noToken,
+  putCommand,
+  requestFor,
+  trackOutcome,
+} from "./fake-lines.ts";
 import { found, refusal, stored } from "./fake-node.ts";
 
 beforeEach(() => {
@@ -14,39 +23,39 @@ afterEach(() => {
 
 describe("call deadline", () => {
   test("an unanswered call times out, and the node receives a slightly shorter deadline", async () => {
-    const { calls, lines } = world(1);
-    const end = watch(calls.run(asking(getting, { timeoutMs: 300 })));
+    const { calls, lines } = createDispatcher(1);
+    const outcome = trackOutcome(calls.run(requestFor(getCommand, { timeoutMs: 300 })));
     expect(lines[0].sent[0]?.command).toMatchObject({ deadlineMs: 270 });
-    await pass(295);
-    expect(end.error).toBe(undefined);
-    await pass(10);
-    expect(end.error).toMatchObject({ code: "READ_TIMEOUT", applied: "no" });
-    expect(lines[0].forgotten).toEqual([1]);
+    await advanceTime(295);
+    expect(outcome.error).toBe(undefined);
+    await advanceTime(10);
+    expect(outcome.error).toMatchObject({ code: "READ_TIMEOUT", applied: "no" });
+    expect(lines[0].cancelled).toEqual([1]);
   });
 
   test("a timed-out write reports applied: maybe", async () => {
-    const { calls } = world(1);
-    const end = watch(calls.run(asking(putting, { timeoutMs: 300 })));
-    await pass(305);
-    expect(end.error).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
+    const { calls } = createDispatcher(1);
+    const outcome = trackOutcome(calls.run(requestFor(putCommand, { timeoutMs: 300 })));
+    await advanceTime(305);
+    expect(outcome.error).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
   });
 
   test("a retry receives only the remaining time", async () => {
-    const { calls, lines } = world(2, { hedge: false });
-    const end = watch(calls.run(asking(getting, { timeoutMs: 1000 })));
-    await pass(200);
-    lines[0].lose();
+    const { calls, lines } = createDispatcher(2, { hedge: false });
+    const outcome = trackOutcome(calls.run(requestFor(getCommand, { timeoutMs: 1000 })));
+    await advanceTime(200);
+    lines[0].disconnect();
     expect(lines[1].sent[0]?.command).toMatchObject({ deadlineMs: 750 });
-    await pass(805);
-    expect(end.error).toMatchObject({ code: "READ_TIMEOUT" });
+    await advanceTime(805);
+    expect(outcome.error).toMatchObject({ code: "READ_TIMEOUT" });
   });
 
   test("NO_ENDPOINT lists the endpoints tried and reports applied: no", async () => {
-    const { calls, lines } = world(1);
+    const { calls, lines } = createDispatcher(1);
     lines[0].isUsable = false;
-    const end = watch(calls.run(asking(putting, { timeoutMs: 300 })));
-    await pass(305);
-    expect(end.error).toMatchObject({
+    const outcome = trackOutcome(calls.run(requestFor(putCommand, { timeoutMs: 300 })));
+    await advanceTime(305);
+    expect(outcome.error).toMatchObject({
       code: "NO_ENDPOINT",
       applied: "no",
       message: expect.stringMatching(/within 300 ms: a:1 \(refused\), b:2 \(refused\)/),
@@ -54,42 +63,42 @@ describe("call deadline", () => {
   });
 
   test("after a disconnect, a read fails with NO_ENDPOINT and a write with CONNECTION_LOST", async () => {
-    const { calls, lines } = world(1);
-    const ends = [getting, putting].map((command) =>
-      watch(calls.run(asking(command, { timeoutMs: 300 }))),
+    const { calls, lines } = createDispatcher(1);
+    const outcomes = [getCommand, putCommand].map((command) =>
+      trackOutcome(calls.run(requestFor(command, { timeoutMs: 300 }))),
     );
-    lines[0].lose();
-    await pass(305);
-    expect(ends.map(({ error }) => [error?.code, error?.applied])).toEqual([
+    lines[0].disconnect();
+    await advanceTime(305);
+    expect(outcomes.map(({ error }) => [error?.code, error?.applied])).toEqual([
       ["NO_ENDPOINT", "no"],
       ["CONNECTION_LOST", "maybe"],
     ]);
-    for (const { error } of ends) expect(error?.message).toContain("a:1 (refused)");
+    for (const { error } of outcomes) expect(error?.message).toContain("a:1 (refused)");
   });
 
   test("a call does not time out on the first tick after an event-loop stall", async () => {
-    const { calls, lines } = world(1);
-    const end = watch(calls.run(asking(getting, { timeoutMs: 300 })));
-    await pass(5);
+    const { calls, lines } = createDispatcher(1);
+    const outcome = trackOutcome(calls.run(requestFor(getCommand, { timeoutMs: 300 })));
+    await advanceTime(5);
     // After a stall, timers fire before the reply is read from the socket.
     const before = performance.now();
     vi.spyOn(performance, "now").mockReturnValueOnce(before + 2000);
-    await pass(5);
-    expect(end.error).toBe(undefined);
+    await advanceTime(5);
+    expect(outcome.error).toBe(undefined);
     lines[0].answer(found("in time"));
-    await turn();
-    expect(end.result).toMatchObject({ kind: "found" });
+    await nextMicrotask();
+    expect(outcome.result).toMatchObject({ kind: "found" });
   });
 });
 
 describe("a retried write", () => {
   test("keeps its operation ID and sets the retried flag", async () => {
-    const { calls, lines } = world(3);
-    const end = watch(calls.run(asking(putting)));
-    lines[0].lose();
-    lines[1].lose();
+    const { calls, lines } = createDispatcher(3);
+    const outcome = trackOutcome(calls.run(requestFor(putCommand)));
+    lines[0].disconnect();
+    lines[1].disconnect();
     const operations = lines.map(
-      ({ sent }) => sent[0]?.command as typeof putting & { kind: "put" },
+      ({ sent }) => sent[0]?.command as typeof putCommand & { kind: "put" },
     );
     expect(operations.map(({ operation }) => operation)).toEqual([
       { at: 5, nonce: 6, retried: false },
@@ -97,135 +106,137 @@ describe("a retried write", () => {
       { at: 5, nonce: 6, retried: true },
     ]);
     lines[2].answer(stored);
-    await turn();
-    expect(end.result).toEqual(stored);
+    await nextMicrotask();
+    expect(outcome.result).toEqual(stored);
   });
 
   test("reports applied: maybe after a lost attempt, even if the next node rejects it", async () => {
-    const { calls, lines } = world(2);
-    const end = watch(calls.run(asking(putting)));
-    lines[0].lose();
+    const { calls, lines } = createDispatcher(2);
+    const outcome = trackOutcome(calls.run(requestFor(putCommand)));
+    lines[0].disconnect();
     lines[1].answer(refusal("QUORUM_INVALID"));
-    await turn();
-    expect(end.error).toMatchObject({ code: "QUORUM_INVALID", applied: "maybe" });
+    await nextMicrotask();
+    expect(outcome.error).toMatchObject({ code: "QUORUM_INVALID", applied: "maybe" });
   });
 
   test("reports applied: no if every node rejected it", async () => {
-    const { calls, lines } = world(2);
-    const end = watch(calls.run(asking(putting)));
+    const { calls, lines } = createDispatcher(2);
+    const outcome = trackOutcome(calls.run(requestFor(putCommand)));
     lines[0].answer(refusal("DISK_FULL"));
     lines[1].answer(refusal("DISK_FULL"));
-    await turn();
-    expect(end.error).toMatchObject({ code: "DISK_FULL", applied: "no" });
+    await nextMicrotask();
+    expect(outcome.error).toMatchObject({ code: "DISK_FULL", applied: "no" });
   });
 
   test("fails after 12 lost connections", async () => {
-    const { calls, lines } = world(30);
-    const end = watch(calls.run(asking(putting)));
-    for (const line of lines) line.lose();
-    await turn();
-    expect(end.error).toMatchObject({ code: "CONNECTION_LOST", applied: "maybe" });
+    const { calls, lines } = createDispatcher(30);
+    const outcome = trackOutcome(calls.run(requestFor(putCommand)));
+    for (const connection of lines) connection.disconnect();
+    await nextMicrotask();
+    expect(outcome.error).toMatchObject({ code: "CONNECTION_LOST", applied: "maybe" });
     expect(lines.filter(({ sent }) => sent.length > 0).length).toBe(12);
   });
 });
 
 describe("error replies", () => {
   test("a retry waits for retryAfterMs", async () => {
-    const { calls, lines } = world(1);
-    const end = watch(calls.run(asking(getting)));
+    const { calls, lines } = createDispatcher(1);
+    const outcome = trackOutcome(calls.run(requestFor(getCommand)));
     lines[0].answer(refusal("OVERLOADED", { retryAfterMs: 80 }));
-    await pass(75);
+    await advanceTime(75);
     expect(lines[0].sent.length).toBe(1);
-    await pass(10);
+    await advanceTime(10);
     expect(lines[0].sent.length).toBe(2);
     lines[0].answer(found("value"));
-    await turn();
-    expect(end.result).toEqual(found("value"));
+    await nextMicrotask();
+    expect(outcome.result).toEqual(found("value"));
   });
 
   test("the call fails immediately if retryAfterMs is past the deadline", async () => {
-    const { calls, lines } = world(1);
-    const end = watch(calls.run(asking(getting, { timeoutMs: 100 })));
+    const { calls, lines } = createDispatcher(1);
+    const outcome = trackOutcome(calls.run(requestFor(getCommand, { timeoutMs: 100 })));
     lines[0].answer(refusal("OVERLOADED", { retryAfterMs: 200 }));
-    await turn();
-    expect(end.error).toMatchObject({ code: "OVERLOADED", message: "it is OVERLOADED" });
+    await nextMicrotask();
+    expect(outcome.error).toMatchObject({ code: "OVERLOADED", message: "it is OVERLOADED" });
   });
 
   test("CLOSED is retried on another node immediately", async () => {
-    const { calls, lines } = world(2);
-    const end = watch(calls.run(asking(putting)));
+    const { calls, lines } = createDispatcher(2);
+    const outcome = trackOutcome(calls.run(requestFor(putCommand)));
     lines[0].answer(refusal("CLOSED"));
     lines[1].answer(stored);
-    await turn();
-    expect(end.result).toEqual(stored);
+    await nextMicrotask();
+    expect(outcome.result).toEqual(stored);
   });
 
   test("retries on the only node back off exponentially", async () => {
-    const { calls, lines } = world(1);
-    const end = watch(calls.run(asking(getting)));
+    const { calls, lines } = createDispatcher(1);
+    const outcome = trackOutcome(calls.run(requestFor(getCommand)));
     let refused = 0;
     for (let ms = 0; ms < 1000; ms += 5) {
       if (lines[0].sent.length > refused) lines[0].answer(refusal("NOT_READY"), refused++);
       expect(lines[0].sent.length).toBe(refused);
-      await pass(5);
+      await advanceTime(5);
     }
     expect(lines[0].sent.length).toBeGreaterThan(4);
     expect(lines[0].sent.length).toBeLessThan(10);
-    expect(end).toEqual({});
+    expect(outcome).toEqual({});
   });
 
   test("a node-local error is retried on at most two other nodes", async () => {
-    const { calls, lines } = world(5);
-    const end = watch(calls.run(asking(getting)));
-    for (const line of lines) line.answer(refusal("QUORUM_UNAVAILABLE"), 0);
-    await turn();
-    expect(end.error).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+    const { calls, lines } = createDispatcher(5);
+    const outcome = trackOutcome(calls.run(requestFor(getCommand)));
+    for (const connection of lines) connection.answer(refusal("QUORUM_UNAVAILABLE"), 0);
+    await nextMicrotask();
+    expect(outcome.error).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
     expect(lines.map(({ sent }) => sent.length)).toEqual([1, 1, 1, 0, 0]);
   });
 
   test("an invalid request is not retried", async () => {
-    const { calls, lines } = world(2);
-    const end = watch(calls.run(asking(getting)));
+    const { calls, lines } = createDispatcher(2);
+    const outcome = trackOutcome(calls.run(requestFor(getCommand)));
     lines[0].answer(refusal("QUORUM_INVALID"));
-    await turn();
-    expect(end.error).toMatchObject({ code: "QUORUM_INVALID", applied: "no" });
+    await nextMicrotask();
+    expect(outcome.error).toMatchObject({ code: "QUORUM_INVALID", applied: "no" });
     expect(lines[1].sent).toEqual([]);
   });
 
   test("an unknown code becomes INTERNAL, with the code in the message", async () => {
-    const { calls, lines } = world(1);
-    const end = watch(calls.run(asking(getting)));
+    const { calls, lines } = createDispatcher(1);
+    const outcome = trackOutcome(calls.run(requestFor(getCommand)));
     lines[0].answer(refusal("toString"));
-    await turn();
-    expect(end.error).toMatchObject({ code: "INTERNAL", message: "toString: it is toString" });
+    await nextMicrotask();
+    expect(outcome.error).toMatchObject({ code: "INTERNAL", message: "toString: it is toString" });
   });
 });
 
 describe("abort signal", () => {
   test("rejects with the abort reason, and a sent write reports applied: maybe", async () => {
-    const { calls } = world(1);
+    const { calls } = createDispatcher(1);
     const abort = new AbortController();
     const { signal } = abort;
-    const ends = [getting, putting].map((command) => watch(calls.run(asking(command, { signal }))));
+    const outcomes = [getCommand, putCommand].map((command) =>
+      trackOutcome(calls.run(requestFor(command, { signal }))),
+    );
     abort.abort("enough");
-    await turn();
-    expect(ends.map(({ error }) => [error?.code, error?.applied, error?.cause])).toEqual([
+    await nextMicrotask();
+    expect(outcomes.map(({ error }) => [error?.code, error?.applied, error?.cause])).toEqual([
       ["ABORTED", "no", "enough"],
       ["ABORTED", "maybe", "enough"],
     ]);
-    const late = watch(calls.run(asking(putting, { signal })));
-    await turn();
+    const late = trackOutcome(calls.run(requestFor(putCommand, { signal })));
+    await nextMicrotask();
     expect(late.error).toMatchObject({ code: "ABORTED", applied: "no" });
   });
 
   test("calls share one listener, which is removed when they finish", async () => {
-    const { calls, lines } = world(1);
+    const { calls, lines } = createDispatcher(1);
     const { signal } = new AbortController();
     const [add, remove] = [
       vi.spyOn(signal, "addEventListener"),
       vi.spyOn(signal, "removeEventListener"),
     ];
-    for (let i = 0; i < 50; i++) watch(calls.run(asking(getting, { signal })));
+    for (let i = 0; i < 50; i++) trackOutcome(calls.run(requestFor(getCommand, { signal })));
     expect(add.mock.calls.length).toBe(1);
     for (let i = 0; i < 50; i++) lines[0].answer(found("value"), i);
     expect(remove.mock.calls.length).toBe(1);
@@ -234,23 +245,24 @@ describe("abort signal", () => {
 
 describe("pending calls", () => {
   test("fail with OVERLOADED above the limit", async () => {
-    const { calls, lines } = world(1, { callsMax: 2 });
-    for (let i = 0; i < 2; i++) watch(calls.run(asking(getting)));
-    const third = watch(calls.run(asking(getting)));
-    await turn();
+    const { calls, lines } = createDispatcher(1, { callsMax: 2 });
+    for (let i = 0; i < 2; i++) trackOutcome(calls.run(requestFor(getCommand)));
+    const third = trackOutcome(calls.run(requestFor(getCommand)));
+    await nextMicrotask();
     expect(third.error).toMatchObject({ code: "OVERLOADED", applied: "no" });
     lines[0].answer(found("value"));
-    watch(calls.run(asking(getting)));
+    trackOutcome(calls.run(requestFor(getCommand)));
     expect(lines[0].sent.length).toBe(3);
   });
 
   test("are sent in FIFO order when a connection becomes usable", async () => {
-    const { calls, lines } = world(1);
+    const { calls, lines } = createDispatcher(1);
     lines[0].isUsable = false;
-    for (const timeoutMs of [1000, 2000, 3000]) watch(calls.run(asking(getting, { timeoutMs })));
+    for (const timeoutMs of [1000, 2000, 3000])
+      trackOutcome(calls.run(requestFor(getCommand, { timeoutMs })));
     lines[0].isUsable = true;
     calls.dispatchWaiting();
-    const left = lines[0].sent.map(({ command }) => (command as typeof getting).deadlineMs);
+    const left = lines[0].sent.map(({ command }) => (command as typeof getCommand).deadlineMs);
     expect(left).toEqual([950, 1950, 2950]);
   });
 
@@ -260,24 +272,27 @@ describe("pending calls", () => {
       callsMax: 10,
       hedge: true,
     });
-    const end = watch(calls.run(asking(putting, { timeoutMs: 100 })));
-    await pass(105);
-    expect(end.error).toMatchObject({ code: "OVERLOADED", applied: "no" });
+    const outcome = trackOutcome(calls.run(requestFor(putCommand, { timeoutMs: 100 })));
+    await advanceTime(105);
+    expect(outcome.error).toMatchObject({ code: "OVERLOADED", applied: "no" });
   });
 });
 
 test("close rejects all calls with the correct applied value and stops the timer", async () => {
-  const { calls, lines } = world(2);
-  const sent = [watch(calls.run(asking(getting))), watch(calls.run(asking(putting)))];
+  const { calls, lines } = createDispatcher(2);
+  const sent = [
+    trackOutcome(calls.run(requestFor(getCommand))),
+    trackOutcome(calls.run(requestFor(putCommand))),
+  ];
   lines[0].answer(refusal("OVERLOADED", { retryAfterMs: 100 }), 0);
   lines[0].isUsable = false;
   lines[1].isUsable = false;
-  const waiting = watch(calls.run(asking(putting)));
+  const waiting = trackOutcome(calls.run(requestFor(putCommand)));
   calls.close();
-  const after = watch(calls.run(asking(getting)));
-  await turn();
-  const ends = [...sent, waiting, after].map(({ error }) => [error?.code, error?.applied]);
-  expect(ends).toEqual([
+  const after = trackOutcome(calls.run(requestFor(getCommand)));
+  await nextMicrotask();
+  const outcomes = [...sent, waiting, after].map(({ error }) => [error?.code, error?.applied]);
+  expect(outcomes).toEqual([
     ["CLOSED", "no"],
     ["CLOSED", "maybe"],
     ["CLOSED", "no"],
@@ -285,8 +300,8 @@ test("close rejects all calls with the correct applied value and stops the timer
   ]);
   expect(vi.getTimerCount()).toBe(0);
   // Replies and disconnects after close have no effect.
-  for (const { waiter } of lines[0].sent) waiter.onReply({ result: stored, ...noToken });
-  lines[1].lose();
+  for (const { listener } of lines[0].sent) listener.onReply({ result: stored, ...noToken });
+  lines[1].disconnect();
   calls.dispatchWaiting();
   expect(vi.getTimerCount()).toBe(0);
 });

@@ -36,18 +36,18 @@ class Replica {
     };
     const value = change(read.siblings.map((sibling) => sibling.value));
     const dot = { actor: this.#actor, counter: this.#writes };
-    const what = { operation, time: this.#writes, expiresAt: 0, value };
-    this.versions = applyWrite(read, contextOf(read), dot, what).versions;
+    const write = { operation, time: this.#writes, expiresAt: 0, value };
+    this.versions = applyWrite(read, contextOf(read), dot, write).versions;
   }
 
-  meet(other: Replica): void {
+  syncWith(other: Replica): void {
     const both = merge(this.versions, other.versions);
     this.versions = both;
     other.versions = both;
   }
 }
 
-function listIn({ versions }: Replica): readonly string[] {
+function readList({ versions }: Replica): readonly string[] {
   const siblings = versions.siblings.map(({ value, time, dot }) => ({
     value,
     time,
@@ -57,11 +57,11 @@ function listIn({ versions }: Replica): readonly string[] {
   return value === undefined ? [] : JSON.parse(new TextDecoder().decode(value));
 }
 
-function list(...items: readonly string[]): Uint8Array {
+function encodeList(...items: readonly string[]): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(items));
 }
 
-function cartIn(values: readonly Uint8Array[]): OrSet {
+function decodeCart(values: readonly Uint8Array[]): OrSet {
   const cart = fromSiblings<OrSet>(orSet, values);
   if (cart === undefined) throw new Error("value is not an OR-Set");
   return cart;
@@ -69,31 +69,31 @@ function cartIn(values: readonly Uint8Array[]): OrSet {
 
 test("union keeps concurrent adds but restores removed items", () => {
   const [phone, laptop] = [new Replica("phone"), new Replica("laptop")];
-  phone.update(() => list("book", "pen"));
-  phone.meet(laptop);
+  phone.update(() => encodeList("book", "pen"));
+  phone.syncWith(laptop);
   // During a network partition, the phone removes the pen and the laptop adds a lamp.
-  phone.update(() => list("book"));
-  laptop.update(() => list("book", "pen", "lamp"));
-  phone.meet(laptop);
+  phone.update(() => encodeList("book"));
+  laptop.update(() => encodeList("book", "pen", "lamp"));
+  phone.syncWith(laptop);
   expect(phone.versions.siblings).toHaveLength(2);
-  expect(listIn(phone)).toEqual(["book", "lamp", "pen"]);
+  expect(readList(phone)).toEqual(["book", "lamp", "pen"]);
 });
 
 test("an OR-Set keeps concurrent adds and removals", () => {
   const [phone, laptop] = [new Replica("phone"), new Replica("laptop")];
   const edit = (replica: Replica, change: (cart: OrSet) => OrSet): void =>
-    replica.update((values) => orSet.encode(change(cartIn(values))));
+    replica.update((values) => orSet.encode(change(decodeCart(values))));
   edit(phone, (cart) => orSet.add(orSet.add(cart, "book"), "pen"));
-  phone.meet(laptop);
+  phone.syncWith(laptop);
   edit(phone, (cart) => orSet.remove(cart, "pen"));
   edit(laptop, (cart) => orSet.add(cart, "lamp"));
-  phone.meet(laptop);
+  phone.syncWith(laptop);
   expect(phone.versions.siblings).toHaveLength(2);
   const values = phone.versions.siblings.map(({ value }) => value);
-  expect(orSet.items(cartIn(values))).toEqual(["book", "lamp"]);
+  expect(orSet.items(decodeCart(values))).toEqual(["book", "lamp"]);
   // A removed item can be added again.
   edit(laptop, (cart) => orSet.add(cart, "pen"));
-  expect(orSet.items(cartIn(laptop.versions.siblings.map(({ value }) => value)))).toEqual([
+  expect(orSet.items(decodeCart(laptop.versions.siblings.map(({ value }) => value)))).toEqual([
     "book",
     "lamp",
     "pen",

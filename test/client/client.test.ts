@@ -11,7 +11,9 @@ afterEach(async () => {
   for (const close of closers.splice(0).reverse()) await close();
 });
 
-async function world(options?: ConnectOptions): Promise<{ node: FakeNode; client: Client }> {
+async function connectToFakeNode(
+  options?: ConnectOptions,
+): Promise<{ node: FakeNode; client: Client }> {
   const node = await FakeNode.open();
   closers.push(() => node.close());
   const client = await connect(node.address, options);
@@ -19,13 +21,13 @@ async function world(options?: ConnectOptions): Promise<{ node: FakeNode; client
   return { node, client };
 }
 
-function kinds({ commands }: FakeNode): readonly string[] {
+function commandKinds({ commands }: FakeNode): readonly string[] {
   return commands.map(({ kind }) => kind);
 }
 
 describe("read results", () => {
   test("value is undefined for an absent key and throws CONFLICT for siblings", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     node.answer = () => found();
     expect((await client.get("key")).value).toBe(undefined);
     node.answer = () => found("one");
@@ -37,7 +39,7 @@ describe("read results", () => {
   });
 
   test("the resolve option merges siblings and leaves values unchanged", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     node.answer = () => found("b", "a");
     const resolve = (values: Uint8Array[]) => Buffer.concat(values.sort(Buffer.compare));
     const both = await client.get("key", { resolve });
@@ -52,11 +54,11 @@ describe("read results", () => {
     await expect(client.get("key", { resolve: fail })).rejects.toBe(thrown);
     node.answer = () => found("alone");
     expect(text((await client.get("key", { resolve: fail })).value)).toBe("alone");
-    expect(kinds(node)).not.toContain("put");
+    expect(commandKinds(node)).not.toContain("put");
   });
 
   test("an unexpected or malformed reply fails with INTERNAL", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     node.answer = () => stored;
     await expect(client.get("key")).rejects.toMatchObject({ code: "INTERNAL" });
     await expect(client.admin("status")).rejects.toMatchObject({ code: "INTERNAL" });
@@ -67,11 +69,11 @@ describe("read results", () => {
 
 describe("arguments", () => {
   test("Buffers are copied before the call returns", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     const [key, value] = [Buffer.from("key"), Buffer.from("value")];
     node.answer = () => refusal("OVERLOADED", { retryAfterMs: 10 });
     const put = client.put(key, value);
-    await expect.poll(() => node.asked.length).toBeGreaterThan(0);
+    await expect.poll(() => node.requests.length).toBeGreaterThan(0);
     key.fill(0);
     value.fill(0);
     node.answer = () => stored;
@@ -81,27 +83,27 @@ describe("arguments", () => {
   });
 
   test("unknown options are rejected", async () => {
-    const { node, client } = await world();
-    const given = (options: object) => options as never;
+    const { node, client } = await connectToFakeNode();
+    const untyped = (options: object) => options as never;
     const refused = expect.objectContaining({
       code: "INVALID_ARGUMENT",
       message: expect.stringMatching(/ has no option gte; valid options: .*timeoutMs/),
     });
-    expect(() => client.scan(given({ gte: "a" }))).toThrow(refused);
-    for (const verbs of [client, client.session()]) {
-      const options = given({ gte: 1 });
-      await expect(verbs.get("a", options)).rejects.toEqual(refused);
-      await expect(verbs.getMany([], options)).rejects.toEqual(refused);
-      await expect(verbs.put("a", "b", options)).rejects.toEqual(refused);
-      await expect(verbs.delete("a", options)).rejects.toEqual(refused);
-      await expect(verbs.update("a", () => "b", options)).rejects.toEqual(refused);
+    expect(() => client.scan(untyped({ gte: "a" }))).toThrow(refused);
+    for (const target of [client, client.session()]) {
+      const options = untyped({ gte: 1 });
+      await expect(target.get("a", options)).rejects.toEqual(refused);
+      await expect(target.getMany([], options)).rejects.toEqual(refused);
+      await expect(target.put("a", "b", options)).rejects.toEqual(refused);
+      await expect(target.delete("a", options)).rejects.toEqual(refused);
+      await expect(target.update("a", () => "b", options)).rejects.toEqual(refused);
     }
-    await expect(client.buckets(given({ gte: 1 }))).rejects.toEqual(refused);
+    await expect(client.buckets(untyped({ gte: 1 }))).rejects.toEqual(refused);
     expect(node.commands).toEqual([]);
   });
 
   test("options reach the node unchanged", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     await client.get("key", { r: 1, strict: true, trace: true });
     await client.bucket("carts").put("key", "v", { w: 3, ttlMs: 1500 });
     expect(node.commands).toMatchObject([
@@ -111,7 +113,7 @@ describe("arguments", () => {
   });
 
   test("invalid arguments are rejected before anything is sent", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     const refused: readonly [Promise<unknown>, string][] = [
       [client.get(""), "KEY_EMPTY"],
       [client.get("key", { r: 1e300 }), "QUORUM_INVALID"],
@@ -128,27 +130,27 @@ describe("arguments", () => {
     await expect(client.getMany(undefined as never)).rejects.toThrow(TypeError);
     await expect(client.get("key", { signal: {} as never })).rejects.toThrow(TypeError);
     expect(() => client.scan({ limit: -1 })).toThrow("limit");
-    expect(node.asked).toEqual([]);
+    expect(node.requests).toEqual([]);
   });
 });
 
 describe("one deadline covers", () => {
   test("the read and the write of a delete", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     node.answer = () => "silence";
-    const end = client.delete("key", { timeoutMs: 300 }).catch((error: unknown) => error);
-    await expect.poll(() => node.asked.length).toBe(1);
+    const outcome = client.delete("key", { timeoutMs: 300 }).catch((error: unknown) => error);
+    await expect.poll(() => node.requests.length).toBe(1);
     const now = performance.now.bind(performance);
     const later = vi.spyOn(performance, "now").mockImplementation(() => now() + 150);
-    const request = node.asked[0]?.request ?? 0;
-    node.tell({ kind: "result", request, result: found("value"), token: undefined });
-    expect(await end).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
+    const request = node.requests[0]?.request ?? 0;
+    node.broadcast({ kind: "result", request, result: found("value"), token: undefined });
+    expect(await outcome).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
     later.mockRestore();
     expect(node.commands[1]?.deadlineMs).toBeLessThanOrEqual(150);
   });
 
   test("a getMany with more keys than requestsMax", async () => {
-    const { node, client } = await world({ requestsMax: 300 });
+    const { node, client } = await connectToFakeNode({ requestsMax: 300 });
     const keys = Array.from({ length: 600 }, (_, i) => `key ${i}`);
     node.answer = (command) => found(command.kind === "get" ? text(command.key.bytes) : "");
     const values = (await client.getMany(keys)).map(({ value }) => text(value));
@@ -165,7 +167,7 @@ describe("one deadline covers", () => {
 
 describe("update", () => {
   test("passes the result of the resolve option to merge", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     const reads = [found("a", "b"), found("ab!")];
     node.answer = ({ kind }) => (kind === "get" ? (reads.shift() ?? found()) : stored);
     const merge = (values: Uint8Array[]) => `${values.map(text).join(" and ")}!`;
@@ -175,7 +177,7 @@ describe("update", () => {
   });
 
   test("repeats until no concurrent sibling remains", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     const reads = [found("a"), found("a+", "rival"), found("a++rival")];
     node.answer = ({ kind }) => (kind === "get" ? (reads.shift() ?? found()) : stored);
     const merged: string[][] = [];
@@ -184,21 +186,21 @@ describe("update", () => {
       return values.map(text).join("+");
     });
     expect(merged).toEqual([["a"], ["a+", "rival"]]);
-    expect(kinds(node)).toEqual(["get", "put", "get", "put", "get"]);
+    expect(commandKinds(node)).toEqual(["get", "put", "get", "put", "get"]);
   });
 
   test("fails with CONFLICT and applied: yes after 16 rounds", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     node.answer = ({ kind }) => (kind === "get" ? found("a", "b") : stored);
     await expect(client.update("key", () => "merged")).rejects.toMatchObject({
       code: "CONFLICT",
       applied: "yes",
     });
-    expect(kinds(node).filter((kind) => kind === "put").length).toBe(16);
+    expect(commandKinds(node).filter((kind) => kind === "put").length).toBe(16);
   });
 
   test("reports applied: yes if the read after the write times out", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     let reads = 0;
     node.answer = ({ kind }) => (kind === "put" ? stored : reads++ === 0 ? found() : "silence");
     const call = client.update("key", () => "merged", { timeoutMs: 150 });
@@ -206,19 +208,19 @@ describe("update", () => {
   });
 
   test("writes nothing if merge throws", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     const thrown = new Error("cannot");
     const merge = (): never => {
       throw thrown;
     };
     await expect(client.update("key", merge)).rejects.toBe(thrown);
-    expect(kinds(node)).toEqual(["get"]);
+    expect(commandKinds(node)).toEqual(["get"]);
   });
 });
 
 describe("scan", () => {
   test("reads every page of every partition and returns write times", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     node.answer = (command) => {
       if (command.kind !== "scan") return stored;
       if (command.partition !== 1) return page(command.bucket, [`p${command.partition}`]);
@@ -236,27 +238,27 @@ describe("scan", () => {
   });
 
   test("prefetches partitions and reports their errors in scan order", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     node.answer = () => "silence";
     const keys = client.scan({ timeoutMs: 5_000 })[Symbol.asyncIterator]();
     const first = keys.next();
-    await expect.poll(() => node.asked.length).toBe(4);
-    const tell = (at: number, result: Result): void => {
-      node.tell({
+    await expect.poll(() => node.requests.length).toBe(4);
+    const reply = (at: number, result: Result): void => {
+      node.broadcast({
         kind: "result",
-        request: node.asked[at]?.request ?? 0,
+        request: node.requests[at]?.request ?? 0,
         result,
         token: undefined,
       });
     };
-    tell(1, refusal("FORBIDDEN"));
-    tell(0, page("", ["a"]));
+    reply(1, refusal("FORBIDDEN"));
+    reply(0, page("", ["a"]));
     expect(text((await first).value?.[0])).toBe("a");
     await expect(keys.next()).rejects.toMatchObject({ code: "FORBIDDEN" });
   });
 
-  test.each([1, 2, 3])("completes with requestsMax %i", async (most) => {
-    const { node, client } = await world({ requestsMax: most });
+  test.each([1, 2, 3])("completes with requestsMax %i", async (requestsMax) => {
+    const { node, client } = await connectToFakeNode({ requestsMax });
     node.answer = (command) =>
       command.kind === "scan" && command.after === undefined
         ? page("", ["a"], "a")
@@ -267,7 +269,7 @@ describe("scan", () => {
   });
 
   test("stops mid-page at the limit and requests no further pages", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     node.answer = (command) => page("", command.kind === "scan" ? ["a", "b", "c"] : []);
     const seen: string[] = [];
     for await (const [key] of client.scan({ limit: 4 })) seen.push(text(key));
@@ -277,7 +279,7 @@ describe("scan", () => {
   });
 
   test("sends the bucket and a copy of the prefix", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     const prefix = Buffer.from("user:");
     const scan = client.bucket("people").scan({ prefix });
     prefix.fill(0);
@@ -292,7 +294,7 @@ describe("scan", () => {
   });
 
   test("retries a page after a disconnect", async () => {
-    const { node, client } = await world();
+    const { node, client } = await connectToFakeNode();
     let cuts = 0;
     node.answer = (command) =>
       command.kind === "scan" && command.partition === 2 && cuts++ < 2 ? "cut" : page("", ["k"]);

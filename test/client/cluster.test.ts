@@ -14,14 +14,14 @@ let nodes: RunningNode[] = [];
 let aware: Client;
 let any: Client;
 
-async function start(name: string, join_: readonly string[] = []): Promise<RunningNode> {
+async function start(name: string, seeds: readonly string[] = []): Promise<RunningNode> {
   return startNode({
     data: join(base, name),
     listen: "127.0.0.1:0",
     durability: "os",
     memtableBytes: 1 << 20,
     cacheBytes: 1 << 20,
-    ...(join_.length === 0 ? {} : { join: join_ }),
+    ...(seeds.length === 0 ? {} : { join: seeds }),
     ...(name === "n1" ? { partitions: 16 } : {}),
   });
 }
@@ -31,16 +31,16 @@ interface Status {
   readonly transfers: number;
 }
 
-async function settled(client: Client): Promise<void> {
-  const isSettled = async (): Promise<boolean> => {
+async function waitUntilStable(client: Client): Promise<void> {
+  const isStable = async (): Promise<boolean> => {
     const status = (await client.admin("status")) as Status;
     return status.nodes.filter(({ live }) => live).length === 3 && status.transfers === 0;
   };
-  await vi.waitUntil(isSettled, { timeout: 120_000, interval: 20 });
+  await vi.waitUntil(isStable, { timeout: 120_000, interval: 20 });
 }
 
 /** Destroys a node's inbound sockets to simulate a crash, and returns their number. */
-function cutOff({ address }: RunningNode): number {
+function destroyInboundSockets({ address }: RunningNode): number {
   const port = Number(address.split(":").at(-1));
   const { _getActiveHandles: handles } = process as unknown as { _getActiveHandles(): unknown[] };
   const accepted = handles
@@ -58,7 +58,7 @@ beforeAll(async () => {
   const addresses = nodes.map(({ address }) => address);
   aware = await connect(addresses);
   any = await connect(addresses, { routing: "any" });
-  await settled(aware);
+  await waitUntilStable(aware);
 });
 
 afterAll(async () => {
@@ -99,39 +99,41 @@ test("concurrent updates of one key lose no changes", async () => {
 });
 
 test("a session reads its writes with r = w = 1, including after resuming in another client", async () => {
-  const own = aware.session();
+  const session = aware.session();
   for (let i = 0; i < 30; i++) {
-    const { context } = await own.get("session", { r: 1 });
-    await own.put("session", String(i), { w: 1, context });
-    expect((await own.get("session", { r: 1 })).values.map(text)).toContain(String(i));
+    const { context } = await session.get("session", { r: 1 });
+    await session.put("session", String(i), { w: 1, context });
+    expect((await session.get("session", { r: 1 })).values.map(text)).toContain(String(i));
   }
-  const elsewhere = any.session(own.token);
-  expect((await elsewhere.get("session", { r: 1 })).values.map(text)).toContain("29");
+  const resumed = any.session(session.token);
+  expect((await resumed.get("session", { r: 1 })).values.map(text)).toContain("29");
 });
 
 test("all calls succeed while one node crashes", async () => {
   const [, , third] = nodes as [RunningNode, RunningNode, RunningNode];
-  let isOver = false;
+  let shouldStop = false;
   const done: string[] = [];
-  const lane = async (client: Client, name: string): Promise<void> => {
-    for (let i = 0; !isOver || i < 20; i++) {
+  const worker = async (client: Client, name: string): Promise<void> => {
+    for (let i = 0; !shouldStop || i < 20; i++) {
       const key = `${name} ${i}`;
       await client.put(key, key, { timeoutMs: 2500 });
       expect(text((await client.get(key, { timeoutMs: 2500 })).value)).toBe(key);
       done.push(key);
     }
   };
-  const lanes = Array.from({ length: 8 }, (_, i) => lane(i % 2 === 0 ? aware : any, `lane ${i}`));
+  const workers = Array.from({ length: 8 }, (_, i) =>
+    worker(i % 2 === 0 ? aware : any, `lane ${i}`),
+  );
   await expect.poll(() => done.length, { timeout: 20_000 }).toBeGreaterThan(40);
   // Destroy the sockets before the node sends go-away, so that in-flight requests are lost.
-  expect(cutOff(third)).toBeGreaterThan(1);
+  expect(destroyInboundSockets(third)).toBeGreaterThan(1);
   await third.close();
   const closedAt = done.length;
   await expect.poll(() => done.length, { timeout: 120_000 }).toBeGreaterThan(closedAt + 80);
-  isOver = true;
-  await Promise.all(lanes);
+  shouldStop = true;
+  await Promise.all(workers);
   nodes[2] = await start("n3");
-  await settled(aware);
+  await waitUntilStable(aware);
 });
 
 test("calls fail with NO_ENDPOINT while all nodes are down and succeed after a restart", async () => {
@@ -150,7 +152,7 @@ test("calls fail with NO_ENDPOINT while all nodes are down and succeed after a r
   nodes = [];
   for (const name of ["n1", "n2", "n3"]) nodes.push(await start(name));
   expect(text((await early).value)).toBe("1");
-  await settled(aware);
+  await waitUntilStable(aware);
   for (const client of [aware, any]) {
     const { context } = await client.get("after");
     await client.put("after", "3", { context });

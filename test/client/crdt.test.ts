@@ -31,27 +31,27 @@ function checkLaws<State>(
   crdt: Crdt<State>,
   edit: (state: State, step: Step, number: number) => State,
 ): void {
-  const property = fc.property(steps, (taken) => {
+  const property = fc.property(steps, (history) => {
     const states: State[] = Array.from({ length: replicas }, () => crdt.empty);
-    for (const [number, step] of taken.entries()) {
-      const [what, replica, item] = step;
+    for (const [number, step] of history.entries()) {
+      const [action, replica, item] = step;
       const other = states[item % replicas] ?? crdt.empty;
       const state = states[replica] ?? crdt.empty;
-      states[replica] = what === 3 ? crdt.merge(state, other) : edit(state, step, number);
+      states[replica] = action === 3 ? crdt.merge(state, other) : edit(state, step, number);
     }
     const [a, b, c] = states as [State, State, State];
-    const same = (one: State, two: State): void => {
+    const expectSameState = (one: State, two: State): void => {
       expect(textOf(crdt.encode(one))).toBe(textOf(crdt.encode(two)));
     };
-    same(crdt.merge(a, b), crdt.merge(b, a));
-    same(crdt.merge(crdt.merge(a, b), c), crdt.merge(a, crdt.merge(b, c)));
-    same(crdt.merge(a, a), a);
-    same(crdt.merge(a, crdt.empty), a);
+    expectSameState(crdt.merge(a, b), crdt.merge(b, a));
+    expectSameState(crdt.merge(crdt.merge(a, b), c), crdt.merge(a, crdt.merge(b, c)));
+    expectSameState(crdt.merge(a, a), a);
+    expectSameState(crdt.merge(a, crdt.empty), a);
     const encoded = states.map((state) => crdt.encode(state));
     expect(encoded.map((bytes) => crdt.decode(bytes))).toEqual(states);
     const merged = fromSiblings(crdt, encoded);
     if (merged === undefined) throw new Error("an encoded state failed to decode");
-    same(merged, crdt.merge(c, crdt.merge(a, b)));
+    expectSameState(merged, crdt.merge(c, crdt.merge(a, b)));
   });
   fc.assert(property, { seed, numRuns: 500 });
 }
@@ -62,14 +62,14 @@ describe("merge is commutative, associative and idempotent", () => {
   });
 
   test("PN-Counter", () => {
-    checkLaws<PnCounter>(pnCounter, (counter, [what, replica, item]) =>
-      pnCounter.add(counter, { by: what === 0 ? -item : item, writer: items[replica] ?? "" }),
+    checkLaws<PnCounter>(pnCounter, (counter, [action, replica, item]) =>
+      pnCounter.add(counter, { by: action === 0 ? -item : item, writer: items[replica] ?? "" }),
     );
   });
 
   test("OR-Set", () => {
-    checkLaws<OrSet>(orSet, (set, [what, , item], number) =>
-      what === 0
+    checkLaws<OrSet>(orSet, (set, [action, , item], number) =>
+      action === 0
         ? orSet.remove(set, items[item] ?? "")
         : orSet.add(set, items[item] ?? "", `t${number}`),
     );
@@ -100,21 +100,21 @@ describe("CRDT semantics", () => {
   });
 
   test("an OR-Set contains an item if and only if one of its adds was not observed by a remove", () => {
-    const property = fc.property(steps, (taken) => {
+    const property = fc.property(steps, (history) => {
       const states: OrSet[] = Array.from({ length: replicas }, () => orSet.empty);
       // The model: each replica's known adds by tag, and whether each was removed.
       const seen = states.map(() => new Map<string, { item: string; isRemoved: boolean }>());
-      for (const [number, [what, replica, choice]] of taken.entries()) {
+      for (const [number, [action, replica, choice]] of history.entries()) {
         const item = items[choice] ?? "";
         const mine = seen[replica]!;
-        if (what === 3) {
+        if (action === 3) {
           const other = choice % replicas;
           states[replica] = orSet.merge(states[replica]!, states[other]!);
           for (const [tag, theirs] of seen[other]!) {
             const isRemoved = theirs.isRemoved || mine.get(tag)?.isRemoved === true;
             mine.set(tag, { item: theirs.item, isRemoved });
           }
-        } else if (what === 0) {
+        } else if (action === 0) {
           states[replica] = orSet.remove(states[replica]!, item);
           for (const [tag, one] of mine)
             if (one.item === item) mine.set(tag, { item, isRemoved: true });

@@ -11,20 +11,20 @@ import type { ClusterError } from "../../src/errors.ts";
 const key = keyOf("", new Uint8Array([1]));
 export const noToken = { token: undefined };
 
-export class FakeLine implements NodeConnection {
+export class FakeConnection implements NodeConnection {
   latencyMs = 1;
   lastReceivedAt = 0;
   avoidUntil = 0;
-  readonly sent: { readonly command: Command; readonly waiter: ReplyListener }[] = [];
-  readonly forgotten: number[] = [];
+  readonly sent: { readonly command: Command; readonly listener: ReplyListener }[] = [];
+  readonly cancelled: number[] = [];
   isUsable = true;
 
-  send(command: Command, _token: Uint8Array | undefined, waiter: ReplyListener): number {
-    return this.sent.push({ command, waiter });
+  send(command: Command, _token: Uint8Array | undefined, listener: ReplyListener): number {
+    return this.sent.push({ command, listener });
   }
 
   cancel(request: number): void {
-    this.forgotten.push(request);
+    this.cancelled.push(request);
   }
 
   recordLatency(): void {}
@@ -32,23 +32,26 @@ export class FakeLine implements NodeConnection {
   adjustWindow(_now: number, _ms: number, _timeoutMs: number): void {}
 
   /** Simulates receiving any message from the node. */
-  speak(): void {
+  markResponsive(): void {
     this.lastReceivedAt = performance.now();
   }
 
   answer(result: NodeReply["result"], at = this.sent.length - 1): void {
-    this.speak();
-    this.sent[at]?.waiter.onReply({ result, ...noToken });
+    this.markResponsive();
+    this.sent[at]?.listener.onReply({ result, ...noToken });
   }
 
-  lose(): void {
+  disconnect(): void {
     this.isUsable = false;
-    for (const { waiter } of this.sent) waiter.onDisconnect("connection lost");
+    for (const { listener } of this.sent) listener.onDisconnect("connection lost");
   }
 }
 
-export function world(count: number, more: { callsMax?: number; hedge?: boolean } = {}) {
-  const lines = Array.from({ length: count }, () => new FakeLine());
+export function createDispatcher(
+  count: number,
+  overrides: { callsMax?: number; hedge?: boolean } = {},
+) {
+  const lines = Array.from({ length: count }, () => new FakeConnection());
   const calls = new CallDispatcher({
     connections: {
       choose: (_request, tried) => {
@@ -60,13 +63,13 @@ export function world(count: number, more: { callsMax?: number; hedge?: boolean 
         return { code: "NO_ENDPOINT", reason: "a:1 (refused), b:2 (refused)", isPermanent: false };
       },
     },
-    callsMax: more.callsMax ?? 100,
-    hedge: more.hedge ?? true,
+    callsMax: overrides.callsMax ?? 100,
+    hedge: overrides.hedge ?? true,
   });
-  return { lines: lines as [FakeLine, FakeLine, FakeLine], calls };
+  return { lines: lines as [FakeConnection, FakeConnection, FakeConnection], calls };
 }
 
-export const getting = {
+export const getCommand = {
   kind: "get",
   key,
   r: undefined,
@@ -74,7 +77,7 @@ export const getting = {
   deadlineMs: 0,
   trace: false,
 } as const;
-export const putting: Command = {
+export const putCommand: Command = {
   kind: "put",
   key,
   context: undefined,
@@ -86,7 +89,7 @@ export const putting: Command = {
   deadlineMs: 0,
   trace: false,
 };
-export const scanning: Command = {
+export const scanCommand: Command = {
   kind: "scan",
   partition: 0,
   bucket: "",
@@ -95,14 +98,14 @@ export const scanning: Command = {
   limit: 10,
   deadlineMs: 0,
 };
-export const administering: Command = {
+export const adminCommand: Command = {
   kind: "admin",
   name: "repair",
   arguments: "{}",
   deadlineMs: 0,
 };
 
-export function asking(command: Command, more: Partial<CallRequest> = {}): CallRequest {
+export function requestFor(command: Command, overrides: Partial<CallRequest> = {}): CallRequest {
   return {
     command,
     position: key,
@@ -110,29 +113,29 @@ export function asking(command: Command, more: Partial<CallRequest> = {}): CallR
     preferred: 0,
     timeoutMs: 5000,
     signal: undefined,
-    ...more,
+    ...overrides,
   };
 }
 
 /** Returns an object that receives the call's result or error when the promise settles. */
-export function watch(promise: Promise<NodeReply>): {
+export function trackOutcome(promise: Promise<NodeReply>): {
   result?: NodeReply["result"];
   error?: ClusterError;
 } {
-  const end: { result?: NodeReply["result"]; error?: ClusterError } = {};
+  const outcome: { result?: NodeReply["result"]; error?: ClusterError } = {};
   promise.then(
     ({ result }) => {
-      end.result = result;
+      outcome.result = result;
     },
     (error: ClusterError) => {
-      end.error = error;
+      outcome.error = error;
     },
   );
-  return end;
+  return outcome;
 }
 
-export const turn = (): Promise<void> => Promise.resolve();
+export const nextMicrotask = (): Promise<void> => Promise.resolve();
 
-export async function pass(ms: number): Promise<void> {
+export async function advanceTime(ms: number): Promise<void> {
   await vi.advanceTimersByTimeAsync(ms);
 }

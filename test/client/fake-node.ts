@@ -8,10 +8,10 @@ import type { Refusal } from "../../src/transport/refusal.ts";
 import type { Socket } from "../../src/transport/sockets.ts";
 import { openPort, ringOf } from "../server/helpers.ts";
 
-type Asked = Message & { readonly kind: "request" };
-type Answering = Result | "silence" | "cut";
+type RequestMessage = Message & { readonly kind: "request" };
+type ScriptedReply = Result | "silence" | "cut";
 
-const none = { vector: [], dots: [], operations: [] };
+const emptyContext = { vector: [], dots: [], operations: [] };
 
 export const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
 
@@ -19,7 +19,7 @@ export function found(...values: readonly string[]): Result {
   return {
     kind: "found",
     values: values.map((value) => new Uint8Array(Buffer.from(value))),
-    context: none,
+    context: emptyContext,
     fastest: 1,
     degraded: false,
     expiries: values.map(() => 0),
@@ -30,20 +30,23 @@ export function found(...values: readonly string[]): Result {
 
 export const stored: Result = {
   kind: "stored",
-  context: none,
+  context: emptyContext,
   fastest: 1,
   acks: 2,
   trace: undefined,
 };
 
-export function refusal(code: string, more: object = {}): Result & { readonly kind: "failed" } {
+export function refusal(
+  code: string,
+  overrides: object = {},
+): Result & { readonly kind: "failed" } {
   return {
     kind: "failed",
     code,
     message: `it is ${code}`,
     applied: "no",
     retryAfterMs: 0,
-    ...more,
+    ...overrides,
   };
 }
 
@@ -60,7 +63,7 @@ export function page(bucket: string, keys: readonly string[], next?: string): Re
     kind: "page",
     entries: keys.map((name) => ({
       key: keyFor(name),
-      versions: { ...none, siblings: [sibling(name)] },
+      versions: { ...emptyContext, siblings: [sibling(name)] },
     })),
     next: next === undefined ? undefined : keyFor(next),
   };
@@ -68,7 +71,7 @@ export function page(bucket: string, keys: readonly string[], next?: string): Re
 
 export class FakeNode {
   readonly address: string;
-  readonly asked: Asked[] = [];
+  readonly requests: RequestMessage[] = [];
   /** Total connections accepted. */
   admitted = 0;
   /** Total connections rejected. */
@@ -77,18 +80,18 @@ export class FakeNode {
   readonly #sockets = new Set<Socket>();
   ring: RingState;
   down: readonly number[] = [];
-  tellsRing = true;
+  sendsRing = true;
   /** If set, every handshake is rejected with this error. */
   refusal: Refusal | undefined;
-  answer: (command: Command) => Answering;
+  answer: (command: Command) => ScriptedReply;
 
-  static async open(answer: (command: Command) => Answering = usual): Promise<FakeNode> {
+  static async open(answer: (command: Command) => ScriptedReply = defaultReply): Promise<FakeNode> {
     return new FakeNode(await openPort(), answer);
   }
 
   private constructor(
     port: Awaited<ReturnType<typeof openPort>>,
-    answer: (command: Command) => Answering,
+    answer: (command: Command) => ScriptedReply,
   ) {
     this.#port = port;
     this.address = port.address;
@@ -119,20 +122,20 @@ export class FakeNode {
   }
 
   get commands(): readonly Command[] {
-    return this.asked.map(({ command }) => command);
+    return this.requests.map(({ command }) => command);
   }
 
-  tell(message: ClientMessage): void {
+  broadcast(message: ClientMessage): void {
     for (const socket of this.#sockets) send(socket, message);
   }
 
-  tellRing(ring: Partial<RingState>, down: readonly number[] = this.down): void {
+  broadcastRing(ring: Partial<RingState>, down: readonly number[] = this.down): void {
     this.ring = { ...this.ring, ...ring };
     this.down = down;
-    this.tell({ kind: "ring-news", state: this.ring, down });
+    this.broadcast({ kind: "ring-news", state: this.ring, down });
   }
 
-  cut(): void {
+  dropConnections(): void {
     for (const socket of this.#sockets) socket.terminate();
   }
 
@@ -148,11 +151,11 @@ export class FakeNode {
     const frame = decodeFrame(bytes, socket.version);
     if (frame.kind === "invalid") throw new Error(frame.why);
     for (const message of frame.messages) {
-      if (message.kind === "watch-ring" && this.tellsRing) {
+      if (message.kind === "watch-ring" && this.sendsRing) {
         send(socket, { kind: "ring-news", state: this.ring, down: this.down });
       }
       if (message.kind !== "request") continue;
-      this.asked.push(message);
+      this.requests.push(message);
       const result = this.answer(message.command);
       if (result === "cut") socket.terminate();
       else if (result !== "silence") {
@@ -163,7 +166,7 @@ export class FakeNode {
   }
 }
 
-function usual(command: Command): Result {
+function defaultReply(command: Command): Result {
   if (command.kind === "get") return found("value");
   if (command.kind === "put") return stored;
   return command.kind === "scan" ? page(command.bucket, []) : { kind: "answer", json: "{}" };

@@ -5,9 +5,9 @@ import { Context } from "../../src/client/context.ts";
 import { parseEndpoints } from "../../src/client/endpoints.ts";
 import * as input from "../../src/client/input.ts";
 
-function refused(act: () => unknown): unknown {
+function thrownBy(action: () => unknown): unknown {
   try {
-    act();
+    action();
   } catch (error) {
     return error;
   }
@@ -42,13 +42,13 @@ describe("endpoints", () => {
     "a\\b:1",
     "a%zz:1",
     "a<b:1",
-  ])("%j is rejected", (given) => {
-    expect(refused(() => parseEndpoints(given))).toMatchObject({ code: "INVALID_ARGUMENT" });
+  ])("%j is rejected", (value) => {
+    expect(thrownBy(() => parseEndpoints(value))).toMatchObject({ code: "INVALID_ARGUMENT" });
   });
 
   test("of the wrong type throw a TypeError", () => {
-    for (const given of [undefined, null, 7400, [7400], {}]) {
-      expect(refused(() => parseEndpoints(given as never))).toBeInstanceOf(TypeError);
+    for (const value of [undefined, null, 7400, [7400], {}]) {
+      expect(thrownBy(() => parseEndpoints(value as never))).toBeInstanceOf(TypeError);
     }
   });
 });
@@ -60,9 +60,9 @@ describe("keys and values", () => {
   });
 
   test("are copied from both Uint8Arrays and Buffers", () => {
-    for (const given of [new Uint8Array([1, 2]), Buffer.from([1, 2])]) {
-      const copy = input.copyInputBytes(given, "key");
-      given[0] = 9;
+    for (const value of [new Uint8Array([1, 2]), Buffer.from([1, 2])]) {
+      const copy = input.copyInputBytes(value, "key");
+      value[0] = 9;
       expect([...copy]).toEqual([1, 2]);
       expect(Object.getPrototypeOf(copy)).toBe(Uint8Array.prototype);
     }
@@ -81,8 +81,8 @@ describe("keys and values", () => {
     ["INVALID_ARGUMENT", () => input.checkBucket("")],
     ["INVALID_ARGUMENT", () => input.checkBucket("a\0b")],
     ["INVALID_ARGUMENT", () => input.checkBucket("ü".repeat(33))],
-  ])("%s", (code, act) => {
-    expect(refused(act)).toMatchObject({ code, applied: "no" });
+  ])("%s", (code, action) => {
+    expect(thrownBy(action)).toMatchObject({ code, applied: "no" });
   });
 
   test("at their limits are accepted", () => {
@@ -93,44 +93,44 @@ describe("keys and values", () => {
   });
 
   test("of the wrong type throw a TypeError that names the type", () => {
-    expect(refused(() => input.checkedKey("", 7 as never))).toMatchObject({
+    expect(thrownBy(() => input.checkedKey("", 7 as never))).toMatchObject({
       name: "TypeError",
       message: "key must be a string or a Uint8Array, got number",
     });
-    expect(refused(() => input.checkedKeyList("text" as never))).toMatchObject({
+    expect(thrownBy(() => input.checkedKeyList("text" as never))).toMatchObject({
       message: "keys must be an array of strings or Uint8Arrays, got string",
     });
-    expect(refused(() => input.checkedContext("text" as never))).toBeInstanceOf(TypeError);
-    expect(refused(() => input.checkedSignal({} as never))).toBeInstanceOf(TypeError);
-    expect(refused(() => input.checkBucket(1 as never))).toBeInstanceOf(TypeError);
+    expect(thrownBy(() => input.checkedContext("text" as never))).toBeInstanceOf(TypeError);
+    expect(thrownBy(() => input.checkedSignal({} as never))).toBeInstanceOf(TypeError);
+    expect(thrownBy(() => input.checkBucket(1 as never))).toBeInstanceOf(TypeError);
   });
 });
 
 describe("numeric options", () => {
   // A numeric string would pass the range check and then be concatenated to the current time.
-  test.each([9, 60_001, Number.NaN, -1, "100", {}, true])("timeoutMs rejects %j", (given) => {
-    expect(refused(() => input.checkedTimeout(given as never))).toMatchObject({
+  test.each([9, 60_001, Number.NaN, -1, "100", {}, true])("timeoutMs rejects %j", (value) => {
+    expect(thrownBy(() => input.checkedTimeout(value as never))).toMatchObject({
       code: "DEADLINE_INVALID",
       message: expect.stringContaining("10 to 60000"),
     });
   });
 
   // An integer such as 1e300 would otherwise fail later, in the wire encoder.
-  test.each([0, -1, 1.5, 8, 1e300, "2", Number.NaN])("r and w reject %j", (given) => {
+  test.each([0, -1, 1.5, 8, 1e300, "2", Number.NaN])("r and w reject %j", (value) => {
     for (const name of ["r", "w"] as const) {
-      expect(refused(() => input.checkedQuorum(name, given as never))).toMatchObject({
+      expect(thrownBy(() => input.checkedQuorum(name, value as never))).toMatchObject({
         code: "QUORUM_INVALID",
         message: expect.stringContaining(`${name} must be`),
       });
     }
   });
 
-  test.each([0, -5, Number.NEGATIVE_INFINITY, 4e14, "5"])("ttlMs rejects %j", (given) => {
-    expect(refused(() => input.toWireTtl(given as never))).toMatchObject({ code: "TTL_INVALID" });
+  test.each([0, -5, Number.NEGATIVE_INFINITY, 4e14, "5"])("ttlMs rejects %j", (value) => {
+    expect(thrownBy(() => input.toWireTtl(value as never))).toMatchObject({ code: "TTL_INVALID" });
   });
 
-  test.each([-1, 0.5, "5"])("limit rejects %j", (given) => {
-    expect(refused(() => input.checkedLimit(given as never))).toMatchObject({
+  test.each([-1, 0.5, "5"])("limit rejects %j", (value) => {
+    expect(thrownBy(() => input.checkedLimit(value as never))).toMatchObject({
       code: "RANGE_INVALID",
     });
   });
@@ -161,7 +161,7 @@ test.each([
   { token: "ü" },
   { timeout: 1000 },
 ])("connect rejects %j", (options) => {
-  expect(refused(() => input.resolveConnectOptions(options as never))).toMatchObject({
+  expect(thrownBy(() => input.resolveConnectOptions(options as never))).toMatchObject({
     code: "INVALID_ARGUMENT",
   });
 });

@@ -14,14 +14,17 @@ afterEach(async () => {
   for (const close of closers.splice(0).reverse()) await close();
 });
 
-interface Place {
+interface LinkedNode {
   readonly node: FakeNode;
   readonly link: WanProxy;
 }
 
 /** Starts two west nodes and then two east nodes. Each owns every partition. */
-async function places(delays: { readonly west: number; readonly east: number }): Promise<Place[]> {
-  const opened: Place[] = [];
+async function startNodes(delays: {
+  readonly west: number;
+  readonly east: number;
+}): Promise<LinkedNode[]> {
+  const opened: LinkedNode[] = [];
   for (const delayMs of [delays.west, delays.west, delays.east, delays.east]) {
     const node = await FakeNode.open();
     const link = await WanProxy.open(node.address, delayMs);
@@ -29,17 +32,17 @@ async function places(delays: { readonly west: number; readonly east: number }):
     closers.push(() => link.close());
     opened.push({ node, link });
   }
-  const usual = ringOf(opened.map(({ link }) => link.address));
+  const baseRing = ringOf(opened.map(({ link }) => link.address));
   const ring: RingState = {
-    ...usual,
-    members: usual.members.map((member) => ({ ...member, dc: member.id < 3 ? "west" : "east" })),
-    owners: usual.owners.map(() => [1, 2, 3, 4]),
+    ...baseRing,
+    members: baseRing.members.map((member) => ({ ...member, dc: member.id < 3 ? "west" : "east" })),
+    owners: baseRing.owners.map(() => [1, 2, 3, 4]),
   };
   for (const { node } of opened) node.ring = ring;
   return opened;
 }
 
-async function open(to: readonly Place[], options?: ConnectOptions): Promise<Client> {
+async function open(to: readonly LinkedNode[], options?: ConnectOptions): Promise<Client> {
   const client = await connect(
     to.map(({ link }) => link.address),
     // On a busy machine, hedges would inflate the request counts.
@@ -52,14 +55,17 @@ async function open(to: readonly Place[], options?: ConnectOptions): Promise<Cli
 const keys = Array.from({ length: 20 }, (_, i) => `key ${i}`);
 
 /** Reads all keys and returns the number of requests that each data centre received. */
-async function asked(client: Client, all: readonly Place[]): Promise<Record<string, number>> {
-  for (const { node } of all) node.asked.length = 0;
+async function requestsPerDc(
+  client: Client,
+  all: readonly LinkedNode[],
+): Promise<Record<string, number>> {
+  for (const { node } of all) node.requests.length = 0;
   for (const key of keys) await client.get(key);
-  const counts = all.map(({ node }) => node.asked.length);
+  const counts = all.map(({ node }) => node.requests.length);
   return { west: (counts[0] ?? 0) + (counts[1] ?? 0), east: (counts[2] ?? 0) + (counts[3] ?? 0) };
 }
 
-const everybody = (all: readonly Place[]) => (): boolean =>
+const allConnected = (all: readonly LinkedNode[]) => (): boolean =>
   all.every(({ node }) => node.connections > 0);
 
 describe("chooseDataCentre", () => {
@@ -92,50 +98,50 @@ describe("chooseDataCentre", () => {
 describe("a client", () => {
   for (const routing of ["aware", "any"] as const) {
     test(`uses the requested data centre (${routing})`, async () => {
-      const all = await places({ west: 0, east: 0 });
+      const all = await startNodes({ west: 0, east: 0 });
       const client = await open(all.slice(0, 2), { dc: "east", routing });
-      expect(await asked(client, all)).toEqual({ west: 0, east: keys.length });
+      expect(await requestsPerDc(client, all)).toEqual({ west: 0, east: keys.length });
     });
   }
 
   test("uses the fastest data centre by default", async () => {
-    const all = await places({ west: 40, east: 0 });
+    const all = await startNodes({ west: 40, east: 0 });
     const client = await open(all);
-    await until(everybody(all));
+    await until(allConnected(all));
     await client.get("key");
-    await expect.poll(() => asked(client, all)).toEqual({ west: 0, east: keys.length });
+    await expect.poll(() => requestsPerDc(client, all)).toEqual({ west: 0, east: keys.length });
   });
 
   test("fails over while its data centre is unreachable, and then returns", async () => {
-    const all = await places({ west: 0, east: 0 });
+    const all = await startNodes({ west: 0, east: 0 });
     const client = await open(all, { dc: "east" });
-    await until(everybody(all));
+    await until(allConnected(all));
     for (const { link } of all.slice(2)) link.cut();
-    expect(await asked(client, all)).toEqual({ west: keys.length, east: 0 });
+    expect(await requestsPerDc(client, all)).toEqual({ west: keys.length, east: 0 });
     for (const { link } of all.slice(2)) link.heal();
-    await until(everybody(all), 5_000);
+    await until(allConnected(all), 5_000);
     const back = { west: 0, east: keys.length };
-    await expect.poll(() => asked(client, all), { timeout: 120_000 }).toEqual(back);
+    await expect.poll(() => requestsPerDc(client, all), { timeout: 120_000 }).toEqual(back);
   });
 
   test("retries in another data centre after QUORUM_UNAVAILABLE", async () => {
-    const all = await places({ west: 0, east: 0 });
+    const all = await startNodes({ west: 0, east: 0 });
     for (const { node } of all.slice(2)) node.answer = () => refusal("QUORUM_UNAVAILABLE");
     const client = await open(all, { dc: "east" });
-    await until(everybody(all));
+    await until(allConnected(all));
     await client.put("key", "value");
-    expect(all.slice(0, 2).some(({ node }) => node.asked.length > 0)).toBe(true);
+    expect(all.slice(0, 2).some(({ node }) => node.requests.length > 0)).toBe(true);
   });
 
   test("connects even if the requested data centre is unknown or silent", async () => {
-    const all = await places({ west: 0, east: 0 });
-    const stranger = await open(all, { dc: "south" });
-    expect((await asked(stranger, all))["west"]).toBeGreaterThanOrEqual(0);
-    for (const { node } of all.slice(2)) node.tellsRing = false;
+    const all = await startNodes({ west: 0, east: 0 });
+    const unknownDcClient = await open(all, { dc: "south" });
+    expect((await requestsPerDc(unknownDcClient, all))["west"]).toBeGreaterThanOrEqual(0);
+    for (const { node } of all.slice(2)) node.sendsRing = false;
     const started = performance.now();
     const client = await open(all, { dc: "east" });
     expect(performance.now() - started).toBeLessThan(3_000);
-    expect(await asked(client, all)).toEqual({ west: keys.length, east: 0 });
+    expect(await requestsPerDc(client, all)).toEqual({ west: keys.length, east: 0 });
   });
 });
 

@@ -3,40 +3,40 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/calls.ts";
 import { inFlightMax, RequestWindow } from "../../src/client/request-window.ts";
 import { pickCandidate } from "../../src/client/routing.ts";
-import { asking, FakeLine, pass, putting } from "./fake-lines.ts";
+import { advanceTime, FakeConnection, putCommand, requestFor } from "./fake-lines.ts";
 import { stored } from "./fake-node.ts";
 
 describe("RequestWindow", () => {
   const late = { waited: 900, timeoutMs: 1_000 };
 
   /** Records one reply every 10 ms between `from` and `to`. */
-  function answers(window: RequestWindow, from: number, to: number, waitedMs: number): void {
+  function recordReplies(window: RequestWindow, from: number, to: number, waitedMs: number): void {
     for (let now = from; now < to; now += 10) window.record(now, waitedMs, late.timeoutMs);
   }
 
   test("stays at the maximum while replies are on time", () => {
     const window = new RequestWindow();
-    answers(window, 1_000, 5_000, 200);
+    recordReplies(window, 1_000, 5_000, 200);
     expect(window.size).toBe(inFlightMax);
   });
 
   test("shrinks when the fastest reply is late, but not below 64", () => {
     const window = new RequestWindow();
-    answers(window, 1_000, 1_200, late.waited);
+    recordReplies(window, 1_000, 1_200, late.waited);
     expect(window.size).toBe(139);
-    answers(window, 1_200, 30_000, late.waited);
+    recordReplies(window, 1_200, 30_000, late.waited);
     expect(window.size).toBe(64);
   });
 
   test("ignores requests sent before the last resize", () => {
     const window = new RequestWindow();
-    answers(window, 1_000, 1_900, late.waited);
+    recordReplies(window, 1_000, 1_900, late.waited);
     expect(window.size).toBe(139);
   });
 
   test("grows again despite some slow replies", () => {
     const window = new RequestWindow();
-    answers(window, 1_000, 5_000, late.waited);
+    recordReplies(window, 1_000, 5_000, late.waited);
     const narrow = window.size;
     for (let now = 5_000; now < 7_000; now += 10) {
       window.record(now, now % 100 === 0 ? 5 : 50 + (now % 3) * late.waited, late.timeoutMs);
@@ -48,12 +48,12 @@ describe("RequestWindow", () => {
 describe("overloaded nodes", () => {
   const timeoutMs = 2_000;
   const serviceMs = 3;
-  let lines: BusyLine[];
+  let lines: SlowConnection[];
   let calls: CallDispatcher;
   let count: number;
 
   /** Serves requests one at a time, including those that the client has cancelled. */
-  class BusyLine extends FakeLine {
+  class SlowConnection extends FakeConnection {
     readonly #window = new RequestWindow();
     readonly #open = new Set<number>();
     #done = 0;
@@ -62,30 +62,30 @@ describe("overloaded nodes", () => {
       return this.#open.size;
     }
 
-    override send(...request: Parameters<FakeLine["send"]>): number {
+    override send(...request: Parameters<FakeConnection["send"]>): number {
       const number = super.send(...request);
       this.#open.add(number);
-      this.#look();
+      this.#updateUsable();
       return number;
     }
 
     override cancel(number: number): void {
       this.#open.delete(number);
-      this.#look();
+      this.#updateUsable();
     }
 
     override adjustWindow(now: number, ms: number, ofMs: number): void {
       this.#window.record(now, ms, ofMs);
-      this.#look();
+      this.#updateUsable();
     }
 
-    work(): void {
+    serveNext(): void {
       if (this.#done >= this.sent.length) return;
       this.#done += 1;
       if (this.#open.delete(this.#done)) this.answer(stored, this.#done - 1);
     }
 
-    #look(): void {
+    #updateUsable(): void {
       this.isUsable = this.#open.size < this.#window.size;
     }
   }
@@ -94,7 +94,7 @@ describe("overloaded nodes", () => {
     vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] });
     vi.advanceTimersByTime(1_000);
     count = 0;
-    lines = [new BusyLine(), new BusyLine(), new BusyLine()];
+    lines = [new SlowConnection(), new SlowConnection(), new SlowConnection()];
     calls = new CallDispatcher({
       connections: {
         choose(_request, tried) {
@@ -108,7 +108,7 @@ describe("overloaded nodes", () => {
       hedge: true,
     });
     setInterval(() => {
-      for (const line of lines) line.work();
+      for (const connection of lines) connection.serveNext();
     }, serviceMs);
   });
   afterEach(() => {
@@ -117,26 +117,26 @@ describe("overloaded nodes", () => {
   });
 
   /** Starts `writesPerMs` writes per millisecond for `forMs`, and returns how many succeeded. */
-  async function answered(offered: number, forMs: number): Promise<number> {
+  async function runLoad(writesPerMs: number, forMs: number): Promise<number> {
     const before = count;
     for (let ms = 1, sent = 0; ms <= forMs; ms++) {
-      for (; sent < Math.floor(ms * offered); sent++) {
-        calls.run(asking(putting, { timeoutMs })).then(
+      for (; sent < Math.floor(ms * writesPerMs); sent++) {
+        calls.run(requestFor(putCommand, { timeoutMs })).then(
           () => (count += 1),
           () => {},
         );
       }
-      await pass(1);
+      await advanceTime(1);
     }
     return count - before;
   }
 
   test("keep serving requests, and recover fully when the load drops", async () => {
     // Capacity is one write per millisecond: three nodes at 3 ms each.
-    expect(await answered(0.8, 1_000)).toBeGreaterThan(790);
-    await answered(3, 7_000);
-    expect(await answered(3, 1_000)).toBeGreaterThan(600);
-    await answered(0.8, 2_000);
-    expect(await answered(0.8, 1_000)).toBeGreaterThan(790);
+    expect(await runLoad(0.8, 1_000)).toBeGreaterThan(790);
+    await runLoad(3, 7_000);
+    expect(await runLoad(3, 1_000)).toBeGreaterThan(600);
+    await runLoad(0.8, 2_000);
+    expect(await runLoad(0.8, 1_000)).toBeGreaterThan(790);
   });
 });

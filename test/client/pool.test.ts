@@ -14,25 +14,25 @@ import { FakeNode, found, stored, text } from "./fake-node.ts";
 const unreachable = await closedAddress();
 
 const closers: (() => unknown)[] = [];
-const strays: unknown[] = [];
-const stray = (what: unknown): void => void strays.push(what);
+const processErrors: unknown[] = [];
+const recordProcessError = (error: unknown): void => void processErrors.push(error);
 
 beforeEach(() => {
-  strays.length = 0;
+  processErrors.length = 0;
   for (const event of ["unhandledRejection", "uncaughtException", "warning"]) {
-    process.on(event, stray);
+    process.on(event, recordProcessError);
   }
 });
 
 afterEach(async () => {
   for (const close of closers.splice(0).reverse()) await close();
   for (const event of ["unhandledRejection", "uncaughtException", "warning"]) {
-    process.off(event, stray);
+    process.off(event, recordProcessError);
   }
-  expect(strays).toEqual([]);
+  expect(processErrors).toEqual([]);
 });
 
-async function nodes(count: number, more: Partial<RingState> = {}): Promise<FakeNode[]> {
+async function startNodes(count: number, overrides: Partial<RingState> = {}): Promise<FakeNode[]> {
   const opened: FakeNode[] = [];
   for (let i = 0; i < count; i++) {
     const node = await FakeNode.open();
@@ -41,7 +41,7 @@ async function nodes(count: number, more: Partial<RingState> = {}): Promise<Fake
   }
   const ring = ringOf(
     opened.map(({ address }) => address),
-    more,
+    overrides,
   );
   for (const node of opened) node.ring = ring;
   return opened;
@@ -62,33 +62,33 @@ function isSlow(command: Command): boolean {
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 
 /** Reads until each node has received a request, so the client has seen its earlier messages. */
-async function hear(client: Client, nodes: readonly FakeNode[]): Promise<void> {
-  const before = nodes.map(({ asked }) => asked.length);
+async function roundTripTo(client: Client, targets: readonly FakeNode[]): Promise<void> {
+  const before = targets.map(({ requests }) => requests.length);
   do await Promise.all(keys.map((key) => client.get(key)));
-  while (nodes.some(({ asked }, i) => asked.length === before[i]));
+  while (targets.some(({ requests }, i) => requests.length === before[i]));
 }
 
 /** Starts three nodes and a client. Two of the nodes report the third as down. */
-async function withoutThird(options?: ConnectOptions) {
-  const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
+async function startWithThirdDown(options?: ConnectOptions) {
+  const [a, b, c] = (await startNodes(3)) as [FakeNode, FakeNode, FakeNode];
   const client = await open([a, b, c], options);
   await until(() => a.connections + b.connections + c.connections === 3);
-  for (const node of [a, b]) node.tellRing({}, [3]);
-  await hear(client, [a, b]);
+  for (const node of [a, b]) node.broadcastRing({}, [3]);
+  await roundTripTo(client, [a, b]);
   return { client, a, b, c };
 }
 
 describe("members", () => {
   test("are discovered from the ring and receive requests for their partitions", async () => {
-    const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
+    const [a, b, c] = (await startNodes(3)) as [FakeNode, FakeNode, FakeNode];
     const owners = [[2], [3], [2], [3]];
     for (const node of [a, b, c]) node.ring = { ...node.ring, owners };
     const client = await open([a]);
     await until(() => b.connections + c.connections === 2);
     const isDirect = async (): Promise<boolean> => {
-      for (const node of [a, b, c]) node.asked.length = 0;
+      for (const node of [a, b, c]) node.requests.length = 0;
       await Promise.all(keys.map((key) => client.get(key)));
-      return a.asked.length === 0 && b.asked.length + c.asked.length === keys.length;
+      return a.requests.length === 0 && b.requests.length + c.requests.length === keys.length;
     };
     await expect.poll(isDirect).toBe(true);
     const asked = [b, c].map(({ commands }) =>
@@ -98,57 +98,57 @@ describe("members", () => {
   });
 
   test("that left are disconnected after their pending requests finish", async () => {
-    const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
+    const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
     const owners = [[2], [2], [2], [2]];
     for (const node of [a, b]) node.ring = { ...node.ring, owners };
     const client = await open([a], { hedge: false });
-    await expect.poll(() => client.get("key").then(() => b.asked.length)).toBeGreaterThan(0);
-    a.asked.length = 0;
+    await expect.poll(() => client.get("key").then(() => b.requests.length)).toBeGreaterThan(0);
+    a.requests.length = 0;
     b.answer = (command) => (isSlow(command) ? "silence" : found("value"));
     const slow = client.get("slow", { timeoutMs: 4000 });
     await until(() => b.commands.some(isSlow));
-    const request = b.asked.find(({ command }) => isSlow(command))?.request ?? 0;
+    const request = b.requests.find(({ command }) => isSlow(command))?.request ?? 0;
     const members = a.ring.members.map((member) =>
       member.id === 2 ? { ...member, state: "left" as const } : member,
     );
-    a.tellRing({ epoch: 2, members, owners: [[1], [1], [1], [1]] });
-    await expect.poll(() => client.get("key").then(() => a.asked.length)).toBeGreaterThan(0);
-    const before = b.asked.length;
+    a.broadcastRing({ epoch: 2, members, owners: [[1], [1], [1], [1]] });
+    await expect.poll(() => client.get("key").then(() => a.requests.length)).toBeGreaterThan(0);
+    const before = b.requests.length;
     await Promise.all(keys.map((key) => client.get(key)));
-    expect(b.asked.length).toBe(before);
+    expect(b.requests.length).toBe(before);
     expect(b.connections).toBe(1);
-    b.tell({ kind: "result", request, result: found("at last"), token: undefined });
+    b.broadcast({ kind: "result", request, result: found("at last"), token: undefined });
     expect(text((await slow).value)).toBe("at last");
     await until(() => b.connections === 0);
   });
 
   test("from a ring with an older epoch are ignored", async () => {
-    const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
+    const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
     b.ring = { ...ringOf([b.address]), epoch: 0 };
     const client = await open([a, b]);
     await until(() => b.connections > 0);
     await client.get("key");
     // Node `a` owns nothing in the older ring, so a request to it proves that ring was ignored.
-    await hear(client, [a]);
+    await roundTripTo(client, [a]);
   });
 
   test("with an invalid address do not affect calls", async () => {
-    const [a] = (await nodes(1)) as [FakeNode];
+    const [a] = (await startNodes(1)) as [FakeNode];
     a.ring = ringOf([a.address, "[fe80::1%eth0]:7400", "a b:1"]);
     const client = await open([a]);
     for (const key of keys) expect(text((await client.get(key)).value)).toBe("value");
   });
 
   test("of another cluster receive no requests", async () => {
-    const [a, stranger] = (await nodes(2)) as [FakeNode, FakeNode];
+    const [a, foreignNode] = (await startNodes(2)) as [FakeNode, FakeNode];
     a.ring = ringOf([a.address]);
     const client = await open([a]);
-    stranger.ring = { ...ringOf([stranger.address]), clusterId: "f".repeat(32), epoch: 9 };
-    a.tellRing({ ...ringOf([a.address, stranger.address]), epoch: 2 });
-    await until(() => stranger.connections > 0);
-    await until(() => stranger.connections === 0);
+    foreignNode.ring = { ...ringOf([foreignNode.address]), clusterId: "f".repeat(32), epoch: 9 };
+    a.broadcastRing({ ...ringOf([a.address, foreignNode.address]), epoch: 2 });
+    await until(() => foreignNode.connections > 0);
+    await until(() => foreignNode.connections === 0);
     await Promise.all(keys.map((key) => client.put(key, "value")));
-    expect(stranger.asked).toEqual([]);
+    expect(foreignNode.requests).toEqual([]);
     await a.close();
     await expect(client.get("key", { timeoutMs: 200 })).rejects.toMatchObject({
       code: "NO_ENDPOINT",
@@ -157,15 +157,15 @@ describe("members", () => {
   });
 
   test("of a large cluster are connected on first use", async () => {
-    const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
-    const strangers = await Promise.all(Array.from({ length: 30 }, closedAddress));
+    const [a, b, c] = (await startNodes(3)) as [FakeNode, FakeNode, FakeNode];
+    const closedAddresses = await Promise.all(Array.from({ length: 30 }, closedAddress));
     const owners = [
       [1, 2],
       [1, 2],
       [1, 2],
       [1, 2],
     ];
-    a.ring = ringOf([a.address, b.address, ...strangers, c.address], { owners });
+    a.ring = ringOf([a.address, b.address, ...closedAddresses, c.address], { owners });
     for (const node of [b, c]) node.ring = a.ring;
     const client = await open([a]);
     expect(b.connections).toBe(0);
@@ -174,28 +174,28 @@ describe("members", () => {
     expect(c.connections).toBe(0);
     await Promise.all([a.close(), b.close()]);
     expect(text((await client.get("key")).value)).toBe("value");
-    expect(c.asked.length).toBe(1);
+    expect(c.requests.length).toBe(1);
   });
 });
 
 describe("routing", () => {
   test("any: round-robins over the endpoints, and uses other members only if those fail", async () => {
-    const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
+    const [a, b, c] = (await startNodes(3)) as [FakeNode, FakeNode, FakeNode];
     // On a busy machine, a hedge would make the client avoid one of the nodes.
     const client = await open([a, b], { routing: "any", hedge: false });
     await until(() => a.connections + b.connections === 2);
     await client.get("first");
     for (const key of keys) await client.get(key);
-    expect(a.asked.length).toBeGreaterThan(15);
-    expect(b.asked.length).toBeGreaterThan(15);
+    expect(a.requests.length).toBeGreaterThan(15);
+    expect(b.requests.length).toBeGreaterThan(15);
     expect(c.connections).toBe(0);
     await Promise.all([a.close(), b.close()]);
     expect(text((await client.get("key")).value)).toBe("value");
-    expect(c.asked.length).toBe(1);
+    expect(c.requests.length).toBe(1);
   });
 
   test("aware: a write goes to the node that answered the read fastest", async () => {
-    const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
+    const [a, b, c] = (await startNodes(3)) as [FakeNode, FakeNode, FakeNode];
     for (const node of [a, b, c]) {
       node.answer = ({ kind }) =>
         kind === "get" ? ({ ...found("x"), fastest: 3 } as never) : stored;
@@ -214,9 +214,9 @@ describe("routing", () => {
   });
 
   test("a node is tried last only if a majority reports it as down", async () => {
-    const { client, a, b, c } = await withoutThird({ hedge: false });
+    const { client, a, b, c } = await startWithThirdDown({ hedge: false });
     // Writes prefer the context's `fastest` node, which makes the counts deterministic.
-    const putFrom = async (fastest: number): Promise<void> => {
+    const putPreferring = async (fastest: number): Promise<void> => {
       for (const node of [a, b, c]) {
         node.answer = ({ kind }) =>
           kind === "get" ? ({ ...found("x"), fastest } as never) : stored;
@@ -225,27 +225,27 @@ describe("routing", () => {
       await Promise.all(keys.map(() => client.put("key", "y", { context })));
     };
     const putsOf = ({ commands }: FakeNode) => commands.filter(({ kind }) => kind === "put").length;
-    await putFrom(3);
+    await putPreferring(3);
     expect([putsOf(a) + putsOf(b), putsOf(c)]).toEqual([keys.length, 0]);
-    for (const node of [a, b]) node.tellRing({}, []);
-    await hear(client, [a, b]);
-    c.tellRing({}, [1, 2]);
-    await putFrom(3);
+    for (const node of [a, b]) node.broadcastRing({}, []);
+    await roundTripTo(client, [a, b]);
+    c.broadcastRing({}, [1, 2]);
+    await putPreferring(3);
     expect(putsOf(c)).toBe(keys.length);
     const before = putsOf(a);
-    await putFrom(1);
+    await putPreferring(1);
     expect([putsOf(a) - before, putsOf(c)]).toEqual([keys.length, keys.length]);
   });
 
   test("slow nodes are tried before nodes reported as down", async () => {
-    const { client, a, b, c } = await withoutThird();
-    const before = c.asked.length;
+    const { client, a, b, c } = await startWithThirdDown();
+    const before = c.requests.length;
     for (const node of [a, b, c]) {
       node.answer = (command) => (isSlow(command) ? "silence" : found("value"));
     }
     const slow = () =>
       [a, b, c].flatMap((node) =>
-        node.asked
+        node.requests
           .filter(({ command }) => isSlow(command))
           .map(({ request }) => ({ node, request })),
       );
@@ -256,9 +256,9 @@ describe("routing", () => {
       // These reads refill the hedge budget.
       while (slow().length < asked) await Promise.all(keys.map((key) => client.get(key)));
     }
-    expect(c.asked.length).toBe(before);
+    expect(c.requests.length).toBe(before);
     for (const { node, request } of slow()) {
-      node.tell({ kind: "result", request, result: found("at last"), token: undefined });
+      node.broadcast({ kind: "result", request, result: found("at last"), token: undefined });
     }
     await Promise.all(calls);
   });
@@ -266,7 +266,7 @@ describe("routing", () => {
 
 describe("a connection", () => {
   test("is reopened after a failure, and its write is retried with the same operation ID", async () => {
-    const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
+    const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
     const client = await open([a, b]);
     await until(() => a.connections + b.connections === 2);
     let cuts = 0;
@@ -282,51 +282,51 @@ describe("a connection", () => {
   });
 
   test("is avoided while silent and used again after it recovers", async () => {
-    const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
+    const [a, b, c] = (await startNodes(3)) as [FakeNode, FakeNode, FakeNode];
     const client = await open([a, b, c]);
     await until(() => a.connections + b.connections + c.connections === 3);
-    await hear(client, [a, b, c]);
+    await roundTripTo(client, [a, b, c]);
     a.answer = () => "silence";
-    await hear(client, [a]);
-    const before = a.asked.length;
+    await roundTripTo(client, [a]);
+    const before = a.requests.length;
     await Promise.all(keys.map((key) => client.get(key)));
     // One request may still reach the silent node.
-    expect(a.asked.length).toBeLessThanOrEqual(before + 1);
+    expect(a.requests.length).toBeLessThanOrEqual(before + 1);
     a.answer = () => found("value");
-    a.tellRing({}, []);
-    await hear(client, [a]);
+    a.broadcastRing({}, []);
+    await roundTripTo(client, [a]);
   });
 
   test("receives no new requests after go-away", async () => {
-    const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
+    const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
     const client = await open([a, b]);
     await until(() => a.connections + b.connections === 2);
-    a.tell({ kind: "go-away" });
+    a.broadcast({ kind: "go-away" });
     await client.get("key");
     await client.get("key");
-    const before = a.asked.length;
+    const before = a.requests.length;
     for (const key of keys) await client.get(key);
-    expect(a.asked.length).toBe(before);
+    expect(a.requests.length).toBe(before);
     expect(a.connections).toBe(1);
   });
 
   test("that delivers a malformed frame or unexpected message does not fail calls", async () => {
-    const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
+    const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
     const client = await open([a, b]);
     await until(() => a.connections + b.connections === 2);
     a.sendRaw(new Uint8Array([9, 9, 9]));
-    b.tell({ kind: "watch-ring" });
+    b.broadcast({ kind: "watch-ring" });
     for (const key of keys) expect(text((await client.get(key)).value)).toBe("value");
   });
 
   test("that never delivers the ring makes connect time out", async () => {
-    const [a] = (await nodes(1)) as [FakeNode];
-    a.tellsRing = false;
+    const [a] = (await startNodes(1)) as [FakeNode];
+    a.sendsRing = false;
     await expect(open([a], { timeoutMs: 100 })).rejects.toMatchObject({ code: "NO_ENDPOINT" });
   });
 
   test("to a starting node is retried until the node is ready", async () => {
-    const [node] = await nodes(1);
+    const [node] = await startNodes(1);
     if (node === undefined) return;
     node.refusal = { status: 503, code: "NOT_READY", message: "the node is starting" };
     await expect(open([node], { timeoutMs: 100 })).rejects.toMatchObject({
@@ -342,26 +342,26 @@ describe("a connection", () => {
 
   test("stays below the node's in-flight limit and queues the excess", async () => {
     expect(inFlightMax).toBeLessThan(clientLimits.inFlightMax);
-    const [a] = (await nodes(1)) as [FakeNode];
+    const [a] = (await startNodes(1)) as [FakeNode];
     a.answer = () => "silence";
     const client = await open([a]);
     const gets = Array.from({ length: inFlightMax + 50 }, () => client.get("key"));
-    await until(() => a.asked.length === inFlightMax);
+    await until(() => a.requests.length === inFlightMax);
     a.answer = () => found("later");
-    for (const { request } of [...a.asked]) {
-      a.tell({ kind: "result", request, result: found("first"), token: undefined });
+    for (const { request } of [...a.requests]) {
+      a.broadcast({ kind: "result", request, result: found("first"), token: undefined });
     }
     const values = (await Promise.all(gets)).map(({ value }) => text(value));
     expect(values.filter((value) => value === "later").length).toBe(50);
   });
 
   test("is reopened with growing backoff while the node keeps dropping it", async () => {
-    const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
+    const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
     await open([a, b]);
-    b.tellsRing = false;
+    b.sendsRing = false;
     const before = b.admitted;
     const since = performance.now();
-    const cutting = setInterval(() => b.cut(), 5);
+    const cutting = setInterval(() => b.dropConnections(), 5);
     closers.push(() => clearInterval(cutting));
     await until(() => b.admitted === before + 4);
     // At least half of 50, 100, 200 and 400 ms; a timer may be a millisecond early.
@@ -382,16 +382,16 @@ test("the connect error includes the node's reason for rejecting the handshake",
 });
 
 test("close rejects every call and closes every connection", async () => {
-  const [a, b] = (await nodes(2)) as [FakeNode, FakeNode];
+  const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
   for (const node of [a, b]) node.answer = () => "silence";
   const client = await open([a, b]);
   const calls = [client.get("key"), client.put("key", "value"), client.admin("status")];
-  const ends = Promise.allSettled([...calls, client.getMany(keys)]);
-  await until(() => a.asked.length + b.asked.length > 40);
+  const outcomes = Promise.allSettled([...calls, client.getMany(keys)]);
+  await until(() => a.requests.length + b.requests.length > 40);
   await client.close();
   await client.close();
-  for (const end of await ends) {
-    expect(end).toMatchObject({ status: "rejected", reason: { code: "CLOSED" } });
+  for (const outcome of await outcomes) {
+    expect(outcome).toMatchObject({ status: "rejected", reason: { code: "CLOSED" } });
   }
   await expect(client.get("key")).rejects.toMatchObject({ code: "CLOSED", applied: "no" });
   await until(() => a.connections + b.connections === 0);

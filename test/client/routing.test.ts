@@ -7,18 +7,18 @@ import {
   rankOwners,
 } from "../../src/client/routing.ts";
 
-function order(more: {
+function order(options: {
   readonly preferred?: number;
   readonly down?: readonly number[];
   readonly costs?: Readonly<Record<number, number>>;
-  readonly far?: readonly number[];
+  readonly remote?: readonly number[];
 }) {
   return rankOwners({
     owners: [3, 1, 2],
-    preferred: more.preferred ?? 0,
-    isDown: (node) => more.down?.includes(node) ?? false,
-    isLocal: (node) => !more.far?.includes(node),
-    costOf: (node) => more.costs?.[node] ?? 1,
+    preferred: options.preferred ?? 0,
+    isDown: (node) => options.down?.includes(node) ?? false,
+    isLocal: (node) => !options.remote?.includes(node),
+    costOf: (node) => options.costs?.[node] ?? 1,
   });
 }
 
@@ -40,9 +40,9 @@ describe("rankOwners", () => {
   });
 
   test("ranks remote owners after local ones regardless of cost", () => {
-    expect(order({ far: [3], costs: { 3: 1, 1: 900, 2: 800 } }).live).toEqual([2, 1, 3]);
-    expect(order({ far: [3, 2], preferred: 2 }).live).toEqual([1, 2, 3]);
-    expect(order({ far: [3, 2], down: [1] })).toEqual({ live: [3, 2], down: [1] });
+    expect(order({ remote: [3], costs: { 3: 1, 1: 900, 2: 800 } }).live).toEqual([2, 1, 3]);
+    expect(order({ remote: [3, 2], preferred: 2 }).live).toEqual([1, 2, 3]);
+    expect(order({ remote: [3, 2], down: [1] })).toEqual({ live: [3, 2], down: [1] });
   });
 
   test("ignores a preferred node that is not an owner", () => {

@@ -22,22 +22,22 @@ const clusterId = "0123456789abcdef0123456789abcdef";
 const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
 
 /** Three fake replicas of one key. A read merges the first r, and a write goes to only one. */
-class Replicas {
-  readonly held = [noVersions, noVersions, noVersions];
+class FakeReplicas {
+  readonly versions = [noVersions, noVersions, noVersions];
   readonly reads: (number | undefined)[] = [];
   readonly timeouts: (number | undefined)[] = [];
-  away = 0;
+  downCount = 0;
   #writes = 0;
 
   get bucket(): Bucket {
-    const refuse = (): never => expect.unreachable("not used by these tests");
+    const unused = (): never => expect.unreachable("not used by these tests");
     return {
       get: async (_key, options) => this.#get(options),
       put: async (_key, object, options) => this.put(2, text(object), options),
       delete: async (_key, options) => this.put(2, undefined, options),
-      update: refuse,
-      getMany: refuse,
-      scan: refuse,
+      update: unused,
+      getMany: unused,
+      scan: unused,
     };
   }
 
@@ -47,22 +47,22 @@ class Replicas {
     const at = this.#writes;
     const seen = decodeUnverifiedContext(context?.bytes ?? new Uint8Array(0));
     const dot = { actor: `000000000000000${replica}`, counter: at };
-    const written = applyWrite(this.held[replica] as Versions, seen, dot, {
+    const written = applyWrite(this.versions[replica] as Versions, seen, dot, {
       operation: { at, nonce: at, retried: false },
       time: at,
       expiresAt: 0,
       value: value === undefined ? undefined : new Uint8Array(Buffer.from(value)),
     });
-    this.held[replica] = written.versions;
-    return { context: sealed(written.context), acks: 1 };
+    this.versions[replica] = written.versions;
+    return { context: signedContext(written.context), acks: 1 };
   }
 
   #get({ r, timeoutMs }: GetOptions = {}): Found {
     this.reads.push(r);
     this.timeouts.push(timeoutMs);
     const need = r ?? 1;
-    if (need > 3 - this.away) throw new ClusterError("QUORUM_UNAVAILABLE", "too few");
-    const versions = this.held.slice(0, need).reduce(merge);
+    if (need > 3 - this.downCount) throw new ClusterError("QUORUM_UNAVAILABLE", "too few");
+    const versions = this.versions.slice(0, need).reduce(merge);
     const values = versions.siblings.map(({ value }) => value);
     const expiries = values.map(() => Infinity);
     return {
@@ -70,98 +70,98 @@ class Replicas {
       value: values[0],
       expiries,
       written: [],
-      context: sealed(contextOf(versions)),
+      context: signedContext(contextOf(versions)),
     };
   }
 }
 
-function sealed(context: Parameters<typeof signContext>[0]["context"]): Context {
+function signedContext(context: Parameters<typeof signContext>[0]["context"]): Context {
   const key = keyOf("", new Uint8Array([1]));
   return new Context(signContext({ context, fastest: 1 }, { clusterId, key }, macKeys));
 }
 
-function session(replicas: Replicas, token?: string): ClusterSession {
-  const parts = { timeoutMs: 5000, ring: () => undefined, updateQueue: new UpdateQueue() };
-  const newUpdate = (own, key, options) =>
-    new Update(parts, own, keyOf("", Buffer.from(key)), options);
-  return new ClusterSession({ ...parts, bucket: replicas.bucket, n: () => 3, newUpdate }, token);
+function openSession(replicas: FakeReplicas, token?: string): ClusterSession {
+  const deps = { timeoutMs: 5000, ring: () => undefined, updateQueue: new UpdateQueue() };
+  const newUpdate = (session, key, options) =>
+    new Update(deps, session, keyOf("", Buffer.from(key)), options);
+  return new ClusterSession({ ...deps, bucket: replicas.bucket, n: () => 3, newUpdate }, token);
 }
 
 describe("a session", () => {
   test("reads its own writes, and raises r only after a stale read", async () => {
-    const replicas = new Replicas();
-    const own = session(replicas);
-    await own.put("key", "mine");
-    expect(text((await own.get("key", { r: 1 })).value)).toBe("mine");
+    const replicas = new FakeReplicas();
+    const session = openSession(replicas);
+    await session.put("key", "mine");
+    expect(text((await session.get("key", { r: 1 })).value)).toBe("mine");
     expect(replicas.reads).toEqual([1, 2, 3]);
-    replicas.held[0] = replicas.held[2] as Versions;
-    await own.get("key", { r: 1 });
+    replicas.versions[0] = replicas.versions[2] as Versions;
+    await session.get("key", { r: 1 });
     expect(replicas.reads).toEqual([1, 2, 3, 1]);
-    expect((await session(replicas).get("other", { r: 1 })).values.length).toBe(1);
+    expect((await openSession(replicas).get("other", { r: 1 })).values.length).toBe(1);
   });
 
   test("succeeds with a replica down if the others have its writes", async () => {
-    const replicas = new Replicas();
-    const own = session(replicas);
-    await own.put("key", "mine");
-    replicas.held[1] = replicas.held[2] as Versions;
-    replicas.away = 1;
-    expect(text((await own.get("key", { r: 1 })).value)).toBe("mine");
+    const replicas = new FakeReplicas();
+    const session = openSession(replicas);
+    await session.put("key", "mine");
+    replicas.versions[1] = replicas.versions[2] as Versions;
+    replicas.downCount = 1;
+    expect(text((await session.get("key", { r: 1 })).value)).toBe("mine");
     expect(replicas.reads).toEqual([1, 2]);
   });
 
   test("fails instead of returning a stale value", async () => {
-    const replicas = new Replicas();
-    const own = session(replicas);
-    await own.put("key", "mine");
-    replicas.away = 1;
-    await expect(own.get("key", { r: 1 })).rejects.toMatchObject({
+    const replicas = new FakeReplicas();
+    const session = openSession(replicas);
+    await session.put("key", "mine");
+    replicas.downCount = 1;
+    await expect(session.get("key", { r: 1 })).rejects.toMatchObject({
       code: "SESSION_NOT_SATISFIED",
       applied: "no",
       cause: { code: "QUORUM_UNAVAILABLE" },
     });
-    replicas.away = 0;
-    replicas.held[2] = noVersions;
-    await expect(own.get("key")).rejects.toMatchObject({ code: "SESSION_NOT_SATISFIED" });
+    replicas.downCount = 0;
+    replicas.versions[2] = noVersions;
+    await expect(session.get("key")).rejects.toMatchObject({ code: "SESSION_NOT_SATISFIED" });
   });
 
   test("never reads a state older than its last read or delete", async () => {
-    const replicas = new Replicas();
-    replicas.held[0] = noVersions;
+    const replicas = new FakeReplicas();
+    replicas.versions[0] = noVersions;
     replicas.put(0, "first");
-    const own = session(replicas);
-    await own.get("key", { r: 1 });
-    const [before] = replicas.held;
-    await own.delete("key");
-    expect((await own.get("key", { r: 1 })).values).toEqual([]);
-    replicas.held[0] = noVersions;
-    replicas.held[2] = before as Versions;
-    await expect(own.get("key", { r: 1 })).rejects.toMatchObject({
+    const session = openSession(replicas);
+    await session.get("key", { r: 1 });
+    const [before] = replicas.versions;
+    await session.delete("key");
+    expect((await session.get("key", { r: 1 })).values).toEqual([]);
+    replicas.versions[0] = noVersions;
+    replicas.versions[2] = before as Versions;
+    await expect(session.get("key", { r: 1 })).rejects.toMatchObject({
       code: "SESSION_NOT_SATISFIED",
     });
   });
 
   test("does not pass stale values to update", async () => {
-    const replicas = new Replicas();
-    const own = session(replicas);
-    await own.put("key", "a");
+    const replicas = new FakeReplicas();
+    const session = openSession(replicas);
+    await session.put("key", "a");
     const merged: string[][] = [];
-    await own.update("key", (values) => {
+    await session.update("key", (values) => {
       merged.push(values.map(text));
       return "b";
     });
     expect(merged).toEqual([["a"]]);
-    expect(text((await own.get("key")).value)).toBe("b");
+    expect(text((await session.get("key")).value)).toBe("b");
   });
 
   test("resumes from its base64url token", async () => {
-    const replicas = new Replicas();
-    const own = session(replicas);
-    await own.put("key", "mine");
-    await own.put(new Uint8Array([0, 255]), "bytes");
-    expect(own.token).toMatch(/^[A-Za-z0-9_-]+$/);
-    const other = session(replicas, own.token);
-    expect(other.token).toBe(own.token);
+    const replicas = new FakeReplicas();
+    const session = openSession(replicas);
+    await session.put("key", "mine");
+    await session.put(new Uint8Array([0, 255]), "bytes");
+    expect(session.token).toMatch(/^[A-Za-z0-9_-]+$/);
+    const other = openSession(replicas, session.token);
+    expect(other.token).toBe(session.token);
     expect(text((await other.get("key", { r: 1 })).values[0])).toBe("mine");
     expect(replicas.reads.length).toBe(3);
   });
@@ -174,17 +174,17 @@ describe("a session", () => {
     "WzFd",
     Buffer.from('[["00",[7]]]').toString("base64url"),
   ])("rejects the malformed token %j", (token) => {
-    expect(() => session(new Replicas(), token)).toThrow(
+    expect(() => openSession(new FakeReplicas(), token)).toThrow(
       expect.objectContaining({ code: "CONTEXT_INVALID" }),
     );
   });
 
   test("applies one deadline to a read and its retries", async () => {
-    const replicas = new Replicas();
-    const own = session(replicas);
-    await own.put("key", "mine");
+    const replicas = new FakeReplicas();
+    const session = openSession(replicas);
+    await session.put("key", "mine");
     replicas.timeouts.length = 0;
-    await own.get("key", { r: 1, timeoutMs: 400 });
+    await session.get("key", { r: 1, timeoutMs: 400 });
     const [, ...repeated] = replicas.timeouts;
     expect(repeated.length).toBe(2);
     for (const timeoutMs of repeated) expect(timeoutMs).toBeLessThan(400);

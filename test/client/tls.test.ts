@@ -29,10 +29,10 @@ async function openNode(): Promise<FakeNode> {
   return node;
 }
 
-async function openDoor(...args: Parameters<typeof openTlsProxy>): Promise<TlsProxy> {
-  const door = await openTlsProxy(...args);
-  closers.push(() => door.close());
-  return door;
+async function openProxy(...args: Parameters<typeof openTlsProxy>): Promise<TlsProxy> {
+  const proxy = await openTlsProxy(...args);
+  closers.push(() => proxy.close());
+  return proxy;
 }
 
 async function open(to: string | readonly string[], options: ConnectOptions): Promise<Client> {
@@ -41,7 +41,7 @@ async function open(to: string | readonly string[], options: ConnectOptions): Pr
   return client;
 }
 
-async function refused(to: string, options: ConnectOptions) {
+async function connectError(to: string, options: ConnectOptions) {
   const error = await connect(to, { timeoutMs: 3000, ...options }).then(
     async (client) => {
       await client.close();
@@ -55,28 +55,28 @@ async function refused(to: string, options: ConnectOptions) {
 describe("over TLS", () => {
   test("the client connects and reconnects to every ring member", async () => {
     const nodes = [await openNode(), await openNode()];
-    const doors = [
-      await openDoor(nodes[0]?.address ?? ""),
-      await openDoor(nodes[1]?.address ?? ""),
+    const proxies = [
+      await openProxy(nodes[0]?.address ?? ""),
+      await openProxy(nodes[1]?.address ?? ""),
     ];
-    const ring = ringOf(doors.map(({ address }) => address));
+    const ring = ringOf(proxies.map(({ address }) => address));
     for (const node of nodes) node.ring = ring;
-    const client = await open(doors[0]?.address ?? "", { tls: { ca } });
+    const client = await open(proxies[0]?.address ?? "", { tls: { ca } });
     await until(() => nodes.every(({ connections }) => connections === 1));
     expect(text((await client.get("key")).value)).toBe("value");
-    for (const door of doors) door.dropConnections();
-    await until(() => doors.every(({ connectionCount }) => connectionCount >= 2));
+    for (const proxy of proxies) proxy.dropConnections();
+    await until(() => proxies.every(({ connectionCount }) => connectionCount >= 2));
     await until(() => nodes.every(({ connections }) => connections === 1));
     expect(text((await client.get("key")).value)).toBe("value");
   });
 
   test("servername overrides the host name that the certificate must match", async () => {
     const node = await openNode();
-    const door = await openDoor(node.address, issueNodeCertificate(["db.example.com"]));
-    node.ring = ringOf([door.address]);
-    const client = await open(door.address, { tls: { ca, servername: "db.example.com" } });
+    const proxy = await openProxy(node.address, issueNodeCertificate(["db.example.com"]));
+    node.ring = ringOf([proxy.address]);
+    const client = await open(proxy.address, { tls: { ca, servername: "db.example.com" } });
     expect(text((await client.get("key")).value)).toBe("value");
-    const { code, message } = await refused(door.address, { tls: { ca } });
+    const { code, message } = await connectError(proxy.address, { tls: { ca } });
     expect([code, message]).toEqual([
       "TLS_FAILED",
       expect.stringMatching(/for other hosts \(.*DNS:db\.example\.com\); use one of them/),
@@ -94,23 +94,27 @@ describe("over TLS", () => {
       [{ validity: expiredValidity }, {}, /server certificate has expired/],
       [{}, { minVersion: "TLSv1.2", maxVersion: "TLSv1.2" }, /does not support TLS 1\.3/],
     ];
-    for (const [more, settings, words] of cases) {
-      const door = await openDoor(node.address, issueNodeCertificate(undefined, more), settings);
-      const error = await refused(door.address, { tls: { ca } });
-      expect([error.code, error.message]).toEqual(["TLS_FAILED", expect.stringMatching(words)]);
-      expect(error.message).toContain(door.address);
+    for (const [certOptions, settings, pattern] of cases) {
+      const proxy = await openProxy(
+        node.address,
+        issueNodeCertificate(undefined, certOptions),
+        settings,
+      );
+      const error = await connectError(proxy.address, { tls: { ca } });
+      expect([error.code, error.message]).toEqual(["TLS_FAILED", expect.stringMatching(pattern)]);
+      expect(error.message).toContain(proxy.address);
     }
-    const door = await openDoor(node.address);
-    expect(await refused(door.address, { tls: true })).toMatchObject({ code: "TLS_FAILED" });
+    const proxy = await openProxy(node.address);
+    expect(await connectError(proxy.address, { tls: true })).toMatchObject({ code: "TLS_FAILED" });
     expect(node.connections).toBe(0);
   });
 
   test("both CAs of a bundle are trusted, which allows CA rotation", async () => {
     const node = await openNode();
     for (const from of [authority, untrustedAuthority]) {
-      const door = await openDoor(node.address, issueNodeCertificate(undefined, { from }));
-      node.ring = ringOf([door.address]);
-      const client = await open(door.address, {
+      const proxy = await openProxy(node.address, issueNodeCertificate(undefined, { from }));
+      node.ring = ringOf([proxy.address]);
+      const client = await open(proxy.address, {
         tls: { ca: `${ca}${untrustedAuthority.certificate}` },
       });
       expect(text((await client.get("key")).value)).toBe("value");
@@ -120,16 +124,16 @@ describe("over TLS", () => {
   test("a missing client certificate fails with TLS_FAILED if the node requires one", async () => {
     const node = await openNode();
     const settings = { requestCert: true, rejectUnauthorized: true, ca };
-    const door = await openDoor(node.address, issueNodeCertificate(), settings);
-    node.ring = ringOf([door.address]);
-    const { code, message } = await refused(door.address, { tls: { ca } });
+    const proxy = await openProxy(node.address, issueNodeCertificate(), settings);
+    node.ring = ringOf([proxy.address]);
+    const { code, message } = await connectError(proxy.address, { tls: { ca } });
     expect([code, message]).toEqual([
       "TLS_FAILED",
       expect.stringMatching(/rejected the client cert/),
     ]);
-    const own = issueNodeCertificate();
-    const client = await open(door.address, {
-      tls: { ca: Buffer.from(ca), cert: own.certificate, key: Buffer.from(own.key) },
+    const clientPair = issueNodeCertificate();
+    const client = await open(proxy.address, {
+      tls: { ca: Buffer.from(ca), cert: clientPair.certificate, key: Buffer.from(clientPair.key) },
     });
     expect(text((await client.get("key")).value)).toBe("value");
   });
@@ -138,13 +142,13 @@ describe("over TLS", () => {
 describe("TLS on only one side", () => {
   test("the error gives the remedy in both directions", async () => {
     const node = await openNode();
-    const door = await openDoor(node.address);
-    const toPlain = await refused(node.address, { tls: { ca } });
+    const proxy = await openProxy(node.address);
+    const toPlain = await connectError(node.address, { tls: { ca } });
     expect([toPlain.code, toPlain.message]).toEqual([
       "TLS_FAILED",
       expect.stringContaining("does not use TLS; connect without"),
     ]);
-    const toTls = await refused(door.address, {});
+    const toTls = await connectError(proxy.address, {});
     expect([toTls.code, toTls.message]).toEqual([
       "NO_ENDPOINT",
       expect.stringContaining("if it requires TLS, connect with tls"),
@@ -156,7 +160,7 @@ describe("TLS on only one side", () => {
     await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
     closers.push(() => silent.close());
     const { port } = silent.address() as AddressInfo;
-    const error = await refused(`127.0.0.1:${port}`, { tls: { ca }, timeoutMs: 200 });
+    const error = await connectError(`127.0.0.1:${port}`, { tls: { ca }, timeoutMs: 200 });
     expect(error).toMatchObject({ code: "NO_ENDPOINT" });
   });
 });
@@ -165,7 +169,9 @@ describe("authentication failure", () => {
   test("connect reports AUTH_FAILED even if another endpoint is unreachable", async () => {
     const node = await openNode();
     node.refusal = { status: 401, code: "AUTH_FAILED", message: "this token is not known" };
-    const { code, message } = await refused(`127.0.0.1:1,${node.address}`, { token: "secret" });
+    const { code, message } = await connectError(`127.0.0.1:1,${node.address}`, {
+      token: "secret",
+    });
     expect([code, message]).toEqual([
       "AUTH_FAILED",
       expect.stringMatching(/^connection rejected: .*127\.0\.0\.1:1, .*this token is not known/),
@@ -179,8 +185,8 @@ describe("authentication failure", () => {
     node.refusal = { status: 401, code: "AUTH_FAILED", message: "revoked" };
     node.answer = () => "silence";
     const waiting = client.put("key", "value", { timeoutMs: 30_000 });
-    await until(() => node.asked.length === 1);
-    node.cut();
+    await until(() => node.requests.length === 1);
+    node.dropConnections();
     const began = performance.now();
     // The write was sent, so it may have been applied. The error still mentions the revocation.
     await expect(waiting).rejects.toMatchObject({
@@ -214,11 +220,11 @@ test("TLS options are validated before connecting", async () => {
     [{ servername: "a b" }, /tls\.servername/],
     [{ rejectUnauthorized: false }, /unknown tls option "rejectUnauthorized"/],
   ];
-  for (const [tls, words] of wrong) {
+  for (const [tls, pattern] of wrong) {
     const attempt = connect("127.0.0.1:1", { tls } as ConnectOptions);
     await expect(attempt).rejects.toMatchObject({
       code: "INVALID_ARGUMENT",
-      message: expect.stringMatching(words),
+      message: expect.stringMatching(pattern),
     });
   }
   for (const tls of [false, null, "yes", { ca: 1 }]) {

@@ -6,8 +6,8 @@ import { type Client, fromSiblings, pnCounter } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { text } from "./fake-node.ts";
 
-const world = new NodeFixture();
-const patient = { timeoutMs: 60_000 };
+const fixture = new NodeFixture();
+const longTimeout = { timeoutMs: 60_000 };
 const clients = [];
 let client: Client;
 
@@ -16,17 +16,17 @@ const addOne = (writer) => (values) =>
   pnCounter.encode(pnCounter.add(fromSiblings(pnCounter, values), { by: 1, writer }));
 
 beforeAll(async () => {
-  const first = await world.start("n1");
-  for (const name of ["n2", "n3"]) await world.start(name, { join: [first.address] });
-  client = await world.connect(first);
+  const first = await fixture.start("n1");
+  for (const name of ["n2", "n3"]) await fixture.start(name, { join: [first.address] });
+  client = await fixture.connect(first);
   await client.createBucket("counters", { resolver: "counter" });
   await client.createBucket("sessions", { resolver: "lww", ttlMs: 3_600_000 });
   const isSettled = async () => (await client.admin("status")).transfers === 0;
   await vi.waitUntil(isSettled, { timeout: 120_000, interval: 50 });
-  while (clients.length < 80) clients.push(await world.connect(first));
+  while (clients.length < 80) clients.push(await fixture.connect(first));
 });
 
-afterAll(() => world.close());
+afterAll(() => fixture.close());
 
 const resolve = (values) => pnCounter.encode(fromSiblings(pnCounter, values));
 
@@ -37,13 +37,13 @@ test.each([
   ["no resolver", "plain", {}, 50],
 ])("concurrent CRDT updates count exactly with %s", async (key, bucket, options, count) => {
   const update = (one, i) =>
-    one.bucket(bucket).update(key, addOne(`${i}`), { ...options, ...patient });
+    one.bucket(bucket).update(key, addOne(`${i}`), { ...options, ...longTimeout });
   await Promise.all(clients.slice(0, count).flatMap((one, i) => [update(one, i), update(one, i)]));
   expect(totalOf((await client.bucket(bucket).get(key)).values)).toBe(2 * count);
 });
 
 test("concurrent updates with a resolve option leave one value for other readers", async () => {
-  const update = (one, i) => one.update("resolved", addOne(`${i}`), { resolve, ...patient });
+  const update = (one, i) => one.update("resolved", addOne(`${i}`), { resolve, ...longTimeout });
   await Promise.all(clients.slice(0, 5).map(update));
   expect(totalOf([(await client.get("resolved")).value])).toBe(5);
 });
@@ -51,12 +51,15 @@ test("concurrent updates with a resolve option leave one value for other readers
 test("a client and its sessions can share a writer name", async () => {
   const bucket = client.bucket("counters");
   const targets = [bucket, bucket.session(), bucket.session()];
-  await Promise.all(targets.map((target) => target.update("shared", addOne("w"), patient)));
+  await Promise.all(targets.map((target) => target.update("shared", addOne("w"), longTimeout)));
   expect(totalOf((await bucket.get("shared")).values)).toBe(3);
 });
 
 test("increment counts exactly and refuses other values", async () => {
-  const add = (one) => [one.increment("hits", 3, patient), one.increment("hits", -1, patient)];
+  const add = (one) => [
+    one.increment("hits", 3, longTimeout),
+    one.increment("hits", -1, longTimeout),
+  ];
   await Promise.all(clients.slice(0, 10).flatMap(add));
   expect(await client.increment("hits")).toBe(21);
   expect((await client.get("hits")).values).toHaveLength(1);
@@ -81,19 +84,19 @@ test("increment loses nothing after a stale read", async () => {
 });
 
 test("an update that stops waiting neither runs nor lets the next one overtake", async () => {
-  const turns = new UpdateQueue();
+  const queue = new UpdateQueue();
   const order = [];
   let finish = () => {};
-  const take = (waitMs, act) => turns.run({ name: "key", waitMs }, act);
-  const first = take(
+  const enqueue = (waitMs, action) => queue.run({ name: "key", waitMs }, action);
+  const first = enqueue(
     1,
     () =>
       new Promise((done) => {
         finish = done;
       }),
   );
-  const second = take(1, async () => order.push("second"));
-  const third = take(60_000, async () => order.push("third"));
+  const second = enqueue(1, async () => order.push("second"));
+  const third = enqueue(60_000, async () => order.push("third"));
   await expect(second).rejects.toMatchObject({ code: "OVERLOADED", applied: "no" });
   await new Promise(setImmediate);
   order.push("first");
@@ -141,9 +144,9 @@ test("update keeps the latest expiry of siblings, or the winner's under lww", as
 
 test("putSiblings stores a set over the limits of put, but cannot add to one", async () => {
   const siblings = Array.from({ length: 70 }, (_, i) => ({ value: Buffer.alloc(80_000, i) }));
-  await client.putSiblings("large", siblings, { ...patient, w: 3 });
-  const { values } = await client.get("large", patient);
+  await client.putSiblings("large", siblings, { ...longTimeout, w: 3 });
+  const { values } = await client.get("large", longTimeout);
   expect(values.map((value) => value[0])).toEqual(siblings.map((_, i) => i));
-  const added = client.putSiblings("large", siblings.slice(0, 2), patient);
+  const added = client.putSiblings("large", siblings.slice(0, 2), longTimeout);
   await expect(added).rejects.toMatchObject({ code: "TOO_MANY_SIBLINGS" });
 });

@@ -4,37 +4,40 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Key } from "../../src/core/base/key.ts";
 import { type Dot, isEqual, type Versions } from "../../src/core/versions/versions.ts";
 
-type Answer = "none" | "done" | "refused";
+type StepStatus = "none" | "done" | "refused";
 
-export interface Step {
+export interface RecordStep {
   readonly apply: (before: Versions) => Versions;
-  answer: Answer;
+  status: StepStatus;
 }
 
-export interface Copy {
+export interface RecordHistory {
   readonly key: Key;
   readonly target: NodeId;
   base: Versions;
-  steps: Step[];
+  steps: RecordStep[];
 }
 
-export function fold(copy: Copy, steps: readonly Step[] = copy.steps): Versions {
-  return steps.reduce((state, step) => step.apply(state), copy.base);
+export function replaySteps(
+  history: RecordHistory,
+  steps: readonly RecordStep[] = history.steps,
+): Versions {
+  return steps.reduce((state, step) => step.apply(state), history.base);
 }
 
 /** Lists every combination of failed steps, since a later write may have stored their effects. */
-export function withAndWithoutRefused(steps: readonly Step[]): (readonly Step[])[] {
-  let choices: (readonly Step[])[] = [[]];
+export function possibleStepSequences(steps: readonly RecordStep[]): (readonly RecordStep[])[] {
+  let choices: (readonly RecordStep[])[] = [[]];
   for (const step of steps) {
     const longer = choices.map((choice) => [...choice, step]);
-    choices = step.answer === "refused" ? [...longer, ...choices] : longer;
+    choices = step.status === "refused" ? [...longer, ...choices] : longer;
     if (choices.length > 4096) throw new Error("too many failed steps: over 4096 combinations");
   }
   return choices;
 }
 
 /** Wraps an engine so that a write fails with DISK_FULL whenever `faults.next()` returns true. */
-export function refusing(engine: Engine, refusals: { next: () => boolean }): Engine {
+export function withDiskFullFaults(engine: Engine, faults: { next: () => boolean }): Engine {
   const full = (): Promise<void> =>
     Promise.reject(new EngineError("DISK_FULL", "injected disk full error"));
   return new Proxy(engine, {
@@ -43,7 +46,7 @@ export function refusing(engine: Engine, refusals: { next: () => boolean }): Eng
       if (typeof method !== "function") return method;
       if (name === "put" || name === "batch" || name === "delete") {
         return (...args: unknown[]) =>
-          refusals.next() ? full() : Reflect.apply(method, target, args);
+          faults.next() ? full() : Reflect.apply(method, target, args);
       }
       return method.bind(target);
     },
@@ -54,17 +57,17 @@ export function isSameRecord(a: Versions, b: Versions): boolean {
   return (
     isEqual(a, b) &&
     a.siblings.every(({ value, time }, i) => {
-      const twin = b.siblings[i];
-      return twin?.time === time && Buffer.compare(value, twin.value) === 0;
+      const other = b.siblings[i];
+      return other?.time === time && Buffer.compare(value, other.value) === 0;
     })
   );
 }
 
-export function copyName(key: Key, target: NodeId): string {
-  return `${shown(key)} for ${target}`;
+export function recordLabel(key: Key, target: NodeId): string {
+  return `${keyLabel(key)} for ${target}`;
 }
 
-export function shown({ bucket, bytes }: Key): string {
+export function keyLabel({ bucket, bytes }: Key): string {
   return `${bucket}/${Buffer.from(bytes).toString()}`;
 }
 

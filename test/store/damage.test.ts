@@ -3,18 +3,18 @@ import { describe, expect, test, vi } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import { Store } from "../../src/store/store.ts";
 import {
-  ask,
   change,
   closeStore,
-  coordinate,
-  foreign,
-  heldOf,
   keyFrom,
   newActor,
   openEngineOn,
   openStore,
   partitions,
+  readVersions,
+  remoteWrite,
+  runWork,
   valuesIn,
+  writeDurably,
 } from "./store-fixture.ts";
 
 const cart = keyFrom("cart");
@@ -23,9 +23,9 @@ const partition = partitionOf(cart, partitions);
 describe("a corrupt record", () => {
   test("fails only its own key with CORRUPTION and disables its partition's Merkle tree", async () => {
     const opened = await openStore();
-    await coordinate(opened.store, cart, change("milk"));
+    await writeDurably(opened.store, cart, change("milk"));
     const other = keyNotIn(partition);
-    await coordinate(opened.store, other, change("bread"));
+    await writeDurably(opened.store, other, change("bread"));
     await opened.store.close();
     const data = opened.engine.scan({ gte: Uint8Array.of(3), lt: Uint8Array.of(4) });
     for (const [key] of await data.nextMany(10)) {
@@ -39,16 +39,18 @@ describe("a corrupt record", () => {
     expect(onDamage).toHaveBeenCalledWith(partition, expect.anything());
     const works = [
       { kind: "read", key: cart, targets: [] },
-      { kind: "merge", entries: [{ key: cart, versions: foreign("x") }], round: 0 },
+      { kind: "merge", entries: [{ key: cart, versions: remoteWrite("x") }], round: 0 },
     ] as const;
     for (const work of works) {
-      expect(await ask(store, work)).toMatchObject({ kind: "failed", code: "CORRUPTION" });
+      expect(await runWork(store, work)).toMatchObject({ kind: "failed", code: "CORRUPTION" });
     }
-    expect(valuesIn(await heldOf(store, other))).toEqual(["bread"]);
+    expect(valuesIn(await readVersions(store, other))).toEqual(["bread"]);
     const root = { kind: "tree", level: "root", parents: [] } as const;
-    expect(await ask(store, { ...root, partition })).toMatchObject({ ready: false });
-    const sound = partitionOf(other, partitions);
-    expect(await ask(store, { ...root, partition: sound })).toMatchObject({ ready: true });
+    expect(await runWork(store, { ...root, partition })).toMatchObject({ ready: false });
+    const intactPartition = partitionOf(other, partitions);
+    expect(await runWork(store, { ...root, partition: intactPartition })).toMatchObject({
+      ready: true,
+    });
     await store.close();
     await engine.close();
   });
@@ -56,10 +58,10 @@ describe("a corrupt record", () => {
 
 test("a descriptor shortage in the startup scan is not reported as damage", async () => {
   const { engine, store: first } = await openStore();
-  await coordinate(first, cart, change("milk"));
+  await writeDurably(first, cart, change("milk"));
   const root = { kind: "tree", level: "root", parents: [], partition } as const;
   await first.ready();
-  const expected = await ask(first, root);
+  const expected = await runWork(first, root);
   await first.close();
   const openScan = engine.scan.bind(engine);
   let failures = 3;
@@ -74,7 +76,7 @@ test("a descriptor shortage in the startup scan is not reported as damage", asyn
   const store = await Store.open({ engine, partitions, newActor, onDamage });
   await store.ready();
   expect(onDamage).not.toHaveBeenCalled();
-  expect(await ask(store, root)).toEqual(expected);
+  expect(await runWork(store, root)).toEqual(expected);
   await store.close();
   await engine.close();
 });
@@ -84,15 +86,15 @@ describe("a fatal engine error", () => {
     const onFatal = vi.fn();
     const opened = await openStore(undefined, { onFatal });
     const { disk, store } = opened;
-    await coordinate(store, cart, change("milk"));
+    await writeDurably(store, cart, change("milk"));
     disk.failAt(disk.operations + 1, "EIO-sticky");
-    const writes = ["a", "b"].map((text) => coordinate(store, cart, change(text)));
+    const writes = ["a", "b"].map((text) => writeDurably(store, cart, change(text)));
     for (const result of await Promise.allSettled(writes)) {
       expect(result.status).toBe("rejected");
     }
-    await expect(coordinate(store, cart, change("c"))).rejects.toThrow(/failed/);
+    await expect(writeDurably(store, cart, change("c"))).rejects.toThrow(/failed/);
     expect(onFatal).toHaveBeenCalledTimes(1);
-    expect(valuesIn(await heldOf(store, cart))).toContain("milk");
+    expect(valuesIn(await readVersions(store, cart))).toContain("milk");
     await store.close();
     await opened.engine.close().catch(() => {});
   });
@@ -101,12 +103,12 @@ describe("a fatal engine error", () => {
 describe("closing", () => {
   test("completes pending writes and rejects new work", async () => {
     const opened = await openStore();
-    const begun = coordinate(opened.store, cart, change("milk"));
+    const pending = writeDurably(opened.store, cart, change("milk"));
     const closing = opened.store.close();
-    const late = await ask(opened.store, { kind: "read", key: cart, targets: [] });
+    const late = await runWork(opened.store, { kind: "read", key: cart, targets: [] });
     expect(late).toMatchObject({ kind: "failed", code: "CLOSED", applied: "no" });
     await closing;
-    expect(valuesIn((await begun).versions)).toEqual(["milk"]);
+    expect(valuesIn((await pending).versions)).toEqual(["milk"]);
     await opened.engine.close();
   });
 });
@@ -119,16 +121,16 @@ describe("opening", () => {
     const opened = await openStore();
     await closeStore(opened);
     const engine = await openEngineOn(opened.disk);
-    const mark = Uint8Array.of(1, ...Buffer.from("store"));
-    await engine.put(mark, `everwrite-store ${version}`);
+    const formatKey = Uint8Array.of(1, ...Buffer.from("store"));
+    await engine.put(formatKey, `everwrite-store ${version}`);
     await expect(Store.open({ engine, partitions, newActor })).rejects.toMatchObject({ code });
     await engine.close();
   });
 });
 
-function keyNotIn(taken: number) {
+function keyNotIn(excluded: number) {
   for (let i = 0; ; i++) {
     const key = keyFrom(`other ${i}`);
-    if (partitionOf(key, partitions) !== taken) return key;
+    if (partitionOf(key, partitions) !== excluded) return key;
   }
 }

@@ -2,31 +2,34 @@
 import { expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { Store } from "../../src/store/store.ts";
-import { ask, foreign, keyFrom, newActor, openStore, partitions } from "./store-fixture.ts";
+import { keyFrom, newActor, openStore, partitions, remoteWrite, runWork } from "./store-fixture.ts";
 
 test("a duplicate merge is not acknowledged before the first merge is durable", async () => {
   const { engine, store: idle } = await openStore();
   await idle.close();
   const gate = { open: (): void => {}, isShut: true };
-  const store = await Store.open({ engine: slow(engine, gate), partitions, newActor });
-  const entries = [{ key: keyFrom("cart"), versions: foreign("theirs") }];
-  const answered: string[] = [];
+  const store = await Store.open({ engine: withBlockedWrites(engine, gate), partitions, newActor });
+  const entries = [{ key: keyFrom("cart"), versions: remoteWrite("theirs") }];
+  const acknowledged: string[] = [];
   const merges = ["first", "again"].map(async (name) => {
-    await ask(store, { kind: "merge", entries, round: 0 });
-    answered.push(name);
+    await runWork(store, { kind: "merge", entries, round: 0 });
+    acknowledged.push(name);
   });
   await new Promise((resolve) => setTimeout(resolve, 20));
-  expect(answered).toEqual([]);
+  expect(acknowledged).toEqual([]);
   gate.isShut = false;
   gate.open();
   await Promise.all(merges);
-  expect([...answered].sort()).toEqual(["again", "first"]);
+  expect([...acknowledged].sort()).toEqual(["again", "first"]);
   await store.close();
   await engine.close();
 });
 
 /** Wraps an engine so that writes wait for `gate.open()`. */
-function slow(engine: Engine, gate: { open: () => void; readonly isShut: boolean }): Engine {
+function withBlockedWrites(
+  engine: Engine,
+  gate: { open: () => void; readonly isShut: boolean },
+): Engine {
   const opened = new Promise<void>((resolve) => {
     gate.open = resolve;
   });
@@ -36,7 +39,7 @@ function slow(engine: Engine, gate: { open: () => void; readonly isShut: boolean
       if (typeof value !== "function") return value;
       const isWrite = gate.isShut && (name === "put" || name === "batch");
       if (!isWrite) return value.bind(target);
-      return (...given: unknown[]) => opened.then(() => value.apply(target, given));
+      return (...args: unknown[]) => opened.then(() => value.apply(target, args));
     },
   });
 }

@@ -4,15 +4,15 @@ import { digestOf } from "../../src/core/versions/digest.ts";
 import { type Entry, merge } from "../../src/core/versions/versions.ts";
 import type { Store } from "../../src/store/store.ts";
 import {
-  ask,
   change,
   closeStore,
-  coordinate,
-  foreign,
-  heldOf,
   keyFrom,
   openStore,
+  readVersions,
+  remoteWrite,
+  runWork,
   valuesIn,
+  writeDurably,
 } from "./store-fixture.ts";
 
 const cart = keyFrom("cart");
@@ -21,9 +21,9 @@ const target = 7;
 test("a fallback node stores a write as a hint, not as its own data", async () => {
   const opened = await openStore();
   const { store } = opened;
-  await coordinate(store, cart, change("milk"), { targets: [target] });
-  expect(valuesIn(await heldOf(store, cart, [target]))).toEqual(["milk"]);
-  expect(valuesIn(await heldOf(store, cart))).toEqual([]);
+  await writeDurably(store, cart, change("milk"), { targets: [target] });
+  expect(valuesIn(await readVersions(store, cart, [target]))).toEqual(["milk"]);
+  expect(valuesIn(await readVersions(store, cart))).toEqual([]);
   expect(await countsOf(store)).toEqual([{ target, keys: 1 }]);
   await closeStore(opened);
 });
@@ -33,7 +33,7 @@ test("hints for the same key are merged, and paging returns each key once", asyn
   const { store } = opened;
   for (let i = 0; i < 50; i++) {
     const key = keyFrom(`key ${i % 25}`);
-    await ask(store, keep({ key, versions: foreign(`value ${i}`) }));
+    await runWork(store, keepHintWork({ key, versions: remoteWrite(`value ${i}`) }));
   }
   expect(await countsOf(store)).toEqual([{ target, keys: 25 }]);
   const seen: string[] = [];
@@ -43,7 +43,7 @@ test("hints for the same key are merged, and paging returns each key once", asyn
       expect(versions.siblings).toHaveLength(2);
       seen.push(Buffer.from(key.bytes).toString());
     }
-    await ask(store, drop(entries));
+    await runWork(store, dropHintsWork(entries));
     if (isLast) break;
   }
   expect(new Set(seen).size).toBe(25);
@@ -58,11 +58,11 @@ test("the next page includes a new hint that sorts before the delivered ones", a
   const keys = Array.from({ length: 20 }, (_, i) => keyFrom(`key ${i}`));
   const sorted = [...keys].sort((a, b) => a.high - b.high);
   const [lowest, ...others] = sorted;
-  for (const key of others) await ask(store, keep({ key, versions: foreign("x") }));
+  for (const key of others) await runWork(store, keepHintWork({ key, versions: remoteWrite("x") }));
   const first = await nextHints(store, 300);
-  await ask(store, drop(first.entries));
+  await runWork(store, dropHintsWork(first.entries));
   await nextHints(store, 300);
-  await ask(store, keep({ key: lowest!, versions: foreign("y") }));
+  await runWork(store, keepHintWork({ key: lowest!, versions: remoteWrite("y") }));
   const { entries } = await nextHints(store, 1 << 20);
   expect(entries).toHaveLength(others.length - first.entries.length + 1);
   await closeStore(opened);
@@ -71,21 +71,21 @@ test("the next page includes a new hint that sorts before the delivered ones", a
 test("a hint that changed after it was read is not deleted", async () => {
   const opened = await openStore();
   const { store } = opened;
-  await ask(store, keep({ key: cart, versions: foreign("old") }));
+  await runWork(store, keepHintWork({ key: cart, versions: remoteWrite("old") }));
   const { entries } = await nextHints(store, 1000);
-  await ask(store, keep({ key: cart, versions: foreign("new") }));
-  await ask(store, drop(entries));
-  expect(valuesIn(await heldOf(store, cart, [target]))).toEqual(["old", "new"]);
+  await runWork(store, keepHintWork({ key: cart, versions: remoteWrite("new") }));
+  await runWork(store, dropHintsWork(entries));
+  expect(valuesIn(await readVersions(store, cart, [target]))).toEqual(["old", "new"]);
   await closeStore(opened);
 });
 
 test("a fallback node's write does not supersede hints that it already handed off", async () => {
   const opened = await openStore();
   const { store } = opened;
-  const first = await coordinate(store, cart, change("first"), { targets: [target] });
+  const first = await writeDurably(store, cart, change("first"), { targets: [target] });
   const { entries } = await nextHints(store, 1000);
-  await ask(store, drop(entries));
-  const second = await coordinate(store, cart, change("second"), { targets: [target] });
+  await runWork(store, dropHintsWork(entries));
+  const second = await writeDurably(store, cart, change("second"), { targets: [target] });
   expect(valuesIn(merge(first.versions, second.versions))).toEqual(["first", "second"]);
   await closeStore(opened);
 });
@@ -93,38 +93,44 @@ test("a fallback node's write does not supersede hints that it already handed of
 test("hints are recounted after reopening and limited in bytes per target", async () => {
   const first = await openStore();
   for (let i = 0; i < 10; i++) {
-    await ask(first.store, keep({ key: keyFrom(`key ${i}`), versions: foreign("x") }));
+    await runWork(
+      first.store,
+      keepHintWork({ key: keyFrom(`key ${i}`), versions: remoteWrite("x") }),
+    );
   }
   await closeStore(first);
   const second = await openStore(first.disk, { hintBytesMax: 100 });
   expect(await countsOf(second.store)).toEqual([{ target, keys: 10 }]);
-  const refused = await ask(second.store, keep({ key: cart, versions: foreign("x") }));
-  expect(refused).toMatchObject({ kind: "failed", code: "HINTS_FULL", applied: "no" });
-  await expect(coordinate(second.store, cart, change("x"), { targets: [target] })).rejects.toThrow(
-    "HINTS_FULL",
+  const refused = await runWork(
+    second.store,
+    keepHintWork({ key: cart, versions: remoteWrite("x") }),
   );
-  const elsewhere = { ...keep({ key: cart, versions: foreign("x") }), targets: [8] };
-  expect(await ask(second.store, elsewhere)).toEqual({ kind: "durable" });
+  expect(refused).toMatchObject({ kind: "failed", code: "HINTS_FULL", applied: "no" });
+  await expect(
+    writeDurably(second.store, cart, change("x"), { targets: [target] }),
+  ).rejects.toThrow("HINTS_FULL");
+  const otherTarget = { ...keepHintWork({ key: cart, versions: remoteWrite("x") }), targets: [8] };
+  expect(await runWork(second.store, otherTarget)).toEqual({ kind: "durable" });
   await closeStore(second);
 });
 
-function keep(entry: Entry) {
+function keepHintWork(entry: Entry) {
   return { kind: "keep-hints", targets: [target], entry } as const;
 }
 
-function drop(entries: readonly Entry[]) {
+function dropHintsWork(entries: readonly Entry[]) {
   const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
   return { kind: "drop-hints", target, entries: dropped } as const;
 }
 
 async function nextHints(store: Store, bytes: number) {
-  const outcome = await ask(store, { kind: "read-hints", target, bytes });
+  const outcome = await runWork(store, { kind: "read-hints", target, bytes });
   if (outcome.kind !== "hints") throw new Error(JSON.stringify(outcome));
   return outcome;
 }
 
 async function countsOf(store: Store) {
-  const outcome = await ask(store, { kind: "count-hints" });
+  const outcome = await runWork(store, { kind: "count-hints" });
   if (outcome.kind !== "counts") throw new Error(JSON.stringify(outcome));
   return outcome.hints;
 }

@@ -8,21 +8,21 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import { partitionOf } from "../../src/core/base/key.ts";
 import { Store } from "../../src/store/store.ts";
 import {
-  ask,
   change,
   closeStore,
-  coordinate,
   keyFrom,
   newActor,
   openStore,
   partitions,
+  runWork,
+  writeDurably,
 } from "./store-fixture.ts";
 
 const cart = keyFrom("cart");
 const partition = partitionOf(cart, partitions);
 
-async function actorOfNext(store: Store): Promise<string | undefined> {
-  const { versions } = await coordinate(store, cart, change("milk"));
+async function writeAndGetActor(store: Store): Promise<string | undefined> {
+  const { versions } = await writeDurably(store, cart, change("milk"));
   return versions.siblings.at(-1)?.dot.actor;
 }
 
@@ -31,7 +31,7 @@ test("writes to one partition get distinct dots", async () => {
   const keys = Array.from({ length: 200 }, (_, i) => keyFrom(`key ${i}`));
   const dots: string[] = [];
   for (const key of keys.filter((each) => partitionOf(each, partitions) === partition)) {
-    const { versions } = await coordinate(opened.store, key, change("x"));
+    const { versions } = await writeDurably(opened.store, key, change("x"));
     dots.push(...versions.siblings.map(({ dot }) => `${dot.actor} ${dot.counter}`));
   }
   expect(dots.length).toBeGreaterThan(3);
@@ -42,23 +42,23 @@ test("writes to one partition get distinct dots", async () => {
 test("a regained partition gets a new actor", async () => {
   const opened = await openStore();
   const { store } = opened;
-  const before = await actorOfNext(store);
-  expect(await actorOfNext(store)).toBe(before);
-  await ask(store, { kind: "renew-actor", partition });
-  expect(await actorOfNext(store)).not.toBe(before);
+  const before = await writeAndGetActor(store);
+  expect(await writeAndGetActor(store)).toBe(before);
+  await runWork(store, { kind: "renew-actor", partition });
+  expect(await writeAndGetActor(store)).not.toBe(before);
   await closeStore(opened);
 });
 
 test("a failed write renews the actor, because peers may have its dot", async () => {
   const { engine, store: idle } = await openStore();
   await idle.close();
-  const broken = { isFull: false };
-  const store = await Store.open({ engine: refusing(engine, broken), partitions, newActor });
-  const before = await actorOfNext(store);
-  broken.isFull = true;
-  await expect(coordinate(store, cart, change("lost"))).rejects.toThrow(/DISK_FULL/);
-  broken.isFull = false;
-  expect(await actorOfNext(store)).not.toBe(before);
+  const diskState = { isFull: false };
+  const store = await Store.open({ engine: withFullDisk(engine, diskState), partitions, newActor });
+  const before = await writeAndGetActor(store);
+  diskState.isFull = true;
+  await expect(writeDurably(store, cart, change("lost"))).rejects.toThrow(/DISK_FULL/);
+  diskState.isFull = false;
+  expect(await writeAndGetActor(store)).not.toBe(before);
   await store.close();
   await engine.close();
 });
@@ -67,19 +67,19 @@ test("a GC watermark renews the actor only if its round was not promised", async
   const opened = await openStore();
   const { store } = opened;
   await store.ready();
-  const before = await actorOfNext(store);
+  const before = await writeAndGetActor(store);
   const floor = { round: 3, events: [], expiredBefore: 0 };
-  await ask(store, { kind: "raise-floor", partition, floor });
-  expect(await actorOfNext(store)).not.toBe(before);
-  const actor = await actorOfNext(store);
-  await ask(store, { kind: "promise", partition, round: 4 });
-  await ask(store, { kind: "raise-floor", partition, floor: { ...floor, round: 4 } });
-  expect(await actorOfNext(store)).toBe(actor);
+  await runWork(store, { kind: "raise-floor", partition, floor });
+  expect(await writeAndGetActor(store)).not.toBe(before);
+  const actor = await writeAndGetActor(store);
+  await runWork(store, { kind: "promise", partition, round: 4 });
+  await runWork(store, { kind: "raise-floor", partition, floor: { ...floor, round: 4 } });
+  expect(await writeAndGetActor(store)).toBe(actor);
   await closeStore(opened);
 });
 
 /** Wraps an engine so that writes fail with DISK_FULL while `disk.isFull` is set. */
-function refusing(engine: Engine, disk: { readonly isFull: boolean }): Engine {
+function withFullDisk(engine: Engine, disk: { readonly isFull: boolean }): Engine {
   const full = (): Promise<never> => Promise.reject(new EngineError("DISK_FULL", "no space"));
   return new Proxy(engine, {
     get: (target, name) => {

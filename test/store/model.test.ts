@@ -17,7 +17,7 @@ describe(`the store matches its model, from seed ${seed}`, () => {
   test(
     "with crashes and restarts",
     async () => {
-      for (let i = 0; i < seeds; i++) await play(seed + i, { refusals: 0 });
+      for (let i = 0; i < seeds; i++) await runSeed(seed + i, { faultRate: 0 });
     },
     timeoutMs,
   );
@@ -25,73 +25,74 @@ describe(`the store matches its model, from seed ${seed}`, () => {
   test(
     "with DISK_FULL errors as well",
     async () => {
-      for (let i = 0; i < seeds; i++) await play(seed + 1000 + i, { refusals: 0.1 });
+      for (let i = 0; i < seeds; i++) await runSeed(seed + 1000 + i, { faultRate: 0.1 });
     },
     timeoutMs,
   );
 });
 
-async function play(start: number, { refusals }: { refusals: number }): Promise<void> {
-  const random = randomFrom(start);
-  let mayRefuse = false;
+async function runSeed(runSeedValue: number, { faultRate }: { faultRate: number }): Promise<void> {
+  const random = randomFrom(runSeedValue);
+  let faultsEnabled = false;
   const model = new StoreModel(
     new MemoryDisk(),
-    refusals === 0 ? undefined : () => mayRefuse && random() < refusals,
+    faultRate === 0 ? undefined : () => faultsEnabled && random() < faultRate,
   );
   await model.open();
-  mayRefuse = true;
+  faultsEnabled = true;
   try {
     for (let step = 0; step < steps; step++) {
-      mayRefuse = false;
-      const isLong = await act(model, step, random, () => {
-        mayRefuse = true;
+      faultsEnabled = false;
+      const needsVerify = await runRandomAction(model, step, random, () => {
+        faultsEnabled = true;
       });
-      if (isLong || random() < 0.15) await model.settle();
+      if (needsVerify || random() < 0.15) await model.verify();
       else if (random() < 0.5) await Promise.resolve();
     }
-    mayRefuse = false;
-    await model.checkSums();
+    faultsEnabled = false;
+    await model.checkDerivedState();
     await model.store.close();
     await model.engine.close();
   } catch (error) {
-    throw new Error(`seed ${start}: ${error instanceof Error ? error.message : error}`, {
+    throw new Error(`seed ${runSeedValue}: ${error instanceof Error ? error.message : error}`, {
       cause: error,
     });
   }
 }
 
 /** Runs one random action. Returns true after a full check, a restart or a crash. */
-async function act(
+async function runRandomAction(
   model: StoreModel,
   step: number,
   random: () => number,
-  allowRefusals: () => void,
+  enableFaults: () => void,
 ): Promise<boolean> {
   const key = model.keys[pick(random, model.keys.length)]!;
   const other = model.keys[pick(random, model.keys.length)]!;
   // The model cannot track a partly failed write to two targets, so fault runs use only one.
-  const pairs = model.refuses ? 0 : 1;
+  const pairs = model.injectsFaults ? 0 : 1;
   const targets = [modelTargets.slice(0, 1), modelTargets.slice(1), modelTargets][
     pick(random, 2 + pairs)
   ]!;
   const text = `${step}`;
   const seen = random() < 0.6 ? model.contextOf(key) : { vector: [], dots: [], operations: [] };
-  const chance = random() * 100;
-  if (chance < 94) allowRefusals();
-  if (chance < 35) model.write(key, seen, random() < 0.15 ? undefined : text, []);
-  else if (chance < 50) model.write(key, seen, random() < 0.15 ? undefined : text, targets);
-  else if (chance < 65) {
+  const roll = random() * 100;
+  if (roll < 94) enableFaults();
+  if (roll < 35) model.write(key, seen, random() < 0.15 ? undefined : text, []);
+  else if (roll < 50) model.write(key, seen, random() < 0.15 ? undefined : text, targets);
+  else if (roll < 65) {
     const entries = key === other ? [key] : [key, other];
     model.merge(
       entries,
-      entries.map((one) => model.foreign(one, `${text} from elsewhere`)),
+      entries.map((one) => model.writeAtPeer(one, `${text} from elsewhere`)),
     );
-  } else if (chance < 75) model.keepHints(key, targets, model.foreign(key, `${text} for another`));
-  else if (chance < 85) await model.deliver(targets[0]!, pick(random, 600) + 1);
-  else if (chance < 88) await model.dropPartition(pick(random, modelPartitions));
-  else if (chance < 94) return false;
-  else if (chance < 96) await model.checkSums();
-  else if (chance < 98) await model.reopen();
+  } else if (roll < 75)
+    model.keepHints(key, targets, model.writeAtPeer(key, `${text} for another`));
+  else if (roll < 85) await model.deliver(targets[0]!, pick(random, 600) + 1);
+  else if (roll < 88) await model.dropPartition(pick(random, modelPartitions));
+  else if (roll < 94) return false;
+  else if (roll < 96) await model.checkDerivedState();
+  else if (roll < 98) await model.reopen();
   else await model.crash([0, 0.5, 1][pick(random, 3)]!, random);
-  return chance >= 94;
+  return roll >= 94;
 }

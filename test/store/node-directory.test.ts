@@ -5,19 +5,19 @@ import { openEngine } from "../../native-free-engine/index.ts";
 import { merge, noVersions } from "../../src/core/versions/versions.ts";
 import { Store } from "../../src/store/store.ts";
 import { kvctl, kvctlInProcess, scratch } from "../cli/run-kvctl.ts";
-import { ask, change, foreign, keyFrom, newActor, partitions } from "./store-fixture.ts";
+import { change, keyFrom, newActor, partitions, remoteWrite, runWork } from "./store-fixture.ts";
 
 const entries = [
-  { key: keyFrom("apple"), versions: foreign("red") },
-  { key: keyFrom("pear"), versions: merge(foreign("green"), foreign("yellow")) },
-  { key: keyFrom("plum", "fruit"), versions: foreign("blue") },
-  { key: keyFrom("gone"), versions: foreign(undefined) },
+  { key: keyFrom("apple"), versions: remoteWrite("red") },
+  { key: keyFrom("pear"), versions: merge(remoteWrite("green"), remoteWrite("yellow")) },
+  { key: keyFrom("plum", "fruit"), versions: remoteWrite("blue") },
+  { key: keyFrom("gone"), versions: remoteWrite(undefined) },
 ];
 
 describe("a node's directory", () => {
   test("exports identical bytes for replicas in sync, regardless of local state", async () => {
-    const ours = await directoryOf(entries);
-    const theirs = await directoryOf([...entries].reverse(), { hints: true });
+    const ours = await createNodeDirectory(entries);
+    const theirs = await createNodeDirectory([...entries].reverse(), { hints: true });
     const [first, second] = [await run(ours, "export"), await run(theirs, "export")];
     expect(first.stderr).toBe("");
     expect(first.code).toBe(0);
@@ -36,7 +36,7 @@ describe("a node's directory", () => {
   });
 
   test("can be read with get and scan", async () => {
-    const path = await directoryOf(entries);
+    const path = await createNodeDirectory(entries);
     expect(await run(path, "get", "apple")).toMatchObject({ code: 0, stdout: "red" });
     expect(await run(path, "get", "pear")).toMatchObject({ code: 4, stdout: "" });
     expect(await run(path, "get", "gone")).toMatchObject({ code: 3, stdout: "" });
@@ -47,7 +47,7 @@ describe("a node's directory", () => {
   });
 
   test("rejects every write and stays unchanged", async () => {
-    const path = await directoryOf(entries);
+    const path = await createNodeDirectory(entries);
     const before = await run(path, "export");
     for (const args of [
       ["put", "a", "b"],
@@ -63,7 +63,9 @@ describe("a node's directory", () => {
   });
 
   test("can be exported and imported into an embedded database", async () => {
-    const path = await directoryOf(entries.filter(({ key }) => key.bucket === "").slice(0, 1));
+    const path = await createNodeDirectory(
+      entries.filter(({ key }) => key.bucket === "").slice(0, 1),
+    );
     const { stdout } = await run(path, "export");
     const copy = join(scratch(), "copy");
     const imported = await kvctl(["--db", copy, "import", "-"], { input: stdout });
@@ -76,7 +78,7 @@ function run(path: string, ...args: string[]) {
   return kvctlInProcess(["--db", path, ...args]);
 }
 
-async function directoryOf(
+async function createNodeDirectory(
   merged: typeof entries,
   { hints = false }: { readonly hints?: boolean } = {},
 ): Promise<string> {
@@ -84,10 +86,10 @@ async function directoryOf(
   const engine = await openEngine(path, { workers: false });
   const store = await Store.open({ engine, partitions, newActor });
   if (hints) {
-    const entry = { key: keyFrom("absent"), versions: foreign("hint", noVersions) };
-    await ask(store, { kind: "keep-hints", targets: [9], entry });
-    await ask(store, { kind: "save-meta", name: "vote", bytes: Uint8Array.of(1) });
-    await ask(store, {
+    const entry = { key: keyFrom("absent"), versions: remoteWrite("hint", noVersions) };
+    await runWork(store, { kind: "keep-hints", targets: [9], entry });
+    await runWork(store, { kind: "save-meta", name: "vote", bytes: Uint8Array.of(1) });
+    await runWork(store, {
       kind: "write",
       key: keyFrom("short-lived"),
       context: noVersions,
@@ -97,7 +99,7 @@ async function directoryOf(
       siblingBytesMax: 1 << 22,
     });
   }
-  for (const entry of merged) await ask(store, { kind: "merge", entries: [entry], round: 0 });
+  for (const entry of merged) await runWork(store, { kind: "merge", entries: [entry], round: 0 });
   await store.close();
   await engine.close();
   return path;

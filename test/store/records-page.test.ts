@@ -6,11 +6,11 @@ import { encodeRecordKey, metaKey, selfTarget } from "../../src/store/keyspace.t
 import { decodeRecord, encodeRecord } from "../../src/store/record.ts";
 import { bytesInPage, hex, textOfPage } from "../support/format-page.ts";
 import { readSources } from "../support/sources.ts";
-import { ask, closeStore, openStore } from "./store-fixture.ts";
+import { closeStore, openStore, runWork } from "./store-fixture.ts";
 
 const path = "docs/formats/node.md";
-const then = 1_700_000_000_000;
-const [one, two] = ["0000000000000001", "0000000000000002"];
+const timestamp = 1_700_000_000_000;
+const [actor1, actor2] = ["0000000000000001", "0000000000000002"];
 const actors = {
   indexOf: (actor: string) => Number.parseInt(actor, 16),
   actorAt: (index: number) => index.toString(16).padStart(16, "0"),
@@ -21,28 +21,28 @@ function bytes(text: string): Uint8Array {
 }
 
 const milk = {
-  dot: { actor: two, counter: 300 },
-  operation: { at: then, nonce: 5, retried: false },
-  time: then,
+  dot: { actor: actor2, counter: 300 },
+  operation: { at: timestamp, nonce: 5, retried: false },
+  time: timestamp,
   expiresAt: 0,
   value: bytes("milk"),
 };
 const whole: Versions = {
   vector: [
-    { actor: one, counter: 3, time: 0 },
-    { actor: two, counter: 300, time: 0 },
+    { actor: actor1, counter: 3, time: 0 },
+    { actor: actor2, counter: 300, time: 0 },
   ],
   dots: [],
   operations: [],
   siblings: [milk],
 };
-const remembering: Versions = {
+const tombstone: Versions = {
   ...whole,
   siblings: [],
   operations: [
-    { at: then, nonce: 5, retried: false },
-    { at: then - 250, nonce: 6, retried: true },
-    { at: then - 250, nonce: 4, retried: false },
+    { at: timestamp, nonce: 5, retried: false },
+    { at: timestamp - 250, nonce: 6, retried: true },
+    { at: timestamp - 250, nonce: 4, retried: false },
   ],
 };
 const stripped: Versions = {
@@ -61,13 +61,13 @@ test("key encoding matches the documented examples", () => {
 
 for (const [name, versions] of [
   ["whole-record", whole],
-  ["remembering-record", remembering],
+  ["remembering-record", tombstone],
   ["stripped-record", stripped],
 ] as const) {
   test(`encoding and decoding match the documented ${name} example`, () => {
-    const shown = bytesInPage(name, path);
-    expect(hex(encodeRecord(versions, actors, { keepTimes: false }))).toBe(hex(shown));
-    expect(decodeRecord(shown, actors)).toEqual({ kind: "versions", versions });
+    const documented = bytesInPage(name, path);
+    expect(hex(encodeRecord(versions, actors, { keepTimes: false }))).toBe(hex(documented));
+    expect(decodeRecord(documented, actors)).toEqual({ kind: "versions", versions });
   });
 }
 
@@ -76,17 +76,17 @@ test("a GC watermark is saved as documented and survives reopening", async () =>
   const { store, engine } = opened;
   await store.ready();
   const events = [
-    { actor: one, counter: 3 },
-    { actor: two, counter: 300 },
+    { actor: actor1, counter: 3 },
+    { actor: actor2, counter: 300 },
   ];
-  const floor = { round: 65_537, events, expiredBefore: then };
-  await ask(store, { kind: "promise", partition: 2, round: 65_538 });
-  await ask(store, { kind: "raise-floor", partition: 2, floor });
+  const floor = { round: 65_537, events, expiredBefore: timestamp };
+  await runWork(store, { kind: "promise", partition: 2, round: 65_538 });
+  await runWork(store, { kind: "raise-floor", partition: 2, floor });
   const saved = (await engine.get(metaKey("floor.2"))) ?? new Uint8Array(0);
   expect(hex(saved)).toBe(hex(bytesInPage("floor", path)));
   await closeStore(opened);
   const again = await openStore(opened.disk);
-  const read = await ask(again.store, { kind: "read-floor", partition: 2 });
+  const read = await runWork(again.store, { kind: "read-floor", partition: 2 });
   expect(read).toEqual({ kind: "floor", floor, promised: 65_538 });
   await closeStore(again);
 });
@@ -102,11 +102,11 @@ test("every metadata record is documented", () => {
 });
 
 test("a record with unsorted operations is invalid", () => {
-  const shown = bytesInPage("remembering-record", path).slice();
+  const documented = bytesInPage("remembering-record", path).slice();
   // This time delta puts the second operation before 1970.
-  const early = [...shown.subarray(0, 0x12), 0x81, 0xa0, 0xab, 0xfe, 0xf9, 0x7f];
-  const bytesOf = Uint8Array.from([...early, ...shown.subarray(0x14)]);
-  expect(decodeRecord(bytesOf, actors)).toMatchObject({
+  const early = [...documented.subarray(0, 0x12), 0x81, 0xa0, 0xab, 0xfe, 0xf9, 0x7f];
+  const corrupt = Uint8Array.from([...early, ...documented.subarray(0x14)]);
+  expect(decodeRecord(corrupt, actors)).toMatchObject({
     kind: "invalid",
     why: expect.stringContaining("unsorted operations"),
   });

@@ -19,12 +19,12 @@ import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
 export const partitions = 16;
-let drawn = 0;
+let actorCount = 0;
 
 /** Returns unique actor IDs in ascending order. */
 export function newActor(): string {
-  drawn += 1;
-  return drawn.toString(16).padStart(16, "0");
+  actorCount += 1;
+  return actorCount.toString(16).padStart(16, "0");
 }
 
 export interface OpenStore {
@@ -44,9 +44,9 @@ export async function openStore(
 
 export function openEngineOn(disk: MemoryDisk, durability: Durability = "sync"): Promise<Engine> {
   const clock = new ModelClock();
-  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
   return openWithEnv(
-    world,
+    env,
     "/db",
     { durability, memtableBytes: 256 << 10, cacheBytes: 1 << 20 },
     { memoryBytes: 1 << 26, newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }) },
@@ -59,7 +59,7 @@ export async function closeStore({ store, engine }: OpenStore): Promise<void> {
 }
 
 /** Resolves with the final outcome, skipping a write's intermediate `written`. */
-export function ask(store: Store, work: StoreWork): Promise<StoreOutcome> {
+export function runWork(store: Store, work: StoreWork): Promise<StoreOutcome> {
   return new Promise((resolve) => {
     store.run(work, (outcome) => {
       if (outcome.kind !== "written") resolve(outcome);
@@ -67,21 +67,21 @@ export function ask(store: Store, work: StoreWork): Promise<StoreOutcome> {
   });
 }
 
-export const room = { siblingsMax: 64, siblingBytesMax: 1 << 22 };
+export const siblingLimits = { siblingsMax: 64, siblingBytesMax: 1 << 22 };
 
 export type Written = Extract<StoreOutcome, { kind: "written" }>;
 
 /** Resolves with the `written` outcome once the write is durable. Rejects on any other outcome. */
-export function coordinate(
+export function writeDurably(
   store: Store,
   key: Key,
   change: Change,
-  more: { readonly context?: CausalContext; readonly targets?: readonly NodeId[] } = {},
+  overrides: { readonly context?: CausalContext; readonly targets?: readonly NodeId[] } = {},
 ): Promise<Written> {
-  const { context = emptyContext, targets = [] } = more;
+  const { context = emptyContext, targets = [] } = overrides;
   return new Promise((resolve, reject) => {
     let written: Written | undefined;
-    store.run({ kind: "write", key, context, change, targets, ...room }, (outcome) => {
+    store.run({ kind: "write", key, context, change, targets, ...siblingLimits }, (outcome) => {
       if (outcome.kind === "written") written = outcome;
       else if (outcome.kind === "durable" && written !== undefined) resolve(written);
       else reject(new Error(JSON.stringify(outcome)));
@@ -89,12 +89,12 @@ export function coordinate(
   });
 }
 
-export async function heldOf(
+export async function readVersions(
   store: Store,
   key: Key,
   targets: readonly NodeId[] = [],
 ): Promise<Versions> {
-  const outcome = await ask(store, { kind: "read", key, targets });
+  const outcome = await runWork(store, { kind: "read", key, targets });
   if (outcome.kind !== "versions") throw new Error(JSON.stringify(outcome));
   return outcome.versions;
 }
@@ -110,14 +110,14 @@ export function valuesIn(versions: Versions): string[] {
 let operations = 0;
 
 /** Creates a change with a new operation ID. An undefined `text` makes it a delete. */
-export function change(text: string | undefined, more: Partial<Change> = {}): Change {
+export function change(text: string | undefined, overrides: Partial<Change> = {}): Change {
   operations += 1;
   const value = text === undefined ? undefined : new TextEncoder().encode(text);
   const operation = { at: 1_700_000_000_000, nonce: operations, retried: false };
-  return { operation, time: 1_700_000_000_123, expiresAt: 0, value, ...more };
+  return { operation, time: 1_700_000_000_123, expiresAt: 0, value, ...overrides };
 }
 
 /** Returns the versions of a write that another node coordinated. */
-export function foreign(text: string | undefined, seen: Versions = noVersions): Versions {
+export function remoteWrite(text: string | undefined, seen: Versions = noVersions): Versions {
   return applyWrite(seen, seen, { actor: newActor(), counter: 1 }, change(text)).versions;
 }

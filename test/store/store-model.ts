@@ -28,21 +28,21 @@ import {
 import { Store } from "../../src/store/store.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import {
-  type Copy,
-  copyName,
   dotName,
-  fold,
   isSameRecord,
-  refusing,
-  type Step,
-  shown,
-  withAndWithoutRefused,
+  keyLabel,
+  possibleStepSequences,
+  type RecordHistory,
+  type RecordStep,
+  recordLabel,
+  replaySteps,
+  withDiskFullFaults,
 } from "./copy-steps.ts";
-import { change, foreign, keyFrom, newActor, openEngineOn } from "./store-fixture.ts";
+import { change, keyFrom, newActor, openEngineOn, remoteWrite } from "./store-fixture.ts";
 
 export const modelPartitions = 4;
 export const modelTargets: readonly NodeId[] = [7, 300];
-const own = 0;
+const selfTarget = 0;
 
 interface Peer {
   versions: Versions;
@@ -52,9 +52,9 @@ interface Peer {
 
 export class StoreModel {
   readonly keys: readonly Key[];
-  readonly refuses: boolean;
-  readonly #refusals: { next: () => boolean };
-  readonly #copies = new Map<string, Copy>();
+  readonly injectsFaults: boolean;
+  readonly #faults: { next: () => boolean };
+  readonly #histories = new Map<string, RecordHistory>();
   readonly #peers = new Map<string, Peer>();
   readonly #dots = new Set<string>();
   readonly #pending = new Set<Promise<void>>();
@@ -63,10 +63,10 @@ export class StoreModel {
   engine!: Engine;
   store!: Store;
 
-  constructor(disk: MemoryDisk, refuses: (() => boolean) | undefined) {
+  constructor(disk: MemoryDisk, injectsFaults: (() => boolean) | undefined) {
     this.disk = disk;
-    this.refuses = refuses !== undefined;
-    this.#refusals = { next: refuses ?? (() => false) };
+    this.injectsFaults = injectsFaults !== undefined;
+    this.#faults = { next: injectsFaults ?? (() => false) };
     this.keys = Array.from({ length: 10 }, (_, i) =>
       keyFrom(`key ${i}`, i % 3 === 0 ? "bucket" : ""),
     );
@@ -75,7 +75,7 @@ export class StoreModel {
   async open(): Promise<void> {
     this.engine = await openEngineOn(this.disk);
     this.store = await Store.open({
-      engine: refusing(this.engine, this.#refusals),
+      engine: withDiskFullFaults(this.engine, this.#faults),
       partitions: modelPartitions,
       newActor,
     });
@@ -83,28 +83,28 @@ export class StoreModel {
 
   write(key: Key, seen: CausalContext, text: string | undefined, targets: readonly NodeId[]): void {
     const made = change(text);
-    const copies = targets.length === 0 ? [own] : targets;
-    const steps: Step[] = [];
+    const copies = targets.length === 0 ? [selfTarget] : targets;
+    const steps: RecordStep[] = [];
     let resolve = (): void => {};
-    this.#wait(new Promise<void>((settle) => (resolve = settle)));
+    this.#trackPending(new Promise<void>((verify) => (resolve = verify)));
     let dot: Dot | undefined;
     // Like the store, each step applies the write to the merged records of all targets.
-    const group = copies.map((target) => this.#copy(key, target));
-    for (const copy of group) {
+    const group = copies.map((target) => this.#historyOf(key, target));
+    for (const history of group) {
       const before = group.map((one) => ({ one, at: one.steps.length }));
-      const step: Step = {
-        apply: (held) => {
+      const step: RecordStep = {
+        apply: (stored) => {
           if (dot === undefined) throw new Error("a write produced no outcome");
           const others = before
-            .filter(({ one }) => one !== copy)
-            .map(({ one, at }) => fold(one, one.steps.slice(0, at)));
-          return applyWrite([held, ...others].reduce(merge), seen, dot, made).versions;
+            .filter(({ one }) => one !== history)
+            .map(({ one, at }) => replaySteps(one, one.steps.slice(0, at)));
+          return applyWrite([stored, ...others].reduce(merge), seen, dot, made).versions;
         },
-        answer: "none",
+        status: "none",
       };
       steps.push(step);
     }
-    for (const [i, copy] of group.entries()) copy.steps.push(steps[i]!);
+    for (const [i, history] of group.entries()) history.steps.push(steps[i]!);
     const work: StoreWork = {
       kind: "write",
       key,
@@ -117,30 +117,32 @@ export class StoreModel {
     this.store.run(work, (outcome) => {
       if (outcome.kind === "written") {
         dot = newDot(outcome.context, seen);
-        this.#guard(() => this.#handedOut(key, outcome.versions, dot!, seen, text !== undefined));
+        this.#captureError(() =>
+          this.#recordEmitted(key, outcome.versions, dot!, seen, text !== undefined),
+        );
         return;
       }
-      this.#guard(() => expectKind(outcome, "durable"));
+      this.#captureError(() => expectKind(outcome, "durable"));
       dot ??= { actor: newActor(), counter: 1 };
-      for (const step of steps) step.answer = outcome.kind === "durable" ? "done" : "refused";
+      for (const step of steps) step.status = outcome.kind === "durable" ? "done" : "refused";
       resolve();
     });
   }
 
   merge(keys: readonly Key[], versions: readonly Versions[]): void {
     const entries = keys.map((key, i) => ({ key, versions: versions[i] ?? noVersions }));
-    const steps = entries.map((entry) => this.#joinStep(entry.key, own, entry.versions));
+    const steps = entries.map((entry) => this.#addMergeStep(entry.key, selfTarget, entry.versions));
     this.#run({ kind: "merge", entries, round: 0 }, "merged", steps);
   }
 
   keepHints(key: Key, targets: readonly NodeId[], versions: Versions): void {
-    const steps = targets.map((target) => this.#joinStep(key, target, versions));
+    const steps = targets.map((target) => this.#addMergeStep(key, target, versions));
     this.#run({ kind: "keep-hints", targets, entry: { key, versions } }, "durable", steps);
   }
 
   /** Simulates hinted handoff: the peer merges one page of hints, and the store deletes them. */
   async deliver(target: NodeId, bytes: number): Promise<void> {
-    const outcome = await this.ask({ kind: "read-hints", target, bytes });
+    const outcome = await this.execute({ kind: "read-hints", target, bytes });
     if (outcome.kind !== "hints") throw new Error(JSON.stringify(outcome));
     for (const { key, versions } of outcome.entries) {
       const peer = this.#peer(key);
@@ -151,82 +153,82 @@ export class StoreModel {
       digest: digestOf(versions),
     }));
     const steps = outcome.entries.map(({ key, versions }) =>
-      this.#step(key, target, (held) => (isEqual(held, versions) ? noVersions : held)),
+      this.#addStep(key, target, (stored) => (isEqual(stored, versions) ? noVersions : stored)),
     );
     this.#run({ kind: "drop-hints", target, entries: dropped }, "durable", steps);
   }
 
   async dropPartition(partition: number): Promise<void> {
-    await this.settle();
-    const steps: Step[] = [];
+    await this.verify();
+    const steps: RecordStep[] = [];
     for (const key of this.keys) {
       if (partitionOf(key, modelPartitions) !== partition) continue;
       const peer = this.#peer(key);
-      peer.versions = merge(peer.versions, fold(this.#copy(key, own)));
-      steps.push(this.#step(key, own, () => noVersions));
+      peer.versions = merge(peer.versions, replaySteps(this.#historyOf(key, selfTarget)));
+      steps.push(this.#addStep(key, selfTarget, () => noVersions));
     }
     this.#run({ kind: "drop-partition", partition }, "durable", steps);
-    await this.settle();
+    await this.verify();
   }
 
-  ask(work: StoreWork): Promise<StoreOutcome> {
+  execute(work: StoreWork): Promise<StoreOutcome> {
     return new Promise((resolve) => this.store.run(work, resolve));
   }
 
-  async held(key: Key, target: NodeId): Promise<Versions> {
-    const targets = target === own ? [] : [target];
-    const outcome = await this.ask({ kind: "read", key, targets });
+  async stored(key: Key, target: NodeId): Promise<Versions> {
+    const targets = target === selfTarget ? [] : [target];
+    const outcome = await this.execute({ kind: "read", key, targets });
     if (outcome.kind !== "versions") throw new Error(JSON.stringify(outcome));
     return outcome.versions;
   }
 
   /** Waits for all outcomes, checks the store against the model, and starts new histories. */
-  async settle(): Promise<void> {
-    await this.#allAnswered();
-    const all = [...this.#copies.values()];
-    await this.#adoptAll(
-      all.map((copy) => ({ copy, least: copy.steps.length })),
+  async verify(): Promise<void> {
+    await this.#waitForOutcomes();
+    const all = [...this.#histories.values()];
+    await this.#verifyAndReset(
+      all.map((history) => ({ copy: history, least: history.steps.length })),
       "after all outcomes",
     );
   }
 
   /** Simulates a power cut without waiting for pending writes. */
   async crash(survival: number, random: () => number): Promise<void> {
-    const left = this.disk.crash({ survival, random });
-    const answered = [...this.#copies.values()].map((copy) => ({
-      copy,
-      least: copy.steps.findLastIndex(({ answer }) => answer === "done") + 1,
+    const crashImage = this.disk.crash({ survival, random });
+    const answered = [...this.#histories.values()].map((history) => ({
+      copy: history,
+      least: history.steps.findLastIndex(({ status }) => status === "done") + 1,
     }));
     // Let the old store finish on the discarded disk, so that the model learns each write's dot.
-    await this.#allAnswered();
+    await this.#waitForOutcomes();
     await this.store.close();
     await this.engine.close();
-    this.disk = left;
+    this.disk = crashImage;
     await this.open();
-    await this.#adoptAll(answered, "after a crash");
+    await this.#verifyAndReset(answered, "after a crash");
   }
 
   async reopen(): Promise<void> {
-    await this.settle();
+    await this.verify();
     await this.store.close();
     await this.engine.close();
     await this.open();
-    await this.settle();
+    await this.verify();
   }
 
   /** Checks Merkle trees, listings and hint counts against the records. */
-  async checkSums(): Promise<void> {
-    await this.settle();
+  async checkDerivedState(): Promise<void> {
+    await this.verify();
     await this.store.ready();
     for (let partition = 0; partition < modelPartitions; partition++) {
       await this.#checkPartition(partition);
     }
     const counts = modelTargets.map((target) => {
-      const hints = [...this.#copies.values()].filter((copy) => copy.target === target);
+      const hints = [...this.#histories.values()].filter((history) => history.target === target);
       return { target, keys: hints.filter(({ base }) => !isEmpty(base)).length };
     });
     expectSame(
-      await this.ask({ kind: "count-hints" }),
+      await this.execute({ kind: "count-hints" }),
       { kind: "counts", hints: counts.filter(({ keys }) => keys > 0) },
       "hint counts",
     );
@@ -234,33 +236,33 @@ export class StoreModel {
   }
 
   contextOf(key: Key): CausalContext {
-    const copy = this.#copies.get(copyName(key, own));
-    return copy === undefined ? emptyContext : contextOf(copy.base);
+    const history = this.#histories.get(recordLabel(key, selfTarget));
+    return history === undefined ? emptyContext : contextOf(history.base);
   }
 
-  foreign(key: Key, text: string): Versions {
+  writeAtPeer(key: Key, text: string): Versions {
     const peer = this.#peer(key);
     const seen = peer.versions;
-    const versions = foreign(text, seen);
+    const versions = remoteWrite(text, seen);
     const sibling = versions.siblings.at(-1);
     const made = versions.siblings.find(({ value }) => Buffer.from(value).toString() === text);
     if (sibling === undefined || made === undefined)
       throw new Error("the remote write produced no sibling");
-    this.#handedOut(key, versions, made.dot, contextOf(seen), true);
+    this.#recordEmitted(key, versions, made.dot, contextOf(seen), true);
     return versions;
   }
 
   async #checkPartition(partition: number): Promise<void> {
     const tree = new MerkleTree({ partition, partitions: modelPartitions });
-    const copies = [...this.#copies.values()].filter(
+    const copies = [...this.#histories.values()].filter(
       ({ key, target, base }) =>
-        target === own && !isEmpty(base) && partitionOf(key, modelPartitions) === partition,
+        target === selfTarget && !isEmpty(base) && partitionOf(key, modelPartitions) === partition,
     );
     for (const { key, base } of copies) tree.replace(key, undefined, digestOf(base));
-    const root = await this.ask({ kind: "tree", partition, level: "root", parents: [] });
+    const root = await this.execute({ kind: "tree", partition, level: "root", parents: [] });
     const expected = { kind: "tree", ready: true, round: 0, hashes: [tree.root()] };
     expectSame(root, expected, `root of ${partition}`);
-    const page = await this.ask({
+    const page = await this.execute({
       kind: "list",
       partition,
       after: undefined,
@@ -268,10 +270,10 @@ export class StoreModel {
       bytes: 1 << 20,
     });
     const listed =
-      page.kind === "entries" ? page.entries.map(({ key }) => shown(key)).sort() : page;
-    expectSame(listed, copies.map(({ key }) => shown(key)).sort(), `list of ${partition}`);
+      page.kind === "entries" ? page.entries.map(({ key }) => keyLabel(key)).sort() : page;
+    expectSame(listed, copies.map(({ key }) => keyLabel(key)).sort(), `list of ${partition}`);
     const leaves = [...new Set(copies.map(({ key }) => tree.leafOf(key)))];
-    const leaf = await this.ask({ kind: "leaf", partition, leaves });
+    const leaf = await this.execute({ kind: "leaf", partition, leaves });
     const digests =
       leaf.kind === "leaf" ? leaf.digests.map((one) => JSON.stringify(one)).sort() : [];
     const wanted = copies.map(({ key: { high, low }, base }) =>
@@ -281,9 +283,9 @@ export class StoreModel {
   }
 
   #checkPeers(): void {
-    for (const copy of this.#copies.values()) {
-      const peer = this.#peer(copy.key);
-      peer.versions = merge(peer.versions, copy.base);
+    for (const history of this.#histories.values()) {
+      const peer = this.#peer(history.key);
+      peer.versions = merge(peer.versions, history.base);
     }
     for (const [name, { versions, alive }] of this.#peers) {
       const found = versions.siblings.map(({ dot }) => dotName(dot)).sort();
@@ -291,28 +293,34 @@ export class StoreModel {
     }
   }
 
-  #handedOut(key: Key, versions: Versions, dot: Dot, seen: CausalContext, hasValue: boolean): void {
+  #recordEmitted(
+    key: Key,
+    versions: Versions,
+    dot: Dot,
+    seen: CausalContext,
+    hasValue: boolean,
+  ): void {
     const name = dotName(dot);
-    const place = `${name} in ${partitionOf(key, modelPartitions)}`;
-    if (this.#dots.has(place)) throw new Error(`dot ${place} was issued twice`);
-    this.#dots.add(place);
+    const dotLabel = `${name} in ${partitionOf(key, modelPartitions)}`;
+    if (this.#dots.has(dotLabel)) throw new Error(`dot ${dotLabel} was issued twice`);
+    this.#dots.add(dotLabel);
     const peer = this.#peer(key);
     peer.versions = merge(peer.versions, versions);
     for (const [other, one] of peer.alive) if (coversDot(seen, one)) peer.alive.delete(other);
     if (hasValue) peer.alive.set(name, dot);
   }
 
-  #run(work: StoreWork, kind: StoreOutcome["kind"], steps: readonly Step[]): void {
-    this.#wait(
-      this.ask(work).then((outcome) => {
+  #run(work: StoreWork, kind: StoreOutcome["kind"], steps: readonly RecordStep[]): void {
+    this.#trackPending(
+      this.execute(work).then((outcome) => {
         expectKind(outcome, kind);
-        for (const step of steps) step.answer = outcome.kind === "failed" ? "refused" : "done";
+        for (const step of steps) step.status = outcome.kind === "failed" ? "refused" : "done";
       }),
     );
   }
 
   /** Saves an error thrown in a store callback, for `#waitForOutcomes` to rethrow. */
-  #guard(check: () => void): void {
+  #captureError(check: () => void): void {
     try {
       check();
     } catch (error) {
@@ -320,62 +328,63 @@ export class StoreModel {
     }
   }
 
-  async #allAnswered(): Promise<void> {
+  async #waitForOutcomes(): Promise<void> {
     while (this.#pending.size > 0) await Promise.all(this.#pending);
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  #wait(promise: Promise<void>): void {
+  #trackPending(promise: Promise<void>): void {
     const waiting = promise.finally(() => this.#pending.delete(waiting));
     this.#pending.add(waiting);
   }
 
-  #joinStep(key: Key, target: NodeId, versions: Versions): Step {
-    return this.#step(key, target, (held) => merge(held, versions));
+  #addMergeStep(key: Key, target: NodeId, versions: Versions): RecordStep {
+    return this.#addStep(key, target, (stored) => merge(stored, versions));
   }
 
-  #step(key: Key, target: NodeId, apply: Step["apply"]): Step {
-    const step: Step = { apply, answer: "none" };
-    this.#copy(key, target).steps.push(step);
+  #addStep(key: Key, target: NodeId, apply: RecordStep["apply"]): RecordStep {
+    const step: RecordStep = { apply, status: "none" };
+    this.#historyOf(key, target).steps.push(step);
     return step;
   }
 
-  async #adopt(copy: Copy, least: number, when: string): Promise<Versions> {
-    const found = await this.held(copy.key, copy.target);
-    for (let length = copy.steps.length; length >= least; length--) {
-      for (const steps of withAndWithoutRefused(copy.steps.slice(0, length))) {
-        if (!isSameRecord(fold(copy, steps), found)) continue;
+  async #verifyRecord(history: RecordHistory, stepsMin: number, when: string): Promise<Versions> {
+    const found = await this.stored(history.key, history.target);
+    for (let length = history.steps.length; length >= stepsMin; length--) {
+      for (const steps of possibleStepSequences(history.steps.slice(0, length))) {
+        if (!isSameRecord(replaySteps(history, steps), found)) continue;
         return found;
       }
     }
-    const full = JSON.stringify(fold(copy));
-    const what = `${when}, record ${copyName(copy.key, copy.target)}`;
-    throw new Error(`${what}: found ${JSON.stringify(found)}, all steps give ${full}`);
+    const full = JSON.stringify(replaySteps(history));
+    const label = `${when}, record ${recordLabel(history.key, history.target)}`;
+    throw new Error(`${label}: found ${JSON.stringify(found)}, all steps give ${full}`);
   }
 
   /** Steps read other records' histories, so verify all records before resetting any. */
-  async #adoptAll(
-    copies: readonly { readonly copy: Copy; readonly least: number }[],
+  async #verifyAndReset(
+    copies: readonly { readonly history: RecordHistory; readonly stepsMin: number }[],
     when: string,
   ): Promise<void> {
     const found: Versions[] = [];
-    for (const { copy, least } of copies) found.push(await this.#adopt(copy, least, when));
-    for (const [i, { copy }] of copies.entries()) {
-      copy.base = found[i]!;
-      copy.steps = [];
+    for (const { history, stepsMin } of copies)
+      found.push(await this.#verifyRecord(history, stepsMin, when));
+    for (const [i, { history }] of copies.entries()) {
+      history.base = found[i]!;
+      history.steps = [];
     }
   }
 
-  #copy(key: Key, target: NodeId): Copy {
-    const name = copyName(key, target);
-    const copy = this.#copies.get(name) ?? { key, target, base: noVersions, steps: [] };
-    this.#copies.set(name, copy);
-    return copy;
+  #historyOf(key: Key, target: NodeId): RecordHistory {
+    const name = recordLabel(key, target);
+    const history = this.#histories.get(name) ?? { key, target, base: noVersions, steps: [] };
+    this.#histories.set(name, history);
+    return history;
   }
 
   #peer(key: Key): Peer {
-    const peer = this.#peers.get(shown(key)) ?? { versions: noVersions, alive: new Map() };
-    this.#peers.set(shown(key), peer);
+    const peer = this.#peers.get(keyLabel(key)) ?? { versions: noVersions, alive: new Map() };
+    this.#peers.set(keyLabel(key), peer);
     return peer;
   }
 }
@@ -392,7 +401,7 @@ function expectKind(outcome: StoreOutcome, kind: StoreOutcome["kind"]): void {
   throw new Error(`wanted ${kind}, got ${JSON.stringify(outcome)}`);
 }
 
-function expectSame(found: unknown, wanted: unknown, what: string): void {
+function expectSame(found: unknown, wanted: unknown, label: string): void {
   const [a, b] = [JSON.stringify(found), JSON.stringify(wanted)];
-  if (a !== b) throw new Error(`${what}: found ${a}, want ${b}`);
+  if (a !== b) throw new Error(`${label}: found ${a}, want ${b}`);
 }
