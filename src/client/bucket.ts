@@ -20,7 +20,7 @@ import type {
   Stored,
 } from "./api.ts";
 import type { CallRequest } from "./call.ts";
-import type { CallDispatcher } from "./calls.ts";
+import type { CallDispatcher } from "./call-dispatcher.ts";
 import { mapConcurrently } from "./concurrency.ts";
 import type { NodeReply } from "./connection.ts";
 import type { Incrementer } from "./increment.ts";

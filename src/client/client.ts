@@ -18,7 +18,7 @@ import type {
   ScanOptions,
 } from "./api.ts";
 import { ClusterBucket, type ClusterBucketDeps } from "./bucket.ts";
-import { CallDispatcher } from "./calls.ts";
+import { CallDispatcher } from "./call-dispatcher.ts";
 import { parseEndpoints } from "./endpoints.ts";
 import { Incrementer } from "./increment.ts";
 import {

@@ -9,7 +9,7 @@ import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Entry } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { ExportedEntry, ExportOptions, Found, ScanOptions } from "./api.ts";
-import type { CallDispatcher } from "./calls.ts";
+import type { CallDispatcher } from "./call-dispatcher.ts";
 import {
   checkBucket,
   checkedLimit,

@@ -1,6 +1,6 @@
 /** Timeouts, retries and cancellation of calls, with fake connections and fake timers. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { CallDispatcher } from "../../src/client/calls.ts";
+import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import {
   advanceTime,
   createDispatcher,
@@ -10,7 +10,7 @@ import {
   putCommand,
   requestFor,
   trackOutcome,
-} from "./fake-lines.ts";
+} from "./fake-connections.ts";
 import { found, refusal, stored } from "./fake-node.ts";
 
 beforeEach(() => {

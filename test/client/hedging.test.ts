@@ -10,7 +10,7 @@ import {
   requestFor,
   scanCommand,
   trackOutcome,
-} from "./fake-lines.ts";
+} from "./fake-connections.ts";
 import { found, stored } from "./fake-node.ts";
 
 beforeEach(() => {

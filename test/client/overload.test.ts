@@ -1,9 +1,9 @@
 /** The client's request window under overload, and recovery after the load drops. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { CallDispatcher } from "../../src/client/calls.ts";
+import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import { inFlightMax, RequestWindow } from "../../src/client/request-window.ts";
 import { pickCandidate } from "../../src/client/routing.ts";
-import { advanceTime, FakeConnection, putCommand, requestFor } from "./fake-lines.ts";
+import { advanceTime, FakeConnection, putCommand, requestFor } from "./fake-connections.ts";
 import { stored } from "./fake-node.ts";
 
 describe("RequestWindow", () => {

@@ -37,7 +37,7 @@ import {
   recordLabel,
   replaySteps,
   withDiskFullFaults,
-} from "./copy-steps.ts";
+} from "./record-history.ts";
 import { change, keyFrom, newActor, openEngineOn, remoteWrite } from "./store-fixture.ts";
 
 export const modelPartitions = 4;

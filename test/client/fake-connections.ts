@@ -1,7 +1,7 @@
 /** Fake connections, sample commands and timer helpers for tests of `CallDispatcher`. */
 import { vi } from "vitest";
 import type { CallRequest, NodeConnection } from "../../src/client/call.ts";
-import { CallDispatcher } from "../../src/client/calls.ts";
+import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import type { NodeReply, ReplyListener } from "../../src/client/connection.ts";
 import { pickCandidate } from "../../src/client/routing.ts";
 import { keyOf } from "../../src/core/base/key.ts";
