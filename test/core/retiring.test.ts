@@ -1,4 +1,4 @@
-/** A node that is leaving and holds nothing any more keeps nothing for others either. */
+/** A leaving node stops accepting hints once it has no replicas. */
 
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
@@ -10,7 +10,7 @@ import { noVersions } from "../../src/core/versions/versions.ts";
 import { stubContext } from "../support/node-context.ts";
 import { memberOf } from "../support/replica-cluster.ts";
 
-/** What node 3 answers to a copy that it is to keep for node 2. */
+/** Returns node 3's replies to a hinted write for node 2. */
 function answerOf(state: Member["state"], moves: readonly Move[]): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(
@@ -54,12 +54,12 @@ function answerOf(state: Member["state"], moves: readonly Move[]): readonly Mess
   return sent;
 }
 
-test("a hint is refused by a node that leaves with nothing, and by one that has left", () => {
+test("a hint is refused by a node that left or is leaving with no replicas", () => {
   expect(answerOf("leaving", [])).toMatchObject([{ outcome: "not-owner" }]);
   expect(answerOf("left", [])).toMatchObject([{ outcome: "not-owner" }]);
 });
 
-test("a hint is kept by a node that stays, and by one that still holds something", () => {
+test("a hint is stored by a member, and by a leaving node that still has replicas", () => {
   expect(answerOf("member", [])).toMatchObject([{ outcome: "stored" }]);
   expect(answerOf("leaving", [{ partition: 0, to: [1, 3] }])).toMatchObject([
     { outcome: "stored" },

@@ -1,7 +1,4 @@
-/**
- * The worked examples of the system's source documents, on vectors with counters as they print
- * them: D1 to D5 at the servers Sx, Sy and Sz, ancestors, and conflicts.
- */
+/** Textbook version vector examples, including versions D1 to D5 from the Dynamo paper. */
 import { describe, expect, test } from "vitest";
 import type { Operation } from "../../src/core/versions/operations.ts";
 import { compareVectors, truncate, type Vector } from "../../src/core/versions/vector.ts";
@@ -17,7 +14,7 @@ import {
 
 let writes = 0;
 
-/** A write at a server, whose counter the document gives. */
+/** Applies a write with the example's server name and counter. */
 function put(
   held: Versions,
   context: CausalContext,
@@ -46,13 +43,13 @@ function vectorOf(counters: Readonly<Record<string, number>>): Vector {
 describe("D1 to D5", () => {
   const d1 = put(noVersions, emptyContext, ["Sx", 1], "D1");
   const d2 = put(d1, contextOf(d1), ["Sx", 2], "D2");
-  // Sy and Sz hold D2, and each takes an update of it, unaware of the other.
+  // Sy and Sz update D2 concurrently.
   const d3 = put(d2, contextOf(d2), ["Sy", 1], "D3");
   const d4 = put(d2, contextOf(d2), ["Sz", 1], "D4");
   const both = merge(d3, d4);
   const d5 = put(both, contextOf(both), ["Sx", 3], "D5");
 
-  test("have the vectors that the documents print", () => {
+  test("have the vectors shown in the Dynamo paper", () => {
     expect([d1, d2, d3, d4, d5].map(printed)).toEqual([
       "[Sx, 1]",
       "[Sx, 2]",
@@ -62,7 +59,7 @@ describe("D1 to D5", () => {
     ]);
   });
 
-  test("D2 descends from D1 and takes its place", () => {
+  test("D2 descends from D1 and supersedes it", () => {
     expect(compareVectors(d1.vector, d2.vector)).toBe("before");
     expect(textsIn(merge(d1, d2))).toEqual(["D2"]);
   });
@@ -72,14 +69,14 @@ describe("D1 to D5", () => {
     expect(textsIn(both)).toEqual(["D3", "D4"]);
   });
 
-  test("D5, written by who has read both, descends from all others", () => {
+  test("D5, written after reading D3 and D4, descends from all other versions", () => {
     for (const earlier of [d1, d2, d3, d4]) {
       expect(compareVectors(earlier.vector, d5.vector)).toBe("before");
       expect(textsIn(merge(earlier, d5))).toEqual(["D5"]);
     }
   });
 
-  test("whatever order they arrive in", () => {
+  test("merge to the same result in any order", () => {
     const orders = [
       [d5, d3, d1, d4, d2],
       [d4, d5, d2, d3, d1],
@@ -116,7 +113,7 @@ describe("ancestors and siblings", () => {
   });
 });
 
-test("a vector beyond its threshold loses the oldest pair, and with it perhaps an ancestor", () => {
+test("truncation drops the oldest entry and can make an ancestor appear concurrent", () => {
   const long = [
     { actor: "Sx", counter: 2, time: 1 },
     { actor: "Sy", counter: 1, time: 2 },

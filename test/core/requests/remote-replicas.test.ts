@@ -1,7 +1,4 @@
-/**
- * What brings the copies of two data centres together when nobody writes: hints for a whole data
- * centre, the slow comparison across, and what a node must have met before it is believed.
- */
+/** Hinted handoff, anti-entropy and rebuilds across data centres. */
 import { describe, expect, test } from "vitest";
 import { ExchangeSchedule } from "../../../src/core/anti-entropy/schedule.ts";
 import {
@@ -38,7 +35,7 @@ function stateOf(owners: readonly (readonly number[])[], count = 6): RingState {
   };
 }
 
-/** All six own everything; the east may have a node more, which owns nothing. */
+/** Nodes 1 to 6 own every partition. Further nodes are in the east and own nothing. */
 function townOf(nodes = 6): ReplicaCluster {
   const town = new ReplicaCluster({ seed, nodes, n: 3, partitions });
   town.change(() => {
@@ -52,7 +49,6 @@ function isFar(from: number, to: number): boolean {
   return from <= 3 !== to <= 3;
 }
 
-/** Entries that crossed between the data centres. */
 function crossed(town: ReplicaCluster): number {
   return town.sent
     .filter(({ from, to }) => isFar(from, to))
@@ -77,7 +73,7 @@ function settle(town: ReplicaCluster, node: number): void {
   expect(areCurrent(town, node), `seed ${seed}`).toBe(true);
 }
 
-/** What node 1 wrote while the east was away: its hints are kept under the name of node 4. */
+/** Writes keys in the west only, and stores hints for eastern node 4 on node 1. */
 function keepHints(town: ReplicaCluster, count: number): readonly Entry[] {
   return Array.from({ length: count }, (_, i) => {
     const entry = town.put(1, numberedKey(i), "kept", [1, 2, 3]);
@@ -88,9 +84,9 @@ function keepHints(town: ReplicaCluster, count: number): readonly Entry[] {
 
 describe("a hint for another data centre", () => {
   for (const [title, dead] of [
-    ["reaches all owners there, and crosses once", []],
-    ["goes to another owner there while the one that it names is dead", [4]],
-    ["reaches those who live there at once, and the dead when they are back", [4, 6]],
+    ["is sent across once and reaches all remote owners", []],
+    ["goes to another remote owner while its target is down", [4]],
+    ["reaches live owners immediately and the others when they return", [4, 6]],
   ] as const) {
     test(title, () => {
       const town = townOf();
@@ -113,7 +109,7 @@ describe("a hint for another data centre", () => {
     });
   }
 
-  test("does not wait behind those whose owners there are all dead", () => {
+  test("is not blocked by hints for partitions with no live remote owner", () => {
     const town = townOf(9);
     const other = [1, 2, 3, 4, 8, 9];
     town.change(() => ({ owners: [row, other, row, other] }));
@@ -136,7 +132,7 @@ describe("a hint for another data centre", () => {
     expect(town.store(1).hints.get(4)?.size ?? 0).toBe(0);
   });
 
-  test("stays until somebody there has made it durable, and kept it for the others", () => {
+  test("is kept until a remote owner has stored the write and hints for its peers", () => {
     const town = townOf();
     town.start();
     for (const id of row) settle(town, id);
@@ -150,34 +146,34 @@ describe("a hint for another data centre", () => {
   });
 });
 
-describe("the addressees of a hint", () => {
+describe("hint recipients", () => {
   const [key] = keysIn(0, partitions, 1) as [ReturnType<typeof numberedKey>];
   const owners = [row, row, row, row];
   const at = (self: number, more: Partial<RingState> = {}): Ring =>
     new Ring({ ...stateOf(owners, 7), ...more }, self);
 
-  test("near by are the node itself or nobody", () => {
+  test("a local hint goes only to its target, and only if the target is an owner", () => {
     expect(hintRecipientsOf(at(1), 2, key)).toEqual([2]);
     expect(hintRecipientsOf(at(4), 7, key)).toEqual([]);
   });
 
-  test("far away are all owners of that data centre, the node itself first", () => {
+  test("a remote hint can go to any owner in that data centre, the target first", () => {
     expect(hintRecipientsOf(at(1), 5, key)).toEqual([5, 4, 6]);
     expect(hintRecipientsOf(at(1), 7, key)).toEqual([4, 5, 6]);
   });
 
-  test("who takes it in passes it on to the others beside it", () => {
+  test("the receiver relays a hint to the other owners in its data centre", () => {
     expect(localPeerReplicasOf(at(5), key)).toEqual([4, 6]);
     expect(localPeerReplicasOf(at(2), key)).toEqual([1, 3]);
   });
 
-  test("are replaced by those who hold the key now, one for another data centre", () => {
+  test("after a move, a hint goes to all local owners or to one remote owner", () => {
     const moved = { owners: [[1, 2, 3, 5, 6, 7], row, row, row] };
     expect(newOwnersOf(at(5, moved), 4, key)).toEqual([5, 6, 7]);
     expect(newOwnersOf(at(1, moved), 4, key)).toEqual([5]);
   });
 
-  test("of a data centre that owns nothing any more are owners here, and one elsewhere", () => {
+  test("a hint for a removed data centre goes to the local owners and one remote owner", () => {
     const south = { ...memberIn(8), dc: "south" };
     const members = [...stateOf(owners, 7).members, south];
     const left = { members, owners: [[1, 2, 3, 8], row, row, row] };
@@ -185,10 +181,10 @@ describe("the addressees of a hint", () => {
   });
 });
 
-describe("comparing in turn", () => {
+describe("the anti-entropy schedule", () => {
   const pace = { localIntervalMs: 1_000, remoteIntervalMs: 10_000, share: 1, isLive: () => true };
 
-  /** The pairs that a node takes in so long, by its peers. */
+  /** Returns the number of exchanges per peer that node `self` starts within `ms`. */
   function taken(self: number, ms: number, more: Partial<typeof pace> = {}): Map<number, number> {
     const ring = new Ring(stateOf([row, [2, 3, 1, 5, 6, 4], row, [3, 1, 2, 6, 4, 5]]), self);
     const rotation = new ExchangeSchedule();
@@ -201,16 +197,16 @@ describe("comparing in turn", () => {
     return counts;
   }
 
-  test("is with every owner near by, and with one far away for each partition, slowly", () => {
+  test("covers all local owner pairs, and one remote pair per partition at a lower rate", () => {
     const all = [4, 5, 6].flatMap((self) => [...taken(self, 20_010)]);
     const near = all.filter(([peer]) => peer > 3).reduce((sum, [, count]) => sum + count, 0);
     const far = all.filter(([peer]) => peer <= 3).reduce((sum, [, count]) => sum + count, 0);
-    // Three pairs a partition in 20 rounds, and one in two of the slow rounds.
+    // Per partition: 3 pairs in each of 20 local rounds, and 1 pair in each of 2 remote rounds.
     expect(Math.abs(near - 3 * partitions * 20)).toBeLessThanOrEqual(3);
     expect(Math.abs(far - partitions * 2)).toBeLessThanOrEqual(3);
   });
 
-  test("goes on once a node holds something again", () => {
+  test("resumes when the node owns partitions again", () => {
     const ringWith = (owner: number): Ring =>
       new Ring(stateOf(Array.from({ length: 64 }, () => [owner, 2])), 1);
     const [nothing, something] = [ringWith(3), ringWith(1)];
@@ -227,7 +223,7 @@ describe("comparing in turn", () => {
     expect(taken(10_000, something)).toBeGreaterThan(0);
   });
 
-  test("across is begun by one side only, the one whose name comes first", () => {
+  test("starts remote exchanges only from the data centre that sorts first by name", () => {
     for (const self of [1, 2, 3]) {
       expect([...taken(self, 20_010).keys()].filter((peer) => peer > 3)).toEqual([]);
     }
@@ -235,7 +231,7 @@ describe("comparing in turn", () => {
     expect(first.some((peer) => peer <= 3)).toBe(true);
   });
 
-  test("across goes on with the next owner where the first of either side is dead", () => {
+  test("uses the next owner for remote exchanges if either first owner is down", () => {
     const isLive = (node: number): boolean => node !== 4 && node !== 1;
     const peers = [...taken(5, 40_000, { isLive: isLive as never }).keys()];
     expect(peers).toContain(2);
@@ -243,8 +239,7 @@ describe("comparing in turn", () => {
   });
 });
 
-describe("a node without its data", () => {
-  /** Node 3 comes back with an empty disk. */
+describe("a node with an empty disk", () => {
   function wiped(town: ReplicaCluster): void {
     town.stop(3);
     town.run(200);
@@ -252,7 +247,7 @@ describe("a node without its data", () => {
     town.start(3);
   }
 
-  test("is believed after a majority of its own data centre, while the other is away", () => {
+  test("becomes current from a local majority while the remote data centre is down", () => {
     const town = townOf();
     town.start();
     for (const id of row) settle(town, id);
@@ -265,7 +260,7 @@ describe("a node without its data", () => {
     expect(has(town, 3, entries)).toBe(true);
   });
 
-  test("is not believed on the word of the other data centre alone", () => {
+  test("does not become current from remote replicas alone", () => {
     const town = townOf();
     town.start();
     for (const id of row) settle(town, id);
@@ -277,7 +272,7 @@ describe("a node without its data", () => {
     settle(town, 3);
   });
 
-  test("takes nearly all of it from near by", () => {
+  test("rebuilds without transferring entries between data centres", () => {
     const town = townOf();
     for (let i = 0; i < 300; i++) town.put(1, numberedKey(i), `value ${i}`, row);
     town.start();
@@ -288,7 +283,7 @@ describe("a node without its data", () => {
     expect(crossed(town) - before).toBe(0);
   });
 
-  test("that is the first of its data centre is filled by a majority of another", () => {
+  test("rebuilds from a remote majority if it is the first node of its data centre", () => {
     const town = townOf();
     const entries = Array.from({ length: 40 }, (_, i) => town.put(1, numberedKey(i), "v", [1, 2]));
     const south = { ...memberIn(7), dc: "south" };
@@ -302,7 +297,7 @@ describe("a node without its data", () => {
     for (const id of [4, 5]) town.stop(id);
     town.start(7);
     town.run(20_000);
-    // One owner of each is no majority of either.
+    // One live owner per data centre is not a majority of either.
     expect(town.services(7).replicaState.of(0)).toBe("rebuilding");
     town.start(2, 3);
     settle(town, 7);

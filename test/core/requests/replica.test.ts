@@ -1,4 +1,4 @@
-/** The replica: acknowledges what is durable, refuses what is not its own, drops what is late. */
+/** Replica-side handling of write, read and list requests. */
 import { describe, expect, test } from "vitest";
 import type { ReplicaMessage } from "../../../src/core/messages.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
@@ -42,13 +42,13 @@ describe("a write", () => {
     expect(world.log).toEqual(["n2 merge: merged", "n2 > n1 stored"]);
   });
 
-  test("is refused by a node that neither holds the key nor is told for whom to keep it", () => {
+  test("is refused by a non-owner unless it is a hint", () => {
     const world = worldOf();
     expect(tell(world, 4, copy)).toEqual(["n4 > n1 not-owner"]);
     expect(world.node(4).store.entries.size).toBe(0);
   });
 
-  test("as a hint is kept for each of its owners, apart from the node's own data", () => {
+  test("sent as a hint is stored per target, separately from the node's own data", () => {
     const world = worldOf();
     expect(tell(world, 4, { ...copy, hintFor: [2, 3] }).at(-1)).toBe("n4 > n1 stored");
     expect([...world.node(4).store.hints.keys()]).toEqual([2, 3]);
@@ -67,13 +67,13 @@ describe("a write", () => {
     expect(store.hints.get(3)?.size).toBe(1);
   });
 
-  test("that the store refuses says why", () => {
+  test("that fails in the store is refused with the error code", () => {
     const world = worldOf();
     world.node(2).store.failure = "DISK_FULL";
     expect(tell(world, 2, copy).at(-1)).toBe("n2 > n1 refused DISK_FULL");
   });
 
-  test("as a repair is not answered, and gives way when much is pending", () => {
+  test("for read repair gets no reply, and is dropped when 512 writes are pending", () => {
     const world = worldOf();
     expect(tell(world, 2, { ...copy, repair: true })).toEqual(["n2 merge: merged"]);
     const { store } = world.node(3);
@@ -87,7 +87,7 @@ describe("a write", () => {
     expect(store.entries.size).toBe(513);
   });
 
-  test("whose deadline is over is dropped", () => {
+  test("is dropped after its deadline", () => {
     expect(tell(worldOf(), 2, { ...copy, deadlineMs: 0 })).toEqual([]);
   });
 });
@@ -95,7 +95,7 @@ describe("a write", () => {
 describe("a read", () => {
   const read: ReplicaMessage & { kind: "read" } = { kind: "read", ...common, full: true };
 
-  test("is answered with standing, digest and, if asked, everything", () => {
+  test("returns the replica state and digest, plus the versions on request", () => {
     const world = worldOf();
     world.node(2).store.put({ key: cart, versions });
     world.node(2).standing = "catching-up";
@@ -104,14 +104,14 @@ describe("a read", () => {
     expect(digestOf(world.node(2).store.versionsOf(cart))).toEqual(digestOf(versions));
   });
 
-  test("at a stand-in finds what it keeps for owners, and never claims to know of nothing", () => {
+  test("on a fallback node returns hinted values and reports the state as rebuilding", () => {
     const world = worldOf();
     expect(tell(world, 4, read)).toEqual(["n4 > n1 has nothing, rebuilding"]);
     world.node(4).store.storeHints([2], { key: cart, versions });
     expect(tell(world, 4, read)).toEqual(["n4 > n1 has milk {n1:1}, rebuilding"]);
   });
 
-  test("that meets damage says so", () => {
+  test("of corrupt data fails with CORRUPTION", () => {
     const world = worldOf();
     world.node(2).store.failure = "CORRUPTION";
     expect(tell(world, 2, read).at(-1)).toBe("n2 > n1 fails CORRUPTION");
@@ -119,7 +119,7 @@ describe("a read", () => {
 });
 
 describe("a list", () => {
-  test("comes from holders only, and of partitions that there are", () => {
+  test("returns no keys for an unowned or nonexistent partition", () => {
     const world = worldOf();
     world.node(2).store.put({ key: cart, versions });
     const list: ReplicaMessage = {

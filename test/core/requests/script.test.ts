@@ -1,6 +1,6 @@
 /**
- * Protocol scripts: each page under test/scripts can be checked against the paper by eye. They are
- * rewritten only on purpose: REWRITE=1, and then read again.
+ * Replays each file in ./scripts and compares the result with the transcript after its `---` line.
+ * Run with REWRITE=1 to regenerate the transcripts, then review the diff.
  */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";

@@ -1,4 +1,4 @@
-/** A replica that has frozen: it keeps its connections and says nothing to anybody. */
+/** Reads and latency estimates for replicas that are connected but unresponsive, or rebuilding. */
 import { describe, expect, test } from "vitest";
 import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
 import {
@@ -21,8 +21,8 @@ function hedges({ log }: QuorumCluster): number {
   return log.filter((line) => line.includes("a hedge")).length;
 }
 
-describe("reads that were sent to it", () => {
-  test("are answered after two looks by another, whatever the budget", () => {
+describe("reads sent to an unresponsive replica", () => {
+  test("are hedged after two checks, regardless of the hedge budget", () => {
     const world = frozen();
     for (let i = 0; i < 100; i++) world.request(1, world.get(cart));
     world.wait(30);
@@ -33,7 +33,7 @@ describe("reads that were sent to it", () => {
     expect(hedges(world)).toBe(100);
   });
 
-  test("wait for the budget where it speaks at the second look", () => {
+  test("stay within the hedge budget if the replica responds before the second check", () => {
     const world = frozen();
     for (let i = 0; i < 100; i++) world.request(1, world.get(cart));
     world.wait(30);
@@ -43,7 +43,7 @@ describe("reads that were sent to it", () => {
     expect(hedges(world)).toBe(first);
   });
 
-  test("are not asked of more owners than there are", () => {
+  test("are not hedged if all owners were already queried", () => {
     const world = frozen();
     world.request(1, world.get(cart, { r: 3 }));
     world.wait(900);
@@ -52,7 +52,7 @@ describe("reads that were sent to it", () => {
   });
 });
 
-test("a read whose owners die while it waits is answered by those who stand in for them", () => {
+test("fallback nodes answer a read if its owners fail while it is pending", () => {
   const world = new QuorumCluster({ ...three, nodes: 5 });
   world.request(1, world.put(cart, "milk"));
   for (const owner of [2, 3]) world.link(1, owner, "lost");
@@ -63,7 +63,7 @@ test("a read whose owners die while it waits is answered by those who stand in f
   expect(world.results.map(({ kind }) => kind)).toEqual(["stored", "found"]);
 });
 
-describe("to a node that waits for it", () => {
+describe("latency ranking", () => {
   const [self, other] = [1, 2];
 
   function waiting(): Liveness {
@@ -73,7 +73,7 @@ describe("to a node that waits for it", () => {
     return liveness;
   }
 
-  test("it counts as the slowest until it says something", () => {
+  test("an unresponsive peer ranks last until it sends a message", () => {
     const liveness = waiting();
     expect(liveness.recordSlowRequest(other, 1_010)).toBe(true);
     expect(liveness.latencyMs(other)).toBe(1_000);
@@ -82,13 +82,13 @@ describe("to a node that waits for it", () => {
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
-  test("it is only slow when it has said anything since it was asked", () => {
+  test("a peer that sent any message since the request is not unresponsive", () => {
     const liveness = waiting();
     expect(liveness.recordSlowRequest(other, 990)).toBe(false);
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
-  test("it is believed again after a new connection, and when this node itself stood still", () => {
+  test("a reconnect or a local stall clears the unresponsive flag", () => {
     for (const change of ["linkChanged", "forgive"] as const) {
       const liveness = waiting();
       liveness.recordSlowRequest(other, 1_010);
@@ -98,11 +98,11 @@ describe("to a node that waits for it", () => {
     }
   });
 
-  test("the node itself is never mute", () => {
+  test("the local node is never marked unresponsive", () => {
     expect(waiting().recordSlowRequest(self, 1_010)).toBe(false);
   });
 
-  test("it counts as slower than all that have what they should, and faster than the mute", () => {
+  test("a rebuilding peer ranks after complete peers and before unresponsive ones", () => {
     const liveness = waiting();
     expect(liveness.updateRebuilding(other, 7, () => 8)).toBe(true);
     expect(liveness.updateRebuilding(other, 1, () => 8)).toBe(false);
@@ -116,7 +116,7 @@ describe("to a node that waits for it", () => {
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
-  test("it serves as before once it has nearly all", () => {
+  test("a peer ranks normally once its rebuild is nearly complete", () => {
     const liveness = waiting();
     liveness.updateRebuilding(other, 16, () => 16);
     expect(liveness.updateRebuilding(other, 2, () => 16)).toBe(false);
@@ -124,14 +124,14 @@ describe("to a node that waits for it", () => {
     expect(liveness.rebuildingNodes()).toEqual([]);
   });
 
-  test("who takes over less than half of what it holds serves as before", () => {
+  test("a peer that rebuilds at most half of its partitions ranks normally", () => {
     const liveness = waiting();
     expect(liveness.updateRebuilding(other, 4, () => 8)).toBe(false);
     expect(liveness.rebuildingNodes()).toEqual([]);
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
-  test("what is said of a stranger makes it no peer", () => {
+  test("a rebuild report about an unknown node does not register it as a peer", () => {
     const liveness = waiting();
     expect(liveness.updateRebuilding(9, 1, () => 1)).toBe(true);
     expect(liveness.suspects()).toEqual([]);

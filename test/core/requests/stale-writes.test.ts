@@ -1,4 +1,4 @@
-/** A copy that came from before a clean-up is no copy: its sender has to hear of that. */
+/** A replica reports writes that predate its GC watermark, so that they do not count as stored. */
 
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -26,7 +26,7 @@ const state = {
   owners: Array.from({ length: 4 }, () => [1, 2]),
 };
 
-/** What node 1 answers to the copy when its store finds so many of the entries stale. */
+/** Returns node 1's replies to a write for which its store reports `stale` stale entries. */
 function answersTo(stale: number): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(state, 1);
@@ -56,7 +56,7 @@ function answersTo(stale: number): readonly Message[] {
   return sent;
 }
 
-test("a copy of which something is stale is not acknowledged as stored", () => {
+test("a write with a stale entry is answered with stale-round", () => {
   expect(answersTo(0)).toMatchObject([{ kind: "write-reply", outcome: "stored" }]);
   expect(answersTo(1)).toMatchObject([{ kind: "write-reply", outcome: "stale-round" }]);
 });

@@ -1,4 +1,4 @@
-/** Replicas that have only just started: they say nothing yet, and reads ask them again. */
+/** Reads retry replicas that are still starting. */
 import { expect, test } from "vitest";
 import {
   keyNamed,
@@ -30,7 +30,7 @@ test.each(["get", "scan"] as const)("a %s waits for replicas that are starting",
   expect(world.node(1).timeouts).toEqual([]);
 });
 
-test.each(["get", "scan"] as const)("a %s names those that started too slowly", (kind) => {
+test.each(["get", "scan"] as const)("a %s times out if replicas start too slowly", (kind) => {
   const world = new QuorumCluster(three);
   for (const id of [1, 2, 3]) world.node(id).isStarting = true;
   const page = {

@@ -1,4 +1,4 @@
-/** What a reader is shown of values that have expired, and what it may write over. */
+/** Expired values are hidden from reads but covered by the returned context. */
 import { expect, test } from "vitest";
 import { toFoundResult } from "../../../src/core/requests/visible.ts";
 import { coversDot, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
@@ -8,7 +8,7 @@ const value = new TextEncoder().encode("milk");
 const dot = { actor: "a".repeat(16), counter: 7 };
 const about = { fastest: 1, degraded: false, trace: undefined, resolver };
 
-/** As a clean-up leaves it: nothing but the dot says that the value was there. */
+/** A value after tombstone GC: it has a dot but no version vector. */
 const bare: Versions = {
   ...noVersions,
   siblings: [{ dot, operation: undefined, time: 1, expiresAt: 100, value }],
@@ -19,7 +19,7 @@ test("a value is shown until it expires", () => {
   expect(toFoundResult(bare, { ...about, now: 100 }).values).toEqual([]);
 });
 
-test("who was shown nothing has seen what expired, and replaces it", () => {
+test("the read context covers a value before and after it expires", () => {
   for (const now of [99, 100]) {
     expect(coversDot(toFoundResult(bare, { ...about, now }).context, dot)).toBe(true);
   }

@@ -1,4 +1,4 @@
-/** Which of the planned moves happen at once. */
+/** Selection of the planned moves that run concurrently. */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { selectActiveMoves } from "../../../src/core/ring/active-moves.ts";
@@ -18,8 +18,8 @@ function sound(state: RingState | Failed): RingState {
   return state;
 }
 
-describe("of moves that can wait", () => {
-  test("eight happen for each member, the first ones, and then the next", () => {
+describe("non-urgent moves", () => {
+  test("run in order, at most eight per member", () => {
     const joining = sound(
       admitNode(four, { address: "n5:7400", dc: "dc1", rack: "r1", weight: 1 }),
     );
@@ -30,7 +30,7 @@ describe("of moves that can wait", () => {
     expect(selectActiveMoves(next)).toEqual(joining.moves.slice(10, 50));
   });
 
-  test("those that wait change nothing yet: nobody new holds the partition", () => {
+  test("add no pending owner while they are queued", () => {
     const leaving = sound(leave(four, 2));
     const ring = new Ring(leaving, 1);
     const waiting = leaving.moves.slice(ring.activeMoves.length);
@@ -42,7 +42,7 @@ describe("of moves that can wait", () => {
   });
 });
 
-test("a newcomer that is down takes no place of another one's", () => {
+test("a joining node that is down does not block moves to another joining node", () => {
   const newcomer = (id: number) => ({ ...memberOf(id), address: `n${id}:7400` });
   const five = ringOf(
     [1, 2, 3, 4, 5].map((id) => memberOf(id)),
@@ -60,7 +60,7 @@ test("a newcomer that is down takes no place of another one's", () => {
   expect(state.moves.filter((move) => !needsDead(move))).toEqual([]);
 });
 
-test("copies that are missing are made at once", () => {
+test("all moves of under-replicated partitions start immediately", () => {
   const one = ringOf([memberOf(1)], 256);
   const two = sound(admitNode(one, { address: "n2:7400", dc: "dc1", rack: "r1", weight: 1 }));
   expect(two.moves).toHaveLength(256);

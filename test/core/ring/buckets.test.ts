@@ -1,4 +1,4 @@
-/** Changes of buckets: each leaves a sound ring, one epoch on, or says why not. */
+/** A bucket change either produces a valid ring in the next epoch or fails with an error. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ttlMsMax } from "../../../src/core/base/limits.ts";
@@ -30,7 +30,7 @@ function stateAfter(outcome: ReturnType<typeof createBucket>): RingState {
 }
 
 describe("a bucket", () => {
-  test("is created with defaults, and changed in what is named", () => {
+  test("is created with defaults, and an update changes only the given fields", () => {
     const created = stateAfter(createBucket(empty, { name: "carts", resolver: "union" }));
     expect(created).toMatchObject({ epoch: empty.epoch + 1 });
     expect(findBucket(created, "carts")).toEqual({
@@ -51,14 +51,14 @@ describe("a bucket", () => {
     expect(checkSuccessor(created, changed)).toEqual([]);
   });
 
-  test("that is there as it is wanted takes no epoch", () => {
+  test("needs no new epoch for a no-op create or update", () => {
     const created = stateAfter(createBucket(empty, { name: "a", r: 2 }));
     expect(createBucket(created, { name: "a", r: 2 })).toBe(created);
     expect(setBucket(created, { name: "a", r: 2 })).toBe(created);
     expect(setBucket(created, { name: "a" })).toBe(created);
   });
 
-  test("is not made twice with different properties, nor changed before it is made", () => {
+  test("cannot be recreated with different properties or updated before it exists", () => {
     const created = stateAfter(createBucket(empty, { name: "a", r: 2 }));
     expect(createBucket(created, { name: "a" })).toMatchObject({ code: "BUCKET_EXISTS" });
     expect(setBucket(created, { name: "b", r: 1 })).toMatchObject({ code: "BUCKET_UNKNOWN" });
@@ -89,7 +89,7 @@ describe("a bucket", () => {
   });
 });
 
-test("any changes leave a sound ring that crosses the wire and finds each bucket", () => {
+test("random bucket changes keep the ring valid, encodable and searchable by name", () => {
   const name = fc.constantFrom("a", "b", "Z", "é", "𝔘", "\uffff", "a b", "aa");
   const wish = fc.record(
     {

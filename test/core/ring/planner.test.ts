@@ -1,6 +1,6 @@
 /**
- * The planner over random histories of a cluster: balance, distinctness, racks, and no more moves
- * than a bound that is worked out here without it.
+ * Checks the planner on random membership histories for balance, distinct owners, rack spread and
+ * minimal moves. The lower bound on moves is computed independently of the planner.
  */
 import { describe, expect, test } from "vitest";
 import { findRackConflicts, type Owners, planOwners } from "../../../src/core/ring/planner.ts";
@@ -25,12 +25,12 @@ function countOf(owners: Owners): Map<number, number> {
   return counts;
 }
 
-/** Copies that a node must receive which it did not hold. */
+/** Counts the replicas that must be transferred. */
 function movedBetween(before: Owners, after: Owners): number {
   return after.reduce((sum, row, p) => sum + row.filter((v) => !before[p]?.includes(v)).length, 0);
 }
 
-/** What no plan with these counts can undercut: each node must receive what it lacks. */
+/** Lower bound on transfers: the sum of each node's increase in replica count. */
 function leastMoves(before: Owners, after: Owners): number {
   const held = countOf(before);
   let moves = 0;
@@ -39,8 +39,9 @@ function leastMoves(before: Owners, after: Owners): number {
 }
 
 /**
- * Whether some exchange of copies between nodes, which leaves all counts as they are, would move
- * less. Any better plan differs from this one by such cycles, so without one there is none.
+ * Returns true if a cyclic swap of replicas would save transfers without changing any node's count
+ * (Bellman-Ford negative cycle search). Every better plan differs by such cycles, so a plan without
+ * one is optimal.
  */
 function canImprove(before: Owners, after: Owners, members: readonly Member[]): boolean {
   const size = members.length;
@@ -71,7 +72,7 @@ function canImprove(before: Owners, after: Owners, members: readonly Member[]): 
   return true;
 }
 
-/** The fair share of each, capped at one copy of each partition: shares are poured until full. */
+/** Computes weighted shares, capped at one replica per partition. The excess is redistributed. */
 function fairShares(members: readonly Member[], partitions: number, n: number) {
   const fair = new Map<number, number>();
   let rest = partitions * Math.min(n, members.length);
@@ -95,14 +96,17 @@ function expectSound(members: readonly Member[], n: number, owners: Owners): voi
   const known = new Set(members.map(({ id }) => id));
   for (const row of owners) {
     if (new Set(row).size !== copies || row.length !== copies) throw new Error(`row ${row}`);
-    if (!row.every((node) => known.has(node))) throw new Error(`strangers in ${row}`);
+    if (!row.every((node) => known.has(node))) throw new Error(`unknown nodes in ${row}`);
   }
   const counts = countOf(owners);
   const first = countOf(owners.map((row) => row.slice(0, 1)));
   for (const [id, fair] of fairShares(members, owners.length, n)) {
     const count = counts.get(id) ?? 0;
     expect(Math.abs(count - fair), `copies of ${id}: ${count}, fair ${fair}`).toBeLessThan(1);
-    expect(Math.abs((first.get(id) ?? 0) - count / copies), `leads of ${id}`).toBeLessThan(1);
+    expect(
+      Math.abs((first.get(id) ?? 0) - count / copies),
+      `first-owner count of ${id}`,
+    ).toBeLessThan(1);
   }
 }
 
@@ -131,7 +135,7 @@ describe("a random history of joins, leaves and weight changes", () => {
           const message = `seed ${seed}, step ${step}`;
           expectSound(members, n, next);
           expect(planOwners([...members].reverse(), n, owners), message).toEqual(next);
-          // The simple bound is nearly always reached; where not, no plan could do better.
+          // The lower bound is nearly always reached. Otherwise the plan must still be optimal.
           const more = movedBetween(owners, next) - leastMoves(owners, next);
           if (more > 0) expect(canImprove(owners, next, members), message).toBe(false);
           beyond += more;
@@ -144,7 +148,7 @@ describe("a random history of joins, leaves and weight changes", () => {
   }
 });
 
-test("the proof that a plan moves the least finds one that does not", () => {
+test("canImprove detects a suboptimal plan", () => {
   const members = membersOf(4);
   const before = planOwners(members, 2, fresh(16));
   const [a, b] = [before[0]!, before.find((row) => row.some((v) => !before[0]!.includes(v)))!];
@@ -159,7 +163,7 @@ test("the proof that a plan moves the least finds one that does not", () => {
 });
 
 describe("racks", () => {
-  test("of fair size never hold two copies of a partition", () => {
+  test("of equal size never hold two replicas of a partition", () => {
     for (const count of [3, 6, 9, 12]) {
       const members = membersOf(count, 3);
       const owners = planOwners(members, 3, fresh(64));
@@ -168,23 +172,23 @@ describe("racks", () => {
     }
   });
 
-  test("fewer than n share the copies evenly", () => {
+  test("share replicas evenly if there are fewer than n racks", () => {
     const members = membersOf(4, 2);
     const owners = planOwners(members, 3, fresh(64));
     expectSound(members, 3, owners);
     expect(findRackConflicts(members, owners)).toEqual([]);
   });
 
-  test("too large to spread are reported, and nothing else suffers", () => {
+  test("that are too large cause reported conflicts, and the ring stays balanced", () => {
     const members = [1, 2, 3, 4, 5, 6].map((id) => memberOf(id, { rack: id < 5 ? "a" : `${id}` }));
     const owners = planOwners(members, 3, fresh(64));
     expectSound(members, 3, owners);
-    // Four of six nodes hold 128 of 192 copies, so 64 must be second ones in that rack.
+    // Rack "a" holds 128 of 192 replicas, so it has two replicas of each of the 64 partitions.
     expect(findRackConflicts(members, owners).length).toBeGreaterThanOrEqual(64);
     expect(owners.every((row) => row.filter((node) => node < 5).length <= 2)).toBe(true);
   });
 
-  test("that appear later are used, at the price of moves", () => {
+  test("that are added later cause moves that spread the replicas", () => {
     const before = planOwners(membersOf(6), 3, fresh(64));
     const members = membersOf(6, 3);
     const after = planOwners(members, 3, before);
@@ -192,7 +196,7 @@ describe("racks", () => {
     expect(findRackConflicts(members, after)).toEqual([]);
   });
 
-  test("of a small cluster are spread with as few moves as any table that spreads them", () => {
+  test("are spread with the minimum number of moves found by brute force", () => {
     const random = randomFrom(seed);
     for (let round = 0; round < sized({ short: 10, long: 40 }); round++) {
       const count = 3 + pick(random, 3);
@@ -214,7 +218,7 @@ describe("racks", () => {
   });
 });
 
-/** By trying every table with the same counts that crowds no rack more than its share. */
+/** Searches all assignments with the same per-node counts and no rack above its share. */
 function cheapestTable(
   before: Owners,
   after: Owners,
@@ -258,8 +262,8 @@ function choices(from: readonly number[], size: number): number[][] {
   );
 }
 
-describe("moves that run already", () => {
-  test("keep their targets when another node joins meanwhile, and nothing moves in vain", () => {
+describe("moves in progress", () => {
+  test("keep their targets when another node joins, with no unnecessary transfers", () => {
     const three = membersOf(3);
     const present = planOwners(three, 3, fresh(64));
     const towards = planOwners(membersOf(4), 3, present);
@@ -277,7 +281,7 @@ test("a plan for 100 nodes and 256 partitions takes well under 100 ms", () => {
   const members = membersOf(100, 5);
   const present = planOwners(members.slice(0, 99), 3, fresh(256));
   planOwners(members, 3, present);
-  // The best of a few: other processes share the machine.
+  // Take the best of five runs to reduce noise from other processes.
   let best = Infinity;
   for (let i = 0; i < 5; i++) {
     const before = performance.now();

@@ -1,4 +1,4 @@
-/** Changes of the ring as values: what each does at once, what it leaves to moves and refuses. */
+/** Pure ring transitions: immediate effects, planned moves and validation. */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
@@ -40,8 +40,8 @@ function stateOf(state: RingState, node: number) {
   return state.members.find(({ id }) => id === node)?.state;
 }
 
-describe("a node that is let in", () => {
-  test("gets the number after the highest that was ever used, and owns nothing yet", () => {
+describe("a joining node", () => {
+  test("gets the next unused ID and owns nothing yet", () => {
     const before = must(remove(must(admitNode(three(), candidateOf(9))), 4));
     const after = must(admitNode(before, candidateOf(9)));
     expect(after.members.map(({ id, state }) => [id, state])).toEqual([
@@ -56,7 +56,7 @@ describe("a node that is let in", () => {
     expect(ownedBy(after, 5)).toBe(0);
   });
 
-  test("is to own its share once it is filled, and nothing more than that moves", () => {
+  test("receives its share of replicas, and no other replicas move", () => {
     const state = must(admitNode(three(), candidateOf(4)));
     expect(state.moves).toHaveLength((8 * 3) / 4);
     for (const { partition, to } of state.moves) {
@@ -68,19 +68,19 @@ describe("a node that is let in", () => {
     expect(after.moves).toEqual([]);
   });
 
-  test("is added to the owners where fewer than n own everything, when it is filled", () => {
+  test("becomes an additional owner of partitions that have fewer than n owners", () => {
     const founder = createInitialRing({ clusterId, member: memberOf(1), n: 3, partitions: 8 });
     const two = must(admitNode(founder, candidateOf(2)));
     expect(two.owners).toEqual(founder.owners);
     expect(two.moves.map(({ to }) => [...to].sort())).toEqual(
       Array.from({ length: 8 }, () => [1, 2]),
     );
-    // A third comes before the second is filled: both are to own everything.
+    // Node 3 joins before node 2's moves complete. Both will own every partition.
     const both = must(admitNode(two, candidateOf(3)));
     expect(both.owners).toEqual(founder.owners);
     const all = finished(both);
     for (const row of all.owners) expect([...row].sort()).toEqual([1, 2, 3]);
-    // Each leads as many as the others, give or take one.
+    // First-owner counts differ by at most one.
     const leads = [1, 2, 3].map((node) => all.owners.filter((row) => row[0] === node).length);
     expect(Math.max(...leads) - Math.min(...leads)).toBeLessThanOrEqual(1);
   });
@@ -90,7 +90,7 @@ describe("a node that is let in", () => {
     expect(must(admitNode(must(remove(three(), 2)), candidateOf(2))).members).toHaveLength(4);
   });
 
-  test("must be of a kind that can be a member", () => {
+  test("must have a valid weight and address", () => {
     for (const bad of [{ weight: 0 }, { weight: 101 }, { weight: Number.NaN }, { address: "" }]) {
       const outcome = admitNode(three(), { ...candidateOf(4), ...bad });
       expect(outcome).toMatchObject({ code: "INVALID_ARGUMENT", applied: "no" });
@@ -99,7 +99,7 @@ describe("a node that is let in", () => {
 });
 
 describe("moves", () => {
-  test("finish one by one, and only to the target that was meant", () => {
+  test("finish individually, and only if the target matches", () => {
     const state = must(admitNode(three(), candidateOf(4)));
     const [first, second] = state.moves;
     const after = finishMoves(state, [first!, { partition: second!.partition, to: [1, 2] }]);
@@ -109,7 +109,7 @@ describe("moves", () => {
     expect(finishMoves(after, [first!])).toBe(after);
   });
 
-  test("to a target that stays the same survive another change", () => {
+  test("survive another ring change if their target is unchanged", () => {
     const one = must(admitNode(three(), candidateOf(4)));
     const two = must(admitNode(one, candidateOf(5)));
     const stillMoving = one.moves.filter(({ partition, to }) =>
@@ -119,7 +119,7 @@ describe("moves", () => {
       ({ partition, to }) =>
         to.includes(4) && one.moves.some((move) => move.partition === partition),
     );
-    // Six were on their way to node 4, which is to have 24 / 5 of all copies now.
+    // Six replicas were moving to node 4. Its share is now 24 / 5 replicas.
     expect(keptBy4.length).toBeGreaterThanOrEqual(4);
     expect(stillMoving.length).toBeGreaterThan(0);
     expect(ownedBy(finished(two), 4)).toBe(keptBy4.length);
@@ -127,7 +127,7 @@ describe("moves", () => {
 });
 
 describe("a node that leaves", () => {
-  test("owns and counts until others have what it held, and has left then", () => {
+  test("remains an owner until its moves complete, and can then finish leaving", () => {
     const four = finished(must(admitNode(three(), candidateOf(4))));
     const leaving = must(leave(four, 2));
     expect(stateOf(leaving, 2)).toBe("leaving");
@@ -146,12 +146,12 @@ describe("a node that leaves", () => {
     expect(stateOf(gone, 2)).toBe("left");
   });
 
-  test("makes the lists shorter where fewer than n stay", () => {
+  test("shortens the owner lists if fewer than n nodes remain", () => {
     const gone = finished(must(leave(three(), 2)));
     for (const row of gone.owners) expect([...row].sort()).toEqual([1, 3]);
   });
 
-  test("cannot be the last, nor a stranger", () => {
+  test("must be a known node and not the last member", () => {
     const lone = createInitialRing({ clusterId, member: memberOf(1), n: 3, partitions: 8 });
     expect(leave(lone, 1)).toMatchObject({ code: "INVALID_ARGUMENT" });
     expect(remove(lone, 1)).toMatchObject({ code: "INVALID_ARGUMENT" });
@@ -161,8 +161,8 @@ describe("a node that leaves", () => {
   });
 });
 
-describe("a node that is struck out", () => {
-  test("owns nothing from that epoch on, and its places are taken at once", () => {
+describe("a removed node", () => {
+  test("is replaced as an owner in the same epoch", () => {
     const four = finished(must(admitNode(three(), candidateOf(4))));
     const state = must(remove(four, 2));
     expect(stateOf(state, 2)).toBe("left");
@@ -174,13 +174,13 @@ describe("a node that is struck out", () => {
     }
   });
 
-  test("takes its moves with it", () => {
+  test("has its pending moves cancelled", () => {
     const state = must(remove(must(admitNode(three(), candidateOf(4))), 4));
     expect(state.moves).toEqual([]);
     expect(state.owners.every((row) => row.length === 3)).toBe(true);
   });
 
-  test("is of a new generation when the majority is lost, and data may be with it", () => {
+  test("is fenced by a new generation in a forced ring, even if it held the only replica", () => {
     const state = must(forceGeneration(three(), [2, 3]));
     expect(state.generation).toBe(2);
     expect(state.owners).toEqual(Array.from({ length: 8 }, () => [1]));
@@ -199,7 +199,7 @@ describe("a node that is struck out", () => {
 test("a change of weight moves the difference", () => {
   const state = finished(must(admitNode(three(), candidateOf(4))));
   const heavy = finished(must(setWeight(state, 1, 2)));
-  // Two fifths of 24 copies are more than one of each of 8 partitions: the others share the rest.
+  // Node 1's share of 2/5 of 24 replicas is capped at 8, one per partition.
   expect(ownedBy(heavy, 1)).toBe(8);
   expect(setWeight(state, 1, 1)).toBe(state);
   expect(setWeight(state, 1, 1000)).toMatchObject({ code: "INVALID_ARGUMENT" });
@@ -207,7 +207,7 @@ test("a change of weight moves the difference", () => {
 
 describe("a random history of changes", () => {
   for (const n of [1, 2, 3, 5]) {
-    test(`with n = ${n} is sound at each step, and ends balanced`, () => {
+    test(`with n = ${n} is valid at each step and ends balanced`, () => {
       const random = randomFrom(seed + n);
       let state = createInitialRing({ clusterId, member: memberOf(1), n, partitions: 32 });
       for (let step = 0, next = 2; step < 200; step++) {
@@ -245,38 +245,42 @@ describe("a random history of changes", () => {
   }
 });
 
-describe("a state is called unsound when", () => {
+describe("a ring is invalid when", () => {
   const sound = must(admitNode(three(), candidateOf(4)));
   const members = sound.members;
   const cases: readonly [string, Partial<RingState>, RegExp][] = [
-    ["the cluster id is none", { clusterId: "x" }, /cluster id/],
-    ["the epoch is none", { epoch: 0 }, /epoch/],
-    ["n is none", { n: 8 }, /n is 8/],
-    ["partitions are no power of two", { owners: sound.owners.slice(1) }, /power of two/],
+    ["the cluster ID is malformed", { clusterId: "x" }, /cluster id/],
+    ["the epoch is 0", { epoch: 0 }, /epoch/],
+    ["n exceeds 7", { n: 8 }, /n is 8/],
+    ["the partition count is odd", { owners: sound.owners.slice(1) }, /power of two/],
     ["a partition has no owner", { owners: [[], ...sound.owners.slice(1)] }, /no node/],
     [
-      "a partition has a stranger",
+      "an owner is not a member",
       { owners: [[9], ...sound.owners.slice(1)] },
       /9, which is not an eligible/,
     ],
-    ["an owner counts twice", { owners: [[1, 1], ...sound.owners.slice(1)] }, /twice/],
-    ["owners are more than n", { owners: [[1, 2, 3, 4], ...sound.owners.slice(1)] }, /more than/],
-    ["a number is used twice", { members: [...members, members[0]!] }, /is duplicate/],
+    ["an owner is listed twice", { owners: [[1, 1], ...sound.owners.slice(1)] }, /twice/],
+    [
+      "there are more than n owners",
+      { owners: [[1, 2, 3, 4], ...sound.owners.slice(1)] },
+      /more than/,
+    ],
+    ["a node ID is used twice", { members: [...members, members[0]!] }, /is duplicate/],
     ["an address is used twice", { members: [...members, memberOf(5, candidateOf(1))] }, /of two/],
     [
-      "a move leads nowhere",
+      "a move targets the current owners",
       { moves: [{ partition: 0, to: sound.owners[0]! }] },
       /its current owners/,
     ],
-    ["a move is of no partition", { moves: [{ partition: 8, to: [1] }] }, /does not exist/],
+    ["a move names an unknown partition", { moves: [{ partition: 8, to: [1] }] }, /does not exist/],
     ["moves are out of order", { moves: [...sound.moves].reverse() }, /out of order/],
-    ["nobody is left", { members: [], owners: sound.owners, moves: [] }, /has no members/],
+    ["there are no members", { members: [], owners: sound.owners, moves: [] }, /has no members/],
   ];
   for (const [name, change, fault] of cases) {
     test(name, () => expect(checkRing({ ...sound, ...change }).join("; ")).toMatch(fault));
   }
 
-  test("it does not follow the one before", () => {
+  test("it is not a valid successor of the previous ring", () => {
     const before = must(remove(sound, 4));
     const next = { ...before, epoch: before.epoch + 1 };
     expect(checkSuccessor(before, next)).toEqual([]);

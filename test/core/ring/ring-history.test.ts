@@ -1,6 +1,6 @@
 /**
- * Random histories of a ring over one to three data centres: whatever operators do, each state is
- * sound, nothing moves that need not, and data is lost only with the last node that has all of it.
+ * Random operator actions on one to three data centres. Every ring must be valid, plans must avoid
+ * unnecessary moves, and data may be lost only when its last complete replica is removed.
  */
 import { expect, test } from "vitest";
 import { buildPlan, targetOwners } from "../../../src/core/admin/plan.ts";
@@ -36,7 +36,7 @@ class History {
   readonly random: () => number;
   readonly dcs: number;
   state: RingState;
-  /** For each partition the nodes that have all of it. */
+  /** Per partition, the nodes that have a complete replica. */
   readonly full: Set<number>[];
   step = 0;
   #lastAddress = 1;
@@ -62,7 +62,7 @@ class History {
     return this.present[pick(this.random, this.present.length)]!;
   }
 
-  /** Some copies are completed, from an owner that has all. */
+  /** Completes a random subset of replicas, for partitions that have a complete owner. */
   fill(): void {
     for (const [partition, full] of this.full.entries()) {
       const owners = this.state.owners[partition]!;
@@ -133,18 +133,18 @@ class History {
       const holders = [...owners, ...(targetOwners(next)[partition] ?? [])];
       for (const node of full) if (!holders.includes(node)) full.delete(node);
       if (owners.some((node) => full.has(node))) continue;
-      // Nobody has it any more: then everybody who had it was struck out by this very change.
+      // No complete owner remains, so this change must have removed all of them.
       expect(
         before.filter((node) => !gone.has(node)),
         `${why}, partition ${partition}`,
       ).toEqual([]);
-      // What comes from now on is held by those who own it now.
+      // The partition restarts empty, so its new owners count as complete.
       for (const node of owners) full.add(node);
     }
     this.state = next;
   }
 
-  /** Until nothing moves: with nobody away every move ends. */
+  /** Every move must complete, because all nodes are live. */
   settle(): void {
     for (let i = 0; i < 200 && this.state.moves.length > 0; i++) {
       this.fill();
@@ -157,7 +157,7 @@ class History {
     if (next !== this.state) this.take(next);
   }
 
-  /** All weigh the same. A newcomer besides: what was taken back before is planned again. */
+  /** Also adds a node, which forces aborted moves to be planned again. */
   level(): void {
     const joined = admitNode(this.state, this.candidate());
     if (!("kind" in joined)) this.take(joined);
@@ -169,7 +169,7 @@ class History {
     this.settle();
   }
 
-  /** Within one data centre nobody is further than one partition from its share. */
+  /** Asserts that replica counts within a data centre differ by at most one. */
   expectBalance(): void {
     const staying = this.present.filter((one) => one.state === "member");
     for (const dc of new Set(staying.map((one) => one.dc))) {
@@ -184,8 +184,8 @@ class History {
 }
 
 /**
- * With equal weights a plan sends what the shares that it leads to cannot do without; seldom a few
- * more, where whoever is to get a copy has one of that partition already.
+ * With equal weights, a plan transfers the minimum that the new shares require. It may need up to 3
+ * more transfers if a target already has a replica of the same partition.
  */
 function expectLeastMoves({ state, step }: History): void {
   const wish = { replicaBytes: () => 1, isLive: () => true, rebuildingReplicas: 0, state };
@@ -206,7 +206,7 @@ for (const [n, dcs] of [
 ] as const) {
   for (let i = 0; i < seeds; i++) {
     const start = seed + 1_000 * n + 100 * dcs + i;
-    test(`with n = ${n} in ${dcs} data centres, run ${start}`, () => {
+    test(`random changes keep the ring valid: n = ${n}, ${dcs} data centres, seed ${start}`, () => {
       const history = new History(start, n, dcs);
       for (; history.step < 150; history.step++) {
         const next = history.act();

@@ -1,4 +1,4 @@
-/** Changes that wait, that are made together, taken back, or put one node in another's place. */
+/** Staging, committing and aborting ring changes, and node replacement. */
 import { describe, expect, test } from "vitest";
 import { buildPlan, planIdOf } from "../../../src/core/admin/plan.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
@@ -35,8 +35,8 @@ function stateOf(state: RingState, node: number) {
   return state.members.find(({ id }) => id === node)?.state;
 }
 
-describe("a node that takes another's place", () => {
-  test("owns exactly what that one owned, and nothing else moves", () => {
+describe("a replacement node", () => {
+  test("inherits the old node's partitions without any moves", () => {
     const before = four();
     const after = must(admitNode(before, candidateOf(3), 3));
     expect(after.owners).toEqual(before.owners.map((row) => row.map((id) => (id === 3 ? 5 : id))));
@@ -46,7 +46,7 @@ describe("a node that takes another's place", () => {
     expect(checkSuccessor(before, after)).toEqual([]);
   });
 
-  test("takes over what was on the way to it, too", () => {
+  test("inherits the old node's pending moves", () => {
     const growing = must(admitNode(four(), candidateOf(5)));
     const after = must(admitNode(growing, candidateOf(5), 5));
     const swapped = growing.moves.map(({ partition, to }) => ({
@@ -56,7 +56,7 @@ describe("a node that takes another's place", () => {
     expect(after.moves).toEqual(swapped);
   });
 
-  test("weighs what that one weighed, and stands in the same data centre", () => {
+  test("inherits the old node's weight and must be in the same data centre", () => {
     const heavy = ringOf([1, 2, 3].map((id) => memberOf(id, { weight: id })));
     const after = must(admitNode(heavy, candidateOf(3), 3));
     expect(after.members.at(-1)).toMatchObject({ id: 4, weight: 3 });
@@ -64,7 +64,7 @@ describe("a node that takes another's place", () => {
     expect(foreign).toMatchObject({ code: "INVALID_ARGUMENT", applied: "no" });
   });
 
-  test("of a node that was leaving stays, so what was moving away comes back", () => {
+  test("for a leaving node stays a member, which cancels the outgoing moves", () => {
     const leaving = must(applyChanges(four(), [{ kind: "leave", node: 3 }]));
     expect(leaving.moves.length).toBeGreaterThan(0);
     const after = must(admitNode(leaving, candidateOf(3), 3));
@@ -73,8 +73,8 @@ describe("a node that takes another's place", () => {
   });
 });
 
-describe("a change that is staged", () => {
-  test("changes nothing but the list, until all of the list is committed in one epoch", () => {
+describe("a staged change", () => {
+  test("has no effect until all staged changes are committed in one epoch", () => {
     const before = four();
     const one = must(stageChange(before, { kind: "leave", node: 2 }));
     const two = must(stageChange(one, { kind: "weight", node: 3, weight: 2 }));
@@ -90,7 +90,7 @@ describe("a change that is staged", () => {
     expect(after.moves.length).toBeGreaterThan(0);
   });
 
-  test("together with others moves less than one after the other", () => {
+  test("moves fewer replicas when committed in a batch than when applied separately", () => {
     const changes = [{ kind: "leave", node: 2 } as const];
     const joined = must(stageJoin(four(), candidateOf(9)));
     const together = must(commitStaged(must(stageChange(joined, changes[0]!))));
@@ -103,11 +103,11 @@ describe("a change that is staged", () => {
     const second = must(applyChanges(settled, changes));
     const oneByOne = moved(first, four()) + moved(second, settled);
     expect(moved(together, four())).toBeLessThan(oneByOne);
-    // What node 2 held goes to the newcomer, and nobody else gets anything.
+    // Only node 2's six replicas move, all to the new node.
     expect(moved(together, four())).toBe(6);
   });
 
-  test("of a node takes the place of the one before of that node", () => {
+  test("replaces an earlier staged change for the same node", () => {
     const one = must(stageChange(four(), { kind: "weight", node: 3, weight: 2 }));
     const two = must(stageChange(one, { kind: "leave", node: 3 }));
     expect(two.staged).toEqual([{ kind: "leave", node: 3 }]);
@@ -124,7 +124,7 @@ describe("a change that is staged", () => {
     expect(heavy).toMatchObject({ code: "INVALID_ARGUMENT" });
   });
 
-  test("to replace a node blocks other changes of that node, until it is taken back", () => {
+  test("that replaces a node blocks other changes to that node until it is cancelled", () => {
     const waiting = must(stageJoin(four(), candidateOf(3), 3));
     expect(stateOf(waiting, 5)).toBe("joining");
     expect(stageChange(waiting, { kind: "leave", node: 3 })).toMatchObject({
@@ -135,7 +135,7 @@ describe("a change that is staged", () => {
     expect(must(stageChange(gone, { kind: "leave", node: 3 })).staged).toHaveLength(1);
   });
 
-  test("is void once its node is gone; who was to replace that node just joins", () => {
+  test("is dropped if its node is removed, and a replacement becomes a plain join", () => {
     const one = must(stageChange(four(), { kind: "weight", node: 2, weight: 2 }));
     const two = must(stageJoin(one, candidateOf(3), 3));
     const struck = must(remove(must(remove(two, 2)), 3));
@@ -145,7 +145,7 @@ describe("a change that is staged", () => {
 });
 
 describe("abort", () => {
-  test("takes back what is staged, and lets waiting nodes go", () => {
+  test("discards staged changes and removes staged nodes", () => {
     const one = must(stageJoin(four(), candidateOf(9)));
     const two = must(stageChange(one, { kind: "leave", node: 2 }));
     const after = must(abortChanges(two));
@@ -154,7 +154,7 @@ describe("abort", () => {
     expect(abortChanges(after)).toBe(after);
   });
 
-  test("leaves partitions that have not switched with their owners", () => {
+  test("keeps the current owners of partitions with unfinished moves", () => {
     const leaving = must(applyChanges(four(), [{ kind: "leave", node: 2 }]));
     const half = must(finishMoves(leaving, leaving.moves.slice(0, 2)));
     const after = must(abortChanges(half));
@@ -162,10 +162,10 @@ describe("abort", () => {
     expect([after.moves, stateOf(after, 2)]).toEqual([[], "member"]);
   });
 
-  test("sends a newcomer away that owns nothing yet, and keeps one that does", () => {
+  test("makes a new node leave only if it owns no partitions yet", () => {
     const joining = must(admitNode(four(), candidateOf(9)));
     const sent = must(abortChanges(joining));
-    // It may keep hints by now: it leaves once it has handed them over.
+    // The node may already store hints, so it must hand them off before it leaves.
     expect(stateOf(sent, 5)).toBe("leaving");
     expect(stateOf(must(finishLeaves(sent, [5])), 5)).toBe("left");
     expect(abortChanges(sent)).toBe(sent);
@@ -174,13 +174,13 @@ describe("abort", () => {
   });
 });
 
-describe("abort of a weight", () => {
+describe("aborting a weight change", () => {
   const weigh = (state: RingState, node: number, weight: number): RingState =>
     must(applyChanges(state, [{ kind: "weight", node, weight }]));
   const weightOf = (state: RingState, node: number) =>
     state.members.find(({ id }) => id === node)?.weight;
 
-  test("staged twice, or committed and on the way, brings back the one before", () => {
+  test("restores the original weight if the change is staged or still moving data", () => {
     const once = must(stageChange(four(), { kind: "weight", node: 3, weight: 2 }));
     const twice = must(stageChange(once, { kind: "weight", node: 3, weight: 4 }));
     expect(weightOf(must(abortChanges(twice)), 3)).toBe(1);
@@ -188,14 +188,14 @@ describe("abort of a weight", () => {
     expect([weightOf(committed, 3), committed.moves.length > 0]).toEqual([4, true]);
     const after = must(abortChanges(weigh(committed, 3, 5)));
     expect([weightOf(after, 3), after.moves]).toEqual([1, []]);
-    // So whatever is changed next brings nothing of it back.
+    // Later changes must not reintroduce the aborted weight.
     expect(weigh(after, 1, 1)).toBe(after);
     expect(must(admitNode(after, candidateOf(9))).moves).toEqual(
       must(admitNode(four(), candidateOf(9))).moves,
     );
   });
 
-  test("keeps the one that holds once all has moved", () => {
+  test("keeps the last weight for which all moves completed", () => {
     const heavy = weigh(four(), 3, 2);
     const settled = must(finishMoves(heavy, heavy.moves));
     expect(abortChanges(settled)).toBe(settled);
@@ -205,7 +205,7 @@ describe("abort of a weight", () => {
     expect(weightOf(must(abortChanges(other)), 3)).toBe(2);
   });
 
-  test("of a node that leaves brings back both, and of one whose place was taken, too", () => {
+  test("also restores the weight of a leaving or replaced node", () => {
     const leaving = must(applyChanges(weigh(four(), 3, 2), [{ kind: "leave", node: 3 }]));
     const back = must(abortChanges(leaving));
     expect([stateOf(back, 3), weightOf(back, 3)]).toEqual(["member", 1]);
@@ -215,17 +215,17 @@ describe("abort of a weight", () => {
   });
 });
 
-test("who waits for a member's place weighs what that one weighs by then", () => {
+test("a staged replacement inherits the old node's weight at commit time", () => {
   const waiting = must(stageJoin(four(), candidateOf(3), 3));
   const heavy = must(applyChanges(waiting, [{ kind: "weight", node: 3, weight: 2 }]));
   const after = must(commitStaged(heavy));
   expect(after.members.at(-1)).toMatchObject({ id: 5, weight: 2, state: "member" });
 });
 
-test("a weight for which all has moved is final, whatever else still moves", () => {
+test("a weight is final once its own moves complete, even if other moves are pending", () => {
   const five = ringOf([1, 2, 3, 4, 5].map((id) => memberOf(id)));
   const heavier = must(applyChanges(five, [{ kind: "weight", node: 3, weight: 2 }]));
-  // One more joins while the last of it moves, and dies at once: nothing to it ends any more.
+  // Node 6 joins during the last move and then fails, so moves to it never complete.
   let state = must(admitNode(must(finishMoves(heavier, heavier.moves.slice(1))), candidateOf(9)));
   const isPossible = ({ to }: Move): boolean => !to.includes(6);
   while (state.moves.some(isPossible)) {
@@ -235,18 +235,18 @@ test("a weight for which all has moved is final, whatever else still moves", () 
   expect(must(abortChanges(state)).members[2]).toEqual({ ...memberOf(3), weight: 2 });
 });
 
-test("who waits for a member's place gets its weight, also when it is struck out meanwhile", () => {
+test("a staged replacement inherits the weight even if the old node is removed first", () => {
   const members = [1, 2, 3, 4].map((id) => memberOf(id, { weight: id === 3 ? 4 : 1 }));
   const waiting = must(stageJoin(ringOf(members), candidateOf(3), 3));
   const after = must(commitStaged(must(remove(waiting, 3))));
   expect(after.members.at(-1)).toMatchObject({ id: 5, weight: 4, state: "member" });
 });
 
-test("abort leaves no partition with fewer owners than there can be", () => {
+test("abort keeps the moves of under-replicated partitions", () => {
   const short = must(remove(ringOf([1, 2, 3].map((id) => memberOf(id))), 3));
   const joining = must(admitNode(short, candidateOf(9)));
   const begun = must(finishMoves(joining, joining.moves.slice(0, 1)));
-  // The newcomer owns something, and so it stays.
+  // The new node stays because it already owns a partition.
   const after = must(
     abortChanges(must(applyChanges(begun, [{ kind: "weight", node: 1, weight: 2 }]))),
   );
@@ -258,7 +258,7 @@ test("abort leaves no partition with fewer owners than there can be", () => {
 describe("a plan", () => {
   const input = { replicaBytes: () => 1_000, isLive: () => true, rebuildingReplicas: 0 };
 
-  test("tells moves, copies, bytes and balance of what it would do", () => {
+  test("reports moves, copies, bytes and the resulting balance", () => {
     const state = must(stageJoin(ringOf([1, 2, 3].map((id) => memberOf(id))), candidateOf(9)));
     const plan = buildPlan({ ...input, state, changes: state.staged });
     if ("kind" in plan) throw new Error(plan.message);
@@ -283,7 +283,7 @@ describe("a plan", () => {
     expect(unknown).toMatchObject({ bytes: null });
   });
 
-  test("has the id of the ring that would be, however far moves are by then", () => {
+  test("has an ID that depends on the target ring and not on move progress", () => {
     const joining = must(admitNode(four(), candidateOf(9)));
     const idOf = (state: RingState): string =>
       planIdOf(must(applyChanges(state, [{ kind: "weight", node: 1, weight: 2 }])));
@@ -295,7 +295,7 @@ describe("a plan", () => {
     expect(planIdOf(must(commitStaged(other)))).not.toBe(before);
   });
 
-  test("warns of copies that are lost, of live nodes struck out, and of too few nodes", () => {
+  test("warns of data loss, removal of a live node and rebuilding replicas", () => {
     const state = ringOf(
       [1, 2].map((id) => memberOf(id)),
       8,

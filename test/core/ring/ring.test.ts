@@ -1,4 +1,4 @@
-/** Partitions, preference lists and stand-ins: what the seeds say of the ring. */
+/** Partitions, preference lists and fallback nodes. */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { createInitialRing } from "../../../src/core/ring/membership-changes.ts";
@@ -21,11 +21,11 @@ const partitionsOf = (ring: Ring): number[] => Array.from({ length: ring.partiti
 describe("a partition", () => {
   test("is found by the first bits of the key's MD5", () => {
     const ring = ringOf(3);
-    // MD5("a") is 0cc175b9c0f1b6a831c399e269772661: 0x0c are the top eight bits of it.
+    // MD5("a") is 0cc175b9c0f1b6a831c399e269772661. Its top 6 bits select one of 64 partitions.
     expect(ring.partitionOf(keyOf("", new TextEncoder().encode("a")))).toBe(0x0c >> 2);
   });
 
-  test("of a new cluster belongs to the founder", () => {
+  test("of a new cluster belongs to the first node", () => {
     const state = createInitialRing({ clusterId, member: memberOf(1), n: 3, partitions: 16 });
     const ring = new Ring(state, 1);
     expect(ring.partitions).toBe(16);
@@ -34,7 +34,7 @@ describe("a partition", () => {
     expect(new Ring(state, 2).heldPartitions()).toEqual([]);
   });
 
-  test("that moves is held by present and future owners, and read from the present ones", () => {
+  test("has replicas on both current and pending owners during a move", () => {
     const members = [1, 2, 3, 4].map((id) => memberOf(id));
     const owners = Array.from({ length: 4 }, () => [1, 2, 3]);
     const moves = [{ partition: 2, to: [1, 2, 4] }];
@@ -47,7 +47,7 @@ describe("a partition", () => {
     expect(ring.heldPartitions()).toEqual([2]);
   });
 
-  test("has holders in a list of numbers, as V8 sees it, whether it moves or not", () => {
+  test("lists its replicas in a V8 small-integer array, also during a move", () => {
     const members = [1, 2, 3, 4].map((id) => memberOf(id));
     const owners = Array.from({ length: 4 }, () => [1, 2, 3]);
     const ring = new Ring(
@@ -62,7 +62,7 @@ describe("a partition", () => {
 });
 
 describe("a preference list", () => {
-  test("begins with the owners and goes on with every other node, each once", () => {
+  test("lists the owners first, then every other node once", () => {
     for (const count of [1, 2, 3, 5, 12]) {
       const ring = ringOf(count);
       for (const p of partitionsOf(ring)) {
@@ -81,7 +81,7 @@ describe("a preference list", () => {
     expect(ring.preferenceList(6)).toEqual([1, 2, 3, 5, 4]);
   });
 
-  test("names stand-ins in other racks first", () => {
+  test("prefers fallback nodes in other racks", () => {
     const members = [
       ...[1, 2].map((id) => memberOf(id)),
       ...[3, 4].map((id) => memberOf(id, { rack: "r2" })),
@@ -92,7 +92,7 @@ describe("a preference list", () => {
     expect(ring.preferenceList(2)).toEqual([3, 1, 2, 4]);
   });
 
-  test("includes members that own nothing, leaving ones last, and those that left never", () => {
+  test("includes non-owners, puts leaving nodes last and omits nodes that left", () => {
     const members = [
       memberOf(1),
       memberOf(2, { state: "left" }),
@@ -115,7 +115,7 @@ describe("a preference list", () => {
 });
 
 describe("partitions as virtual nodes", () => {
-  test("spread what a dead node did over all others", () => {
+  test("spread a failed node's load over all other nodes", () => {
     const ring = ringOf(10);
     const asOwner = new Map<number, number>();
     const asStandIn = new Map<number, number>();
@@ -125,14 +125,14 @@ describe("partitions as virtual nodes", () => {
       for (const node of ring.owners(p)) if (node !== 4) add(asOwner, node);
       add(asStandIn, ring.preferenceList(p)[3]!);
     }
-    // Node 4 owned about 19 of 64 partitions: 38 shared ownerships and 19 hints, of nine others.
+    // Node 4 owns about 19 of 64 partitions, so 9 nodes share 38 co-owner and 19 fallback roles.
     expect(asOwner.size).toBe(9);
     expect(Math.max(...asOwner.values())).toBeLessThanOrEqual(9);
     expect(asStandIn.size).toBeGreaterThanOrEqual(6);
     expect(Math.max(...asStandIn.values())).toBeLessThanOrEqual(6);
   });
 
-  test("give a new node a part of everybody's, and touch nothing else", () => {
+  test("move from every existing node to a new node, with no other moves", () => {
     const before = ringOf(9);
     const members = [...before.state.members, memberOf(10)];
     const after = planOwners(members, 3, before.state.owners);
@@ -150,7 +150,7 @@ describe("partitions as virtual nodes", () => {
     expect(donors.size).toBe(9);
   });
 
-  test("of a node that leaves go to many, and nothing else moves", () => {
+  test("move from a leaving node to all other nodes, with no other moves", () => {
     const before = ringOf(10);
     const members = before.state.members.filter(({ id }) => id !== 4);
     const after = planOwners(members, 3, before.state.owners);

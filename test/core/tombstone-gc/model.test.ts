@@ -1,4 +1,6 @@
-/** Clean-up under everything at once: what is right withstands it, and each mutant does not. */
+/**
+ * Runs the tombstone GC model under combined faults. The real rules pass and every mutant fails.
+ */
 import { describe, expect, test } from "vitest";
 import { applyWatermark, isBelowWatermark } from "../../../src/core/versions/gc-watermark.ts";
 import { GcModel, type GcOutcome, type GcScenario, type Mutant } from "../../support/gc-model.ts";
@@ -7,7 +9,7 @@ import { sized } from "../../support/test-size.ts";
 const first = Number(process.env["SEED"] ?? 1);
 const runs = Number(process.env["RUNS"] ?? sized({ short: 32, long: 96 }));
 const steps = 1_200;
-/** Runs after which a mutant that is alive is one that the model cannot tell. */
+/** A mutant that survives this many runs counts as undetected. */
 const runsMax = 1_500;
 
 const settings: readonly GcScenario[] = (["none", "power", "wipe", "old disk"] as const).flatMap(
@@ -24,7 +26,7 @@ function isWell({ lost, resurrected, expired, divergent, uncollected }: GcOutcom
   return lost + resurrected + expired + divergent + uncollected === 0;
 }
 
-test(`${runs} runs lose nothing, bring nothing back, and leave nothing`, () => {
+test(`${runs} runs lose no writes, resurrect no values and leave no garbage`, () => {
   let [rounds, acked] = [0, 0];
   for (let seed = first; seed < first + runs; seed++) {
     const setting = settings[seed % settings.length]!;
@@ -42,12 +44,12 @@ test(`${runs} runs lose nothing, bring nothing back, and leave nothing`, () => {
       acked: 0,
     });
   }
-  // Some before the end, and one after it, in each run.
+  // Each run should complete GC rounds during the workload, plus one after it.
   expect(rounds).toBeGreaterThan(2 * runs);
   expect(acked).toBeGreaterThan(20 * runs);
 });
 
-test("a disk that grows older between a cut and its promise is promised for by nobody", () => {
+test("a disk rollback between a round's cut and its seal loses no data", () => {
   const setting: GcScenario = {
     diskFault: "old disk",
     moves: false,
@@ -58,7 +60,7 @@ test("a disk that grows older between a cut and its promise is promised for by n
   expect(isWell(outcome), JSON.stringify(outcome)).toBe(true);
 });
 
-/** Entries below the floor go one by one, though others of the same key are above it. */
+/** Strips entries below the watermark even if the key has other entries above it. */
 const entryStrip: Mutant = {
   rules: {
     applyWatermark: (versions, floor) => {
@@ -81,51 +83,51 @@ interface Case {
   readonly moves?: boolean;
   readonly hasTwoDcs?: boolean;
   readonly expiry?: boolean;
-  /** Where the first killing seed was found: a change of the model may move it. */
+  /** The first seed known to kill the mutant. Model changes may invalidate it. */
   readonly from: number;
 }
 
 const cases: readonly Case[] = [
   {
-    name: "counters per key, begun anew after it is forgotten",
+    name: "per-key counters that restart after GC",
     mutant: { countersPerKey: true },
     from: 11,
   },
-  { name: "tombstones that go by the clock", mutant: { dropsByTime: "deleted" }, from: 38 },
+  { name: "tombstones purged by age", mutant: { dropsByTime: "deleted" }, from: 38 },
   {
-    name: "expired values that go by the clock, with what they replaced",
+    name: "expired values and their history purged by age",
     mutant: { dropsByTime: "expired" },
     moves: true,
     expiry: true,
     from: 9,
   },
-  { name: "a past that is stripped entry by entry", mutant: entryStrip, from: 8 },
+  { name: "history stripped entry by entry", mutant: entryStrip, from: 8 },
   {
-    name: "old messages taken as new ones",
+    name: "messages from older rounds accepted unfiltered",
     mutant: { rules: { dropStaleSiblings: (v) => v } },
     from: 1,
   },
-  { name: "a cut from the end of the round", mutant: { lateCut: true }, from: 43 },
-  { name: "rounds while hints are kept", mutant: { looseIgnoresHints: true }, from: 819 },
+  { name: "cut taken at the end of the round", mutant: { lateCut: true }, from: 43 },
+  { name: "rounds that ignore pending hints", mutant: { looseIgnoresHints: true }, from: 819 },
   {
-    name: "a stand-in that keeps its actor after it gave its hints away",
+    name: "a fallback node that reuses its actor after handing off its hints",
     mutant: { reusesFallbackActor: true },
     from: 40,
   },
   {
-    name: "an actor that outlives a loss",
+    name: "an actor reused after data loss",
     mutant: { keepsActor: true },
     diskFault: "old disk",
     from: 272,
   },
   {
-    name: "an old disk that vouches for what it holds",
+    name: "a rolled-back disk treated as complete",
     mutant: { trustsOldDisk: true },
     diskFault: "old disk",
     from: 14,
   },
   {
-    name: "an old disk that keeps what lies below the floor",
+    name: "a rolled-back disk that keeps data below the watermark",
     mutant: { rules: { dropBelowWatermark: (v) => v } },
     diskFault: "old disk",
     from: 14,
@@ -150,7 +152,7 @@ describe("a mutant is killed:", () => {
         expect(isWell(new GcModel(seed, {}, setting).run(steps)), `SEED=${seed}`).toBe(true);
         return;
       }
-      expect.fail(`it is alive after ${runsMax} runs`);
+      expect.fail(`the mutant survived ${runsMax} runs`);
     }, 600_000);
   }
 });

@@ -1,4 +1,4 @@
-/** An owner's part in the clean-up rounds of others: what it says, and what it does not seal. */
+/** An owner's replies to the leader of a tombstone GC round. */
 
 import { describe, expect, test } from "vitest";
 import { seededRandom } from "../../../src/core/base/random.ts";
@@ -12,9 +12,9 @@ import { memberOf } from "../../support/replica-cluster.ts";
 interface Situation {
   readonly moves?: readonly { readonly partition: number; readonly to: readonly number[] }[];
   readonly standing?: ReplicaStatus;
-  /** The store's answer to a promise. */
+  /** Whether the store refuses to promise the round. */
   readonly isRefused?: boolean;
-  /** The attempt that was told the cut before, when all was well. */
+  /** The attempt that received this node's cut before the scenario took effect. */
   readonly told?: number;
 }
 
@@ -26,7 +26,7 @@ const cutAsk: GcMessage & { readonly kind: "cut-ask" } = {
   expiredBefore: 900,
 };
 
-/** What node 1, which owns partition 0 in epoch 5, answers to node 2. */
+/** Returns the reply to node 2 from node 1, which owns partition 0 in epoch 5. */
 function answerOf(message: GcMessage, situation: Situation = {}): Message | undefined {
   const { moves = [], standing = "current", isRefused = false, told } = situation;
   const sent: Message[] = [];
@@ -87,19 +87,19 @@ const moving: Situation = { moves: [{ partition: 0, to: [2, 3] }] };
 describe("a seal", () => {
   const seal: GcMessage = { kind: "seal", ...well, round: 7 };
 
-  test("is given once it is durable, at rest", () => {
+  test("is granted by a current owner after its promise is durable", () => {
     const sealed = answerOf(seal, { told: 9 });
     expect(sealed).toEqual({ kind: "sealed", ...about, isSealed: true });
   });
 
   test.each<[string, GcMessage, Situation]>([
-    ["in another epoch", { ...seal, epoch: 4 }, {}],
-    ["in an epoch to come", { ...seal, epoch: 6 }, {}],
+    ["for an earlier epoch", { ...seal, epoch: 4 }, {}],
+    ["for a later epoch", { ...seal, epoch: 6 }, {}],
     ["while the partition moves", seal, moving],
-    ["while it is filled", seal, { standing: "rebuilding" }],
-    ["while hints may come", seal, { standing: "catching-up" }],
-    ["to a round that was promised before", seal, { isRefused: true }],
-    ["to an attempt that was told no cut", seal, { told: 8 }],
+    ["while the replica is rebuilding", seal, { standing: "rebuilding" }],
+    ["while the replica is catching up", seal, { standing: "catching-up" }],
+    ["for a round that was already promised", seal, { isRefused: true }],
+    ["for an attempt that received no cut", seal, { told: 8 }],
   ])("is refused %s", (_when, message, situation) => {
     const sealed = answerOf(message, { told: 9, ...situation });
     expect(sealed).toEqual({ kind: "sealed", ...about, isSealed: false });
@@ -109,21 +109,21 @@ describe("a seal", () => {
 describe("a cut", () => {
   const ask = cutAsk;
 
-  test("is told at rest", () => {
+  test("is returned by a current owner if no move is pending", () => {
     expect(answerOf(ask)).toMatchObject({ kind: "cut", isReady: true, round: 2, promised: 2 });
   });
 
   test.each<[string, GcMessage, Situation]>([
     ["in another epoch", { ...ask, epoch: 4 }, {}],
     ["while the partition moves", ask, moving],
-    ["while it is filled", ask, { standing: "rebuilding" }],
-    ["to a leader whose clock is ahead", { ...ask, expiredBefore: 1_001 }, {}],
-  ])("is not told %s", (_when, message, situation) => {
+    ["while the replica is rebuilding", ask, { standing: "rebuilding" }],
+    ["if the leader's clock is ahead", { ...ask, expiredBefore: 1_001 }, {}],
+  ])("is refused %s", (_when, message, situation) => {
     expect(answerOf(message, situation)).toMatchObject({ kind: "cut", isReady: false });
   });
 });
 
-test("what is kept is told in the same epoch only", () => {
+test("a query for pending hints is answered only in the same epoch", () => {
   const ask: GcMessage = { kind: "loose-ask", ...well };
   expect(answerOf(ask)).toEqual({ kind: "loose", ...about, isFree: true });
   expect(answerOf({ ...ask, epoch: 4 })).toBeUndefined();

@@ -1,4 +1,4 @@
-/** One clean-up round by its leader, step by step: what each step waits for, and what ends it. */
+/** The leader's side of a GC round: the precondition of each phase, and failure cases. */
 
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
@@ -21,14 +21,14 @@ const tuning = {
 type Answer = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
 type Said<T> = T extends Answer ? Omit<T, "partition" | "attempt"> : never;
 
-/** Node 1 leads; 2 and 3 own the partition too, and 4 is a member that owns nothing of it. */
+/** Node 1 is the leader. Nodes 1 to 3 own the partition, and node 4 is a non-owner. */
 class Round {
   readonly sent: { readonly to: NodeId; readonly kind: string }[] = [];
   readonly works: StoreWork["kind"][] = [];
   readonly ends: GcRoundResult[] = [];
   readonly dead = new Set<NodeId>();
   compared: ((isWell: boolean) => void)[] = [];
-  /** The newest event of its own that the leader's store has seen. */
+  /** The newest counter of the leader's actor in its store. */
   counter = 7;
   now = 0;
   readonly attempt: GcRound;
@@ -92,7 +92,7 @@ class Round {
     for (const node of from) this.hears(node, { kind: "loose", isFree });
   }
 
-  /** The comparison in hand ends. */
+  /** Completes the pending anti-entropy exchange. */
   compare(isWell = true): void {
     for (const done of this.compared.splice(0)) done(isWell);
     this.wait(10);
@@ -128,7 +128,7 @@ function sealing(): Round {
 }
 
 describe("a round", () => {
-  test("is proven once all owners have sealed it, and not before", () => {
+  test("succeeds only after all owners have sealed it", () => {
     const round = sealing();
     expect(round.count("seal")).toBe(2);
     round.sealed(2);
@@ -138,7 +138,7 @@ describe("a round", () => {
     expect(round.ends).toMatchObject([{ kind: "proven" }]);
   });
 
-  test("has the events that were seen when it began, not those that came since", () => {
+  test("excludes writes made after its start from the watermark", () => {
     const round = new Round();
     round.cut();
     round.counter = 8;
@@ -153,7 +153,7 @@ describe("a round", () => {
     expect(round.ends).toMatchObject([{ kind: "proven", floor: { events } }]);
   });
 
-  test("waits while any member keeps something of the partition, and asks it again", () => {
+  test("polls members until none has undelivered data for the partition", () => {
     const round = new Round();
     round.cut();
     round.loose([2, 3]);
@@ -166,7 +166,7 @@ describe("a round", () => {
     expect(round.compared).toHaveLength(1);
   });
 
-  test("brings all to the leader, makes it durable, and spreads it before it is sealed", () => {
+  test("syncs to the leader, persists its promise and syncs again before sealing", () => {
     const round = new Round();
     round.cut();
     round.loose();
@@ -180,11 +180,11 @@ describe("a round", () => {
   });
 });
 
-describe("a round ends without a floor", () => {
+describe("a round fails", () => {
   test.each([
     ["an owner does not seal", (round: Round) => round.sealed(2, false)],
     ["an owner dies", (round: Round) => round.dead.add(3)],
-    ["an owner says nothing", (round: Round) => round.wait(tuning.answerMs)],
+    ["an owner times out", (round: Round) => round.wait(tuning.answerMs)],
   ])("when %s", (_what, happens) => {
     const round = sealing();
     happens(round);
@@ -193,7 +193,7 @@ describe("a round ends without a floor", () => {
     expect(round.ends).toMatchObject([{ kind: "failed" }]);
   });
 
-  test("when a member that owns nothing of it dies while it is asked", () => {
+  test("when a non-owner dies before it replies", () => {
     const round = new Round();
     round.cut();
     round.loose([2, 3]);
@@ -202,7 +202,7 @@ describe("a round ends without a floor", () => {
     expect(round.ends).toMatchObject([{ kind: "failed" }]);
   });
 
-  test("when an owner could not be compared with", () => {
+  test("when the exchange with an owner fails", () => {
     const round = new Round();
     round.cut();
     round.loose();

@@ -1,4 +1,4 @@
-/** What a node knows of rounds follows its store, also where partitions go and come back. */
+/** WatermarkSync stays consistent with the store when a node loses and regains partitions. */
 
 import { describe, expect, test } from "vitest";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
@@ -32,7 +32,7 @@ function ringOf(epoch: number, owners: readonly number[], moves: readonly Move[]
   );
 }
 
-/** The newsroom of node 3 over a store of which only the floor of partition 0 is of interest. */
+/** Node 3's WatermarkSync on a fake store that holds only the watermark of partition 0. */
 class Desk {
   ring = ringOf(1, [1, 2, 3]);
   now = 1_000;
@@ -40,7 +40,7 @@ class Desk {
   held = { floor: noFloor, promised: 0 };
   readonly lost: string[] = [];
   readonly sent: Message[] = [];
-  /** Work that the store has yet to do. */
+  /** Store operations deferred while `isSlow` is set. */
   readonly waiting: (() => void)[] = [];
   isSlow = false;
   readonly newsroom = new WatermarkSync({
@@ -69,7 +69,6 @@ class Desk {
     ring: () => this.ring,
   });
 
-  /** What the survey of the store says now. */
   survey(): void {
     const { floor, promised } = this.held;
     const counts = { reapable: 0, tombstones: 0, expiresFrom: 0, isSweeping: false };
@@ -77,7 +76,7 @@ class Desk {
     this.newsroom.onStorePolled(this.now, floor.round === 0 ? [] : [state]);
   }
 
-  /** Another ring is in force, and time goes on. */
+  /** Installs the ring and advances time by one second. */
   follow(ring: Ring): void {
     this.ring = ring;
     this.pass(1_000);
@@ -99,14 +98,14 @@ class Desk {
   }
 }
 
-describe("a partition that was dropped and comes back", () => {
-  test("gets the floor again, though this node knew it before", () => {
+describe("a partition that is dropped and regained", () => {
+  test("installs the same watermark again", () => {
     const desk = new Desk();
     desk.held = { floor, promised: 9 };
     desk.survey();
     desk.newsroom.tick(desk.now);
     desk.follow(ringOf(2, [1, 2]));
-    // As the store does with what is dropped.
+    // The store resets the watermark when it drops a partition.
     desk.held = { floor: noFloor, promised: 0 };
     desk.follow(ringOf(3, [1, 2], [{ partition, to: [1, 2, 3] }]));
     expect(desk.newsroom.roundOf(partition)).toBe(0);
@@ -115,8 +114,8 @@ describe("a partition that was dropped and comes back", () => {
   });
 });
 
-describe("a partition that comes back while its old copies are still there", () => {
-  /** Node 3 has lost it in epoch 2, and owns it again. */
+describe("a partition regained before its old data was dropped", () => {
+  /** Node 3 loses the partition in epoch 2 and regains it in epoch 3. */
   function regained(): Desk {
     const desk = new Desk();
     desk.survey();
@@ -131,7 +130,7 @@ describe("a partition that comes back while its old copies are still there", () 
 
   const said = (round: number) => ({ kind: "rounds", rounds: [{ partition, round }] }) as const;
 
-  test("is not answered for before its other owners have told of their rounds", () => {
+  test("is not served until the other owners have reported their GC rounds", () => {
     const desk = regained();
     expect(desk.newsroom.isCurrent(partition)).toBe(false);
     expect(desk.newsroom.isCurrent(1)).toBe(true);
@@ -145,7 +144,7 @@ describe("a partition that comes back while its old copies are still there", () 
     expect(desk.newsroom.isCurrent(partition)).toBe(true);
   });
 
-  test("is not answered for before what they have forgotten is gone", () => {
+  test("is not served until the owners' newer watermark is applied", () => {
     const desk = regained();
     desk.pass(10);
     for (const owner of [1, 2]) desk.newsroom.receive(desk.now, owner, said(9));
@@ -158,7 +157,7 @@ describe("a partition that comes back while its old copies are still there", () 
     expect(desk.newsroom.isCurrent(partition)).toBe(true);
   });
 
-  test("is answered for in the end, though nobody tells", () => {
+  test("is served after a timeout if no owner replies", () => {
     const desk = regained();
     desk.pass(10);
     desk.pass(10_000);
@@ -166,7 +165,7 @@ describe("a partition that comes back while its old copies are still there", () 
   });
 });
 
-test("what was compared before an unproven floor took force is compared again", () => {
+test("a watermark that the node did not seal triggers a rebuild before and after it applies", () => {
   const desk = new Desk();
   desk.survey();
   desk.newsroom.tick(desk.now);

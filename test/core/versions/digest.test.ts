@@ -1,4 +1,4 @@
-/** The digest of versions: equal exactly where versions are equal, and well spread. */
+/** Version digests depend only on causal history and are uniformly distributed. */
 import { expect, test } from "vitest";
 import { digestOf, isSameHash } from "../../../src/core/versions/digest.ts";
 import { type Dot, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
@@ -17,7 +17,7 @@ function versionsOf(vector: readonly Dot[], dots: readonly Dot[], siblings: read
   } satisfies Versions;
 }
 
-test("values, times, expiry and operations have no part in it", () => {
+test("the digest ignores values, timestamps, expiry and operation IDs", () => {
   const dot = { actor: one, counter: 7 };
   const versions = versionsOf([dot], [], [dot]);
   const operation = { at: 1, nonce: 2, retried: true };
@@ -30,7 +30,7 @@ test("values, times, expiry and operations have no part in it", () => {
   expect(digestOf(other)).toEqual(digestOf(versions));
 });
 
-test("a dot in another place, another counter, another actor: another digest", () => {
+test("the digest changes with a dot's position, counter or actor", () => {
   const dot = { actor: one, counter: 7 };
   const all = [
     noVersions,
@@ -47,7 +47,7 @@ test("a dot in another place, another counter, another actor: another digest", (
   expect(all.filter((hash) => isSameHash(hash, all[0] ?? hash))).toHaveLength(1);
 });
 
-test("neighbours differ in about half of the bits, and none of 200,000 collide", () => {
+test("consecutive digests differ in about half of their bits, and none of 200,000 collide", () => {
   const seen = new Set<string>();
   let changed = 0;
   let before = digestOf(noVersions);

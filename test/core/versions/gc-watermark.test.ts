@@ -1,4 +1,4 @@
-/** What a floor takes away of a key, and what it leaves: all of the past, or none of it. */
+/** A GC watermark removes either all of a key's causal history or none of it. */
 import { describe, expect, test } from "vitest";
 import {
   advanceWatermark,
@@ -40,21 +40,21 @@ function floorAt(events: Readonly<Record<string, number>>, expiredBefore = 1_000
 
 const first = put(noVersions, a, 1);
 
-describe("below the floor", () => {
-  test("a tombstone leaves nothing, and a value its dot", () => {
+describe("below the watermark", () => {
+  test("a tombstone is removed, and a value keeps only its dot", () => {
     expect(applyWatermark(deleted(first, a, 2), floorAt({ [a]: 2 }))).toEqual(noVersions);
     const left = applyWatermark(put(first, b, 1), floorAt({ [a]: 1, [b]: 1 }));
     expect(left).toMatchObject({ vector: [], dots: [], operations: [] });
     expect(left.siblings).toMatchObject([{ dot: { actor: b, counter: 1 }, operation: undefined }]);
   });
 
-  test("what has expired by the round goes, what expires later stays", () => {
+  test("a value is removed only if it expired by the round's cutoff", () => {
     const soon = put(noVersions, a, 1, { expiresAt: 900 });
     expect(applyWatermark(soon, floorAt({ [a]: 1 }, 899)).siblings).toHaveLength(1);
     expect(applyWatermark(soon, floorAt({ [a]: 1 }, 900))).toEqual(noVersions);
   });
 
-  test("what has expired stays for as long as something older does, which it may hide", () => {
+  test("an expired value is kept while it may hide an older sibling", () => {
     const later = put(noVersions, b, 1, { time: 2, expiresAt: 500 });
     const both = floorAt({ [a]: 1, [b]: 1 }, 899);
     for (const [older, left] of [
@@ -68,8 +68,8 @@ describe("below the floor", () => {
   });
 });
 
-describe("above the floor", () => {
-  test("one event keeps all of the past: what is below explains what is above", () => {
+describe("above the watermark", () => {
+  test("a single write preserves the key's entire history", () => {
     const replaced = put(first, b, 5);
     for (const floor of [floorAt({ [a]: 1 }), floorAt({ [a]: 1, [b]: 4 }), floorAt({ [b]: 5 })]) {
       expect(applyWatermark(replaced, floor)).toBe(replaced);
@@ -81,7 +81,7 @@ describe("above the floor", () => {
     expect(applyWatermark(gone, floorAt({ [a]: 1 }, Number.MAX_SAFE_INTEGER))).toBe(gone);
   });
 
-  test("an earlier value that comes late stays superseded by the one that is there", () => {
+  test("a delayed older value is still superseded", () => {
     const replaced = applyWatermark(put(first, b, 5), floorAt({ [a]: 1 }));
     expect(merge(replaced, first).siblings).toEqual(replaced.siblings);
   });
@@ -90,20 +90,20 @@ describe("above the floor", () => {
 describe("from an older round", () => {
   const floor = floorAt({ [a]: 2 });
 
-  test("what is below the floor and not here was superseded, and does not come in", () => {
+  test("a sibling below the watermark is dropped unless it is already stored", () => {
     expect(dropStaleSiblings(first, noVersions, floor).siblings).toEqual([]);
     expect(dropStaleSiblings(first, first, floor)).toBe(first);
     const later = put(noVersions, a, 3);
     expect(dropStaleSiblings(later, noVersions, floor)).toBe(later);
   });
 
-  test("what is kept out is not called known: a store that lost it must not make others", () => {
+  test("a dropped sibling is not marked as seen, so other replicas keep it", () => {
     const left = dropStaleSiblings(first, noVersions, floor);
     expect(coversDot(left, { actor: a, counter: 1 })).toBe(false);
     expect(merge(first, left).siblings).toHaveLength(1);
   });
 
-  test("a store that was not there keeps what is above, and knows nothing of the rest", () => {
+  test("a store that missed the round keeps only the versions above the watermark", () => {
     const both = merge(first, put(noVersions, b, 9));
     const left = dropBelowWatermark(both, floor);
     expect(left.siblings).toMatchObject([{ dot: { actor: b } }]);
@@ -111,7 +111,7 @@ describe("from an older round", () => {
   });
 });
 
-test("a floor never falls: neither an event nor the time before which things have expired", () => {
+test("a watermark's counters and expiry cutoff never decrease", () => {
   const one = advanceWatermark(emptyWatermark, {
     round: 1,
     events: [{ actor: a, counter: 5 }],

@@ -1,4 +1,4 @@
-/** Remembered operations: a bounded set whose content does not depend on who met whom first. */
+/** A key's operation IDs form a bounded set that is independent of merge order. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { recentOperationsMax, retriedOperationsMax } from "../../../src/core/base/limits.ts";
@@ -23,7 +23,7 @@ const anyOperations = fc
 const at = (from: number, count: number, retried: boolean): Operation[] =>
   Array.from({ length: count }, (_, i) => ({ at: from + i, nonce: 1, retried }));
 
-test("a join: order, grouping and repetition do not matter", () => {
+test("joinOperations is commutative, associative and idempotent", () => {
   const property = fc.property(anyOperations, anyOperations, anyOperations, (a, b, c) => {
     expect(joinOperations(a, b)).toEqual(joinOperations(b, a));
     expect(joinOperations(joinOperations(a, b), c)).toEqual(
@@ -34,13 +34,13 @@ test("a join: order, grouping and repetition do not matter", () => {
   fc.assert(property, { seed, numRuns: 5000 });
 });
 
-test("the newest are remembered, each once, newest first", () => {
+test("the newest operation IDs are kept, without duplicates and newest first", () => {
   const found = joinOperations(noOperations, [...at(1, 100, false), ...at(30, 60, false)]);
   expect(found).toEqual(at(101 - recentOperationsMax, recentOperationsMax, false).reverse());
   expect(found).toHaveLength(recentOperationsMax);
 });
 
-test("retried ones are remembered far longer", () => {
+test("retried operation IDs have a separate, higher limit", () => {
   const retried = at(1, 10, true);
   const found = joinOperations(retried.toReversed(), at(100, 50, false));
   expect(retried.every((operation) => containsOperation(found, operation))).toBe(true);
@@ -49,7 +49,7 @@ test("retried ones are remembered far longer", () => {
   );
 });
 
-test("one mention as retried is enough", () => {
+test("an operation is marked as retried if either side marks it", () => {
   const [once = at(1, 1, false)[0]!] = at(5, 1, false);
   const again = { ...once, retried: true };
   expect(joinOperations([once], [again])).toEqual([again]);

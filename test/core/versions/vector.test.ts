@@ -1,4 +1,4 @@
-/** Vectors are sets of events, each with all before it: join is union, order is inclusion. */
+/** Checks version vectors against sets of events: join is union and order is set inclusion. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
@@ -16,7 +16,7 @@ import {
 const seed = 20251121;
 const actors = ["a", "b", "c", "d"];
 
-/** Few counters, so that equal and ordered ones come up. */
+/** Counters are at most 3, so that equal and ordered vectors are common. */
 const anyVector: fc.Arbitrary<Vector> = fc
   .array(fc.nat({ max: 3 }), { minLength: 4, maxLength: 4 })
   .map((counters) =>
@@ -39,7 +39,7 @@ function orderOf(a: Set<string>, b: Set<string>): CausalOrder {
   return isIn && holds ? "equal" : isIn ? "before" : holds ? "after" : "concurrent";
 }
 
-describe("against sets of events", () => {
+describe("version vectors as sets of events", () => {
   test("order is inclusion", () => {
     const property = fc.property(anyVector, anyVector, (a, b) => {
       const [one, other] = [eventsOf(a), eventsOf(b)];
@@ -49,7 +49,7 @@ describe("against sets of events", () => {
     fc.assert(property, { seed, numRuns: 2000 });
   });
 
-  test("join is union, sorted, and a join in the sense of algebra", () => {
+  test("join is a sorted union that is commutative, associative and idempotent", () => {
     const property = fc.property(anyVector, anyVector, anyVector, (a, b, c) => {
       const both = joinVectors(a, b);
       expect(eventsOf(both)).toEqual(new Set([...eventsOf(a), ...eventsOf(b)]));
@@ -61,7 +61,7 @@ describe("against sets of events", () => {
     fc.assert(property, { seed, numRuns: 2000 });
   });
 
-  test("an event brings those before it", () => {
+  test("adding an event also covers the actor's earlier events", () => {
     const event = fc.record({
       actor: fc.constantFrom(...actors, "0", "bb", "z"),
       counter: fc.integer({ min: 1, max: 5 }),

@@ -1,4 +1,4 @@
-/** The laws of versions, against a model of causal history, over random lives of one key. */
+/** Checks versions against a reference model of causality, on random histories of one key. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
@@ -37,7 +37,6 @@ const step: fc.Arbitrary<Step> = fc.tuple(
   fc.nat({ max: 30 }),
 );
 
-/** Runs the steps, and looks at every replica after each. */
 function live(
   steps: readonly Step[],
   options: { readonly retries: boolean; readonly look?: (world: CausalModel) => void },
@@ -70,7 +69,7 @@ function check(world: CausalModel): void {
   }
 }
 
-/** In the one form that the wire allows. */
+/** Returns the canonical wire encoding as hex, and asserts that it round-trips. */
 function bytesOf(versions: Versions): string {
   const writer = new WireWriter();
   writeVersions(writer, versions);
@@ -81,7 +80,7 @@ function bytesOf(versions: Versions): string {
   return hex(bytes);
 }
 
-describe("siblings are exact", () => {
+describe("siblings match the model", () => {
   const exact = (retries: boolean, maxLength: number): void => {
     fc.assert(
       fc.property(fc.array(step, { maxLength }), (steps) => {
@@ -95,9 +94,9 @@ describe("siblings are exact", () => {
     );
   };
 
-  test("whatever clients have seen and wherever they write", () => exact(false, 40));
+  test("for any sequence of reads and writes", () => exact(false, 40));
 
-  // No more writes than operations are remembered: a retry comes soon, or is taken for news.
+  // Stay within the number of stored operation IDs. A later retry would count as a new write.
   test("also when operations are retried through other coordinators", () => exact(true, 30));
 });
 
@@ -113,7 +112,7 @@ describe("merge", () => {
     return [a, b, c] as [Versions, Versions, Versions];
   };
 
-  test("takes no heed of order, grouping or repetition", () => {
+  test("is commutative, associative and idempotent", () => {
     const property = fc.property(three, fc.boolean(), (drawn, retries) => {
       const [a, b, c] = pickThree(drawn, retries && drawn[0].length < 8);
       expect(bytesOf(merge(a, b))).toBe(bytesOf(merge(b, a)));
@@ -124,7 +123,7 @@ describe("merge", () => {
     fc.assert(property, { seed, numRuns: sized({ short: 600, long: 3000 }) });
   });
 
-  test("is lacked exactly where it would change something", () => {
+  test("changes the versions if and only if needsMerge returns true", () => {
     const property = fc.property(three, (drawn) => {
       const [a, b] = pickThree(drawn, false);
       expect(needsMerge(a, b)).toBe(!isEqual(merge(a, b), a));
@@ -148,13 +147,13 @@ describe("a context includes another", () => {
     expect(includesContext(events(3, [5]), events(2, [5]))).toBe(true);
   });
 
-  test("and one event does not stand for all those before it", () => {
+  test("but a dot does not cover the actor's earlier events", () => {
     expect(includesContext(events(0, [5]), events(5, []))).toBe(false);
   });
 });
 
 describe("writers that do not read", () => {
-  test("two of them, 101 writes in turn, each over its own last: two siblings at most", () => {
+  test("create at most two siblings when two clients each overwrite their own last write", () => {
     const world = new CausalModel({ replicas: 1, clients: 2 });
     for (let i = 0; i < 101; i++) {
       world.put(i % 2, 0, { hasValue: true, isAnswered: true });
@@ -163,7 +162,7 @@ describe("writers that do not read", () => {
     expect(siblingsOf(world.replicas[0]!.versions)).toEqual([100, 101]);
   });
 
-  test("the same through two coordinators whose copies cross", () => {
+  test("end with two siblings when two clients use different coordinators", () => {
     const world = new CausalModel({ replicas: 2, clients: 2 });
     for (let i = 0; i < 101; i++) {
       world.put(i % 2, i % 2, { hasValue: true, isAnswered: true });
@@ -172,7 +171,7 @@ describe("writers that do not read", () => {
     expect(siblingsOf(world.syncAll().versions)).toEqual([100, 101]);
   });
 
-  test("a thousand writes over each other's answers do not make the context grow", () => {
+  test("keep the context bounded over 1,000 chained writes", () => {
     let versions = noVersions;
     let context = emptyContext;
     for (let i = 1; i <= 1000; i++) {
@@ -186,7 +185,7 @@ describe("writers that do not read", () => {
   });
 });
 
-test("a client that loses three answers in ten, and retries elsewhere, leaves one value", () => {
+test("retries on other coordinators leave one value when 30 % of replies are lost", () => {
   fc.assert(
     fc.property(fc.infiniteStream(fc.nat({ max: 9 })), (chance) => {
       const next = (): number => chance.next().value ?? 0;
@@ -198,7 +197,7 @@ test("a client that loses three answers in ten, and retries elsewhere, leaves on
           isAnswered = next() >= 3;
           world.retry(0, next() % replicas, isAnswered);
         }
-        // Some copies arrive, late and out of order; the rest is lost until the end.
+        // Deliver some writes late and out of order. The rest arrive in the final sync.
         for (let i = 0; i < 2; i++) {
           const latest = world.messages.length - 1 - (next() % 4);
           world.deliver(Math.max(0, latest), next() % replicas);
@@ -210,7 +209,7 @@ test("a client that loses three answers in ten, and retries elsewhere, leaves on
   );
 });
 
-describe("the answer to a put", () => {
+describe("the context returned by a put", () => {
   test("does not cover a sibling that its writer has not seen", () => {
     const world = new CausalModel({ replicas: 1, clients: 2 });
     const write = { hasValue: true, isAnswered: true };
@@ -221,7 +220,7 @@ describe("the answer to a put", () => {
     expect(siblingsOf(world.replicas[0]!.versions)).toEqual([1]);
   });
 
-  test("to a retry covers the first attempt", () => {
+  test("covers the first attempt after a retry", () => {
     const world = new CausalModel({ replicas: 2, clients: 1 });
     world.put(0, 0, { hasValue: true, isAnswered: false });
     world.retry(0, 0, true);
@@ -243,7 +242,7 @@ describe("a delete", () => {
     expect(isTombstone(world.replicas[1]!.versions)).toBe(true);
   });
 
-  test("removes what its client saw, and not what was written meanwhile", () => {
+  test("removes the values that its client saw, but not concurrent writes", () => {
     const world = new CausalModel({ replicas: 2, clients: 2 });
     world.put(0, 0, write);
     world.sync(0, 1);
@@ -260,7 +259,7 @@ describe("a delete", () => {
     expect(siblingsOf(world.replicas[0]!.versions)).toEqual([1]);
   });
 
-  test("that is retried elsewhere happens once", () => {
+  test("is applied once when retried on another coordinator", () => {
     const world = new CausalModel({ replicas: 2, clients: 2 });
     world.put(0, 0, write);
     world.sync(0, 1);
@@ -272,7 +271,7 @@ describe("a delete", () => {
   });
 });
 
-describe("that an operation was retried", () => {
+describe("an operation's retried flag", () => {
   const operation = { at: 1, nonce: 1, retried: false };
   const retried = { ...operation, retried: true };
   const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(1) };
@@ -281,7 +280,7 @@ describe("that an operation was retried", () => {
   const next = { ...change, operation: { ...operation, at: 2 } };
   const second = applyWrite(first, contextOf(first), dot(2), next).versions;
 
-  test("is learnt from a second attempt where the first was done, and where it is over", () => {
+  test("is set by a second attempt, even if the first was already superseded", () => {
     const there = applyWrite(first, emptyContext, dot(3), { ...change, operation: retried });
     expect(there).toMatchObject({ isDuplicate: true });
     expect(there.versions.siblings).toMatchObject([{ operation: retried }]);
@@ -291,7 +290,7 @@ describe("that an operation was retried", () => {
     expect(isNoOpMerge(second, over.versions)).toBe(false);
   });
 
-  test("is learnt from a copy, whichever side has written over it", () => {
+  test("survives a merge in either direction", () => {
     const marked = applyWrite(first, emptyContext, dot(3), {
       ...change,
       operation: retried,
@@ -302,7 +301,7 @@ describe("that an operation was retried", () => {
     expect(isNoOpMerge(both, merge(both, marked))).toBe(true);
   });
 
-  test("is taken for granted while an owner is away", () => {
+  test("is set preemptively while an owner is down", () => {
     const lonely = applyWrite(first, contextOf(first), dot(2), {
       ...next,
       isOwnerAway: true,
@@ -310,7 +309,7 @@ describe("that an operation was retried", () => {
     expect(lonely.operations).toEqual([retried]);
   });
 
-  /** Writes of the operations from one to the other, each over the one before it. */
+  /** Applies operations `from` to `to`, each overwriting the previous one. */
   const writeOver = (versions: Versions, from: number, to: number, more?: Partial<Change>) => {
     let last = versions;
     for (let i = from; i <= to; i++) {
@@ -321,7 +320,7 @@ describe("that an operation was retried", () => {
   };
   const away = { isOwnerAway: true };
 
-  test("is learnt in time where both sides together remember more than a key does", () => {
+  test("is merged before the operation list is trimmed to its limit", () => {
     const marked = applyWrite(first, emptyContext, dot(3), {
       ...change,
       operation: retried,
@@ -332,7 +331,7 @@ describe("that an operation was retried", () => {
     expect(merge(busy, over).operations).toContainEqual(retried);
   });
 
-  test("is noted also where as many are known as a key remembers", () => {
+  test("is set even if the operation list is full", () => {
     const full = writeOver(writeOver(noVersions, 1, 300, away), 301, 330);
     const late = { ...change, operation: { ...retried, at: 310 } };
     const noted = applyWrite(full, emptyContext, dot(400), late);
@@ -341,7 +340,7 @@ describe("that an operation was retried", () => {
     expect(isNoOpMerge(noted.versions, merge(noted.versions, full))).toBe(true);
   });
 
-  test("of all that a key remembers makes it remember no more than it may", () => {
+  test("does not grow the operation list beyond its limit when set on all entries", () => {
     const known = writeOver(writeOver(noVersions, 1, 300, away), 301, 331);
     const full = writeOver(known, 332, 332, away);
     const elsewhere = { actor: actorOf(1), counter: 1 };
@@ -351,7 +350,7 @@ describe("that an operation was retried", () => {
   });
 });
 
-test("of two copies of one write the earlier end counts, in whatever order they meet", () => {
+test("duplicates of one write keep the earliest expiry in any merge order", () => {
   const operation = { at: 1, nonce: 1, retried: true };
   const made = (actor: number, expiresAt: number): Versions => {
     const change = { operation, time: 1, expiresAt, value: Uint8Array.of(1) };
@@ -371,7 +370,7 @@ test("of two copies of one write the earlier end counts, in whatever order they 
   }
 });
 
-describe("stripped of operations on one side", () => {
+describe("a sibling with its operation ID removed by GC", () => {
   const operation = { at: 1, nonce: 1, retried: true };
   const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(1) };
   const { versions } = applyWrite(
@@ -385,13 +384,13 @@ describe("stripped of operations on one side", () => {
     siblings: versions.siblings.map((sibling) => ({ ...sibling, operation: undefined })),
   };
 
-  test("a sibling is stripped on both, in either order", () => {
+  test("has no operation ID after a merge in either order", () => {
     const [one, other] = [merge(versions, stripped), merge(stripped, versions)];
     expect(bytesOf(one)).toBe(bytesOf(other));
     expect(one.siblings).toEqual(stripped.siblings);
   });
 
-  test("it is superseded like any other", () => {
+  test("is superseded like any other sibling", () => {
     const next = { ...change, operation: { ...operation, at: 2 }, value: Uint8Array.of(2) };
     const dot = { actor: actorOf(1), counter: 9 };
     const after = applyWrite(stripped, contextOf(stripped), dot, next).versions;
