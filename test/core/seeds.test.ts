@@ -28,7 +28,7 @@ function put(
   return applyWrite(held, context, { actor, counter }, change).versions;
 }
 
-function printed({ vector }: Versions): string {
+function formatVector({ vector }: Versions): string {
   return vector.map(({ actor, counter }) => `[${actor}, ${counter}]`).join(", ");
 }
 
@@ -50,7 +50,7 @@ describe("D1 to D5", () => {
   const d5 = put(both, contextOf(both), ["Sx", 3], "D5");
 
   test("have the vectors shown in the Dynamo paper", () => {
-    expect([d1, d2, d3, d4, d5].map(printed)).toEqual([
+    expect([d1, d2, d3, d4, d5].map(formatVector)).toEqual([
       "[Sx, 1]",
       "[Sx, 2]",
       "[Sx, 2], [Sy, 1]",

@@ -13,7 +13,7 @@ import { keysIn, memberOf, numberedKey, ReplicaCluster } from "../../support/rep
 
 const seed = Number(process.env["SEED"] ?? 1);
 const partitions = 4;
-const row = [1, 2, 3, 4, 5, 6];
+const allOwners = [1, 2, 3, 4, 5, 6];
 
 /** Nodes up to 3 are in the west, all others in the east. */
 function memberIn(id: number): Member {
@@ -36,26 +36,26 @@ function stateOf(owners: readonly (readonly number[])[], count = 6): RingState {
 }
 
 /** Nodes 1 to 6 own every partition. Further nodes are in the east and own nothing. */
-function townOf(nodes = 6): ReplicaCluster {
+function createCluster(nodes = 6): ReplicaCluster {
   const town = new ReplicaCluster({ seed, nodes, n: 3, partitions });
   town.change(() => {
-    const { members, owners } = stateOf(Array(partitions).fill(row), nodes);
+    const { members, owners } = stateOf(Array(partitions).fill(allOwners), nodes);
     return { members, owners };
   });
   return town;
 }
 
-function isFar(from: number, to: number): boolean {
+function isCrossDc(from: number, to: number): boolean {
   return from <= 3 !== to <= 3;
 }
 
-function crossed(town: ReplicaCluster): number {
+function countCrossDcEntries(town: ReplicaCluster): number {
   return town.sent
-    .filter(({ from, to }) => isFar(from, to))
+    .filter(({ from, to }) => isCrossDc(from, to))
     .reduce((sum, { message }) => sum + ("entries" in message ? message.entries.length : 0), 0);
 }
 
-function has(town: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
+function hasEntries(town: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
   return entries.every(({ key, versions }) => isEqual(town.store(node).versionsOf(key), versions));
 }
 
@@ -64,17 +64,17 @@ function areCurrent(town: ReplicaCluster, node: number): boolean {
   return [0, 1, 2, 3].every((partition) => replicaState.of(partition) === "current");
 }
 
-function isSettled(town: ReplicaCluster, node: number): boolean {
+function isRebuilt(town: ReplicaCluster, node: number): boolean {
   return town.services(node).replicaState.rebuildingCount() === 0;
 }
 
-function settle(town: ReplicaCluster, node: number): void {
+function runUntilCurrent(town: ReplicaCluster, node: number): void {
   town.run(70_000, () => areCurrent(town, node));
   expect(areCurrent(town, node), `seed ${seed}`).toBe(true);
 }
 
 /** Writes keys in the west only, and stores hints for eastern node 4 on node 1. */
-function keepHints(town: ReplicaCluster, count: number): readonly Entry[] {
+function storeHints(town: ReplicaCluster, count: number): readonly Entry[] {
   return Array.from({ length: count }, (_, i) => {
     const entry = town.put(1, numberedKey(i), "kept", [1, 2, 3]);
     town.store(1).storeHint(4, entry);
@@ -89,66 +89,66 @@ describe("a hint for another data centre", () => {
     ["reaches live owners immediately and the others when they return", [4, 6]],
   ] as const) {
     test(title, () => {
-      const town = townOf();
+      const town = createCluster();
       town.start();
-      for (const id of row) settle(town, id);
+      for (const id of allOwners) runUntilCurrent(town, id);
       for (const id of dead) town.stop(id);
-      const before = crossed(town);
-      const entries = keepHints(town, 200);
+      const before = countCrossDcEntries(town);
+      const entries = storeHints(town, 200);
       const living = [4, 5, 6].filter((id) => !dead.includes(id as never));
-      const areThere = (nodes: readonly number[]): boolean =>
-        nodes.every((id) => has(town, id, entries));
-      town.run(8_000, () => areThere(living));
-      expect(areThere(living), `seed ${seed}`).toBe(true);
+      const isDelivered = (nodes: readonly number[]): boolean =>
+        nodes.every((id) => hasEntries(town, id, entries));
+      town.run(8_000, () => isDelivered(living));
+      expect(isDelivered(living), `seed ${seed}`).toBe(true);
       town.run(2_000);
       expect(town.store(1).hints.get(4)?.size ?? 0).toBe(0);
-      expect(crossed(town) - before).toBe(200);
+      expect(countCrossDcEntries(town) - before).toBe(200);
       if (dead.length > 0) town.start(...dead);
-      town.run(8_000, () => areThere([4, 5, 6]));
-      expect(areThere([4, 5, 6]), `seed ${seed}`).toBe(true);
+      town.run(8_000, () => isDelivered([4, 5, 6]));
+      expect(isDelivered([4, 5, 6]), `seed ${seed}`).toBe(true);
     });
   }
 
   test("is not blocked by hints for partitions with no live remote owner", () => {
-    const town = townOf(9);
+    const town = createCluster(9);
     const other = [1, 2, 3, 4, 8, 9];
-    town.change(() => ({ owners: [row, other, row, other] }));
+    town.change(() => ({ owners: [allOwners, other, allOwners, other] }));
     town.start();
-    for (const id of [1, 2, 3, 4, 5, 6, 8, 9]) town.run(70_000, () => isSettled(town, id));
+    for (const id of [1, 2, 3, 4, 5, 6, 8, 9]) town.run(70_000, () => isRebuilt(town, id));
     for (const id of [4, 5, 6]) town.stop(id);
-    const entries = keepHints(town, 60);
-    const theirs = entries.filter(({ key }) => Math.floor(key.high / 2 ** 30) % 2 === 1);
-    expect(theirs.length).toBeGreaterThan(10);
-    town.run(8_000, () => has(town, 8, theirs) && has(town, 9, theirs));
-    expect(has(town, 8, theirs) && has(town, 9, theirs)).toBe(true);
+    const entries = storeHints(town, 60);
+    const deliverable = entries.filter(({ key }) => Math.floor(key.high / 2 ** 30) % 2 === 1);
+    expect(deliverable.length).toBeGreaterThan(10);
+    town.run(8_000, () => hasEntries(town, 8, deliverable) && hasEntries(town, 9, deliverable));
+    expect(hasEntries(town, 8, deliverable) && hasEntries(town, 9, deliverable)).toBe(true);
     town.start(4, 5, 6);
     town.run(40_000, () =>
-      has(
+      hasEntries(
         town,
         5,
-        entries.filter((entry) => !theirs.includes(entry)),
+        entries.filter((entry) => !deliverable.includes(entry)),
       ),
     );
     expect(town.store(1).hints.get(4)?.size ?? 0).toBe(0);
   });
 
   test("is kept until a remote owner has stored the write and hints for its peers", () => {
-    const town = townOf();
+    const town = createCluster();
     town.start();
-    for (const id of row) settle(town, id);
+    for (const id of allOwners) runUntilCurrent(town, id);
     for (const id of [4, 5, 6]) town.store(id).failing.add("keep-hints");
-    const entries = keepHints(town, 50);
+    const entries = storeHints(town, 50);
     town.run(6_000);
     expect(town.store(1).hints.get(4)?.size).toBe(50);
     for (const id of [4, 5, 6]) town.store(id).failing.clear();
-    town.run(40_000, () => [4, 5, 6].every((id) => has(town, id, entries)));
-    expect([4, 5, 6].every((id) => has(town, id, entries))).toBe(true);
+    town.run(40_000, () => [4, 5, 6].every((id) => hasEntries(town, id, entries)));
+    expect([4, 5, 6].every((id) => hasEntries(town, id, entries))).toBe(true);
   });
 });
 
 describe("hint recipients", () => {
   const [key] = keysIn(0, partitions, 1) as [ReturnType<typeof numberedKey>];
-  const owners = [row, row, row, row];
+  const owners = [allOwners, allOwners, allOwners, allOwners];
   const at = (self: number, more: Partial<RingState> = {}): Ring =>
     new Ring({ ...stateOf(owners, 7), ...more }, self);
 
@@ -168,7 +168,7 @@ describe("hint recipients", () => {
   });
 
   test("after a move, a hint goes to all local owners or to one remote owner", () => {
-    const moved = { owners: [[1, 2, 3, 5, 6, 7], row, row, row] };
+    const moved = { owners: [[1, 2, 3, 5, 6, 7], allOwners, allOwners, allOwners] };
     expect(newOwnersOf(at(5, moved), 4, key)).toEqual([5, 6, 7]);
     expect(newOwnersOf(at(1, moved), 4, key)).toEqual([5]);
   });
@@ -176,7 +176,7 @@ describe("hint recipients", () => {
   test("a hint for a removed data centre goes to the local owners and one remote owner", () => {
     const south = { ...memberIn(8), dc: "south" };
     const members = [...stateOf(owners, 7).members, south];
-    const left = { members, owners: [[1, 2, 3, 8], row, row, row] };
+    const left = { members, owners: [[1, 2, 3, 8], allOwners, allOwners, allOwners] };
     expect(newOwnersOf(at(1, left), 5, key)).toEqual([1, 2, 3, 8]);
   });
 });
@@ -185,12 +185,19 @@ describe("the anti-entropy schedule", () => {
   const pace = { localIntervalMs: 1_000, remoteIntervalMs: 10_000, share: 1, isLive: () => true };
 
   /** Returns the number of exchanges per peer that node `self` starts within `ms`. */
-  function taken(self: number, ms: number, more: Partial<typeof pace> = {}): Map<number, number> {
-    const ring = new Ring(stateOf([row, [2, 3, 1, 5, 6, 4], row, [3, 1, 2, 6, 4, 5]]), self);
-    const rotation = new ExchangeSchedule();
+  function countExchanges(
+    self: number,
+    ms: number,
+    more: Partial<typeof pace> = {},
+  ): Map<number, number> {
+    const ring = new Ring(
+      stateOf([allOwners, [2, 3, 1, 5, 6, 4], allOwners, [3, 1, 2, 6, 4, 5]]),
+      self,
+    );
+    const schedule = new ExchangeSchedule();
     const counts = new Map<number, number>();
     for (let now = 0; now <= ms; now += 10) {
-      for (const { peer } of rotation.takeDue(now, ring, { ...pace, ...more })) {
+      for (const { peer } of schedule.takeDue(now, ring, { ...pace, ...more })) {
         counts.set(peer, (counts.get(peer) ?? 0) + 1);
       }
     }
@@ -198,49 +205,49 @@ describe("the anti-entropy schedule", () => {
   }
 
   test("covers all local owner pairs, and one remote pair per partition at a lower rate", () => {
-    const all = [4, 5, 6].flatMap((self) => [...taken(self, 20_010)]);
-    const near = all.filter(([peer]) => peer > 3).reduce((sum, [, count]) => sum + count, 0);
-    const far = all.filter(([peer]) => peer <= 3).reduce((sum, [, count]) => sum + count, 0);
+    const all = [4, 5, 6].flatMap((self) => [...countExchanges(self, 20_010)]);
+    const local = all.filter(([peer]) => peer > 3).reduce((sum, [, count]) => sum + count, 0);
+    const remote = all.filter(([peer]) => peer <= 3).reduce((sum, [, count]) => sum + count, 0);
     // Per partition: 3 pairs in each of 20 local rounds, and 1 pair in each of 2 remote rounds.
-    expect(Math.abs(near - 3 * partitions * 20)).toBeLessThanOrEqual(3);
-    expect(Math.abs(far - partitions * 2)).toBeLessThanOrEqual(3);
+    expect(Math.abs(local - 3 * partitions * 20)).toBeLessThanOrEqual(3);
+    expect(Math.abs(remote - partitions * 2)).toBeLessThanOrEqual(3);
   });
 
   test("resumes when the node owns partitions again", () => {
     const ringWith = (owner: number): Ring =>
       new Ring(stateOf(Array.from({ length: 64 }, () => [owner, 2])), 1);
     const [nothing, something] = [ringWith(3), ringWith(1)];
-    const rotation = new ExchangeSchedule();
-    const taken = (from: number, ring: Ring): number => {
+    const schedule = new ExchangeSchedule();
+    const countExchanges = (from: number, ring: Ring): number => {
       let count = 0;
       for (let now = from; now < from + 3_000; now += 10) {
-        count += rotation.takeDue(now, ring, pace).length;
+        count += schedule.takeDue(now, ring, pace).length;
       }
       return count;
     };
-    expect(taken(0, something)).toBeGreaterThan(0);
-    expect(taken(5_000, nothing)).toBe(0);
-    expect(taken(10_000, something)).toBeGreaterThan(0);
+    expect(countExchanges(0, something)).toBeGreaterThan(0);
+    expect(countExchanges(5_000, nothing)).toBe(0);
+    expect(countExchanges(10_000, something)).toBeGreaterThan(0);
   });
 
   test("starts remote exchanges only from the data centre that sorts first by name", () => {
     for (const self of [1, 2, 3]) {
-      expect([...taken(self, 20_010).keys()].filter((peer) => peer > 3)).toEqual([]);
+      expect([...countExchanges(self, 20_010).keys()].filter((peer) => peer > 3)).toEqual([]);
     }
-    const first = [4, 5, 6].flatMap((self) => [...taken(self, 20_010).keys()]);
+    const first = [4, 5, 6].flatMap((self) => [...countExchanges(self, 20_010).keys()]);
     expect(first.some((peer) => peer <= 3)).toBe(true);
   });
 
   test("uses the next owner for remote exchanges if either first owner is down", () => {
     const isLive = (node: number): boolean => node !== 4 && node !== 1;
-    const peers = [...taken(5, 40_000, { isLive: isLive as never }).keys()];
+    const peers = [...countExchanges(5, 40_000, { isLive: isLive as never }).keys()];
     expect(peers).toContain(2);
     expect(peers).not.toContain(1);
   });
 });
 
 describe("a node with an empty disk", () => {
-  function wiped(town: ReplicaCluster): void {
+  function wipeNode3(town: ReplicaCluster): void {
     town.stop(3);
     town.run(200);
     town.wipe(3);
@@ -248,48 +255,48 @@ describe("a node with an empty disk", () => {
   }
 
   test("becomes current from a local majority while the remote data centre is down", () => {
-    const town = townOf();
+    const town = createCluster();
     town.start();
-    for (const id of row) settle(town, id);
+    for (const id of allOwners) runUntilCurrent(town, id);
     const entries = Array.from({ length: 40 }, (_, i) =>
       town.put(1, numberedKey(i), "v", [1, 2, 3]),
     );
     for (const id of [4, 5, 6]) town.stop(id);
-    wiped(town);
-    settle(town, 3);
-    expect(has(town, 3, entries)).toBe(true);
+    wipeNode3(town);
+    runUntilCurrent(town, 3);
+    expect(hasEntries(town, 3, entries)).toBe(true);
   });
 
   test("does not become current from remote replicas alone", () => {
-    const town = townOf();
+    const town = createCluster();
     town.start();
-    for (const id of row) settle(town, id);
+    for (const id of allOwners) runUntilCurrent(town, id);
     for (const id of [1, 2]) town.stop(id);
-    wiped(town);
+    wipeNode3(town);
     town.run(30_000);
     expect(town.services(3).replicaState.of(0)).toBe("rebuilding");
     town.start(1, 2);
-    settle(town, 3);
+    runUntilCurrent(town, 3);
   });
 
   test("rebuilds without transferring entries between data centres", () => {
-    const town = townOf();
-    for (let i = 0; i < 300; i++) town.put(1, numberedKey(i), `value ${i}`, row);
+    const town = createCluster();
+    for (let i = 0; i < 300; i++) town.put(1, numberedKey(i), `value ${i}`, allOwners);
     town.start();
-    for (const id of row) settle(town, id);
-    const before = crossed(town);
-    wiped(town);
-    settle(town, 3);
-    expect(crossed(town) - before).toBe(0);
+    for (const id of allOwners) runUntilCurrent(town, id);
+    const before = countCrossDcEntries(town);
+    wipeNode3(town);
+    runUntilCurrent(town, 3);
+    expect(countCrossDcEntries(town) - before).toBe(0);
   });
 
   test("rebuilds from a remote majority if it is the first node of its data centre", () => {
-    const town = townOf();
+    const town = createCluster();
     const entries = Array.from({ length: 40 }, (_, i) => town.put(1, numberedKey(i), "v", [1, 2]));
     const south = { ...memberIn(7), dc: "south" };
     town.change(({ members, owners }) => ({
       members: [...members, south],
-      moves: owners.map((_, partition) => ({ partition, to: [...row, 7] })),
+      moves: owners.map((_, partition) => ({ partition, to: [...allOwners, 7] })),
     }));
     town.start(1, 2, 3, 4, 5, 6);
     town.run(2_000);
@@ -300,7 +307,7 @@ describe("a node with an empty disk", () => {
     // One live owner per data centre is not a majority of either.
     expect(town.services(7).replicaState.of(0)).toBe("rebuilding");
     town.start(2, 3);
-    settle(town, 7);
-    expect(has(town, 7, entries)).toBe(true);
+    runUntilCurrent(town, 7);
+    expect(hasEntries(town, 7, entries)).toBe(true);
   });
 });

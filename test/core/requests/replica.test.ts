@@ -11,7 +11,7 @@ const change = { operation, time: 1, expiresAt: 0, value: new TextEncoder().enco
 const dot = { actor: "0".repeat(15).concat("1"), counter: 1 };
 const { versions } = applyWrite(noVersions, noVersions, dot, change);
 const common = { request: 5, key: cart, deadlineMs: 1_000 };
-const copy: ReplicaMessage & { kind: "write" } = {
+const write: ReplicaMessage & { kind: "write" } = {
   kind: "write",
   ...common,
   versions,
@@ -21,11 +21,11 @@ const copy: ReplicaMessage & { kind: "write" } = {
   repair: false,
 };
 
-function worldOf(): QuorumCluster {
+function createCluster(): QuorumCluster {
   return new QuorumCluster({ nodes: 4, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
 }
 
-function tell(world: QuorumCluster, to: number, message: ReplicaMessage): string[] {
+function deliver(world: QuorumCluster, to: number, message: ReplicaMessage): string[] {
   const before = world.log.length;
   world.node(to).replica.receive(world.now, 1, message);
   world.drain();
@@ -34,32 +34,32 @@ function tell(world: QuorumCluster, to: number, message: ReplicaMessage): string
 
 describe("a write", () => {
   test("is acknowledged after it is durable, not before", () => {
-    const world = worldOf();
+    const world = createCluster();
     world.node(2).store.isSyncPaused = true;
-    expect(tell(world, 2, copy)).toEqual([]);
+    expect(deliver(world, 2, write)).toEqual([]);
     world.node(2).store.resume();
     world.drain();
     expect(world.log).toEqual(["n2 merge: merged", "n2 > n1 stored"]);
   });
 
   test("is refused by a non-owner unless it is a hint", () => {
-    const world = worldOf();
-    expect(tell(world, 4, copy)).toEqual(["n4 > n1 not-owner"]);
+    const world = createCluster();
+    expect(deliver(world, 4, write)).toEqual(["n4 > n1 not-owner"]);
     expect(world.node(4).store.entries.size).toBe(0);
   });
 
   test("sent as a hint is stored per target, separately from the node's own data", () => {
-    const world = worldOf();
-    expect(tell(world, 4, { ...copy, hintFor: [2, 3] }).at(-1)).toBe("n4 > n1 stored");
+    const world = createCluster();
+    expect(deliver(world, 4, { ...write, hintFor: [2, 3] }).at(-1)).toBe("n4 > n1 stored");
     expect([...world.node(4).store.hints.keys()]).toEqual([2, 3]);
     expect(world.node(4).store.entries.size).toBe(0);
   });
 
   test("that is both a copy and a hint is acknowledged when both are durable", () => {
-    const world = worldOf();
+    const world = createCluster();
     const { store } = world.node(2);
     store.isSyncPaused = true;
-    expect(tell(world, 2, { ...copy, hintFor: [3] })).toEqual([]);
+    expect(deliver(world, 2, { ...write, hintFor: [3] })).toEqual([]);
     store.resume();
     world.drain();
     expect(world.log.filter((line) => line === "n2 > n1 stored")).toHaveLength(1);
@@ -68,27 +68,27 @@ describe("a write", () => {
   });
 
   test("that fails in the store is refused with the error code", () => {
-    const world = worldOf();
+    const world = createCluster();
     world.node(2).store.failure = "DISK_FULL";
-    expect(tell(world, 2, copy).at(-1)).toBe("n2 > n1 refused DISK_FULL");
+    expect(deliver(world, 2, write).at(-1)).toBe("n2 > n1 refused DISK_FULL");
   });
 
   test("for read repair gets no reply, and is dropped when 512 writes are pending", () => {
-    const world = worldOf();
-    expect(tell(world, 2, { ...copy, repair: true })).toEqual(["n2 merge: merged"]);
+    const world = createCluster();
+    expect(deliver(world, 2, { ...write, repair: true })).toEqual(["n2 merge: merged"]);
     const { store } = world.node(3);
     store.isSyncPaused = true;
-    for (let i = 0; i < 512; i++) tell(world, 3, { ...copy, key: keyNamed(`key${i}`) });
-    tell(world, 3, { ...copy, repair: true });
+    for (let i = 0; i < 512; i++) deliver(world, 3, { ...write, key: keyNamed(`key${i}`) });
+    deliver(world, 3, { ...write, repair: true });
     store.resume();
     world.drain();
     expect(store.entries.size).toBe(512);
-    tell(world, 3, { ...copy, repair: true });
+    deliver(world, 3, { ...write, repair: true });
     expect(store.entries.size).toBe(513);
   });
 
   test("is dropped after its deadline", () => {
-    expect(tell(worldOf(), 2, { ...copy, deadlineMs: 0 })).toEqual([]);
+    expect(deliver(createCluster(), 2, { ...write, deadlineMs: 0 })).toEqual([]);
   });
 });
 
@@ -96,31 +96,33 @@ describe("a read", () => {
   const read: ReplicaMessage & { kind: "read" } = { kind: "read", ...common, full: true };
 
   test("returns the replica state and digest, plus the versions on request", () => {
-    const world = worldOf();
+    const world = createCluster();
     world.node(2).store.put({ key: cart, versions });
     world.node(2).standing = "catching-up";
-    expect(tell(world, 2, read)).toEqual(["n2 > n1 has milk {n1:1}, catching-up"]);
-    expect(tell(world, 2, { ...read, full: false })).toEqual(["n2 > n1 has digest, catching-up"]);
+    expect(deliver(world, 2, read)).toEqual(["n2 > n1 has milk {n1:1}, catching-up"]);
+    expect(deliver(world, 2, { ...read, full: false })).toEqual([
+      "n2 > n1 has digest, catching-up",
+    ]);
     expect(digestOf(world.node(2).store.versionsOf(cart))).toEqual(digestOf(versions));
   });
 
   test("on a fallback node returns hinted values and reports the state as rebuilding", () => {
-    const world = worldOf();
-    expect(tell(world, 4, read)).toEqual(["n4 > n1 has nothing, rebuilding"]);
+    const world = createCluster();
+    expect(deliver(world, 4, read)).toEqual(["n4 > n1 has nothing, rebuilding"]);
     world.node(4).store.storeHints([2], { key: cart, versions });
-    expect(tell(world, 4, read)).toEqual(["n4 > n1 has milk {n1:1}, rebuilding"]);
+    expect(deliver(world, 4, read)).toEqual(["n4 > n1 has milk {n1:1}, rebuilding"]);
   });
 
   test("of corrupt data fails with CORRUPTION", () => {
-    const world = worldOf();
+    const world = createCluster();
     world.node(2).store.failure = "CORRUPTION";
-    expect(tell(world, 2, read).at(-1)).toBe("n2 > n1 fails CORRUPTION");
+    expect(deliver(world, 2, read).at(-1)).toBe("n2 > n1 fails CORRUPTION");
   });
 });
 
 describe("a list", () => {
   test("returns no keys for an unowned or nonexistent partition", () => {
-    const world = worldOf();
+    const world = createCluster();
     world.node(2).store.put({ key: cart, versions });
     const list: ReplicaMessage = {
       kind: "list",
@@ -129,8 +131,8 @@ describe("a list", () => {
       after: undefined,
       limit: 10,
     };
-    expect(tell(world, 2, list)).toEqual(["n2 > n1 lists 1 keys"]);
-    expect(tell(world, 4, list)).toEqual(["n4 > n1 lists 0 keys"]);
-    expect(tell(world, 2, { ...list, partition: 16 })).toEqual(["n2 > n1 lists 0 keys"]);
+    expect(deliver(world, 2, list)).toEqual(["n2 > n1 lists 1 keys"]);
+    expect(deliver(world, 4, list)).toEqual(["n4 > n1 lists 0 keys"]);
+    expect(deliver(world, 2, { ...list, partition: 16 })).toEqual(["n2 > n1 lists 0 keys"]);
   });
 });

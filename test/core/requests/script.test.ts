@@ -8,18 +8,19 @@ import { describe, expect, test } from "vitest";
 import { replay } from "../../support/quorum-script.ts";
 
 const folder = fileURLToPath(new URL("./scripts/", import.meta.url));
-const mark = "---\n";
+const separator = "---\n";
 
 describe("scripts", () => {
   for (const file of readdirSync(folder).filter((name) => name.endsWith(".txt"))) {
     const text = readFileSync(folder + file, "utf8");
-    const at = text.indexOf(mark);
+    const at = text.indexOf(separator);
     const input = at === -1 ? text : text.slice(0, at);
     const title = /^# (.*)/.exec(text)?.[1] ?? file;
     test(`${title} (${file})`, () => {
-      const happened = replay(input);
-      if (process.env["REWRITE"] === "1") writeFileSync(folder + file, input + mark + happened);
-      else expect(happened).toBe(text.slice(at + mark.length));
+      const transcript = replay(input);
+      if (process.env["REWRITE"] === "1")
+        writeFileSync(folder + file, input + separator + transcript);
+      else expect(transcript).toBe(text.slice(at + separator.length));
     });
   }
 });

@@ -8,52 +8,52 @@ import {
 } from "../../support/quorum-cluster.ts";
 
 const cart = keyNamed("cart");
-const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
+const threeNodes: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
-function frozen(options: QuorumClusterOptions = three): QuorumCluster {
+function clusterWithFrozenNode(options: QuorumClusterOptions = threeNodes): QuorumCluster {
   const world = new QuorumCluster(options);
   world.link(1, 2, "lost");
   world.node(1).silentPeers.add(2);
   return world;
 }
 
-function hedges({ log }: QuorumCluster): number {
+function countHedges({ log }: QuorumCluster): number {
   return log.filter((line) => line.includes("a hedge")).length;
 }
 
 describe("reads sent to an unresponsive replica", () => {
   test("are hedged after two checks, regardless of the hedge budget", () => {
-    const world = frozen();
+    const world = clusterWithFrozenNode();
     for (let i = 0; i < 100; i++) world.request(1, world.get(cart));
     world.wait(30);
     expect(world.results.length).toBeGreaterThan(0);
     expect(world.results.length).toBeLessThan(10);
     world.wait(50);
     expect(world.results.map(({ kind }) => kind)).toEqual(Array(100).fill("found"));
-    expect(hedges(world)).toBe(100);
+    expect(countHedges(world)).toBe(100);
   });
 
   test("stay within the hedge budget if the replica responds before the second check", () => {
-    const world = frozen();
+    const world = clusterWithFrozenNode();
     for (let i = 0; i < 100; i++) world.request(1, world.get(cart));
     world.wait(30);
-    const first = hedges(world);
+    const first = countHedges(world);
     world.node(1).silentPeers.delete(2);
     world.wait(200);
-    expect(hedges(world)).toBe(first);
+    expect(countHedges(world)).toBe(first);
   });
 
   test("are not hedged if all owners were already queried", () => {
-    const world = frozen();
+    const world = clusterWithFrozenNode();
     world.request(1, world.get(cart, { r: 3 }));
     world.wait(900);
     expect(world.results).toEqual([]);
-    expect(hedges(world)).toBe(0);
+    expect(countHedges(world)).toBe(0);
   });
 });
 
 test("fallback nodes answer a read if its owners fail while it is pending", () => {
-  const world = new QuorumCluster({ ...three, nodes: 5 });
+  const world = new QuorumCluster({ ...threeNodes, nodes: 5 });
   world.request(1, world.put(cart, "milk"));
   for (const owner of [2, 3]) world.link(1, owner, "lost");
   world.request(1, world.get(cart));
@@ -66,7 +66,7 @@ test("fallback nodes answer a read if its owners fail while it is pending", () =
 describe("latency ranking", () => {
   const [self, other] = [1, 2];
 
-  function waiting(): Liveness {
+  function createLiveness(): Liveness {
     const liveness = new Liveness(self);
     liveness.registerPeers([other], 0);
     liveness.onMessage(other, 1_000);
@@ -74,7 +74,7 @@ describe("latency ranking", () => {
   }
 
   test("an unresponsive peer ranks last until it sends a message", () => {
-    const liveness = waiting();
+    const liveness = createLiveness();
     expect(liveness.recordSlowRequest(other, 1_010)).toBe(true);
     expect(liveness.latencyMs(other)).toBe(1_000);
     expect(liveness.isLive(other)).toBe(true);
@@ -83,14 +83,14 @@ describe("latency ranking", () => {
   });
 
   test("a peer that sent any message since the request is not unresponsive", () => {
-    const liveness = waiting();
+    const liveness = createLiveness();
     expect(liveness.recordSlowRequest(other, 990)).toBe(false);
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
   test("a reconnect or a local stall clears the unresponsive flag", () => {
     for (const change of ["linkChanged", "forgive"] as const) {
-      const liveness = waiting();
+      const liveness = createLiveness();
       liveness.recordSlowRequest(other, 1_010);
       if (change === "forgive") liveness.resetSilence(2_000);
       else liveness.linkChanged(other, true, 2_000);
@@ -99,25 +99,25 @@ describe("latency ranking", () => {
   });
 
   test("the local node is never marked unresponsive", () => {
-    expect(waiting().recordSlowRequest(self, 1_010)).toBe(false);
+    expect(createLiveness().recordSlowRequest(self, 1_010)).toBe(false);
   });
 
   test("a rebuilding peer ranks after complete peers and before unresponsive ones", () => {
-    const liveness = waiting();
+    const liveness = createLiveness();
     expect(liveness.updateRebuilding(other, 7, () => 8)).toBe(true);
     expect(liveness.updateRebuilding(other, 1, () => 8)).toBe(false);
     expect(liveness.rebuildingNodes()).toEqual([other]);
-    const fillingMs = liveness.latencyMs(other);
-    expect(fillingMs).toBeGreaterThan(100);
+    const rebuildingMs = liveness.latencyMs(other);
+    expect(rebuildingMs).toBeGreaterThan(100);
     liveness.recordSlowRequest(other, 1_010);
-    expect(liveness.latencyMs(other)).toBeGreaterThan(fillingMs);
+    expect(liveness.latencyMs(other)).toBeGreaterThan(rebuildingMs);
     liveness.onMessage(other, 1_100);
     expect(liveness.updateRebuilding(other, 0, () => 8)).toBe(true);
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
   test("a peer ranks normally once its rebuild is nearly complete", () => {
-    const liveness = waiting();
+    const liveness = createLiveness();
     liveness.updateRebuilding(other, 16, () => 16);
     expect(liveness.updateRebuilding(other, 2, () => 16)).toBe(false);
     expect(liveness.updateRebuilding(other, 1, () => 16)).toBe(true);
@@ -125,14 +125,14 @@ describe("latency ranking", () => {
   });
 
   test("a peer that rebuilds at most half of its partitions ranks normally", () => {
-    const liveness = waiting();
+    const liveness = createLiveness();
     expect(liveness.updateRebuilding(other, 4, () => 8)).toBe(false);
     expect(liveness.rebuildingNodes()).toEqual([]);
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
   test("a rebuild report about an unknown node does not register it as a peer", () => {
-    const liveness = waiting();
+    const liveness = createLiveness();
     expect(liveness.updateRebuilding(9, 1, () => 1)).toBe(true);
     expect(liveness.suspects()).toEqual([]);
     liveness.registerPeers([9], 2_000);

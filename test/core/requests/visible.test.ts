@@ -6,21 +6,21 @@ import { coversDot, noVersions, type Versions } from "../../../src/core/versions
 const resolver = "siblings" as const;
 const value = new TextEncoder().encode("milk");
 const dot = { actor: "a".repeat(16), counter: 7 };
-const about = { fastest: 1, degraded: false, trace: undefined, resolver };
+const options = { fastest: 1, degraded: false, trace: undefined, resolver };
 
 /** A value after tombstone GC: it has a dot but no version vector. */
-const bare: Versions = {
+const afterGc: Versions = {
   ...noVersions,
   siblings: [{ dot, operation: undefined, time: 1, expiresAt: 100, value }],
 };
 
 test("a value is shown until it expires", () => {
-  expect(toFoundResult(bare, { ...about, now: 99 }).values).toEqual([value]);
-  expect(toFoundResult(bare, { ...about, now: 100 }).values).toEqual([]);
+  expect(toFoundResult(afterGc, { ...options, now: 99 }).values).toEqual([value]);
+  expect(toFoundResult(afterGc, { ...options, now: 100 }).values).toEqual([]);
 });
 
 test("the read context covers a value before and after it expires", () => {
   for (const now of [99, 100]) {
-    expect(coversDot(toFoundResult(bare, { ...about, now }).context, dot)).toBe(true);
+    expect(coversDot(toFoundResult(afterGc, { ...options, now }).context, dot)).toBe(true);
   }
 });

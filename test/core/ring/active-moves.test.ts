@@ -13,14 +13,14 @@ const four = ringOf(
   256,
 );
 
-function sound(state: RingState | Failed): RingState {
+function unwrap(state: RingState | Failed): RingState {
   if ("kind" in state) throw new Error(state.message);
   return state;
 }
 
 describe("non-urgent moves", () => {
   test("run in order, at most eight per member", () => {
-    const joining = sound(
+    const joining = unwrap(
       admitNode(four, { address: "n5:7400", dc: "dc1", rack: "r1", weight: 1 }),
     );
     expect(joining.moves.length).toBeGreaterThan(100);
@@ -31,7 +31,7 @@ describe("non-urgent moves", () => {
   });
 
   test("add no pending owner while they are queued", () => {
-    const leaving = sound(leave(four, 2));
+    const leaving = unwrap(leave(four, 2));
     const ring = new Ring(leaving, 1);
     const waiting = leaving.moves.slice(ring.activeMoves.length);
     expect(waiting.length).toBeGreaterThan(0);
@@ -48,7 +48,7 @@ test("a joining node that is down does not block moves to another joining node",
     [1, 2, 3, 4, 5].map((id) => memberOf(id)),
     256,
   );
-  let state = sound(admitNode(sound(admitNode(five, newcomer(6))), newcomer(7)));
+  let state = unwrap(admitNode(unwrap(admitNode(five, newcomer(6))), newcomer(7)));
   const needsDead = ({ partition, to }: Move): boolean =>
     to.includes(6) && !state.owners[partition]?.includes(6);
   for (;;) {
@@ -62,7 +62,7 @@ test("a joining node that is down does not block moves to another joining node",
 
 test("all moves of under-replicated partitions start immediately", () => {
   const one = ringOf([memberOf(1)], 256);
-  const two = sound(admitNode(one, { address: "n2:7400", dc: "dc1", rack: "r1", weight: 1 }));
+  const two = unwrap(admitNode(one, { address: "n2:7400", dc: "dc1", rack: "r1", weight: 1 }));
   expect(two.moves).toHaveLength(256);
   expect(selectActiveMoves(two)).toEqual(two.moves);
 });

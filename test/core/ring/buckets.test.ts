@@ -24,14 +24,14 @@ const member = {
 };
 const empty = createInitialRing({ clusterId: "5eed".repeat(8), member, n: 3, partitions: 2 });
 
-function stateAfter(outcome: ReturnType<typeof createBucket>): RingState {
+function unwrap(outcome: ReturnType<typeof createBucket>): RingState {
   if ("kind" in outcome) throw new Error(outcome.message);
   return outcome;
 }
 
 describe("a bucket", () => {
   test("is created with defaults, and an update changes only the given fields", () => {
-    const created = stateAfter(createBucket(empty, { name: "carts", resolver: "union" }));
+    const created = unwrap(createBucket(empty, { name: "carts", resolver: "union" }));
     expect(created).toMatchObject({ epoch: empty.epoch + 1 });
     expect(findBucket(created, "carts")).toEqual({
       name: "carts",
@@ -40,7 +40,7 @@ describe("a bucket", () => {
       resolver: "union",
       ttlMs: 0,
     });
-    const changed = stateAfter(setBucket(created, { name: "carts", w: 1, ttlMs: 5 }));
+    const changed = unwrap(setBucket(created, { name: "carts", w: 1, ttlMs: 5 }));
     expect(findBucket(changed, "carts")).toEqual({
       name: "carts",
       r: 0,
@@ -52,14 +52,14 @@ describe("a bucket", () => {
   });
 
   test("needs no new epoch for a no-op create or update", () => {
-    const created = stateAfter(createBucket(empty, { name: "a", r: 2 }));
+    const created = unwrap(createBucket(empty, { name: "a", r: 2 }));
     expect(createBucket(created, { name: "a", r: 2 })).toBe(created);
     expect(setBucket(created, { name: "a", r: 2 })).toBe(created);
     expect(setBucket(created, { name: "a" })).toBe(created);
   });
 
   test("cannot be recreated with different properties or updated before it exists", () => {
-    const created = stateAfter(createBucket(empty, { name: "a", r: 2 }));
+    const created = unwrap(createBucket(empty, { name: "a", r: 2 }));
     expect(createBucket(created, { name: "a" })).toMatchObject({ code: "BUCKET_EXISTS" });
     expect(setBucket(created, { name: "b", r: 1 })).toMatchObject({ code: "BUCKET_UNKNOWN" });
   });
@@ -77,21 +77,21 @@ describe("a bucket", () => {
     ["TTL_INVALID", { name: "a", ttlMs: ttlMsMax + 1 }],
     ["INVALID_ARGUMENT", { name: "a", resolver: "newest" as never }],
   ];
-  test.each(refused)("is refused with %s: %j", (code, wish) => {
-    expect(createBucket(empty, wish)).toMatchObject({ kind: "failed", code, applied: "no" });
+  test.each(refused)("is refused with %s: %j", (code, update) => {
+    expect(createBucket(empty, update)).toMatchObject({ kind: "failed", code, applied: "no" });
   });
 
   test("may have any other name of 1 to 64 bytes", () => {
     for (const name of ["a", "é".repeat(32), "with space", "a/b:c", "𝔘"]) {
       expect(validateBucketName(name)).toBeUndefined();
-      expect(checkRing(stateAfter(createBucket(empty, { name })))).toEqual([]);
+      expect(checkRing(unwrap(createBucket(empty, { name })))).toEqual([]);
     }
   });
 });
 
 test("random bucket changes keep the ring valid, encodable and searchable by name", () => {
   const name = fc.constantFrom("a", "b", "Z", "é", "𝔘", "\uffff", "a b", "aa");
-  const wish = fc.record(
+  const update = fc.record(
     {
       name,
       r: fc.nat({ max: 3 }),
@@ -101,7 +101,7 @@ test("random bucket changes keep the ring valid, encodable and searchable by nam
     },
     { requiredKeys: ["name"] },
   );
-  const change = fc.tuple(fc.constantFrom(createBucket, setBucket), wish);
+  const change = fc.tuple(fc.constantFrom(createBucket, setBucket), update);
   const property = fc.property(fc.array(change, { maxLength: 20 }), (changes) => {
     let state: RingState = empty;
     const names = new Set<string>();

@@ -8,7 +8,7 @@ import type { Member } from "../../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
 
-const fresh = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
+const emptyOwners = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
 
 function memberOf(id: number, more: Partial<Member> = {}): Member {
   const address = `n${id}:7400`;
@@ -31,7 +31,7 @@ function movedBetween(before: Owners, after: Owners): number {
 }
 
 /** Lower bound on transfers: the sum of each node's increase in replica count. */
-function leastMoves(before: Owners, after: Owners): number {
+function movesLowerBound(before: Owners, after: Owners): number {
   const held = countOf(before);
   let moves = 0;
   for (const [node, count] of countOf(after)) moves += Math.max(0, count - (held.get(node) ?? 0));
@@ -91,7 +91,7 @@ function fairShares(members: readonly Member[], partitions: number, n: number) {
   return fair;
 }
 
-function expectSound(members: readonly Member[], n: number, owners: Owners): void {
+function expectBalanced(members: readonly Member[], n: number, owners: Owners): void {
   const copies = Math.min(n, members.length);
   const known = new Set(members.map(({ id }) => id));
   for (const row of owners) {
@@ -117,32 +117,32 @@ describe("a random history of joins, leaves and weight changes", () => {
         const random = randomFrom(seed + partitions * 10 + n);
         const weights = [1, 1, 1, 1, 2, 0.5, 3];
         let members = [memberOf(1)];
-        let owners = planOwners(members, n, fresh(partitions));
-        let beyond = 0;
+        let owners = planOwners(members, n, emptyOwners(partitions));
+        let excessMoves = 0;
         let moved = 0;
         for (let step = 0, last = 1; step < sized({ short: 40, long: 200 }); step++) {
-          const die = pick(random, 10);
+          const roll = pick(random, 10);
           const one = members[pick(random, members.length)]!;
-          if (members.length < 2 || (die < 5 && members.length < 24)) {
+          if (members.length < 2 || (roll < 5 && members.length < 24)) {
             last += 1;
             members = [...members, memberOf(last, { weight: weights[pick(random, 7)]! })];
-          } else if (die < 8) members = members.filter((member) => member !== one);
+          } else if (roll < 8) members = members.filter((member) => member !== one);
           else {
             const changed = { ...one, weight: weights[pick(random, 7)]! };
             members = members.map((member) => (member === one ? changed : member));
           }
           const next = planOwners(members, n, owners);
           const message = `seed ${seed}, step ${step}`;
-          expectSound(members, n, next);
+          expectBalanced(members, n, next);
           expect(planOwners([...members].reverse(), n, owners), message).toEqual(next);
           // The lower bound is nearly always reached. Otherwise the plan must still be optimal.
-          const more = movedBetween(owners, next) - leastMoves(owners, next);
+          const more = movedBetween(owners, next) - movesLowerBound(owners, next);
           if (more > 0) expect(canImprove(owners, next, members), message).toBe(false);
-          beyond += more;
-          moved += leastMoves(owners, next);
+          excessMoves += more;
+          moved += movesLowerBound(owners, next);
           owners = next;
         }
-        expect(beyond, `of ${moved} moves, seed ${seed}`).toBeLessThanOrEqual(2 + moved / 20);
+        expect(excessMoves, `of ${moved} moves, seed ${seed}`).toBeLessThanOrEqual(2 + moved / 20);
       });
     }
   }
@@ -150,7 +150,7 @@ describe("a random history of joins, leaves and weight changes", () => {
 
 test("canImprove detects a suboptimal plan", () => {
   const members = membersOf(4);
-  const before = planOwners(members, 2, fresh(16));
+  const before = planOwners(members, 2, emptyOwners(16));
   const [a, b] = [before[0]!, before.find((row) => row.some((v) => !before[0]!.includes(v)))!];
   const given = b.find((node) => !a.includes(node))!;
   const taken = a.find((node) => !b.includes(node))!;
@@ -166,33 +166,33 @@ describe("racks", () => {
   test("of equal size never hold two replicas of a partition", () => {
     for (const count of [3, 6, 9, 12]) {
       const members = membersOf(count, 3);
-      const owners = planOwners(members, 3, fresh(64));
-      expectSound(members, 3, owners);
+      const owners = planOwners(members, 3, emptyOwners(64));
+      expectBalanced(members, 3, owners);
       expect(findRackConflicts(members, owners)).toEqual([]);
     }
   });
 
   test("share replicas evenly if there are fewer than n racks", () => {
     const members = membersOf(4, 2);
-    const owners = planOwners(members, 3, fresh(64));
-    expectSound(members, 3, owners);
+    const owners = planOwners(members, 3, emptyOwners(64));
+    expectBalanced(members, 3, owners);
     expect(findRackConflicts(members, owners)).toEqual([]);
   });
 
   test("that are too large cause reported conflicts, and the ring stays balanced", () => {
     const members = [1, 2, 3, 4, 5, 6].map((id) => memberOf(id, { rack: id < 5 ? "a" : `${id}` }));
-    const owners = planOwners(members, 3, fresh(64));
-    expectSound(members, 3, owners);
+    const owners = planOwners(members, 3, emptyOwners(64));
+    expectBalanced(members, 3, owners);
     // Rack "a" holds 128 of 192 replicas, so it has two replicas of each of the 64 partitions.
     expect(findRackConflicts(members, owners).length).toBeGreaterThanOrEqual(64);
     expect(owners.every((row) => row.filter((node) => node < 5).length <= 2)).toBe(true);
   });
 
   test("that are added later cause moves that spread the replicas", () => {
-    const before = planOwners(membersOf(6), 3, fresh(64));
+    const before = planOwners(membersOf(6), 3, emptyOwners(64));
     const members = membersOf(6, 3);
     const after = planOwners(members, 3, before);
-    expectSound(members, 3, after);
+    expectBalanced(members, 3, after);
     expect(findRackConflicts(members, after)).toEqual([]);
   });
 
@@ -205,13 +205,13 @@ describe("racks", () => {
         rack: `r${pick(random, 3)}`,
       }));
       const n = 2 + pick(random, 2);
-      const all = choices(
+      const all = combinations(
         members.map(({ id }) => id),
         n,
       );
       const before = Array.from({ length: 4 }, () => all[pick(random, all.length)]!);
       const after = planOwners(members, n, before);
-      const cheapest = cheapestTable(before, after, all, members);
+      const cheapest = bruteForceMinMoves(before, after, all, members);
       const message = `seed ${seed}, round ${round}`;
       expect(movedBetween(before, after), message).toBe(cheapest);
     }
@@ -219,7 +219,7 @@ describe("racks", () => {
 });
 
 /** Searches all assignments with the same per-node counts and no rack above its share. */
-function cheapestTable(
+function bruteForceMinMoves(
   before: Owners,
   after: Owners,
   all: readonly number[][],
@@ -255,31 +255,31 @@ function cheapestTable(
   return cheapest;
 }
 
-function choices(from: readonly number[], size: number): number[][] {
+function combinations(from: readonly number[], size: number): number[][] {
   if (size === 0) return [[]];
   return from.flatMap((first, i) =>
-    choices(from.slice(i + 1), size - 1).map((rest) => [first, ...rest]),
+    combinations(from.slice(i + 1), size - 1).map((rest) => [first, ...rest]),
   );
 }
 
 describe("moves in progress", () => {
   test("keep their targets when another node joins, with no unnecessary transfers", () => {
     const three = membersOf(3);
-    const present = planOwners(three, 3, fresh(64));
-    const towards = planOwners(membersOf(4), 3, present);
-    const moves = towards.map((to, partition) => ({ partition, to }));
+    const present = planOwners(three, 3, emptyOwners(64));
+    const targets = planOwners(membersOf(4), 3, present);
+    const moves = targets.map((to, partition) => ({ partition, to }));
     const next = planOwners(membersOf(5), 3, present, moves);
-    expectSound(membersOf(5), 3, next);
-    expect(movedBetween(present, next)).toBe(leastMoves(present, next));
-    const filling = countOf(towards).get(4)!;
-    const kept = next.filter((row, p) => row.includes(4) && towards[p]!.includes(4)).length;
+    expectBalanced(membersOf(5), 3, next);
+    expect(movedBetween(present, next)).toBe(movesLowerBound(present, next));
+    const filling = countOf(targets).get(4)!;
+    const kept = next.filter((row, p) => row.includes(4) && targets[p]!.includes(4)).length;
     expect(kept).toBe(Math.min(filling, countOf(next).get(4)!));
   });
 });
 
 test("a plan for 100 nodes and 256 partitions takes well under 100 ms", () => {
   const members = membersOf(100, 5);
-  const present = planOwners(members.slice(0, 99), 3, fresh(256));
+  const present = planOwners(members.slice(0, 99), 3, emptyOwners(256));
   planOwners(members, 3, present);
   // Take the best of five runs to reduce noise from other processes.
   let best = Infinity;

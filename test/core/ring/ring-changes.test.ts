@@ -17,18 +17,18 @@ import { clusterId, memberOf, ringOf } from "../../support/consensus-cluster.ts"
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { leave, remove, setWeight } from "../../support/ring-changes.ts";
 
-const three = (): RingState => ringOf([1, 2, 3].map((id) => memberOf(id)));
+const threeNodeRing = (): RingState => ringOf([1, 2, 3].map((id) => memberOf(id)));
 
 function candidateOf(id: number) {
   return { address: `n${id}:7400`, dc: "dc1", rack: "r1", weight: 1 };
 }
 
-function must(outcome: RingState | Failed): RingState {
+function unwrap(outcome: RingState | Failed): RingState {
   if ("kind" in outcome) throw new Error(outcome.message);
   return outcome;
 }
 
-function finished(state: RingState): RingState {
+function finishAllMoves(state: RingState): RingState {
   return finishMoves(state, state.moves);
 }
 
@@ -42,8 +42,8 @@ function stateOf(state: RingState, node: number) {
 
 describe("a joining node", () => {
   test("gets the next unused ID and owns nothing yet", () => {
-    const before = must(remove(must(admitNode(three(), candidateOf(9))), 4));
-    const after = must(admitNode(before, candidateOf(9)));
+    const before = unwrap(remove(unwrap(admitNode(threeNodeRing(), candidateOf(9))), 4));
+    const after = unwrap(admitNode(before, candidateOf(9)));
     expect(after.members.map(({ id, state }) => [id, state])).toEqual([
       [1, "member"],
       [2, "member"],
@@ -57,28 +57,28 @@ describe("a joining node", () => {
   });
 
   test("receives its share of replicas, and no other replicas move", () => {
-    const state = must(admitNode(three(), candidateOf(4)));
+    const state = unwrap(admitNode(threeNodeRing(), candidateOf(4)));
     expect(state.moves).toHaveLength((8 * 3) / 4);
     for (const { partition, to } of state.moves) {
       expect(to).toContain(4);
       expect(to.filter((node) => !state.owners[partition]!.includes(node))).toEqual([4]);
     }
-    const after = finished(state);
+    const after = finishAllMoves(state);
     expect([1, 2, 3, 4].map((node) => ownedBy(after, node))).toEqual([6, 6, 6, 6]);
     expect(after.moves).toEqual([]);
   });
 
   test("becomes an additional owner of partitions that have fewer than n owners", () => {
     const founder = createInitialRing({ clusterId, member: memberOf(1), n: 3, partitions: 8 });
-    const two = must(admitNode(founder, candidateOf(2)));
+    const two = unwrap(admitNode(founder, candidateOf(2)));
     expect(two.owners).toEqual(founder.owners);
     expect(two.moves.map(({ to }) => [...to].sort())).toEqual(
       Array.from({ length: 8 }, () => [1, 2]),
     );
     // Node 3 joins before node 2's moves complete. Both will own every partition.
-    const both = must(admitNode(two, candidateOf(3)));
+    const both = unwrap(admitNode(two, candidateOf(3)));
     expect(both.owners).toEqual(founder.owners);
-    const all = finished(both);
+    const all = finishAllMoves(both);
     for (const row of all.owners) expect([...row].sort()).toEqual([1, 2, 3]);
     // First-owner counts differ by at most one.
     const leads = [1, 2, 3].map((node) => all.owners.filter((row) => row[0] === node).length);
@@ -86,13 +86,15 @@ describe("a joining node", () => {
   });
 
   test("must not have the address of a member, but may have that of one that left", () => {
-    expect(admitNode(three(), candidateOf(2))).toMatchObject({ code: "NODE_ID_IN_USE" });
-    expect(must(admitNode(must(remove(three(), 2)), candidateOf(2))).members).toHaveLength(4);
+    expect(admitNode(threeNodeRing(), candidateOf(2))).toMatchObject({ code: "NODE_ID_IN_USE" });
+    expect(
+      unwrap(admitNode(unwrap(remove(threeNodeRing(), 2)), candidateOf(2))).members,
+    ).toHaveLength(4);
   });
 
   test("must have a valid weight and address", () => {
     for (const bad of [{ weight: 0 }, { weight: 101 }, { weight: Number.NaN }, { address: "" }]) {
-      const outcome = admitNode(three(), { ...candidateOf(4), ...bad });
+      const outcome = admitNode(threeNodeRing(), { ...candidateOf(4), ...bad });
       expect(outcome).toMatchObject({ code: "INVALID_ARGUMENT", applied: "no" });
     }
   });
@@ -100,7 +102,7 @@ describe("a joining node", () => {
 
 describe("moves", () => {
   test("finish individually, and only if the target matches", () => {
-    const state = must(admitNode(three(), candidateOf(4)));
+    const state = unwrap(admitNode(threeNodeRing(), candidateOf(4)));
     const [first, second] = state.moves;
     const after = finishMoves(state, [first!, { partition: second!.partition, to: [1, 2] }]);
     expect(after.moves).toEqual(state.moves.slice(1));
@@ -110,8 +112,8 @@ describe("moves", () => {
   });
 
   test("survive another ring change if their target is unchanged", () => {
-    const one = must(admitNode(three(), candidateOf(4)));
-    const two = must(admitNode(one, candidateOf(5)));
+    const one = unwrap(admitNode(threeNodeRing(), candidateOf(4)));
+    const two = unwrap(admitNode(one, candidateOf(5)));
     const stillMoving = one.moves.filter(({ partition, to }) =>
       two.moves.some((move) => move.partition === partition && isSameSet(move.to, to)),
     );
@@ -122,21 +124,21 @@ describe("moves", () => {
     // Six replicas were moving to node 4. Its share is now 24 / 5 replicas.
     expect(keptBy4.length).toBeGreaterThanOrEqual(4);
     expect(stillMoving.length).toBeGreaterThan(0);
-    expect(ownedBy(finished(two), 4)).toBe(keptBy4.length);
+    expect(ownedBy(finishAllMoves(two), 4)).toBe(keptBy4.length);
   });
 });
 
 describe("a node that leaves", () => {
   test("remains an owner until its moves complete, and can then finish leaving", () => {
-    const four = finished(must(admitNode(three(), candidateOf(4))));
-    const leaving = must(leave(four, 2));
+    const four = finishAllMoves(unwrap(admitNode(threeNodeRing(), candidateOf(4))));
+    const leaving = unwrap(leave(four, 2));
     expect(stateOf(leaving, 2)).toBe("leaving");
     expect(ownedBy(leaving, 2)).toBe(ownedBy(four, 2));
     expect(leave(leaving, 2)).toBe(leaving);
     const some = finishMoves(leaving, leaving.moves.slice(1));
     expect(stateOf(some, 2)).toBe("leaving");
     expect(finishLeaves(some, [2])).toBe(some);
-    const idle = finished(some);
+    const idle = finishAllMoves(some);
     expect(ownedBy(idle, 2)).toBe(0);
     expect(stateOf(idle, 2)).toBe("leaving");
     expect(idleLeavingNodes(idle)).toEqual([2]);
@@ -147,7 +149,7 @@ describe("a node that leaves", () => {
   });
 
   test("shortens the owner lists if fewer than n nodes remain", () => {
-    const gone = finished(must(leave(three(), 2)));
+    const gone = finishAllMoves(unwrap(leave(threeNodeRing(), 2)));
     for (const row of gone.owners) expect([...row].sort()).toEqual([1, 3]);
   });
 
@@ -156,15 +158,15 @@ describe("a node that leaves", () => {
     expect(leave(lone, 1)).toMatchObject({ code: "INVALID_ARGUMENT" });
     expect(remove(lone, 1)).toMatchObject({ code: "INVALID_ARGUMENT" });
     expect(leave(lone, 2)).toMatchObject({ code: "NODE_UNKNOWN" });
-    const leaving = must(leave(ringOf([1, 2].map((id) => memberOf(id))), 1));
+    const leaving = unwrap(leave(ringOf([1, 2].map((id) => memberOf(id))), 1));
     expect(leave(leaving, 2)).toMatchObject({ code: "INVALID_ARGUMENT" });
   });
 });
 
 describe("a removed node", () => {
   test("is replaced as an owner in the same epoch", () => {
-    const four = finished(must(admitNode(three(), candidateOf(4))));
-    const state = must(remove(four, 2));
+    const four = finishAllMoves(unwrap(admitNode(threeNodeRing(), candidateOf(4))));
+    const state = unwrap(remove(four, 2));
     expect(stateOf(state, 2)).toBe("left");
     expect(ownedBy(state, 2)).toBe(0);
     for (const [p, row] of state.owners.entries()) {
@@ -175,30 +177,30 @@ describe("a removed node", () => {
   });
 
   test("has its pending moves cancelled", () => {
-    const state = must(remove(must(admitNode(three(), candidateOf(4))), 4));
+    const state = unwrap(remove(unwrap(admitNode(threeNodeRing(), candidateOf(4))), 4));
     expect(state.moves).toEqual([]);
     expect(state.owners.every((row) => row.length === 3)).toBe(true);
   });
 
   test("is fenced by a new generation in a forced ring, even if it held the only replica", () => {
-    const state = must(forceGeneration(three(), [2, 3]));
+    const state = unwrap(forceGeneration(threeNodeRing(), [2, 3]));
     expect(state.generation).toBe(2);
     expect(state.owners).toEqual(Array.from({ length: 8 }, () => [1]));
-    expect(forceGeneration(three(), [1, 2, 3])).toMatchObject({ code: "INVALID_ARGUMENT" });
+    expect(forceGeneration(threeNodeRing(), [1, 2, 3])).toMatchObject({ code: "INVALID_ARGUMENT" });
     const two = ringOf(
       [1, 2, 3, 4].map((id) => memberOf(id)),
       8,
       1,
     );
-    const after = must(forceGeneration(two, [1, 2]));
+    const after = unwrap(forceGeneration(two, [1, 2]));
     expect(checkRing(after)).toEqual([]);
     expect(ownedBy(after, 3)).toBe(4);
   });
 });
 
 test("a change of weight moves the difference", () => {
-  const state = finished(must(admitNode(three(), candidateOf(4))));
-  const heavy = finished(must(setWeight(state, 1, 2)));
+  const state = finishAllMoves(unwrap(admitNode(threeNodeRing(), candidateOf(4))));
+  const heavy = finishAllMoves(unwrap(setWeight(state, 1, 2)));
   // Node 1's share of 2/5 of 24 replicas is capped at 8, one per partition.
   expect(ownedBy(heavy, 1)).toBe(8);
   expect(setWeight(state, 1, 1)).toBe(state);
@@ -213,17 +215,17 @@ describe("a random history of changes", () => {
       for (let step = 0, next = 2; step < 200; step++) {
         const ids = state.members.filter((one) => one.state !== "left").map(({ id }) => id);
         const node = ids[pick(random, ids.length)]!;
-        const die = pick(random, 12);
+        const roll = pick(random, 12);
         const change =
-          die < 4 && ids.length < 12
+          roll < 4 && ids.length < 12
             ? admitNode(state, candidateOf(next++))
-            : die < 5
+            : roll < 5
               ? leave(state, node)
-              : die < 6
+              : roll < 6
                 ? remove(state, node)
-                : die < 8
+                : roll < 8
                   ? setWeight(state, node, 1 + pick(random, 3))
-                  : die < 9
+                  : roll < 9
                     ? finishLeaves(state, ids)
                     : finishMoves(
                         state,
@@ -236,7 +238,7 @@ describe("a random history of changes", () => {
         expect(decodeRing(encodeRing(change)), message).toEqual(change);
         state = change;
       }
-      const end = finishLeaves(finished(state), idleLeavingNodes(finished(state)));
+      const end = finishLeaves(finishAllMoves(state), idleLeavingNodes(finishAllMoves(state)));
       const staying = end.members.filter((one) => one.state === "member");
       expect(end.members.some((one) => one.state === "leaving")).toBe(false);
       const goal = planOwners(staying, n, end.owners);
@@ -246,46 +248,46 @@ describe("a random history of changes", () => {
 });
 
 describe("a ring is invalid when", () => {
-  const sound = must(admitNode(three(), candidateOf(4)));
-  const members = sound.members;
+  const valid = unwrap(admitNode(threeNodeRing(), candidateOf(4)));
+  const members = valid.members;
   const cases: readonly [string, Partial<RingState>, RegExp][] = [
     ["the cluster ID is malformed", { clusterId: "x" }, /cluster id/],
     ["the epoch is 0", { epoch: 0 }, /epoch/],
     ["n exceeds 7", { n: 8 }, /n is 8/],
-    ["the partition count is odd", { owners: sound.owners.slice(1) }, /power of two/],
-    ["a partition has no owner", { owners: [[], ...sound.owners.slice(1)] }, /no node/],
+    ["the partition count is odd", { owners: valid.owners.slice(1) }, /power of two/],
+    ["a partition has no owner", { owners: [[], ...valid.owners.slice(1)] }, /no node/],
     [
       "an owner is not a member",
-      { owners: [[9], ...sound.owners.slice(1)] },
+      { owners: [[9], ...valid.owners.slice(1)] },
       /9, which is not an eligible/,
     ],
-    ["an owner is listed twice", { owners: [[1, 1], ...sound.owners.slice(1)] }, /twice/],
+    ["an owner is listed twice", { owners: [[1, 1], ...valid.owners.slice(1)] }, /twice/],
     [
       "there are more than n owners",
-      { owners: [[1, 2, 3, 4], ...sound.owners.slice(1)] },
+      { owners: [[1, 2, 3, 4], ...valid.owners.slice(1)] },
       /more than/,
     ],
     ["a node ID is used twice", { members: [...members, members[0]!] }, /is duplicate/],
     ["an address is used twice", { members: [...members, memberOf(5, candidateOf(1))] }, /of two/],
     [
       "a move targets the current owners",
-      { moves: [{ partition: 0, to: sound.owners[0]! }] },
+      { moves: [{ partition: 0, to: valid.owners[0]! }] },
       /its current owners/,
     ],
     ["a move names an unknown partition", { moves: [{ partition: 8, to: [1] }] }, /does not exist/],
-    ["moves are out of order", { moves: [...sound.moves].reverse() }, /out of order/],
-    ["there are no members", { members: [], owners: sound.owners, moves: [] }, /has no members/],
+    ["moves are out of order", { moves: [...valid.moves].reverse() }, /out of order/],
+    ["there are no members", { members: [], owners: valid.owners, moves: [] }, /has no members/],
   ];
-  for (const [name, change, fault] of cases) {
-    test(name, () => expect(checkRing({ ...sound, ...change }).join("; ")).toMatch(fault));
+  for (const [name, change, expectedError] of cases) {
+    test(name, () => expect(checkRing({ ...valid, ...change }).join("; ")).toMatch(expectedError));
   }
 
   test("it is not a valid successor of the previous ring", () => {
-    const before = must(remove(sound, 4));
+    const before = unwrap(remove(valid, 4));
     const next = { ...before, epoch: before.epoch + 1 };
     expect(checkSuccessor(before, next)).toEqual([]);
     const revived = before.members.map((one) => ({ ...one, state: "member" as const }));
-    for (const [change, fault] of [
+    for (const [change, expectedError] of [
       [{ epoch: before.epoch + 2 }, /does not follow/],
       [{ generation: 2 }, /generation/],
       [{ clusterId: "0".repeat(32) }, /cluster/],
@@ -294,7 +296,7 @@ describe("a ring is invalid when", () => {
       [{ members: revived }, /cannot return/],
       [{ owners: [...before.owners, ...before.owners] }, /partitions/],
     ] as const) {
-      expect(checkSuccessor(before, { ...next, ...change }).join()).toMatch(fault);
+      expect(checkSuccessor(before, { ...next, ...change }).join()).toMatch(expectedError);
     }
   });
 });

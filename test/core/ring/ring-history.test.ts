@@ -37,7 +37,7 @@ class History {
   readonly dcs: number;
   state: RingState;
   /** Per partition, the nodes that have a complete replica. */
-  readonly full: Set<number>[];
+  readonly complete: Set<number>[];
   step = 0;
   #lastAddress = 1;
 
@@ -45,7 +45,7 @@ class History {
     this.random = randomFrom(start);
     this.dcs = dcs;
     this.state = createInitialRing({ clusterId, member: memberOf(1), n, partitions });
-    this.full = Array.from({ length: partitions }, () => new Set([1]));
+    this.complete = Array.from({ length: partitions }, () => new Set([1]));
   }
 
   get present(): readonly Member[] {
@@ -58,31 +58,31 @@ class History {
     return { address: `m${this.#lastAddress}:1`, dc, rack: "r1", weight: 1 };
   }
 
-  any(): Member {
+  randomMember(): Member {
     return this.present[pick(this.random, this.present.length)]!;
   }
 
   /** Completes a random subset of replicas, for partitions that have a complete owner. */
-  fill(): void {
-    for (const [partition, full] of this.full.entries()) {
+  completeSomeReplicas(): void {
+    for (const [partition, complete] of this.complete.entries()) {
       const owners = this.state.owners[partition]!;
-      const source = owners.some((node) => full.has(node));
+      const source = owners.some((node) => complete.has(node));
       const holders = [...owners, ...(targetOwners(this.state)[partition] ?? [])];
-      for (const node of holders) if (source && this.random() < 0.6) full.add(node);
+      for (const node of holders) if (source && this.random() < 0.6) complete.add(node);
     }
   }
 
   finish(share: number): RingState {
     const ready = this.state.moves.filter(
       ({ partition, to }) =>
-        to.every((node) => this.full[partition]!.has(node)) && this.random() < share,
+        to.every((node) => this.complete[partition]!.has(node)) && this.random() < share,
     );
     return finishMoves(this.state, ready);
   }
 
-  act(): Outcome {
+  randomChange(): Outcome {
     const { state, random } = this;
-    const { id, address, dc } = this.any();
+    const { id, address, dc } = this.randomMember();
     const weight = 1 + pick(random, 3);
     const hasRoom = this.present.length < membersMax;
     switch (pick(random, 14)) {
@@ -111,14 +111,14 @@ class History {
         return random() < 0.3 ? abortChanges(state) : state;
       case 12:
         return random() < 0.2
-          ? forceGeneration(state, [id, this.any().id])
+          ? forceGeneration(state, [id, this.randomMember().id])
           : finishLeaves(state, [id]);
       default:
         return this.finish(0.5);
     }
   }
 
-  take(next: RingState): void {
+  checkAndInstall(next: RingState): void {
     const why = `seed ${seed}, step ${this.step}`;
     expect(checkRing(next), why).toEqual([]);
     if (next.generation === this.state.generation) {
@@ -126,47 +126,47 @@ class History {
     } else expect(next.epoch - this.state.epoch, why).toBeGreaterThan(999_999);
     expect(decodeRing(encodeRing(next)), why).toEqual(next);
     const gone = new Set(next.members.flatMap((one) => (one.state === "left" ? [one.id] : [])));
-    for (const [partition, full] of this.full.entries()) {
-      const before = this.state.owners[partition]!.filter((node) => full.has(node));
-      for (const node of full) if (gone.has(node)) full.delete(node);
+    for (const [partition, complete] of this.complete.entries()) {
+      const before = this.state.owners[partition]!.filter((node) => complete.has(node));
+      for (const node of complete) if (gone.has(node)) complete.delete(node);
       const owners = next.owners[partition]!;
       const holders = [...owners, ...(targetOwners(next)[partition] ?? [])];
-      for (const node of full) if (!holders.includes(node)) full.delete(node);
-      if (owners.some((node) => full.has(node))) continue;
+      for (const node of complete) if (!holders.includes(node)) complete.delete(node);
+      if (owners.some((node) => complete.has(node))) continue;
       // No complete owner remains, so this change must have removed all of them.
       expect(
         before.filter((node) => !gone.has(node)),
         `${why}, partition ${partition}`,
       ).toEqual([]);
       // The partition restarts empty, so its new owners count as complete.
-      for (const node of owners) full.add(node);
+      for (const node of owners) complete.add(node);
     }
     this.state = next;
   }
 
   /** Every move must complete, because all nodes are live. */
-  settle(): void {
+  finishAllMoves(): void {
     for (let i = 0; i < 200 && this.state.moves.length > 0; i++) {
-      this.fill();
+      this.completeSomeReplicas();
       const next = this.finish(1);
-      if (next !== this.state) this.take(next);
+      if (next !== this.state) this.checkAndInstall(next);
     }
     expect(this.state.moves).toEqual([]);
     const ids = this.present.map(({ id }) => id);
     const next = finishLeaves(this.state, ids);
-    if (next !== this.state) this.take(next);
+    if (next !== this.state) this.checkAndInstall(next);
   }
 
   /** Also adds a node, which forces aborted moves to be planned again. */
-  level(): void {
+  equalizeWeights(): void {
     const joined = admitNode(this.state, this.candidate());
-    if (!("kind" in joined)) this.take(joined);
-    const weighing = this.present.map(
+    if (!("kind" in joined)) this.checkAndInstall(joined);
+    const weightChanges = this.present.map(
       ({ id }) => ({ kind: "weight", node: id, weight: 1 }) as const,
     );
-    const levelled = applyChanges(this.state, weighing);
-    if (!("kind" in levelled) && levelled !== this.state) this.take(levelled);
-    this.settle();
+    const levelled = applyChanges(this.state, weightChanges);
+    if (!("kind" in levelled) && levelled !== this.state) this.checkAndInstall(levelled);
+    this.finishAllMoves();
   }
 
   /** Asserts that replica counts within a data centre differ by at most one. */
@@ -188,9 +188,9 @@ class History {
  * more transfers if a target already has a replica of the same partition.
  */
 function expectLeastMoves({ state, step }: History): void {
-  const wish = { replicaBytes: () => 1, isLive: () => true, rebuildingReplicas: 0, state };
+  const input = { replicaBytes: () => 1, isLive: () => true, rebuildingReplicas: 0, state };
   for (const { id } of state.members.filter((one) => one.state === "member")) {
-    const plan = buildPlan({ ...wish, changes: [{ kind: "leave", node: id }] });
+    const plan = buildPlan({ ...input, changes: [{ kind: "leave", node: id }] });
     if ("kind" in plan) continue;
     const swaps = plan.copies - plan.copiesMin;
     expect(swaps, `seed ${seed}, step ${step}, leave of ${id}`).toBeLessThanOrEqual(3);
@@ -209,13 +209,13 @@ for (const [n, dcs] of [
     test(`random changes keep the ring valid: n = ${n}, ${dcs} data centres, seed ${start}`, () => {
       const history = new History(start, n, dcs);
       for (; history.step < 150; history.step++) {
-        const next = history.act();
-        if (!("kind" in next) && next !== history.state) history.take(next);
-        if (history.random() < 0.5) history.fill();
+        const next = history.randomChange();
+        if (!("kind" in next) && next !== history.state) history.checkAndInstall(next);
+        if (history.random() < 0.5) history.completeSomeReplicas();
         if (history.step % 50 !== 49) continue;
-        if (history.state.staged.length > 0) history.take(abortChanges(history.state));
-        history.settle();
-        history.level();
+        if (history.state.staged.length > 0) history.checkAndInstall(abortChanges(history.state));
+        history.finishAllMoves();
+        history.equalizeWeights();
         history.expectBalance();
         expectLeastMoves(history);
       }

@@ -118,18 +118,18 @@ describe("partitions as virtual nodes", () => {
   test("spread a failed node's load over all other nodes", () => {
     const ring = ringOf(10);
     const asOwner = new Map<number, number>();
-    const asStandIn = new Map<number, number>();
+    const asFallback = new Map<number, number>();
     const add = (to: Map<number, number>, node: number) => to.set(node, (to.get(node) ?? 0) + 1);
     for (const p of partitionsOf(ring)) {
       if (!ring.owners(p).includes(4)) continue;
       for (const node of ring.owners(p)) if (node !== 4) add(asOwner, node);
-      add(asStandIn, ring.preferenceList(p)[3]!);
+      add(asFallback, ring.preferenceList(p)[3]!);
     }
     // Node 4 owns about 19 of 64 partitions, so 9 nodes share 38 co-owner and 19 fallback roles.
     expect(asOwner.size).toBe(9);
     expect(Math.max(...asOwner.values())).toBeLessThanOrEqual(9);
-    expect(asStandIn.size).toBeGreaterThanOrEqual(6);
-    expect(Math.max(...asStandIn.values())).toBeLessThanOrEqual(6);
+    expect(asFallback.size).toBeGreaterThanOrEqual(6);
+    expect(Math.max(...asFallback.values())).toBeLessThanOrEqual(6);
   });
 
   test("move from every existing node to a new node, with no other moves", () => {
@@ -140,11 +140,11 @@ describe("partitions as virtual nodes", () => {
     let given = 0;
     for (const p of partitionsOf(before)) {
       const lost = before.owners(p).filter((node) => !after[p]!.includes(node));
-      const won = after[p]!.filter((node) => !before.owners(p).includes(node));
-      expect(won.every((node) => node === 10)).toBe(true);
-      expect(lost.length).toBe(won.length);
+      const gained = after[p]!.filter((node) => !before.owners(p).includes(node));
+      expect(gained.every((node) => node === 10)).toBe(true);
+      expect(lost.length).toBe(gained.length);
       for (const node of lost) donors.add(node);
-      given += won.length;
+      given += gained.length;
     }
     expect(given).toBe(Math.floor((64 * 3) / 10));
     expect(donors.size).toBe(9);
@@ -154,12 +154,12 @@ describe("partitions as virtual nodes", () => {
     const before = ringOf(10);
     const members = before.state.members.filter(({ id }) => id !== 4);
     const after = planOwners(members, 3, before.state.owners);
-    const heirs = new Set<number>();
+    const newOwners = new Set<number>();
     for (const p of partitionsOf(before)) {
       const lost = before.owners(p).filter((node) => !after[p]!.includes(node));
       expect(lost).toEqual(before.owners(p).includes(4) ? [4] : []);
-      for (const node of after[p]!) if (!before.owners(p).includes(node)) heirs.add(node);
+      for (const node of after[p]!) if (!before.owners(p).includes(node)) newOwners.add(node);
     }
-    expect(heirs.size).toBe(9);
+    expect(newOwners.size).toBe(9);
   });
 });

@@ -6,7 +6,7 @@ import { applyWatermark, isBelowWatermark } from "../../../src/core/versions/gc-
 import { GcModel, type GcOutcome, type GcScenario, type Mutant } from "../../support/gc-model.ts";
 import { sized } from "../../support/test-size.ts";
 
-const first = Number(process.env["SEED"] ?? 1);
+const firstSeed = Number(process.env["SEED"] ?? 1);
 const runs = Number(process.env["RUNS"] ?? sized({ short: 32, long: 96 }));
 const steps = 1_200;
 /** A mutant that survives this many runs counts as undetected. */
@@ -22,13 +22,19 @@ const settings: readonly GcScenario[] = (["none", "power", "wipe", "old disk"] a
     ]),
 );
 
-function isWell({ lost, resurrected, expired, divergent, uncollected }: GcOutcome): boolean {
+function hasNoViolations({
+  lost,
+  resurrected,
+  expired,
+  divergent,
+  uncollected,
+}: GcOutcome): boolean {
   return lost + resurrected + expired + divergent + uncollected === 0;
 }
 
 test(`${runs} runs lose no writes, resurrect no values and leave no garbage`, () => {
   let [rounds, acked] = [0, 0];
-  for (let seed = first; seed < first + runs; seed++) {
+  for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
     const setting = settings[seed % settings.length]!;
     const outcome = new GcModel(seed, {}, setting).run(steps);
     rounds += outcome.rounds;
@@ -57,7 +63,7 @@ test("a disk rollback between a round's cut and its seal loses no data", () => {
     expiry: false,
   };
   const outcome = new GcModel(238, {}, setting).run(steps);
-  expect(isWell(outcome), JSON.stringify(outcome)).toBe(true);
+  expect(hasNoViolations(outcome), JSON.stringify(outcome)).toBe(true);
 });
 
 /** Strips entries below the watermark even if the key has other entries above it. */
@@ -84,53 +90,53 @@ interface Case {
   readonly hasTwoDcs?: boolean;
   readonly expiry?: boolean;
   /** The first seed known to kill the mutant. Model changes may invalidate it. */
-  readonly from: number;
+  readonly startSeed: number;
 }
 
 const cases: readonly Case[] = [
   {
     name: "per-key counters that restart after GC",
     mutant: { countersPerKey: true },
-    from: 11,
+    startSeed: 11,
   },
-  { name: "tombstones purged by age", mutant: { dropsByTime: "deleted" }, from: 38 },
+  { name: "tombstones purged by age", mutant: { dropsByTime: "deleted" }, startSeed: 38 },
   {
     name: "expired values and their history purged by age",
     mutant: { dropsByTime: "expired" },
     moves: true,
     expiry: true,
-    from: 9,
+    startSeed: 9,
   },
-  { name: "history stripped entry by entry", mutant: entryStrip, from: 8 },
+  { name: "history stripped entry by entry", mutant: entryStrip, startSeed: 8 },
   {
     name: "messages from older rounds accepted unfiltered",
     mutant: { rules: { dropStaleSiblings: (v) => v } },
-    from: 1,
+    startSeed: 1,
   },
-  { name: "cut taken at the end of the round", mutant: { lateCut: true }, from: 43 },
-  { name: "rounds that ignore pending hints", mutant: { looseIgnoresHints: true }, from: 819 },
+  { name: "cut taken at the end of the round", mutant: { lateCut: true }, startSeed: 43 },
+  { name: "rounds that ignore pending hints", mutant: { looseIgnoresHints: true }, startSeed: 819 },
   {
     name: "a fallback node that reuses its actor after handing off its hints",
     mutant: { reusesFallbackActor: true },
-    from: 40,
+    startSeed: 40,
   },
   {
     name: "an actor reused after data loss",
     mutant: { keepsActor: true },
     diskFault: "old disk",
-    from: 272,
+    startSeed: 272,
   },
   {
     name: "a rolled-back disk treated as complete",
     mutant: { trustsOldDisk: true },
     diskFault: "old disk",
-    from: 14,
+    startSeed: 14,
   },
   {
     name: "a rolled-back disk that keeps data below the watermark",
     mutant: { rules: { dropBelowWatermark: (v) => v } },
     diskFault: "old disk",
-    from: 14,
+    startSeed: 14,
   },
 ];
 
@@ -142,14 +148,16 @@ describe("a mutant is killed:", () => {
     moves = false,
     hasTwoDcs = false,
     expiry = false,
-    from,
+    startSeed,
   } of cases) {
     test(name, () => {
       const setting = { diskFault, moves, hasTwoDcs, expiry };
-      for (let seed = from; seed < from + runsMax; seed++) {
+      for (let seed = startSeed; seed < startSeed + runsMax; seed++) {
         const outcome = new GcModel(seed, mutant, setting).run(steps);
-        if (isWell(outcome)) continue;
-        expect(isWell(new GcModel(seed, {}, setting).run(steps)), `SEED=${seed}`).toBe(true);
+        if (hasNoViolations(outcome)) continue;
+        expect(hasNoViolations(new GcModel(seed, {}, setting).run(steps)), `SEED=${seed}`).toBe(
+          true,
+        );
         return;
       }
       expect.fail(`the mutant survived ${runsMax} runs`);

@@ -9,7 +9,7 @@ import { gcDefaults, TombstoneGc } from "../../../src/core/tombstone-gc/collecto
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-cluster.ts";
 
-interface Situation {
+interface Scenario {
   readonly moves?: readonly { readonly partition: number; readonly to: readonly number[] }[];
   readonly standing?: ReplicaStatus;
   /** Whether the store refuses to promise the round. */
@@ -18,26 +18,26 @@ interface Situation {
   readonly told?: number;
 }
 
-const about = { partition: 0, attempt: 9 };
-const well = { ...about, epoch: 5 };
+const roundId = { partition: 0, attempt: 9 };
+const header = { ...roundId, epoch: 5 };
 const cutAsk: GcMessage & { readonly kind: "cut-ask" } = {
   kind: "cut-ask",
-  ...well,
+  ...header,
   expiredBefore: 900,
 };
 
 /** Returns the reply to node 2 from node 1, which owns partition 0 in epoch 5. */
-function answerOf(message: GcMessage, situation: Situation = {}): Message | undefined {
-  const { moves = [], standing = "current", isRefused = false, told } = situation;
+function answerOf(message: GcMessage, scenario: Scenario = {}): Message | undefined {
+  const { moves = [], standing = "current", isRefused = false, told } = scenario;
   const sent: Message[] = [];
-  const world = { ring: ringWith([]), standing: "current" as ReplicaStatus };
+  const env = { ring: ringWith([]), standing: "current" as ReplicaStatus };
   const answer = ({ kind }: StoreWork): StoreOutcome => {
     if (kind === "cut") return { kind, ready: true, round: 2, promised: 2, events: [] };
     if (kind === "loose") return { kind, isFree: true };
     if (!isRefused) return { kind: "durable" };
     return { kind: "failed", code: "CONFLICT", message: "promised before", applied: "no" };
   };
-  const cleanup = new TombstoneGc({
+  const gc = new TombstoneGc({
     ...stubContext(),
     self: 1,
     out: {
@@ -53,21 +53,21 @@ function answerOf(message: GcMessage, situation: Situation = {}): Message | unde
       recordReply: () => {},
       recordTimeout: () => {},
     },
-    replicaState: { of: () => world.standing, markLost: () => {} },
+    replicaState: { of: () => env.standing, markLost: () => {} },
     exchanges: { exchangeNow: () => {} },
     formerOwnerCleanup: { isHandedOver: () => false },
     tuning: gcDefaults,
-    ring: () => world.ring,
+    ring: () => env.ring,
   });
-  if (told !== undefined) cleanup.receive(900, 2, { ...cutAsk, attempt: told });
+  if (told !== undefined) gc.receive(900, 2, { ...cutAsk, attempt: told });
   sent.length = 0;
-  world.ring = ringWith(moves);
-  world.standing = standing;
-  cleanup.receive(1_000, 2, message);
+  env.ring = ringWith(moves);
+  env.standing = standing;
+  gc.receive(1_000, 2, message);
   return sent[0];
 }
 
-function ringWith(moves: NonNullable<Situation["moves"]>): Ring {
+function ringWith(moves: NonNullable<Scenario["moves"]>): Ring {
   const state = {
     clusterId: "5eed".repeat(8),
     generation: 1,
@@ -82,17 +82,17 @@ function ringWith(moves: NonNullable<Situation["moves"]>): Ring {
   return new Ring(state, 1);
 }
 
-const moving: Situation = { moves: [{ partition: 0, to: [2, 3] }] };
+const moving: Scenario = { moves: [{ partition: 0, to: [2, 3] }] };
 
 describe("a seal", () => {
-  const seal: GcMessage = { kind: "seal", ...well, round: 7 };
+  const seal: GcMessage = { kind: "seal", ...header, round: 7 };
 
   test("is granted by a current owner after its promise is durable", () => {
     const sealed = answerOf(seal, { told: 9 });
-    expect(sealed).toEqual({ kind: "sealed", ...about, isSealed: true });
+    expect(sealed).toEqual({ kind: "sealed", ...roundId, isSealed: true });
   });
 
-  test.each<[string, GcMessage, Situation]>([
+  test.each<[string, GcMessage, Scenario]>([
     ["for an earlier epoch", { ...seal, epoch: 4 }, {}],
     ["for a later epoch", { ...seal, epoch: 6 }, {}],
     ["while the partition moves", seal, moving],
@@ -100,31 +100,31 @@ describe("a seal", () => {
     ["while the replica is catching up", seal, { standing: "catching-up" }],
     ["for a round that was already promised", seal, { isRefused: true }],
     ["for an attempt that received no cut", seal, { told: 8 }],
-  ])("is refused %s", (_when, message, situation) => {
-    const sealed = answerOf(message, { told: 9, ...situation });
-    expect(sealed).toEqual({ kind: "sealed", ...about, isSealed: false });
+  ])("is refused %s", (_when, message, scenario) => {
+    const sealed = answerOf(message, { told: 9, ...scenario });
+    expect(sealed).toEqual({ kind: "sealed", ...roundId, isSealed: false });
   });
 });
 
 describe("a cut", () => {
-  const ask = cutAsk;
+  const request = cutAsk;
 
   test("is returned by a current owner if no move is pending", () => {
-    expect(answerOf(ask)).toMatchObject({ kind: "cut", isReady: true, round: 2, promised: 2 });
+    expect(answerOf(request)).toMatchObject({ kind: "cut", isReady: true, round: 2, promised: 2 });
   });
 
-  test.each<[string, GcMessage, Situation]>([
-    ["in another epoch", { ...ask, epoch: 4 }, {}],
-    ["while the partition moves", ask, moving],
-    ["while the replica is rebuilding", ask, { standing: "rebuilding" }],
-    ["if the leader's clock is ahead", { ...ask, expiredBefore: 1_001 }, {}],
-  ])("is refused %s", (_when, message, situation) => {
-    expect(answerOf(message, situation)).toMatchObject({ kind: "cut", isReady: false });
+  test.each<[string, GcMessage, Scenario]>([
+    ["in another epoch", { ...request, epoch: 4 }, {}],
+    ["while the partition moves", request, moving],
+    ["while the replica is rebuilding", request, { standing: "rebuilding" }],
+    ["if the leader's clock is ahead", { ...request, expiredBefore: 1_001 }, {}],
+  ])("is refused %s", (_when, message, scenario) => {
+    expect(answerOf(message, scenario)).toMatchObject({ kind: "cut", isReady: false });
   });
 });
 
 test("a query for pending hints is answered only in the same epoch", () => {
-  const ask: GcMessage = { kind: "loose-ask", ...well };
-  expect(answerOf(ask)).toEqual({ kind: "loose", ...about, isFree: true });
-  expect(answerOf({ ...ask, epoch: 4 })).toBeUndefined();
+  const request: GcMessage = { kind: "loose-ask", ...header };
+  expect(answerOf(request)).toEqual({ kind: "loose", ...roundId, isFree: true });
+  expect(answerOf({ ...request, epoch: 4 })).toBeUndefined();
 });

@@ -9,8 +9,8 @@ import { GcRound, type GcRoundResult } from "../../../src/core/tombstone-gc/roun
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-cluster.ts";
 
-const own = "a".repeat(16);
-const other = "b".repeat(16);
+const leaderActor = "a".repeat(16);
+const peerActor = "b".repeat(16);
 const tuning = {
   restMs: 1_000,
   answerMs: 2_000,
@@ -19,15 +19,15 @@ const tuning = {
   compareMsMax: 10_000,
 };
 type Answer = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
-type Said<T> = T extends Answer ? Omit<T, "partition" | "attempt"> : never;
+type ReplyBody<T> = T extends Answer ? Omit<T, "partition" | "attempt"> : never;
 
 /** Node 1 is the leader. Nodes 1 to 3 own the partition, and node 4 is a non-owner. */
-class Round {
+class RoundHarness {
   readonly sent: { readonly to: NodeId; readonly kind: string }[] = [];
   readonly works: StoreWork["kind"][] = [];
-  readonly ends: GcRoundResult[] = [];
+  readonly results: GcRoundResult[] = [];
   readonly dead = new Set<NodeId>();
-  compared: ((isWell: boolean) => void)[] = [];
+  pendingExchanges: ((succeeded: boolean) => void)[] = [];
   /** The newest counter of the leader's actor in its store. */
   counter = 7;
   now = 0;
@@ -69,37 +69,37 @@ class Round {
         notice: () => {},
       },
       ring: () => ring,
-      compare: (done) => this.compared.push(done),
-      onEnd: (_now, end) => this.ends.push(end),
+      compare: (done) => this.pendingExchanges.push(done),
+      onEnd: (_now, end) => this.results.push(end),
       onRoundMismatch: () => {},
     });
     this.attempt.start(0);
   }
 
-  hears(from: NodeId, message: Said<Answer>): void {
+  receive(from: NodeId, message: ReplyBody<Answer>): void {
     this.attempt.receive(this.now, from, { ...message, partition: 0, attempt: 9 });
   }
 
-  cut(): void {
+  replyCuts(): void {
     const about = { kind: "cut", isReady: true, round: 0, promised: 0 } as const;
     for (const from of [2, 3]) {
-      this.hears(from, { ...about, events: [{ actor: other, counter: 3 }] });
+      this.receive(from, { ...about, events: [{ actor: peerActor, counter: 3 }] });
     }
     this.wait(tuning.restMs);
   }
 
-  loose(from: readonly NodeId[] = [2, 3, 4], isFree = true): void {
-    for (const node of from) this.hears(node, { kind: "loose", isFree });
+  replyDrained(from: readonly NodeId[] = [2, 3, 4], isFree = true): void {
+    for (const node of from) this.receive(node, { kind: "loose", isFree });
   }
 
   /** Completes the pending anti-entropy exchange. */
-  compare(isWell = true): void {
-    for (const done of this.compared.splice(0)) done(isWell);
+  compare(succeeded = true): void {
+    for (const done of this.pendingExchanges.splice(0)) done(succeeded);
     this.wait(10);
   }
 
-  sealed(from: NodeId, isSealed = true): void {
-    this.hears(from, { kind: "sealed", isSealed });
+  replySealed(from: NodeId, isSealed = true): void {
+    this.receive(from, { kind: "sealed", isSealed });
   }
 
   wait(ms: number): void {
@@ -112,16 +112,16 @@ class Round {
   }
 
   #answer({ kind }: StoreWork): StoreOutcome {
-    const events = [{ actor: own, counter: this.counter }];
+    const events = [{ actor: leaderActor, counter: this.counter }];
     if (kind === "cut") return { kind, ready: true, round: 0, promised: 0, events };
     return kind === "loose" ? { kind, isFree: true } : { kind: "durable" };
   }
 }
 
-function sealing(): Round {
-  const round = new Round();
-  round.cut();
-  round.loose();
+function runToSealPhase(): RoundHarness {
+  const round = new RoundHarness();
+  round.replyCuts();
+  round.replyDrained();
   round.compare();
   round.compare();
   return round;
@@ -129,52 +129,52 @@ function sealing(): Round {
 
 describe("a round", () => {
   test("succeeds only after all owners have sealed it", () => {
-    const round = sealing();
+    const round = runToSealPhase();
     expect(round.count("seal")).toBe(2);
-    round.sealed(2);
-    round.sealed(2);
-    expect(round.ends).toEqual([]);
-    round.sealed(3);
-    expect(round.ends).toMatchObject([{ kind: "proven" }]);
+    round.replySealed(2);
+    round.replySealed(2);
+    expect(round.results).toEqual([]);
+    round.replySealed(3);
+    expect(round.results).toMatchObject([{ kind: "proven" }]);
   });
 
   test("excludes writes made after its start from the watermark", () => {
-    const round = new Round();
-    round.cut();
+    const round = new RoundHarness();
+    round.replyCuts();
     round.counter = 8;
-    round.loose();
+    round.replyDrained();
     round.compare();
     round.compare();
-    for (const owner of [2, 3]) round.sealed(owner);
+    for (const owner of [2, 3]) round.replySealed(owner);
     const events = [
-      { actor: own, counter: 7 },
-      { actor: other, counter: 3 },
+      { actor: leaderActor, counter: 7 },
+      { actor: peerActor, counter: 3 },
     ];
-    expect(round.ends).toMatchObject([{ kind: "proven", floor: { events } }]);
+    expect(round.results).toMatchObject([{ kind: "proven", floor: { events } }]);
   });
 
   test("polls members until none has undelivered data for the partition", () => {
-    const round = new Round();
-    round.cut();
-    round.loose([2, 3]);
-    round.loose([4], false);
-    expect(round.compared).toEqual([]);
+    const round = new RoundHarness();
+    round.replyCuts();
+    round.replyDrained([2, 3]);
+    round.replyDrained([4], false);
+    expect(round.pendingExchanges).toEqual([]);
     const asked = round.count("loose-ask");
     round.wait(tuning.looseAgainMs);
     expect(round.count("loose-ask")).toBe(asked + 1);
-    round.loose([4]);
-    expect(round.compared).toHaveLength(1);
+    round.replyDrained([4]);
+    expect(round.pendingExchanges).toHaveLength(1);
   });
 
   test("syncs to the leader, persists its promise and syncs again before sealing", () => {
-    const round = new Round();
-    round.cut();
-    round.loose();
+    const round = new RoundHarness();
+    round.replyCuts();
+    round.replyDrained();
     expect(round.works).not.toContain("promise");
     round.compare();
     expect(round.works).toContain("promise");
     expect(round.count("seal")).toBe(0);
-    expect(round.compared).toHaveLength(1);
+    expect(round.pendingExchanges).toHaveLength(1);
     round.compare();
     expect(round.count("seal")).toBe(2);
   });
@@ -182,31 +182,31 @@ describe("a round", () => {
 
 describe("a round fails", () => {
   test.each([
-    ["an owner does not seal", (round: Round) => round.sealed(2, false)],
-    ["an owner dies", (round: Round) => round.dead.add(3)],
-    ["an owner times out", (round: Round) => round.wait(tuning.answerMs)],
-  ])("when %s", (_what, happens) => {
-    const round = sealing();
-    happens(round);
+    ["an owner does not seal", (round: RoundHarness) => round.replySealed(2, false)],
+    ["an owner dies", (round: RoundHarness) => round.dead.add(3)],
+    ["an owner times out", (round: RoundHarness) => round.wait(tuning.answerMs)],
+  ])("when %s", (_what, injectFault) => {
+    const round = runToSealPhase();
+    injectFault(round);
     round.wait(1);
-    for (const owner of [2, 3]) round.sealed(owner);
-    expect(round.ends).toMatchObject([{ kind: "failed" }]);
+    for (const owner of [2, 3]) round.replySealed(owner);
+    expect(round.results).toMatchObject([{ kind: "failed" }]);
   });
 
   test("when a non-owner dies before it replies", () => {
-    const round = new Round();
-    round.cut();
-    round.loose([2, 3]);
+    const round = new RoundHarness();
+    round.replyCuts();
+    round.replyDrained([2, 3]);
     round.dead.add(4);
     round.wait(1);
-    expect(round.ends).toMatchObject([{ kind: "failed" }]);
+    expect(round.results).toMatchObject([{ kind: "failed" }]);
   });
 
   test("when the exchange with an owner fails", () => {
-    const round = new Round();
-    round.cut();
-    round.loose();
+    const round = new RoundHarness();
+    round.replyCuts();
+    round.replyDrained();
     round.compare(false);
-    expect(round.ends).toMatchObject([{ kind: "failed" }]);
+    expect(round.results).toMatchObject([{ kind: "failed" }]);
   });
 });

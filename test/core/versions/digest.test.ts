@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import { digestOf, isSameHash } from "../../../src/core/versions/digest.ts";
 import { type Dot, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
 
-const one = "0192a3b4c5d6e7f8";
-const two = "0192a3b4c5d6e7f9";
+const actorA = "0192a3b4c5d6e7f8";
+const actorB = "0192a3b4c5d6e7f9";
 const bytes = new Uint8Array([1]);
 
 function versionsOf(vector: readonly Dot[], dots: readonly Dot[], siblings: readonly Dot[]) {
@@ -18,7 +18,7 @@ function versionsOf(vector: readonly Dot[], dots: readonly Dot[], siblings: read
 }
 
 test("the digest ignores values, timestamps, expiry and operation IDs", () => {
-  const dot = { actor: one, counter: 7 };
+  const dot = { actor: actorA, counter: 7 };
   const versions = versionsOf([dot], [], [dot]);
   const operation = { at: 1, nonce: 2, retried: true };
   const other: Versions = {
@@ -31,17 +31,17 @@ test("the digest ignores values, timestamps, expiry and operation IDs", () => {
 });
 
 test("the digest changes with a dot's position, counter or actor", () => {
-  const dot = { actor: one, counter: 7 };
+  const dot = { actor: actorA, counter: 7 };
   const all = [
     noVersions,
     versionsOf([dot], [], []),
     versionsOf([], [dot], []),
     versionsOf([], [], [dot]),
     versionsOf([dot], [], [dot]),
-    versionsOf([{ actor: two, counter: 7 }], [], []),
-    versionsOf([{ actor: one, counter: 7 + 2 ** 32 }], [], []),
-    versionsOf([dot, { actor: two, counter: 1 }], [], []),
-    versionsOf([dot], [], [{ actor: two, counter: 1 }]),
+    versionsOf([{ actor: actorB, counter: 7 }], [], []),
+    versionsOf([{ actor: actorA, counter: 7 + 2 ** 32 }], [], []),
+    versionsOf([dot, { actor: actorB, counter: 1 }], [], []),
+    versionsOf([dot], [], [{ actor: actorB, counter: 1 }]),
   ].map(digestOf);
   expect(new Set(all.map(({ high, low }) => `${high}/${low}`)).size).toBe(all.length);
   expect(all.filter((hash) => isSameHash(hash, all[0] ?? hash))).toHaveLength(1);
@@ -52,9 +52,9 @@ test("consecutive digests differ in about half of their bits, and none of 200,00
   let changed = 0;
   let before = digestOf(noVersions);
   for (let counter = 1; counter <= 200_000; counter++) {
-    const actor = counter % 2 === 0 ? one : two;
+    const actor = counter % 2 === 0 ? actorA : actorB;
     const hash = digestOf(versionsOf([{ actor, counter }], [], [{ actor, counter }]));
-    changed += ones(hash.high ^ before.high) + ones(hash.low ^ before.low);
+    changed += popCount(hash.high ^ before.high) + popCount(hash.low ^ before.low);
     seen.add(`${hash.high}/${hash.low}`);
     before = hash;
   }
@@ -63,7 +63,7 @@ test("consecutive digests differ in about half of their bits, and none of 200,00
   expect(changed / 200_000).toBeLessThan(32.5);
 });
 
-function ones(word: number): number {
+function popCount(word: number): number {
   let count = 0;
   for (let rest = word >>> 0; rest !== 0; rest = (rest & (rest - 1)) >>> 0) count += 1;
   return count;

@@ -34,7 +34,7 @@ function deleted(held: Versions, actor: string, counter: number): Versions {
   return put(held, actor, counter, { value: undefined });
 }
 
-function floorAt(events: Readonly<Record<string, number>>, expiredBefore = 1_000): GcWatermark {
+function watermarkAt(events: Readonly<Record<string, number>>, expiredBefore = 1_000): GcWatermark {
   return { round: 1, events: new Map(Object.entries(events)), expiredBefore };
 }
 
@@ -42,28 +42,30 @@ const first = put(noVersions, a, 1);
 
 describe("below the watermark", () => {
   test("a tombstone is removed, and a value keeps only its dot", () => {
-    expect(applyWatermark(deleted(first, a, 2), floorAt({ [a]: 2 }))).toEqual(noVersions);
-    const left = applyWatermark(put(first, b, 1), floorAt({ [a]: 1, [b]: 1 }));
-    expect(left).toMatchObject({ vector: [], dots: [], operations: [] });
-    expect(left.siblings).toMatchObject([{ dot: { actor: b, counter: 1 }, operation: undefined }]);
+    expect(applyWatermark(deleted(first, a, 2), watermarkAt({ [a]: 2 }))).toEqual(noVersions);
+    const remaining = applyWatermark(put(first, b, 1), watermarkAt({ [a]: 1, [b]: 1 }));
+    expect(remaining).toMatchObject({ vector: [], dots: [], operations: [] });
+    expect(remaining.siblings).toMatchObject([
+      { dot: { actor: b, counter: 1 }, operation: undefined },
+    ]);
   });
 
   test("a value is removed only if it expired by the round's cutoff", () => {
     const soon = put(noVersions, a, 1, { expiresAt: 900 });
-    expect(applyWatermark(soon, floorAt({ [a]: 1 }, 899)).siblings).toHaveLength(1);
-    expect(applyWatermark(soon, floorAt({ [a]: 1 }, 900))).toEqual(noVersions);
+    expect(applyWatermark(soon, watermarkAt({ [a]: 1 }, 899)).siblings).toHaveLength(1);
+    expect(applyWatermark(soon, watermarkAt({ [a]: 1 }, 900))).toEqual(noVersions);
   });
 
   test("an expired value is kept while it may hide an older sibling", () => {
     const later = put(noVersions, b, 1, { time: 2, expiresAt: 500 });
-    const both = floorAt({ [a]: 1, [b]: 1 }, 899);
-    for (const [older, left] of [
+    const both = watermarkAt({ [a]: 1, [b]: 1 }, 899);
+    for (const [older, remaining] of [
       [put(noVersions, a, 1, { expiresAt: 0 }), 2],
       [put(noVersions, a, 1, { expiresAt: 900 }), 2],
       [put(noVersions, a, 1, { expiresAt: 899 }), 0],
       [put(noVersions, a, 1, { time: 3, expiresAt: 900 }), 1],
     ] as const) {
-      expect(applyWatermark(merge(older, later), both).siblings).toHaveLength(left);
+      expect(applyWatermark(merge(older, later), both).siblings).toHaveLength(remaining);
     }
   });
 });
@@ -71,43 +73,49 @@ describe("below the watermark", () => {
 describe("above the watermark", () => {
   test("a single write preserves the key's entire history", () => {
     const replaced = put(first, b, 5);
-    for (const floor of [floorAt({ [a]: 1 }), floorAt({ [a]: 1, [b]: 4 }), floorAt({ [b]: 5 })]) {
-      expect(applyWatermark(replaced, floor)).toBe(replaced);
+    for (const watermark of [
+      watermarkAt({ [a]: 1 }),
+      watermarkAt({ [a]: 1, [b]: 4 }),
+      watermarkAt({ [b]: 5 }),
+    ]) {
+      expect(applyWatermark(replaced, watermark)).toBe(replaced);
     }
   });
 
   test("a tombstone stays, however old it is", () => {
-    const gone = deleted(first, b, 1);
-    expect(applyWatermark(gone, floorAt({ [a]: 1 }, Number.MAX_SAFE_INTEGER))).toBe(gone);
+    const tombstone = deleted(first, b, 1);
+    expect(applyWatermark(tombstone, watermarkAt({ [a]: 1 }, Number.MAX_SAFE_INTEGER))).toBe(
+      tombstone,
+    );
   });
 
   test("a delayed older value is still superseded", () => {
-    const replaced = applyWatermark(put(first, b, 5), floorAt({ [a]: 1 }));
+    const replaced = applyWatermark(put(first, b, 5), watermarkAt({ [a]: 1 }));
     expect(merge(replaced, first).siblings).toEqual(replaced.siblings);
   });
 });
 
 describe("from an older round", () => {
-  const floor = floorAt({ [a]: 2 });
+  const watermark = watermarkAt({ [a]: 2 });
 
   test("a sibling below the watermark is dropped unless it is already stored", () => {
-    expect(dropStaleSiblings(first, noVersions, floor).siblings).toEqual([]);
-    expect(dropStaleSiblings(first, first, floor)).toBe(first);
+    expect(dropStaleSiblings(first, noVersions, watermark).siblings).toEqual([]);
+    expect(dropStaleSiblings(first, first, watermark)).toBe(first);
     const later = put(noVersions, a, 3);
-    expect(dropStaleSiblings(later, noVersions, floor)).toBe(later);
+    expect(dropStaleSiblings(later, noVersions, watermark)).toBe(later);
   });
 
   test("a dropped sibling is not marked as seen, so other replicas keep it", () => {
-    const left = dropStaleSiblings(first, noVersions, floor);
-    expect(coversDot(left, { actor: a, counter: 1 })).toBe(false);
-    expect(merge(first, left).siblings).toHaveLength(1);
+    const remaining = dropStaleSiblings(first, noVersions, watermark);
+    expect(coversDot(remaining, { actor: a, counter: 1 })).toBe(false);
+    expect(merge(first, remaining).siblings).toHaveLength(1);
   });
 
   test("a store that missed the round keeps only the versions above the watermark", () => {
     const both = merge(first, put(noVersions, b, 9));
-    const left = dropBelowWatermark(both, floor);
-    expect(left.siblings).toMatchObject([{ dot: { actor: b } }]);
-    expect(counterOf(left.vector, a)).toBe(0);
+    const remaining = dropBelowWatermark(both, watermark);
+    expect(remaining.siblings).toMatchObject([{ dot: { actor: b } }]);
+    expect(counterOf(remaining.vector, a)).toBe(0);
   });
 });
 

@@ -34,9 +34,15 @@ function eventsOf(vector: Vector): Set<string> {
 }
 
 function orderOf(a: Set<string>, b: Set<string>): CausalOrder {
-  const isIn = [...a].every((event) => b.has(event));
-  const holds = [...b].every((event) => a.has(event));
-  return isIn && holds ? "equal" : isIn ? "before" : holds ? "after" : "concurrent";
+  const isSubset = [...a].every((event) => b.has(event));
+  const isSuperset = [...b].every((event) => a.has(event));
+  return isSubset && isSuperset
+    ? "equal"
+    : isSubset
+      ? "before"
+      : isSuperset
+        ? "after"
+        : "concurrent";
 }
 
 describe("version vectors as sets of events", () => {

@@ -37,31 +37,31 @@ const step: fc.Arbitrary<Step> = fc.tuple(
   fc.nat({ max: 30 }),
 );
 
-function live(
+function runSteps(
   steps: readonly Step[],
-  options: { readonly retries: boolean; readonly look?: (world: CausalModel) => void },
+  options: { readonly retries: boolean; readonly afterStep?: (model: CausalModel) => void },
 ): CausalModel {
-  const world = new CausalModel({ replicas, clients });
-  for (const [what, client, replica, more] of steps) {
+  const model = new CausalModel({ replicas, clients });
+  for (const [action, client, replica, more] of steps) {
     const answered = { isAnswered: true, skip: more % 3 };
-    if (what < 4) world.put(client, replica, { hasValue: true, ...answered });
-    else if (what === 4) world.put(client, replica, { hasValue: false, ...answered });
-    else if (what === 5) world.resetClient(client);
-    else if (what === 6) world.read(client, [replica]);
-    else if (what === 7) world.read(client, [replica, (replica + 1) % replicas]);
-    else if (what === 8) world.sync(replica, (replica + 1) % replicas);
-    else if (what === 9 && options.retries) {
-      world.put(client, replica, { hasValue: more % 4 !== 0, isAnswered: false });
-      world.retry(client, (replica + more) % replicas, true);
-    } else world.deliver(more, replica);
-    options.look?.(world);
+    if (action < 4) model.put(client, replica, { hasValue: true, ...answered });
+    else if (action === 4) model.put(client, replica, { hasValue: false, ...answered });
+    else if (action === 5) model.resetClient(client);
+    else if (action === 6) model.read(client, [replica]);
+    else if (action === 7) model.read(client, [replica, (replica + 1) % replicas]);
+    else if (action === 8) model.sync(replica, (replica + 1) % replicas);
+    else if (action === 9 && options.retries) {
+      model.put(client, replica, { hasValue: more % 4 !== 0, isAnswered: false });
+      model.retry(client, (replica + more) % replicas, true);
+    } else model.deliver(more, replica);
+    options.afterStep?.(model);
   }
-  return world;
+  return model;
 }
 
-function check(world: CausalModel): void {
-  for (const copy of world.replicas) {
-    const { least, most } = world.expected(copy);
+function expectMatchesModel(model: CausalModel): void {
+  for (const copy of model.replicas) {
+    const { least, most } = model.expected(copy);
     const found = siblingsOf(copy.versions);
     expect(least.filter((id) => !found.includes(id))).toEqual([]);
     expect(found.filter((id) => !most.includes(id))).toEqual([]);
@@ -84,9 +84,9 @@ describe("siblings match the model", () => {
   const exact = (retries: boolean, maxLength: number): void => {
     fc.assert(
       fc.property(fc.array(step, { maxLength }), (steps) => {
-        const world = live(steps, { retries, look: check });
-        const all = world.syncAll();
-        const { least, most } = world.expected(all);
+        const model = runSteps(steps, { retries, afterStep: expectMatchesModel });
+        const all = model.syncAll();
+        const { least, most } = model.expected(all);
         expect(least).toEqual(most);
         expect(siblingsOf(all.versions)).toEqual(least);
       }),
@@ -102,8 +102,8 @@ describe("siblings match the model", () => {
 
 describe("merge", () => {
   const copies = (steps: readonly Step[], retries: boolean): readonly Copy[] => {
-    const world = live(steps, { retries });
-    return [...world.replicas, ...world.messages];
+    const model = runSteps(steps, { retries });
+    return [...model.replicas, ...model.messages];
   };
   const three = fc.tuple(fc.array(step, { maxLength: 12 }), fc.nat(), fc.nat(), fc.nat());
   const pickThree = ([steps, ...picks]: [Step[], number, number, number], retries: boolean) => {
@@ -154,21 +154,21 @@ describe("a context includes another", () => {
 
 describe("writers that do not read", () => {
   test("create at most two siblings when two clients each overwrite their own last write", () => {
-    const world = new CausalModel({ replicas: 1, clients: 2 });
+    const model = new CausalModel({ replicas: 1, clients: 2 });
     for (let i = 0; i < 101; i++) {
-      world.put(i % 2, 0, { hasValue: true, isAnswered: true });
-      expect(world.replicas[0]?.versions.siblings.length).toBeLessThanOrEqual(2);
+      model.put(i % 2, 0, { hasValue: true, isAnswered: true });
+      expect(model.replicas[0]?.versions.siblings.length).toBeLessThanOrEqual(2);
     }
-    expect(siblingsOf(world.replicas[0]!.versions)).toEqual([100, 101]);
+    expect(siblingsOf(model.replicas[0]!.versions)).toEqual([100, 101]);
   });
 
   test("end with two siblings when two clients use different coordinators", () => {
-    const world = new CausalModel({ replicas: 2, clients: 2 });
+    const model = new CausalModel({ replicas: 2, clients: 2 });
     for (let i = 0; i < 101; i++) {
-      world.put(i % 2, i % 2, { hasValue: true, isAnswered: true });
-      if (i % 3 === 0) world.sync(0, 1);
+      model.put(i % 2, i % 2, { hasValue: true, isAnswered: true });
+      if (i % 3 === 0) model.sync(0, 1);
     }
-    expect(siblingsOf(world.syncAll().versions)).toEqual([100, 101]);
+    expect(siblingsOf(model.syncAll().versions)).toEqual([100, 101]);
   });
 
   test("keep the context bounded over 1,000 chained writes", () => {
@@ -189,21 +189,21 @@ test("retries on other coordinators leave one value when 30 % of replies are los
   fc.assert(
     fc.property(fc.infiniteStream(fc.nat({ max: 9 })), (chance) => {
       const next = (): number => chance.next().value ?? 0;
-      const world = new CausalModel({ replicas, clients: 1 });
+      const model = new CausalModel({ replicas, clients: 1 });
       for (let write = 0; write < 40; write++) {
         let isAnswered = next() >= 3;
-        world.put(0, next() % replicas, { hasValue: true, isAnswered });
+        model.put(0, next() % replicas, { hasValue: true, isAnswered });
         while (!isAnswered) {
           isAnswered = next() >= 3;
-          world.retry(0, next() % replicas, isAnswered);
+          model.retry(0, next() % replicas, isAnswered);
         }
         // Deliver some writes late and out of order. The rest arrive in the final sync.
         for (let i = 0; i < 2; i++) {
-          const latest = world.messages.length - 1 - (next() % 4);
-          world.deliver(Math.max(0, latest), next() % replicas);
+          const latest = model.messages.length - 1 - (next() % 4);
+          model.deliver(Math.max(0, latest), next() % replicas);
         }
       }
-      expect(siblingsOf(world.syncAll().versions)).toEqual([40]);
+      expect(siblingsOf(model.syncAll().versions)).toEqual([40]);
     }),
     { seed, numRuns: sized({ short: 60, long: 300 }) },
   );
@@ -211,21 +211,21 @@ test("retries on other coordinators leave one value when 30 % of replies are los
 
 describe("the context returned by a put", () => {
   test("does not cover a sibling that its writer has not seen", () => {
-    const world = new CausalModel({ replicas: 1, clients: 2 });
+    const model = new CausalModel({ replicas: 1, clients: 2 });
     const write = { hasValue: true, isAnswered: true };
-    world.put(0, 0, write);
-    world.put(1, 0, write);
-    world.put(1, 0, write);
-    world.put(1, 0, { ...write, hasValue: false });
-    expect(siblingsOf(world.replicas[0]!.versions)).toEqual([1]);
+    model.put(0, 0, write);
+    model.put(1, 0, write);
+    model.put(1, 0, write);
+    model.put(1, 0, { ...write, hasValue: false });
+    expect(siblingsOf(model.replicas[0]!.versions)).toEqual([1]);
   });
 
   test("covers the first attempt after a retry", () => {
-    const world = new CausalModel({ replicas: 2, clients: 1 });
-    world.put(0, 0, { hasValue: true, isAnswered: false });
-    world.retry(0, 0, true);
-    world.put(0, 0, { hasValue: true, isAnswered: true });
-    expect(siblingsOf(world.syncAll().versions)).toEqual([2]);
+    const model = new CausalModel({ replicas: 2, clients: 1 });
+    model.put(0, 0, { hasValue: true, isAnswered: false });
+    model.retry(0, 0, true);
+    model.put(0, 0, { hasValue: true, isAnswered: true });
+    expect(siblingsOf(model.syncAll().versions)).toEqual([2]);
   });
 });
 
@@ -234,40 +234,40 @@ describe("a delete", () => {
   const remove = { hasValue: false, isAnswered: true };
 
   test("leaves a tombstone, which a late copy of the value does not undo", () => {
-    const world = new CausalModel({ replicas: 2, clients: 1 });
-    world.put(0, 0, write);
-    world.put(0, 0, remove);
-    world.deliver(0, 1);
-    world.sync(0, 1);
-    expect(isTombstone(world.replicas[1]!.versions)).toBe(true);
+    const model = new CausalModel({ replicas: 2, clients: 1 });
+    model.put(0, 0, write);
+    model.put(0, 0, remove);
+    model.deliver(0, 1);
+    model.sync(0, 1);
+    expect(isTombstone(model.replicas[1]!.versions)).toBe(true);
   });
 
   test("removes the values that its client saw, but not concurrent writes", () => {
-    const world = new CausalModel({ replicas: 2, clients: 2 });
-    world.put(0, 0, write);
-    world.sync(0, 1);
-    world.read(1, [1]);
-    world.put(1, 1, write);
-    world.put(0, 0, remove);
-    expect(siblingsOf(world.syncAll().versions)).toEqual([2]);
+    const model = new CausalModel({ replicas: 2, clients: 2 });
+    model.put(0, 0, write);
+    model.sync(0, 1);
+    model.read(1, [1]);
+    model.put(1, 1, write);
+    model.put(0, 0, remove);
+    expect(siblingsOf(model.syncAll().versions)).toEqual([2]);
   });
 
   test("without a context removes nothing", () => {
-    const world = new CausalModel({ replicas: 1, clients: 2 });
-    world.put(0, 0, write);
-    world.put(1, 0, remove);
-    expect(siblingsOf(world.replicas[0]!.versions)).toEqual([1]);
+    const model = new CausalModel({ replicas: 1, clients: 2 });
+    model.put(0, 0, write);
+    model.put(1, 0, remove);
+    expect(siblingsOf(model.replicas[0]!.versions)).toEqual([1]);
   });
 
   test("is applied once when retried on another coordinator", () => {
-    const world = new CausalModel({ replicas: 2, clients: 2 });
-    world.put(0, 0, write);
-    world.sync(0, 1);
-    world.put(0, 0, { ...remove, isAnswered: false });
-    world.read(1, [0]);
-    world.put(1, 0, write);
-    world.retry(0, 1, true);
-    expect(siblingsOf(world.syncAll().versions)).toEqual([3]);
+    const model = new CausalModel({ replicas: 2, clients: 2 });
+    model.put(0, 0, write);
+    model.sync(0, 1);
+    model.put(0, 0, { ...remove, isAnswered: false });
+    model.read(1, [0]);
+    model.put(1, 0, write);
+    model.retry(0, 1, true);
+    expect(siblingsOf(model.syncAll().versions)).toEqual([3]);
   });
 });
 
@@ -281,13 +281,13 @@ describe("an operation's retried flag", () => {
   const second = applyWrite(first, contextOf(first), dot(2), next).versions;
 
   test("is set by a second attempt, even if the first was already superseded", () => {
-    const there = applyWrite(first, emptyContext, dot(3), { ...change, operation: retried });
-    expect(there).toMatchObject({ isDuplicate: true });
-    expect(there.versions.siblings).toMatchObject([{ operation: retried }]);
-    expect(isNoOpMerge(first, there.versions)).toBe(false);
-    const over = applyWrite(second, emptyContext, dot(3), { ...change, operation: retried });
-    expect(over.versions.operations).toEqual([retried]);
-    expect(isNoOpMerge(second, over.versions)).toBe(false);
+    const onCurrent = applyWrite(first, emptyContext, dot(3), { ...change, operation: retried });
+    expect(onCurrent).toMatchObject({ isDuplicate: true });
+    expect(onCurrent.versions.siblings).toMatchObject([{ operation: retried }]);
+    expect(isNoOpMerge(first, onCurrent.versions)).toBe(false);
+    const overwritten = applyWrite(second, emptyContext, dot(3), { ...change, operation: retried });
+    expect(overwritten.versions.operations).toEqual([retried]);
+    expect(isNoOpMerge(second, overwritten.versions)).toBe(false);
   });
 
   test("survives a merge in either direction", () => {
@@ -302,11 +302,11 @@ describe("an operation's retried flag", () => {
   });
 
   test("is set preemptively while an owner is down", () => {
-    const lonely = applyWrite(first, contextOf(first), dot(2), {
+    const withOwnerDown = applyWrite(first, contextOf(first), dot(2), {
       ...next,
       isOwnerAway: true,
     }).versions;
-    expect(lonely.operations).toEqual([retried]);
+    expect(withOwnerDown.operations).toEqual([retried]);
   });
 
   /** Applies operations `from` to `to`, each overwriting the previous one. */
@@ -326,9 +326,9 @@ describe("an operation's retried flag", () => {
       operation: retried,
     }).versions;
     const busy = { ...marked, operations: writeOver(noVersions, 100, 120).operations };
-    const over = writeOver(first, 2, 21);
-    expect(merge(over, busy).operations).toContainEqual(retried);
-    expect(merge(busy, over).operations).toContainEqual(retried);
+    const overwritten = writeOver(first, 2, 21);
+    expect(merge(overwritten, busy).operations).toContainEqual(retried);
+    expect(merge(busy, overwritten).operations).toContainEqual(retried);
   });
 
   test("is set even if the operation list is full", () => {
@@ -352,12 +352,16 @@ describe("an operation's retried flag", () => {
 
 test("duplicates of one write keep the earliest expiry in any merge order", () => {
   const operation = { at: 1, nonce: 1, retried: true };
-  const made = (actor: number, expiresAt: number): Versions => {
+  const createVersions = (actor: number, expiresAt: number): Versions => {
     const change = { operation, time: 1, expiresAt, value: Uint8Array.of(1) };
     return applyWrite(noVersions, emptyContext, { actor: actorOf(actor), counter: 1 }, change)
       .versions;
   };
-  const [soon, late, never] = [made(1, 100), made(0, 200), made(2, 0)];
+  const [soon, late, never] = [
+    createVersions(1, 100),
+    createVersions(0, 200),
+    createVersions(2, 0),
+  ];
   for (const [a, b, c] of [
     [soon, late, never],
     [never, soon, late],
