@@ -1,7 +1,7 @@
 /** Textbook version vector examples, including versions D1 to D5 from the Dynamo paper. */
 import { describe, expect, test } from "vitest";
-import type { Operation } from "../../src/core/versions/operations.ts";
-import { compareVectors, truncate, type Vector } from "../../src/core/versions/vector.ts";
+import type { Operation } from "../../../src/core/versions/operations.ts";
+import { compareVectors, truncate, type Vector } from "../../../src/core/versions/vector.ts";
 import {
   applyWrite,
   type CausalContext,
@@ -10,7 +10,7 @@ import {
   merge,
   noVersions,
   type Versions,
-} from "../../src/core/versions/versions.ts";
+} from "../../../src/core/versions/versions.ts";
 
 let writes = 0;
 
