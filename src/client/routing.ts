@@ -56,7 +56,7 @@ export interface TriedSet {
   has(candidate: Candidate): boolean;
 }
 
-/** The connections that a call has used. For so few items, an array is cheaper than a Set. */
+/** The connections that a call has used. A short array is cheaper than a Set. */
 export class TriedList implements TriedSet {
   readonly #tried: Candidate[] = [];
 

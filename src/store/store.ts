@@ -69,7 +69,7 @@ const dropBatchSize = 256;
 const hintGcRound = 0;
 
 export class Store {
-  /** Partitions whose data is being removed. */
+  /** Partitions with a drop in progress. */
   readonly #dropping = new Set<Partition>();
   readonly #context: StoreContext;
   readonly #outcomes = new OutcomeQueue();

@@ -23,14 +23,14 @@ afterEach(() => {
 
 describe("call deadline", () => {
   test("an unanswered call times out, and the node receives a slightly shorter deadline", async () => {
-    const { calls, lines } = createDispatcher(1);
+    const { calls, connections } = createDispatcher(1);
     const outcome = trackOutcome(calls.run(requestFor(getCommand, { timeoutMs: 300 })));
-    expect(lines[0].sent[0]?.command).toMatchObject({ deadlineMs: 270 });
+    expect(connections[0].sent[0]?.command).toMatchObject({ deadlineMs: 270 });
     await advanceTime(295);
     expect(outcome.error).toBe(undefined);
     await advanceTime(10);
     expect(outcome.error).toMatchObject({ code: "READ_TIMEOUT", applied: "no" });
-    expect(lines[0].cancelled).toEqual([1]);
+    expect(connections[0].cancelled).toEqual([1]);
   });
 
   test("a timed-out write reports applied: maybe", async () => {
@@ -41,18 +41,18 @@ describe("call deadline", () => {
   });
 
   test("a retry receives only the remaining time", async () => {
-    const { calls, lines } = createDispatcher(2, { hedge: false });
+    const { calls, connections } = createDispatcher(2, { hedge: false });
     const outcome = trackOutcome(calls.run(requestFor(getCommand, { timeoutMs: 1000 })));
     await advanceTime(200);
-    lines[0].disconnect();
-    expect(lines[1].sent[0]?.command).toMatchObject({ deadlineMs: 750 });
+    connections[0].disconnect();
+    expect(connections[1].sent[0]?.command).toMatchObject({ deadlineMs: 750 });
     await advanceTime(805);
     expect(outcome.error).toMatchObject({ code: "READ_TIMEOUT" });
   });
 
   test("NO_ENDPOINT lists the endpoints tried and reports applied: no", async () => {
-    const { calls, lines } = createDispatcher(1);
-    lines[0].isUsable = false;
+    const { calls, connections } = createDispatcher(1);
+    connections[0].isUsable = false;
     const outcome = trackOutcome(calls.run(requestFor(putCommand, { timeoutMs: 300 })));
     await advanceTime(305);
     expect(outcome.error).toMatchObject({
@@ -63,11 +63,11 @@ describe("call deadline", () => {
   });
 
   test("after a disconnect, a read fails with NO_ENDPOINT and a write with CONNECTION_LOST", async () => {
-    const { calls, lines } = createDispatcher(1);
+    const { calls, connections } = createDispatcher(1);
     const outcomes = [getCommand, putCommand].map((command) =>
       trackOutcome(calls.run(requestFor(command, { timeoutMs: 300 }))),
     );
-    lines[0].disconnect();
+    connections[0].disconnect();
     await advanceTime(305);
     expect(outcomes.map(({ error }) => [error?.code, error?.applied])).toEqual([
       ["NO_ENDPOINT", "no"],
@@ -77,7 +77,7 @@ describe("call deadline", () => {
   });
 
   test("a call does not time out on the first tick after an event-loop stall", async () => {
-    const { calls, lines } = createDispatcher(1);
+    const { calls, connections } = createDispatcher(1);
     const outcome = trackOutcome(calls.run(requestFor(getCommand, { timeoutMs: 300 })));
     await advanceTime(5);
     // After a stall, timers fire before the reply is read from the socket.
@@ -85,7 +85,7 @@ describe("call deadline", () => {
     vi.spyOn(performance, "now").mockReturnValueOnce(before + 2000);
     await advanceTime(5);
     expect(outcome.error).toBe(undefined);
-    lines[0].answer(found("in time"));
+    connections[0].answer(found("in time"));
     await nextMicrotask();
     expect(outcome.result).toMatchObject({ kind: "found" });
   });
@@ -93,11 +93,11 @@ describe("call deadline", () => {
 
 describe("a retried write", () => {
   test("keeps its operation ID and sets the retried flag", async () => {
-    const { calls, lines } = createDispatcher(3);
+    const { calls, connections } = createDispatcher(3);
     const outcome = trackOutcome(calls.run(requestFor(putCommand)));
-    lines[0].disconnect();
-    lines[1].disconnect();
-    const operations = lines.map(
+    connections[0].disconnect();
+    connections[1].disconnect();
+    const operations = connections.map(
       ({ sent }) => sent[0]?.command as typeof putCommand & { kind: "put" },
     );
     expect(operations.map(({ operation }) => operation)).toEqual([
@@ -105,106 +105,107 @@ describe("a retried write", () => {
       { at: 5, nonce: 6, retried: true },
       { at: 5, nonce: 6, retried: true },
     ]);
-    lines[2].answer(stored);
+    connections[2].answer(stored);
     await nextMicrotask();
     expect(outcome.result).toEqual(stored);
   });
 
   test("reports applied: maybe after a lost attempt, even if the next node rejects it", async () => {
-    const { calls, lines } = createDispatcher(2);
+    const { calls, connections } = createDispatcher(2);
     const outcome = trackOutcome(calls.run(requestFor(putCommand)));
-    lines[0].disconnect();
-    lines[1].answer(refusal("QUORUM_INVALID"));
+    connections[0].disconnect();
+    connections[1].answer(refusal("QUORUM_INVALID"));
     await nextMicrotask();
     expect(outcome.error).toMatchObject({ code: "QUORUM_INVALID", applied: "maybe" });
   });
 
   test("reports applied: no if every node rejected it", async () => {
-    const { calls, lines } = createDispatcher(2);
+    const { calls, connections } = createDispatcher(2);
     const outcome = trackOutcome(calls.run(requestFor(putCommand)));
-    lines[0].answer(refusal("DISK_FULL"));
-    lines[1].answer(refusal("DISK_FULL"));
+    connections[0].answer(refusal("DISK_FULL"));
+    connections[1].answer(refusal("DISK_FULL"));
     await nextMicrotask();
     expect(outcome.error).toMatchObject({ code: "DISK_FULL", applied: "no" });
   });
 
   test("fails after 12 lost connections", async () => {
-    const { calls, lines } = createDispatcher(30);
+    const { calls, connections } = createDispatcher(30);
     const outcome = trackOutcome(calls.run(requestFor(putCommand)));
-    for (const connection of lines) connection.disconnect();
+    for (const connection of connections) connection.disconnect();
     await nextMicrotask();
     expect(outcome.error).toMatchObject({ code: "CONNECTION_LOST", applied: "maybe" });
-    expect(lines.filter(({ sent }) => sent.length > 0).length).toBe(12);
+    expect(connections.filter(({ sent }) => sent.length > 0).length).toBe(12);
   });
 });
 
 describe("error replies", () => {
   test("a retry waits for retryAfterMs", async () => {
-    const { calls, lines } = createDispatcher(1);
+    const { calls, connections } = createDispatcher(1);
     const outcome = trackOutcome(calls.run(requestFor(getCommand)));
-    lines[0].answer(refusal("OVERLOADED", { retryAfterMs: 80 }));
+    connections[0].answer(refusal("OVERLOADED", { retryAfterMs: 80 }));
     await advanceTime(75);
-    expect(lines[0].sent.length).toBe(1);
+    expect(connections[0].sent.length).toBe(1);
     await advanceTime(10);
-    expect(lines[0].sent.length).toBe(2);
-    lines[0].answer(found("value"));
+    expect(connections[0].sent.length).toBe(2);
+    connections[0].answer(found("value"));
     await nextMicrotask();
     expect(outcome.result).toEqual(found("value"));
   });
 
   test("the call fails immediately if retryAfterMs is past the deadline", async () => {
-    const { calls, lines } = createDispatcher(1);
+    const { calls, connections } = createDispatcher(1);
     const outcome = trackOutcome(calls.run(requestFor(getCommand, { timeoutMs: 100 })));
-    lines[0].answer(refusal("OVERLOADED", { retryAfterMs: 200 }));
+    connections[0].answer(refusal("OVERLOADED", { retryAfterMs: 200 }));
     await nextMicrotask();
     expect(outcome.error).toMatchObject({ code: "OVERLOADED", message: "it is OVERLOADED" });
   });
 
   test("CLOSED is retried on another node immediately", async () => {
-    const { calls, lines } = createDispatcher(2);
+    const { calls, connections } = createDispatcher(2);
     const outcome = trackOutcome(calls.run(requestFor(putCommand)));
-    lines[0].answer(refusal("CLOSED"));
-    lines[1].answer(stored);
+    connections[0].answer(refusal("CLOSED"));
+    connections[1].answer(stored);
     await nextMicrotask();
     expect(outcome.result).toEqual(stored);
   });
 
   test("retries on the only node back off exponentially", async () => {
-    const { calls, lines } = createDispatcher(1);
+    const { calls, connections } = createDispatcher(1);
     const outcome = trackOutcome(calls.run(requestFor(getCommand)));
     let refused = 0;
     for (let ms = 0; ms < 1000; ms += 5) {
-      if (lines[0].sent.length > refused) lines[0].answer(refusal("NOT_READY"), refused++);
-      expect(lines[0].sent.length).toBe(refused);
+      if (connections[0].sent.length > refused)
+        connections[0].answer(refusal("NOT_READY"), refused++);
+      expect(connections[0].sent.length).toBe(refused);
       await advanceTime(5);
     }
-    expect(lines[0].sent.length).toBeGreaterThan(4);
-    expect(lines[0].sent.length).toBeLessThan(10);
+    expect(connections[0].sent.length).toBeGreaterThan(4);
+    expect(connections[0].sent.length).toBeLessThan(10);
     expect(outcome).toEqual({});
   });
 
   test("a node-local error is retried on at most two other nodes", async () => {
-    const { calls, lines } = createDispatcher(5);
+    const { calls, connections } = createDispatcher(5);
     const outcome = trackOutcome(calls.run(requestFor(getCommand)));
-    for (const connection of lines) connection.answer(refusal("QUORUM_UNAVAILABLE"), 0);
+    for (const connection of connections) connection.answer(refusal("QUORUM_UNAVAILABLE"), 0);
     await nextMicrotask();
     expect(outcome.error).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
-    expect(lines.map(({ sent }) => sent.length)).toEqual([1, 1, 1, 0, 0]);
+    expect(connections.map(({ sent }) => sent.length)).toEqual([1, 1, 1, 0, 0]);
   });
 
   test("an invalid request is not retried", async () => {
-    const { calls, lines } = createDispatcher(2);
+    const { calls, connections } = createDispatcher(2);
     const outcome = trackOutcome(calls.run(requestFor(getCommand)));
-    lines[0].answer(refusal("QUORUM_INVALID"));
+    connections[0].answer(refusal("QUORUM_INVALID"));
     await nextMicrotask();
     expect(outcome.error).toMatchObject({ code: "QUORUM_INVALID", applied: "no" });
-    expect(lines[1].sent).toEqual([]);
+    expect(connections[1].sent).toEqual([]);
   });
 
   test("an unknown code becomes INTERNAL, with the code in the message", async () => {
-    const { calls, lines } = createDispatcher(1);
+    const { calls, connections } = createDispatcher(1);
     const outcome = trackOutcome(calls.run(requestFor(getCommand)));
-    lines[0].answer(refusal("toString"));
+    connections[0].answer(refusal("toString"));
     await nextMicrotask();
     expect(outcome.error).toMatchObject({ code: "INTERNAL", message: "toString: it is toString" });
   });
@@ -230,7 +231,7 @@ describe("abort signal", () => {
   });
 
   test("calls share one listener, which is removed when they finish", async () => {
-    const { calls, lines } = createDispatcher(1);
+    const { calls, connections } = createDispatcher(1);
     const { signal } = new AbortController();
     const [add, remove] = [
       vi.spyOn(signal, "addEventListener"),
@@ -238,31 +239,33 @@ describe("abort signal", () => {
     ];
     for (let i = 0; i < 50; i++) trackOutcome(calls.run(requestFor(getCommand, { signal })));
     expect(add.mock.calls.length).toBe(1);
-    for (let i = 0; i < 50; i++) lines[0].answer(found("value"), i);
+    for (let i = 0; i < 50; i++) connections[0].answer(found("value"), i);
     expect(remove.mock.calls.length).toBe(1);
   });
 });
 
 describe("pending calls", () => {
   test("fail with OVERLOADED above the limit", async () => {
-    const { calls, lines } = createDispatcher(1, { callsMax: 2 });
+    const { calls, connections } = createDispatcher(1, { callsMax: 2 });
     for (let i = 0; i < 2; i++) trackOutcome(calls.run(requestFor(getCommand)));
     const third = trackOutcome(calls.run(requestFor(getCommand)));
     await nextMicrotask();
     expect(third.error).toMatchObject({ code: "OVERLOADED", applied: "no" });
-    lines[0].answer(found("value"));
+    connections[0].answer(found("value"));
     trackOutcome(calls.run(requestFor(getCommand)));
-    expect(lines[0].sent.length).toBe(3);
+    expect(connections[0].sent.length).toBe(3);
   });
 
   test("are sent in FIFO order when a connection becomes usable", async () => {
-    const { calls, lines } = createDispatcher(1);
-    lines[0].isUsable = false;
+    const { calls, connections } = createDispatcher(1);
+    connections[0].isUsable = false;
     for (const timeoutMs of [1000, 2000, 3000])
       trackOutcome(calls.run(requestFor(getCommand, { timeoutMs })));
-    lines[0].isUsable = true;
+    connections[0].isUsable = true;
     calls.dispatchWaiting();
-    const left = lines[0].sent.map(({ command }) => (command as typeof getCommand).deadlineMs);
+    const left = connections[0].sent.map(
+      ({ command }) => (command as typeof getCommand).deadlineMs,
+    );
     expect(left).toEqual([950, 1950, 2950]);
   });
 
@@ -279,14 +282,14 @@ describe("pending calls", () => {
 });
 
 test("close rejects all calls with the correct applied value and stops the timer", async () => {
-  const { calls, lines } = createDispatcher(2);
+  const { calls, connections } = createDispatcher(2);
   const sent = [
     trackOutcome(calls.run(requestFor(getCommand))),
     trackOutcome(calls.run(requestFor(putCommand))),
   ];
-  lines[0].answer(refusal("OVERLOADED", { retryAfterMs: 100 }), 0);
-  lines[0].isUsable = false;
-  lines[1].isUsable = false;
+  connections[0].answer(refusal("OVERLOADED", { retryAfterMs: 100 }), 0);
+  connections[0].isUsable = false;
+  connections[1].isUsable = false;
   const waiting = trackOutcome(calls.run(requestFor(putCommand)));
   calls.close();
   const after = trackOutcome(calls.run(requestFor(getCommand)));
@@ -300,8 +303,8 @@ test("close rejects all calls with the correct applied value and stops the timer
   ]);
   expect(vi.getTimerCount()).toBe(0);
   // Replies and disconnects after close have no effect.
-  for (const { listener } of lines[0].sent) listener.onReply({ result: stored, ...noToken });
-  lines[1].disconnect();
+  for (const { listener } of connections[0].sent) listener.onReply({ result: stored, ...noToken });
+  connections[1].disconnect();
   calls.dispatchWaiting();
   expect(vi.getTimerCount()).toBe(0);
 });

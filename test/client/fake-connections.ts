@@ -51,22 +51,22 @@ export function createDispatcher(
   count: number,
   overrides: { callsMax?: number; hedge?: boolean } = {},
 ) {
-  const lines = Array.from({ length: count }, () => new FakeConnection());
+  const connections = Array.from({ length: count }, () => new FakeConnection());
   const calls = new CallDispatcher({
     connections: {
       choose: (_request, tried) => {
-        const usable = lines.filter(({ isUsable }) => isUsable);
+        const usable = connections.filter(({ isUsable }) => isUsable);
         return pickCandidate(usable, { tried, now: performance.now() });
       },
       describeFailures: () => {
-        if (lines.some(({ isUsable }) => isUsable)) return undefined;
+        if (connections.some(({ isUsable }) => isUsable)) return undefined;
         return { code: "NO_ENDPOINT", reason: "a:1 (refused), b:2 (refused)", isPermanent: false };
       },
     },
     callsMax: overrides.callsMax ?? 100,
     hedge: overrides.hedge ?? true,
   });
-  return { lines: lines as [FakeConnection, FakeConnection, FakeConnection], calls };
+  return { connections: connections as [FakeConnection, FakeConnection, FakeConnection], calls };
 }
 
 export const getCommand = {

@@ -48,7 +48,7 @@ describe("RequestWindow", () => {
 describe("overloaded nodes", () => {
   const timeoutMs = 2_000;
   const serviceMs = 3;
-  let lines: SlowConnection[];
+  let connections: SlowConnection[];
   let calls: CallDispatcher;
   let count: number;
 
@@ -94,11 +94,11 @@ describe("overloaded nodes", () => {
     vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] });
     vi.advanceTimersByTime(1_000);
     count = 0;
-    lines = [new SlowConnection(), new SlowConnection(), new SlowConnection()];
+    connections = [new SlowConnection(), new SlowConnection(), new SlowConnection()];
     calls = new CallDispatcher({
       connections: {
         choose(_request, tried) {
-          const usable = lines.filter(({ isUsable }) => isUsable);
+          const usable = connections.filter(({ isUsable }) => isUsable);
           usable.sort((a, b) => a.load - b.load);
           return pickCandidate(usable, { tried, now: performance.now() });
         },
@@ -108,7 +108,7 @@ describe("overloaded nodes", () => {
       hedge: true,
     });
     setInterval(() => {
-      for (const connection of lines) connection.serveNext();
+      for (const connection of connections) connection.serveNext();
     }, serviceMs);
   });
   afterEach(() => {

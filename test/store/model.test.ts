@@ -31,8 +31,8 @@ describe(`the store matches its model, from seed ${seed}`, () => {
   );
 });
 
-async function runSeed(runSeedValue: number, { faultRate }: { faultRate: number }): Promise<void> {
-  const random = randomFrom(runSeedValue);
+async function runSeed(modelSeed: number, { faultRate }: { faultRate: number }): Promise<void> {
+  const random = randomFrom(modelSeed);
   let faultsEnabled = false;
   const model = new StoreModel(
     new MemoryDisk(),
@@ -54,7 +54,7 @@ async function runSeed(runSeedValue: number, { faultRate }: { faultRate: number 
     await model.store.close();
     await model.engine.close();
   } catch (error) {
-    throw new Error(`seed ${runSeedValue}: ${error instanceof Error ? error.message : error}`, {
+    throw new Error(`seed ${modelSeed}: ${error instanceof Error ? error.message : error}`, {
       cause: error,
     });
   }

@@ -86,7 +86,7 @@ export class StoreModel {
     const copies = targets.length === 0 ? [selfTarget] : targets;
     const steps: RecordStep[] = [];
     let resolve = (): void => {};
-    this.#trackPending(new Promise<void>((verify) => (resolve = verify)));
+    this.#trackPending(new Promise<void>((done) => (resolve = done)));
     let dot: Dot | undefined;
     // Like the store, each step applies the write to the merged records of all targets.
     const group = copies.map((target) => this.#historyOf(key, target));
@@ -187,7 +187,7 @@ export class StoreModel {
     await this.#waitForOutcomes();
     const all = [...this.#histories.values()];
     await this.#verifyAndReset(
-      all.map((history) => ({ copy: history, least: history.steps.length })),
+      all.map((history) => ({ history, stepsMin: history.steps.length })),
       "after all outcomes",
     );
   }
@@ -196,8 +196,8 @@ export class StoreModel {
   async crash(survival: number, random: () => number): Promise<void> {
     const crashImage = this.disk.crash({ survival, random });
     const answered = [...this.#histories.values()].map((history) => ({
-      copy: history,
-      least: history.steps.findLastIndex(({ status }) => status === "done") + 1,
+      history,
+      stepsMin: history.steps.findLastIndex(({ status }) => status === "done") + 1,
     }));
     // Let the old store finish on the discarded disk, so that the model learns each write's dot.
     await this.#waitForOutcomes();
