@@ -4,7 +4,7 @@ import type { SimCluster } from "./cluster.ts";
 import type { ObservedWrite } from "./history-checker.ts";
 import { SimClient, type SimClientOptions } from "./workload.ts";
 
-export interface LoadOptions extends Partial<Omit<SimClientOptions, "world" | "random">> {
+export interface LoadOptions extends Partial<Omit<SimClientOptions, "cluster" | "random">> {
   readonly keys: readonly string[];
   readonly seed: number;
   readonly ms: number;
