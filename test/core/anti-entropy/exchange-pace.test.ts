@@ -4,26 +4,26 @@ import { numberedKey, ReplicaCluster } from "../../support/replica-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
-function haveConverged(town: ReplicaCluster): boolean {
-  return town.state.owners.every((owners, partition) => {
-    const roots = owners.map((id) => JSON.stringify(town.store(id).rootOf(partition)));
+function haveConverged(cluster: ReplicaCluster): boolean {
+  return cluster.state.owners.every((owners, partition) => {
+    const roots = owners.map((id) => JSON.stringify(cluster.store(id).rootOf(partition)));
     return new Set(roots).size === 1;
   });
 }
 
-function hasPulled(town: ReplicaCluster): boolean {
-  return town.sent.some(({ message }) => message.kind === "tree-pull");
+function hasPulled(cluster: ReplicaCluster): boolean {
+  return cluster.sent.some(({ message }) => message.kind === "tree-pull");
 }
 
 describe(`replicas that differ in many keys (seed ${seed})`, () => {
   test("limit the number of digests and entries per message", () => {
-    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
-    for (let i = 0; i < 12_000; i++) town.put(1, numberedKey(i), "x", [1]);
-    town.start();
-    town.run(120_000, () => haveConverged(town));
-    expect(haveConverged(town)).toBe(true);
+    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    for (let i = 0; i < 12_000; i++) cluster.put(1, numberedKey(i), "x", [1]);
+    cluster.start();
+    cluster.run(120_000, () => haveConverged(cluster));
+    expect(haveConverged(cluster)).toBe(true);
     const largest = { entries: 0, digests: 0 };
-    for (const { message } of town.sent) {
+    for (const { message } of cluster.sent) {
       if (message.kind === "tree-push") {
         largest.entries = Math.max(largest.entries, message.entries.length);
       } else if (message.kind === "tree-leaves") {
@@ -38,27 +38,28 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
   });
 
   test("are throttled during a rebuild, but not during a manual repair", () => {
-    const measureSyncMs = (begin: (town: ReplicaCluster) => void): number => {
-      const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
-      for (let i = 0; i < 1_500; i++) town.put(1, numberedKey(i), "older", [1, 2]);
-      town.start();
-      town.run(5_000);
-      for (let i = 0; i < 1_500; i++) town.put(2, numberedKey(i), "newer", [2]);
-      town.sent.length = 0;
-      begin(town);
+    const measureSyncMs = (begin: (cluster: ReplicaCluster) => void): number => {
+      const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+      for (let i = 0; i < 1_500; i++) cluster.put(1, numberedKey(i), "older", [1, 2]);
+      cluster.start();
+      cluster.run(5_000);
+      for (let i = 0; i < 1_500; i++) cluster.put(2, numberedKey(i), "newer", [2]);
+      cluster.sent.length = 0;
+      begin(cluster);
       let from: number | undefined;
-      town.run(60_000, () => {
-        if (hasPulled(town)) from ??= town.now;
-        return haveConverged(town);
+      cluster.run(60_000, () => {
+        if (hasPulled(cluster)) from ??= cluster.now;
+        return haveConverged(cluster);
       });
-      expect(haveConverged(town)).toBe(true);
-      return town.now - (from ?? town.now);
+      expect(haveConverged(cluster)).toBe(true);
+      return cluster.now - (from ?? cluster.now);
     };
-    const rebuildMs = measureSyncMs((town) => {
-      for (const partition of [0, 1]) town.services(1).replicaState.markLost(town.now, partition);
+    const rebuildMs = measureSyncMs((cluster) => {
+      for (const partition of [0, 1])
+        cluster.services(1).replicaState.markLost(cluster.now, partition);
     });
-    const manualMs = measureSyncMs((town) =>
-      town.services(1).exchanges.exchangeNow(() => undefined),
+    const manualMs = measureSyncMs((cluster) =>
+      cluster.services(1).exchanges.exchangeNow(() => undefined),
     );
     expect(rebuildMs).toBeGreaterThan(2 * manualMs);
   });

@@ -35,50 +35,50 @@ function isDecided(outcome: RingState | Failed | undefined): outcome is RingStat
 
 describe("a single-node cluster", () => {
   test("decides immediately and durably", () => {
-    const council = new ConsensusCluster({ seed, members: 1 });
-    council.run(20);
-    const proposal = council.propose(1, weightChange(1, 2));
-    council.run(20);
+    const cluster = new ConsensusCluster({ seed, members: 1 });
+    cluster.run(20);
+    const proposal = cluster.propose(1, weightChange(1, 2));
+    cluster.run(20);
     expect(isDecided(proposal.outcome)).toBe(true);
-    council.crash(1);
-    council.start(1);
-    expect(council.nodes.get(1)!.state.epoch).toBe(2);
-    expect(council.nodes.get(1)!.state.members[0]!.weight).toBe(2);
-    expect(council.messages).toBe(0);
+    cluster.crash(1);
+    cluster.start(1);
+    expect(cluster.nodes.get(1)!.state.epoch).toBe(2);
+    expect(cluster.nodes.get(1)!.state.members[0]!.weight).toBe(2);
+    expect(cluster.messages).toBe(0);
   });
 
   test("decides only after the state is saved", () => {
-    const council = new ConsensusCluster({ seed, members: 1 });
-    council.run(20);
-    council.shouldFailSave = () => true;
-    const proposal = council.propose(1, weightChange(1, 2));
-    council.run(1_000);
-    expect(council.nodes.get(1)!.state.epoch).toBe(1);
-    council.shouldFailSave = () => false;
-    council.run(2_000);
+    const cluster = new ConsensusCluster({ seed, members: 1 });
+    cluster.run(20);
+    cluster.shouldFailSave = () => true;
+    const proposal = cluster.propose(1, weightChange(1, 2));
+    cluster.run(1_000);
+    expect(cluster.nodes.get(1)!.state.epoch).toBe(1);
+    cluster.shouldFailSave = () => false;
+    cluster.run(2_000);
     expect(isDecided(proposal.outcome)).toBe(true);
-    expect(council.nodes.get(1)!.state.epoch).toBe(2);
+    expect(cluster.nodes.get(1)!.state.epoch).toBe(2);
   });
 });
 
 describe("members", () => {
   test("all install a decision using five messages per peer", () => {
-    const council = new ConsensusCluster({ seed, members: 5 });
-    council.run(20);
-    const proposal = council.propose(3, weightChange(1, 2));
-    council.run(100);
+    const cluster = new ConsensusCluster({ seed, members: 5 });
+    cluster.run(20);
+    const proposal = cluster.propose(3, weightChange(1, 2));
+    cluster.run(100);
     expect(isDecided(proposal.outcome)).toBe(true);
-    expect(council.live.map(({ state }) => state.epoch)).toEqual([2, 2, 2, 2, 2]);
+    expect(cluster.live.map(({ state }) => state.epoch)).toEqual([2, 2, 2, 2, 2]);
     // Prepare, promise, accept, accepted and ring, for each of four peers.
-    expect(council.messages).toBe(20);
+    expect(cluster.messages).toBe(20);
   });
 
   test("use the same V8 object shapes for proposed and decoded rings", () => {
-    const council = new ConsensusCluster({ seed, members: 3 });
-    council.run(20);
-    council.propose(1, joinChange("new:1"));
-    council.run(500);
-    const { state } = council.nodes.get(1)!;
+    const cluster = new ConsensusCluster({ seed, members: 3 });
+    cluster.run(20);
+    cluster.propose(1, joinChange("new:1"));
+    cluster.run(500);
+    const { state } = cluster.nodes.get(1)!;
     const read = decodeRing(encodeRing(state))!;
     expect(state.moves.length).toBeGreaterThan(0);
     expect(haveSameHiddenClass(state, read)).toBe(true);
@@ -88,138 +88,138 @@ describe("members", () => {
   });
 
   test("admit concurrent joins in consecutive epochs", () => {
-    const council = new ConsensusCluster({ seed, members: 3 });
-    council.run(20);
-    const proposals = [1, 2, 3].map((id) => council.propose(id, joinChange(`new${id}:1`)));
-    council.run(5_000);
+    const cluster = new ConsensusCluster({ seed, members: 3 });
+    cluster.run(20);
+    const proposals = [1, 2, 3].map((id) => cluster.propose(id, joinChange(`new${id}:1`)));
+    cluster.run(5_000);
     expect(proposals.every(({ outcome }) => isDecided(outcome))).toBe(true);
-    const { epoch, members } = council.newest;
+    const { epoch, members } = cluster.newest;
     expect(epoch).toBe(4);
     expect(members.map(({ id }) => id)).toEqual([1, 2, 3, 4, 5, 6]);
     expect(new Set(members.map(({ address }) => address)).size).toBe(6);
   });
 
   test("admit an address once when it joins through two members", () => {
-    const council = new ConsensusCluster({ seed, members: 3 });
-    council.run(20);
-    const proposals = [1, 2].map((id) => council.propose(id, joinChange("new:1")));
-    council.run(5_000);
+    const cluster = new ConsensusCluster({ seed, members: 3 });
+    cluster.run(20);
+    const proposals = [1, 2].map((id) => cluster.propose(id, joinChange("new:1")));
+    cluster.run(5_000);
     expect(proposals.filter(({ outcome }) => isDecided(outcome))).toHaveLength(1);
     const other = proposals.find(({ outcome }) => !isDecided(outcome))?.outcome;
     expect(other).toMatchObject({ code: "NODE_ID_IN_USE" });
-    expect(council.newest.members).toHaveLength(4);
+    expect(cluster.newest.members).toHaveLength(4);
   });
 
   test("complete a no-op proposal without a new epoch", () => {
-    const council = new ConsensusCluster({ seed, members: 3 });
-    council.run(20);
-    const proposal = council.propose(2, weightChange(1, 1));
-    council.run(200);
+    const cluster = new ConsensusCluster({ seed, members: 3 });
+    cluster.run(20);
+    const proposal = cluster.propose(2, weightChange(1, 1));
+    cluster.run(200);
     expect(isDecided(proposal.outcome)).toBe(true);
-    expect(council.newest.epoch).toBe(1);
+    expect(cluster.newest.epoch).toBe(1);
   });
 
   test("catch up after missing several epochs", () => {
-    const council = new ConsensusCluster({ seed, members: 3 });
-    council.run(20);
-    council.crash(3);
+    const cluster = new ConsensusCluster({ seed, members: 3 });
+    cluster.run(20);
+    cluster.crash(3);
     for (const weight of [2, 3, 4]) {
-      council.propose(1, weightChange(2, weight));
-      council.run(500);
+      cluster.propose(1, weightChange(2, weight));
+      cluster.run(500);
     }
-    council.start(3);
-    council.run(1_500);
-    expect(council.nodes.get(3)!.state.epoch).toBe(4);
-    const proposal = council.propose(3, weightChange(2, 5));
-    council.run(500);
+    cluster.start(3);
+    cluster.run(1_500);
+    expect(cluster.nodes.get(3)!.state.epoch).toBe(4);
+    const proposal = cluster.propose(3, weightChange(2, 5));
+    cluster.run(500);
     expect(isDecided(proposal.outcome)).toBe(true);
   });
 });
 
 describe("a minority", () => {
   test("reports QUORUM_UNAVAILABLE, and decides after the network heals", () => {
-    const council = new ConsensusCluster({ seed, members: 5 });
-    council.run(20);
-    council.isCut = (from, to) => from <= 2 !== to <= 2;
-    const early = council.propose(1, weightChange(1, 2), 3_000);
-    council.run(10_000);
+    const cluster = new ConsensusCluster({ seed, members: 5 });
+    cluster.run(20);
+    cluster.isCut = (from, to) => from <= 2 !== to <= 2;
+    const early = cluster.propose(1, weightChange(1, 2), 3_000);
+    cluster.run(10_000);
     expect(early.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no" });
-    expect(council.newest.epoch).toBe(1);
-    const late = council.propose(1, weightChange(1, 2), 60_000);
-    council.run(10_000);
+    expect(cluster.newest.epoch).toBe(1);
+    const late = cluster.propose(1, weightChange(1, 2), 60_000);
+    cluster.run(10_000);
     expect(late.outcome).toBeUndefined();
-    council.isCut = () => false;
-    council.run(5_000);
+    cluster.isCut = () => false;
+    cluster.run(5_000);
     expect(isDecided(late.outcome)).toBe(true);
   });
 
   test("may time out on an accepted proposal, which the majority then recovers", () => {
-    const council = new ConsensusCluster({ seed, members: 3 });
-    council.run(20);
+    const cluster = new ConsensusCluster({ seed, members: 3 });
+    cluster.run(20);
     // Node 2 promises and durably accepts, but its `accepted` reply is lost.
-    const proposal = council.propose(1, weightChange(1, 2), 3_000);
-    council.isCut = (from, to) => from === 3 || to === 3;
+    const proposal = cluster.propose(1, weightChange(1, 2), 3_000);
+    cluster.isCut = (from, to) => from === 3 || to === 3;
     let voted = false;
     for (let i = 0; i < 50 && !voted; i++) {
-      council.run(10);
-      voted = council.nodes.get(2)!.meta.has("vote") && council.history.size > 1;
-      if (voted) council.isCut = (from, to) => from === 1 || to === 1;
+      cluster.run(10);
+      voted = cluster.nodes.get(2)!.meta.has("vote") && cluster.history.size > 1;
+      if (voted) cluster.isCut = (from, to) => from === 1 || to === 1;
     }
-    council.nodes.get(1)!.epochs?.tick(council.now);
-    council.run(4_000);
+    cluster.nodes.get(1)!.epochs?.tick(cluster.now);
+    cluster.run(4_000);
     if (!isDecided(proposal.outcome)) {
       expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "maybe" });
     }
-    const other = council.propose(3, weightChange(3, 5));
-    council.run(3_000);
+    const other = cluster.propose(3, weightChange(3, 5));
+    cluster.run(3_000);
     expect(isDecided(other.outcome)).toBe(true);
     // The earlier state was decided, so the later change was made on top of it.
-    const { members } = council.newest;
+    const { members } = cluster.newest;
     expect(members.map(({ weight }) => weight)).toEqual([2, 1, 5]);
-    expect(council.violations).toEqual([]);
+    expect(cluster.violations).toEqual([]);
   });
 
   test("loses when it and the majority try to remove each other", () => {
-    const council = new ConsensusCluster({ seed, members: 5 });
-    council.run(20);
-    council.isCut = (from, to) => from <= 2 !== to <= 2;
-    const minority = council.propose(1, (state) => remove(state, 4), 20_000);
-    const majority = council.propose(4, (state) => remove(state, 1), 20_000);
-    council.run(10_000);
+    const cluster = new ConsensusCluster({ seed, members: 5 });
+    cluster.run(20);
+    cluster.isCut = (from, to) => from <= 2 !== to <= 2;
+    const minority = cluster.propose(1, (state) => remove(state, 4), 20_000);
+    const majority = cluster.propose(4, (state) => remove(state, 1), 20_000);
+    cluster.run(10_000);
     expect(isDecided(majority.outcome)).toBe(true);
     expect(minority.outcome).toBeUndefined();
-    council.isCut = () => false;
-    council.run(5_000);
+    cluster.isCut = () => false;
+    cluster.run(5_000);
     expect(minority.outcome).toMatchObject({ code: "NOT_READY" });
-    expect(council.nodes.get(1)!.state.members[0]!.state).toBe("left");
-    expect(council.violations).toEqual([]);
+    expect(cluster.nodes.get(1)!.state.members[0]!.state).toBe("left");
+    expect(cluster.violations).toEqual([]);
   });
 });
 
 test("half of the members cannot decide", () => {
-  const council = new ConsensusCluster({ seed, members: 4 });
-  council.run(20);
-  council.isCut = (from, to) => from <= 2 !== to <= 2;
-  const proposals = [1, 3].map((id) => council.propose(id, weightChange(id, 2), 3_000));
-  council.run(4_000);
+  const cluster = new ConsensusCluster({ seed, members: 4 });
+  cluster.run(20);
+  cluster.isCut = (from, to) => from <= 2 !== to <= 2;
+  const proposals = [1, 3].map((id) => cluster.propose(id, weightChange(id, 2), 3_000));
+  cluster.run(4_000);
   for (const { outcome } of proposals)
     expect(outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
-  expect(council.history.size).toBe(1);
+  expect(cluster.history.size).toBe(1);
 });
 
 test("promises from non-voters are ignored", () => {
-  const council = new ConsensusCluster({ seed, members: 3 });
-  council.run(20);
-  council.crash(2);
-  council.crash(3);
-  const proposal = council.propose(1, weightChange(1, 2), 3_000);
-  council.run(100);
+  const cluster = new ConsensusCluster({ seed, members: 3 });
+  cluster.run(20);
+  cluster.crash(2);
+  cluster.crash(3);
+  const proposal = cluster.propose(1, weightChange(1, 2), 3_000);
+  cluster.run(100);
   const ballot = { round: 1, node: 1 };
   for (const nonVoter of [4, 5]) {
-    council.receive(1, nonVoter, { kind: "promise", epoch: 2, ballot, accepted: undefined });
-    council.receive(1, nonVoter, { kind: "accepted", epoch: 2, ballot });
+    cluster.receive(1, nonVoter, { kind: "promise", epoch: 2, ballot, accepted: undefined });
+    cluster.receive(1, nonVoter, { kind: "accepted", epoch: 2, ballot });
   }
-  council.run(4_000);
+  cluster.run(4_000);
   // The accept phase never started, so the proposal was definitely not applied.
   expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no" });
 });
@@ -240,77 +240,77 @@ describe("a voter rejects", () => {
   ];
   for (const [name, state, why] of cases) {
     test(`a ring with ${name}`, () => {
-      const council = new ConsensusCluster({ seed, members: 3 });
-      council.run(20);
-      council.receive(2, 1, { kind: "ring", state });
-      council.run(100);
-      expect(council.notices.join()).toMatch(why);
-      expect(council.nodes.get(2)!.state.epoch).toBe(1);
+      const cluster = new ConsensusCluster({ seed, members: 3 });
+      cluster.run(20);
+      cluster.receive(2, 1, { kind: "ring", state });
+      cluster.run(100);
+      expect(cluster.notices.join()).toMatch(why);
+      expect(cluster.nodes.get(2)!.state.epoch).toBe(1);
     });
   }
 
   test("an accept request for an invalid successor ring", () => {
-    const council = new ConsensusCluster({ seed, members: 3 });
-    council.run(20);
+    const cluster = new ConsensusCluster({ seed, members: 3 });
+    cluster.run(20);
     const ballot = { round: 9, node: 1 };
     for (const state of [
       { ...next, epoch: 3 },
       { ...next, generation: 2 },
       { ...next, members: base.members.slice(1) },
     ]) {
-      council.receive(2, 1, { kind: "accept", epoch: 2, ballot, state });
+      cluster.receive(2, 1, { kind: "accept", epoch: 2, ballot, state });
     }
-    council.run(100);
-    expect(council.notices).toHaveLength(3);
-    expect(council.nodes.get(2)!.meta.has("vote")).toBe(false);
+    cluster.run(100);
+    expect(cluster.notices).toHaveLength(3);
+    expect(cluster.nodes.get(2)!.meta.has("vote")).toBe(false);
   });
 
   test("a prepare request from a non-voter, and replies with the ring", () => {
-    const council = new ConsensusCluster({ seed, members: 3 });
-    council.run(20);
-    council.receive(2, 9, { kind: "prepare", epoch: 2, ballot: { round: 1, node: 9 } });
-    council.run(100);
-    expect(council.nodes.get(2)!.meta.has("vote")).toBe(false);
-    expect(council.messages).toBe(1);
+    const cluster = new ConsensusCluster({ seed, members: 3 });
+    cluster.run(20);
+    cluster.receive(2, 9, { kind: "prepare", epoch: 2, ballot: { round: 1, node: 9 } });
+    cluster.run(100);
+    expect(cluster.nodes.get(2)!.meta.has("vote")).toBe(false);
+    expect(cluster.messages).toBe(1);
   });
 });
 
 test("a forced generation outranks later epochs of the old one", () => {
-  const council = new ConsensusCluster({ seed, members: 5 });
-  council.run(20);
-  council.isCut = (from, to) => from <= 2 !== to <= 2;
-  council.propose(4, weightChange(4, 2));
-  council.run(500);
-  council.propose(4, weightChange(4, 3));
-  council.run(500);
-  const state = forceGeneration(council.nodes.get(1)!.state, [3, 4, 5]) as RingState;
-  council.receive(1, 1, { kind: "ring", state });
-  council.run(2_000);
-  expect(council.nodes.get(2)!.state.generation).toBe(2);
-  council.isCut = () => false;
-  council.run(5_000);
-  expect(council.live.map((seat) => seat.state.generation)).toEqual([2, 2, 2, 2, 2]);
-  expect(council.live.every((seat) => seat.state.epoch === state.epoch)).toBe(true);
+  const cluster = new ConsensusCluster({ seed, members: 5 });
+  cluster.run(20);
+  cluster.isCut = (from, to) => from <= 2 !== to <= 2;
+  cluster.propose(4, weightChange(4, 2));
+  cluster.run(500);
+  cluster.propose(4, weightChange(4, 3));
+  cluster.run(500);
+  const state = forceGeneration(cluster.nodes.get(1)!.state, [3, 4, 5]) as RingState;
+  cluster.receive(1, 1, { kind: "ring", state });
+  cluster.run(2_000);
+  expect(cluster.nodes.get(2)!.state.generation).toBe(2);
+  cluster.isCut = () => false;
+  cluster.run(5_000);
+  expect(cluster.live.map((member) => member.state.generation)).toEqual([2, 2, 2, 2, 2]);
+  expect(cluster.live.every((member) => member.state.epoch === state.epoch)).toBe(true);
 });
 
 test("a node with a corrupt vote record abstains until it recovers", () => {
-  const council = new ConsensusCluster({ seed, members: 3 });
-  council.run(20);
-  council.crash(3);
-  council.nodes.get(3)!.meta.set("vote", Uint8Array.of(1, 2, 3));
-  council.start(3);
-  council.crash(2);
-  const proposal = council.propose(1, weightChange(1, 2), 3_000);
-  council.run(4_000);
+  const cluster = new ConsensusCluster({ seed, members: 3 });
+  cluster.run(20);
+  cluster.crash(3);
+  cluster.nodes.get(3)!.meta.set("vote", Uint8Array.of(1, 2, 3));
+  cluster.start(3);
+  cluster.crash(2);
+  const proposal = cluster.propose(1, weightChange(1, 2), 3_000);
+  cluster.run(4_000);
   expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
-  expect(council.notices.join()).toMatch(/corrupt/);
-  council.start(2);
-  council.propose(1, weightChange(1, 3));
-  council.run(2_000);
-  expect(council.nodes.get(3)!.state.epoch).toBe(2);
-  council.crash(2);
-  const later = council.propose(3, weightChange(1, 4));
-  council.run(3_000);
+  expect(cluster.notices.join()).toMatch(/corrupt/);
+  cluster.start(2);
+  cluster.propose(1, weightChange(1, 3));
+  cluster.run(2_000);
+  expect(cluster.nodes.get(3)!.state.epoch).toBe(2);
+  cluster.crash(2);
+  const later = cluster.propose(3, weightChange(1, 4));
+  cluster.run(3_000);
   expect(isDecided(later.outcome)).toBe(true);
 });
 
@@ -323,7 +323,7 @@ describe("random message loss, duplication, reordering and crashes", () => {
 /** Runs random proposals and crashes, then stops the faults and checks that all members agree. */
 function runFaults(runSeed: number): void {
   const members = 3 + (runSeed % 3);
-  const council = new ConsensusCluster({
+  const cluster = new ConsensusCluster({
     seed: runSeed,
     members,
     loss: [0, 0.05, 0.25][runSeed % 3]!,
@@ -331,46 +331,47 @@ function runFaults(runSeed: number): void {
     delayMsMax: [5, 60, 400][(runSeed >> 1) % 3]!,
     saveMsMax: [0, 20, 100][(runSeed >> 2) % 3]!,
   });
-  const { random } = council;
+  const { random } = cluster;
   // Short pauses crash nodes mid-proposal. Long pauses let several epochs pass between crashes.
   const pauseMs = [400, 40][(runSeed >> 3) % 2]!;
   const submitted: { mark: string; proposal: { outcome?: RingState | Failed } }[] = [];
   for (let step = 0; step < 60; step++) {
-    council.run(random.below(pauseMs));
-    const { id } = council.live[random.below(council.live.length)]!;
+    cluster.run(random.below(pauseMs));
+    const { id } = cluster.live[random.below(cluster.live.length)]!;
     const roll = random.below(10);
     if (roll < 3 && submitted.length < 40) {
       const mark = `w${submitted.length}:1`;
-      const isJoin = random.below(3) === 0 && council.nodes.size < 9;
+      const isJoin = random.below(3) === 0 && cluster.nodes.size < 9;
       const weight = 2 + submitted.length / 1000;
       const node = 1 + random.below(members);
-      const proposal = council.propose(
+      const proposal = cluster.propose(
         id,
         isJoin ? joinChange(mark) : weightChange(node, weight),
         8_000,
       );
       submitted.push({ mark: isJoin ? mark : `${node}=${weight}`, proposal });
-    } else if (roll < 6 && council.live.length > 1) council.crash(id);
+    } else if (roll < 6 && cluster.live.length > 1) cluster.crash(id);
     else {
-      for (const seat of council.nodes.values()) {
-        if (seat.epochs === undefined && random.below(2) === 0) council.start(seat.id);
+      for (const member of cluster.nodes.values()) {
+        if (member.epochs === undefined && random.below(2) === 0) cluster.start(member.id);
       }
     }
   }
-  council.loss = 0;
-  for (const seat of council.nodes.values()) if (seat.epochs === undefined) council.start(seat.id);
-  council.run(12_000);
-  const last = council.propose(1, weightChange(1, 50), 20_000);
-  council.run(20_000);
+  cluster.loss = 0;
+  for (const member of cluster.nodes.values())
+    if (member.epochs === undefined) cluster.start(member.id);
+  cluster.run(12_000);
+  const last = cluster.propose(1, weightChange(1, 50), 20_000);
+  cluster.run(20_000);
 
   const why = `seed ${runSeed}`;
-  expect(council.violations, why).toEqual([]);
+  expect(cluster.violations, why).toEqual([]);
   expect(isDecided(last.outcome), why).toBe(true);
-  for (const { state } of council.live) expect(state, why).toEqual(council.newest);
-  const addresses = council.newest.members.map(({ address }) => address);
+  for (const { state } of cluster.live) expect(state, why).toEqual(cluster.newest);
+  const addresses = cluster.newest.members.map(({ address }) => address);
   expect(new Set(addresses).size, why).toBe(addresses.length);
   const marks = new Set<string>();
-  for (const state of council.history.values()) {
+  for (const state of cluster.history.values()) {
     for (const { id, address, weight } of state.members) {
       marks.add(address).add(`${id}=${weight}`);
     }

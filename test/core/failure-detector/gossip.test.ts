@@ -136,148 +136,148 @@ describe("phi", () => {
 
 describe("gossip", () => {
   test("all nodes see each other as live", () => {
-    const town = new GossipCluster(5);
-    town.run(5_000);
+    const cluster = new GossipCluster(5);
+    cluster.run(5_000);
     for (let id = 1; id <= 5; id++) {
-      expect(town.states(id).filter((state) => state === "live")).toHaveLength(4);
+      expect(cluster.states(id).filter((state) => state === "live")).toHaveLength(4);
     }
   });
 
   test("all peers mark a silent node down within 5 seconds, and live when it returns", () => {
-    const town = new GossipCluster(5);
-    town.run(10_000);
-    town.nodes[2]!.stopped = true;
-    town.run(5_000);
-    expect(town.states(3)).toEqual(["down", "down", "-", "down", "down"]);
-    town.nodes[2]!.stopped = false;
-    town.run(2_000);
-    expect(town.states(3)).toEqual(["live", "live", "-", "live", "live"]);
+    const cluster = new GossipCluster(5);
+    cluster.run(10_000);
+    cluster.nodes[2]!.stopped = true;
+    cluster.run(5_000);
+    expect(cluster.states(3)).toEqual(["down", "down", "-", "down", "down"]);
+    cluster.nodes[2]!.stopped = false;
+    cluster.run(2_000);
+    expect(cluster.states(3)).toEqual(["live", "live", "-", "live", "live"]);
   });
 
   for (const delayMs of [40, 250, 900]) {
     test(`no node is suspected at a round-trip time of ${2 * delayMs} ms or more`, () => {
-      const town = new GossipCluster(6);
-      town.delayMs = (from, to) => (from < 4 === to < 4 ? 5 : delayMs);
-      town.run(120_000);
-      expect(town.suspicions).toBe(0);
+      const cluster = new GossipCluster(6);
+      cluster.delayMs = (from, to) => (from < 4 === to < 4 ? 5 : delayMs);
+      cluster.run(120_000);
+      expect(cluster.suspicions).toBe(0);
       // Latency estimates must be correct even when probes overlap.
-      for (const [i, { liveness }] of town.nodes.entries()) {
+      for (const [i, { liveness }] of cluster.nodes.entries()) {
         const [near, far] = i < 3 ? [((i + 1) % 3) + 1, 5] : [4 + ((i - 2) % 3), 2];
         expect(liveness.latencyMs(near)).toBeLessThan(40);
         expect(liveness.latencyMs(far)).toBeGreaterThan(2 * delayMs);
         expect(liveness.latencyMs(far)).toBeLessThan(4 * delayMs);
       }
-      for (const id of [4, 5, 6]) town.nodes[id - 1]!.stopped = true;
-      town.run(9_000);
-      for (const { liveness } of town.nodes.slice(0, 3)) {
+      for (const id of [4, 5, 6]) cluster.nodes[id - 1]!.stopped = true;
+      cluster.run(9_000);
+      for (const { liveness } of cluster.nodes.slice(0, 3)) {
         expect([4, 5, 6].map((id) => liveness.stateOf(id))).toEqual(["down", "down", "down"]);
       }
     });
   }
 
   test("a broken connection is noticed at once, and agreed on within a second", () => {
-    const town = new GossipCluster(3);
-    town.run(10_000);
-    town.nodes[2]!.stopped = true;
-    for (const id of [1, 2]) town.nodes[id - 1]!.liveness.linkChanged(3, false, town.now);
-    expect(town.nodes[0]!.liveness.isLive(3)).toBe(false);
-    town.run(900);
-    expect(town.states(3)).toEqual(["down", "down", "-"]);
+    const cluster = new GossipCluster(3);
+    cluster.run(10_000);
+    cluster.nodes[2]!.stopped = true;
+    for (const id of [1, 2]) cluster.nodes[id - 1]!.liveness.linkChanged(3, false, cluster.now);
+    expect(cluster.nodes[0]!.liveness.isLive(3)).toBe(false);
+    cluster.run(900);
+    expect(cluster.states(3)).toEqual(["down", "down", "-"]);
   });
 
   test("a node is not marked down while other peers can reach it", () => {
-    const town = new GossipCluster(4);
-    town.run(10_000);
-    town.cut = (from, to) => (from === 3 && to === 1) || (from === 1 && to === 3);
+    const cluster = new GossipCluster(4);
+    cluster.run(10_000);
+    cluster.cut = (from, to) => (from === 3 && to === 1) || (from === 1 && to === 3);
     let wasDown = false;
     for (let i = 0; i < 200; i++) {
-      town.run(100);
-      wasDown ||= town.nodes[0]!.liveness.stateOf(3) === "down";
+      cluster.run(100);
+      wasDown ||= cluster.nodes[0]!.liveness.stateOf(3) === "down";
     }
-    expect(town.nodes[0]!.liveness.isLive(3)).toBe(false);
+    expect(cluster.nodes[0]!.liveness.isLive(3)).toBe(false);
     expect(wasDown).toBe(false);
-    expect(town.nodes[1]!.liveness.stateOf(3)).toBe("live");
+    expect(cluster.nodes[1]!.liveness.stateOf(3)).toBe("live");
   });
 
   test("the survivor of two nodes marks its peer down without confirmation", () => {
-    const town = new GossipCluster(2);
-    town.run(10_000);
-    town.nodes[1]!.stopped = true;
-    town.run(5_000);
-    expect(town.states(2)).toEqual(["down", "-"]);
+    const cluster = new GossipCluster(2);
+    cluster.run(10_000);
+    cluster.nodes[1]!.stopped = true;
+    cluster.run(5_000);
+    expect(cluster.states(2)).toEqual(["down", "-"]);
   });
 
   test("a node does not suspect its peers after its own stall", () => {
-    const town = new GossipCluster(3);
-    town.run(10_000);
-    town.nodes[0]!.stopped = true;
-    town.run(2_000);
-    town.nodes[0]!.stopped = false;
-    town.nodes[0]!.gossip.tick(town.now);
-    expect(town.nodes[0]!.liveness.suspects()).toEqual([]);
-    town.run(3_000);
-    expect(town.states(1)).toEqual(["-", "live", "live"]);
-    expect(town.states(2)).toEqual(["live", "-", "live"]);
+    const cluster = new GossipCluster(3);
+    cluster.run(10_000);
+    cluster.nodes[0]!.stopped = true;
+    cluster.run(2_000);
+    cluster.nodes[0]!.stopped = false;
+    cluster.nodes[0]!.gossip.tick(cluster.now);
+    expect(cluster.nodes[0]!.liveness.suspects()).toEqual([]);
+    cluster.run(3_000);
+    expect(cluster.states(1)).toEqual(["-", "live", "live"]);
+    expect(cluster.states(2)).toEqual(["live", "-", "live"]);
   });
 
   test("peers keep a node live through a 2-second stall", () => {
-    const town = new GossipCluster(3);
-    town.run(10_000);
+    const cluster = new GossipCluster(3);
+    cluster.run(10_000);
     for (let i = 0; i < 5; i++) {
-      town.nodes[0]!.stopped = true;
-      town.run(2_000);
-      expect(town.states(1)).toEqual(["-", "live", "live"]);
-      town.nodes[0]!.stopped = false;
-      town.run(4_000);
+      cluster.nodes[0]!.stopped = true;
+      cluster.run(2_000);
+      expect(cluster.states(1)).toEqual(["-", "live", "live"]);
+      cluster.nodes[0]!.stopped = false;
+      cluster.run(4_000);
     }
   });
 
   test("infrequent probes cause no false suspicion among 50 nodes", () => {
-    const town = new GossipCluster(50);
-    town.run(30_000);
-    expect(town.suspicions).toBe(0);
+    const cluster = new GossipCluster(50);
+    cluster.run(30_000);
+    expect(cluster.suspicions).toBe(0);
   });
 
   test("all peers mark a silent node down within 15 seconds in a 50-node cluster", () => {
-    const town = new GossipCluster(50);
-    town.run(10_000);
-    town.nodes[20]!.stopped = true;
-    town.run(15_000);
-    expect(town.states(21).filter((state) => state === "down")).toHaveLength(49);
-    expect(town.states(22).filter((state) => state === "live")).toHaveLength(49);
+    const cluster = new GossipCluster(50);
+    cluster.run(10_000);
+    cluster.nodes[20]!.stopped = true;
+    cluster.run(15_000);
+    expect(cluster.states(21).filter((state) => state === "down")).toHaveLength(49);
+    expect(cluster.states(22).filter((state) => state === "live")).toHaveLength(49);
   });
 
   test("suspicions reported by a dead node stop triggering probes", () => {
-    const town = new GossipCluster(40);
-    town.run(10_000);
-    town.cut = (from, to) => (from === 1 && to > 20) || (to === 1 && from > 20);
-    town.run(30_000);
-    expect(town.nodes[1]?.gossip.heartbeatOf(1)?.suspects.length).toBeGreaterThan(10);
-    town.nodes[0]!.stopped = true;
-    town.cut = () => false;
-    town.run(15_000);
-    const before = town.messages;
-    town.run(5_000);
+    const cluster = new GossipCluster(40);
+    cluster.run(10_000);
+    cluster.cut = (from, to) => (from === 1 && to > 20) || (to === 1 && from > 20);
+    cluster.run(30_000);
+    expect(cluster.nodes[1]?.gossip.heartbeatOf(1)?.suspects.length).toBeGreaterThan(10);
+    cluster.nodes[0]!.stopped = true;
+    cluster.cut = () => false;
+    cluster.run(15_000);
+    const before = cluster.messages;
+    cluster.run(5_000);
     // Per second, each of 39 nodes sends at most 9 probes plus gossip, and gets replies.
-    expect(town.messages - before).toBeLessThan(5 * 39 * 2 * (9 + 2));
+    expect(cluster.messages - before).toBeLessThan(5 * 39 * 2 * (9 + 2));
   });
 
   test("an update reaches 160 nodes within 12 seconds despite the message size limit", () => {
-    const town = new GossipCluster(160);
-    town.run(20_000);
-    expect(town.heartbeatsPerMessageMax).toBe(gossipDefaults.heartbeatsMax);
-    town.hints[0] = 1;
-    town.run(12_000);
-    const updated = town.nodes.filter(({ gossip }) => gossip.heartbeatOf(1)?.hints === 1);
+    const cluster = new GossipCluster(160);
+    cluster.run(20_000);
+    expect(cluster.heartbeatsPerMessageMax).toBe(gossipDefaults.heartbeatsMax);
+    cluster.hints[0] = 1;
+    cluster.run(12_000);
+    const updated = cluster.nodes.filter(({ gossip }) => gossip.heartbeatOf(1)?.hints === 1);
     expect(updated).toHaveLength(160);
   });
 
   test("a heartbeat reaches 32 nodes within ceil(log2 n) + 3 rounds", () => {
-    const town = new GossipCluster(32);
-    town.run(2_000);
-    const heartbeat = town.nodes[0]!.gossip.heartbeatOf(1)!.heartbeat;
-    town.run(8_000);
-    for (const { gossip } of town.nodes) {
+    const cluster = new GossipCluster(32);
+    cluster.run(2_000);
+    const heartbeat = cluster.nodes[0]!.gossip.heartbeatOf(1)!.heartbeat;
+    cluster.run(8_000);
+    for (const { gossip } of cluster.nodes) {
       expect(gossip.heartbeatOf(1)!.heartbeat).toBeGreaterThan(heartbeat);
     }
   });

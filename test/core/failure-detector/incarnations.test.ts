@@ -45,8 +45,8 @@ class IncarnationCluster {
     this.hosts = Array.from({ length: count }, () => ({
       disk: new Map(),
       started: 0,
-      life: undefined,
-      forgotten: 0,
+      running: undefined,
+      rollbacks: 0,
     }));
     for (let id = 1; id <= count; id++) this.start(id);
   }
@@ -155,133 +155,133 @@ interface Beat {
 }
 
 test("the rollback check completes once a majority of voters has replied", () => {
-  const town = new IncarnationCluster(3);
-  town.stop(2);
-  town.stop(3);
-  const { running } = town.host(1);
+  const cluster = new IncarnationCluster(3);
+  cluster.stop(2);
+  cluster.stop(3);
+  const { running } = cluster.host(1);
   if (running === undefined) throw new Error("node 1 must be running");
-  town.run(5_000);
+  cluster.run(5_000);
   expect(running.incarnations.isCheckedByMajority([1])).toBe(true);
   expect(running.incarnations.isCheckedByMajority([1, 2, 3])).toBe(false);
-  town.start(2);
-  town.run(2_000);
+  cluster.start(2);
+  cluster.run(2_000);
   expect(running.incarnations.isCheckedByMajority([1, 2, 3])).toBe(true);
   expect(running.incarnations.isCheckedByMajority([1, 3])).toBe(false);
 });
 
 describe("a data directory rollback", () => {
   test("is detected if the node restarted after the copy was made", () => {
-    const town = new IncarnationCluster(3);
-    town.run(5_000);
-    town.stop(1);
-    const copy = town.copyDisk(1);
-    town.start(1);
-    town.run(5_000);
-    town.restoreDisk(1, copy);
-    town.start(1);
-    town.run(5_000);
-    expect(town.host(1).rollbacks).toBe(1);
-    expect(town.notices).toContainEqual(expect.objectContaining({ kind: "forgotten" }));
+    const cluster = new IncarnationCluster(3);
+    cluster.run(5_000);
+    cluster.stop(1);
+    const copy = cluster.copyDisk(1);
+    cluster.start(1);
+    cluster.run(5_000);
+    cluster.restoreDisk(1, copy);
+    cluster.start(1);
+    cluster.run(5_000);
+    expect(cluster.host(1).rollbacks).toBe(1);
+    expect(cluster.notices).toContainEqual(expect.objectContaining({ kind: "forgotten" }));
   });
 
   test("is detected if the process kept running after the copy was made", () => {
-    const town = new IncarnationCluster(2);
-    town.run(5_000);
-    const snapshot = town.copyDisk(1);
-    town.run(300_000);
-    town.restoreDisk(1, snapshot);
-    town.start(1);
-    town.run(5_000);
-    expect(town.host(1).rollbacks).toBe(1);
+    const cluster = new IncarnationCluster(2);
+    cluster.run(5_000);
+    const snapshot = cluster.copyDisk(1);
+    cluster.run(300_000);
+    cluster.restoreDisk(1, snapshot);
+    cluster.start(1);
+    cluster.run(5_000);
+    expect(cluster.host(1).rollbacks).toBe(1);
   });
 
   test("is detected when the only peer that saw the lost incarnation returns", () => {
-    const town = new IncarnationCluster(3);
-    town.stop(3);
-    const copy = town.copyDisk(1);
-    town.start(3);
-    town.stop(2);
-    town.stop(1);
-    town.start(1);
+    const cluster = new IncarnationCluster(3);
+    cluster.stop(3);
+    const copy = cluster.copyDisk(1);
+    cluster.start(3);
+    cluster.stop(2);
+    cluster.stop(1);
+    cluster.start(1);
     // Only node 3 sees this incarnation, and it stops before node 1 restarts.
-    town.run(30_000);
-    town.stop(3);
-    town.restoreDisk(1, copy);
+    cluster.run(30_000);
+    cluster.stop(3);
+    cluster.restoreDisk(1, copy);
     // Drop in-flight messages while all nodes are stopped.
-    town.run(1_000);
-    town.start(2);
-    town.start(1);
-    town.run(3_600_000);
-    expect(town.host(1).rollbacks).toBe(0);
-    town.start(3);
-    town.run(10_000);
-    expect(town.host(1).rollbacks).toBe(1);
+    cluster.run(1_000);
+    cluster.start(2);
+    cluster.start(1);
+    cluster.run(3_600_000);
+    expect(cluster.host(1).rollbacks).toBe(0);
+    cluster.start(3);
+    cluster.run(10_000);
+    expect(cluster.host(1).rollbacks).toBe(1);
   });
 
   test("is detected at every start until the rebuild completes", () => {
-    const town = new IncarnationCluster(3);
-    town.run(5_000);
-    town.stop(1);
-    const copy = town.copyDisk(1);
-    town.start(1);
-    town.run(5_000);
-    town.restoreDisk(1, copy);
+    const cluster = new IncarnationCluster(3);
+    cluster.run(5_000);
+    cluster.stop(1);
+    const copy = cluster.copyDisk(1);
+    cluster.start(1);
+    cluster.run(5_000);
+    cluster.restoreDisk(1, copy);
     for (let start = 1; start <= 3; start++) {
-      town.start(1);
-      town.run(5_000);
-      expect(town.host(1).rollbacks).toBe(start);
-      town.stop(1);
+      cluster.start(1);
+      cluster.run(5_000);
+      expect(cluster.host(1).rollbacks).toBe(start);
+      cluster.stop(1);
     }
-    town.start(1);
-    town.run(5_000);
-    const { running } = town.host(1);
+    cluster.start(1);
+    cluster.run(5_000);
+    const { running } = cluster.host(1);
     if (running === undefined) throw new Error("node 1 must be running");
     running.isRebuilt = true;
-    town.run(5_000);
-    town.stop(1);
+    cluster.run(5_000);
+    cluster.stop(1);
     for (let start = 1; start <= 3; start++) {
-      town.start(1);
-      town.run(5_000);
-      town.stop(1);
+      cluster.start(1);
+      cluster.run(5_000);
+      cluster.stop(1);
     }
-    expect(town.host(1).rollbacks).toBe(4);
+    expect(cluster.host(1).rollbacks).toBe(4);
   });
 
   test("is detected from the saved records of restarted peers", () => {
-    const town = new IncarnationCluster(3);
-    const copy = town.copyDisk(1);
-    town.run(200_000);
-    for (const id of [1, 2, 3]) town.stop(id);
-    town.restoreDisk(1, copy);
-    for (const id of [1, 2, 3]) town.start(id);
-    town.run(5_000);
-    expect(town.host(1).rollbacks).toBe(1);
-    expect([2, 3].map((id) => town.host(id).rollbacks)).toEqual([0, 0]);
+    const cluster = new IncarnationCluster(3);
+    const copy = cluster.copyDisk(1);
+    cluster.run(200_000);
+    for (const id of [1, 2, 3]) cluster.stop(id);
+    cluster.restoreDisk(1, copy);
+    for (const id of [1, 2, 3]) cluster.start(id);
+    cluster.run(5_000);
+    expect(cluster.host(1).rollbacks).toBe(1);
+    expect([2, 3].map((id) => cluster.host(id).rollbacks)).toEqual([0, 0]);
   });
 
   test("is assumed if the node's incarnation record is corrupt", () => {
-    const town = new IncarnationCluster(2);
-    town.run(5_000);
-    town.stop(1);
-    town.host(1).disk.set("lives", Uint8Array.of(1, 200));
-    town.start(1);
-    town.run(5_000);
-    expect(town.host(1).rollbacks).toBe(1);
+    const cluster = new IncarnationCluster(2);
+    cluster.run(5_000);
+    cluster.stop(1);
+    cluster.host(1).disk.set("lives", Uint8Array.of(1, 200));
+    cluster.start(1);
+    cluster.run(5_000);
+    expect(cluster.host(1).rollbacks).toBe(1);
   });
 });
 
 test("restarts, crashes and message loss are never reported as a rollback", () => {
   for (let round = 0; round < 10; round++) {
     const random = seededRandom(seed + round);
-    const town = new IncarnationCluster(4);
-    town.loss = 20;
+    const cluster = new IncarnationCluster(4);
+    cluster.loss = 20;
     for (let step = 0; step < 60; step++) {
       const id = 1 + random.below(4);
-      if (town.host(id).running === undefined) town.start(id);
-      else if (random.below(2) === 0) town.stop(id);
-      town.run(100 * (1 + random.below(random.below(4) === 0 ? 2_000 : 30)));
+      if (cluster.host(id).running === undefined) cluster.start(id);
+      else if (random.below(2) === 0) cluster.stop(id);
+      cluster.run(100 * (1 + random.below(random.below(4) === 0 ? 2_000 : 30)));
     }
-    const rollbacks = town.hosts.map((host) => host.rollbacks);
+    const rollbacks = cluster.hosts.map((host) => host.rollbacks);
     expect(rollbacks, `seed ${seed}, round ${round}`).toEqual([0, 0, 0, 0]);
   }
 });
@@ -303,14 +303,14 @@ describe("incarnation records", () => {
   });
 
   test("do not grow with the number of starts", () => {
-    const town = new IncarnationCluster(2);
+    const cluster = new IncarnationCluster(2);
     for (let start = 0; start < 200; start++) {
-      town.stop(1);
-      town.start(1);
-      town.run(3_000);
+      cluster.stop(1);
+      cluster.start(1);
+      cluster.run(3_000);
     }
-    expect(town.host(1).rollbacks).toBe(0);
-    expect(town.host(1).disk.get("lives")?.length).toBeLessThan(1_000);
-    expect(town.host(2).disk.get("lives-seen")?.length).toBeLessThan(250);
+    expect(cluster.host(1).rollbacks).toBe(0);
+    expect(cluster.host(1).disk.get("lives")?.length).toBeLessThan(1_000);
+    expect(cluster.host(2).disk.get("lives-seen")?.length).toBeLessThan(250);
   });
 });

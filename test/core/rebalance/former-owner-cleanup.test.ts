@@ -13,7 +13,7 @@ const seconds = 20;
 
 /** Runs a node that owns nothing. `outcome` is the store's reply to every tree read. */
 function run(outcome: StoreOutcome, isAccepted: boolean) {
-  const counts = { looks: 0, gives: 0, given: 0 };
+  const counts = { treeReads: 0, attempts: 0, handedOver: 0 };
   const due: (() => void)[] = [];
   let now = 0;
   const ring = {
@@ -32,14 +32,14 @@ function run(outcome: StoreOutcome, isAccepted: boolean) {
     liveness: { isLive: () => true },
     out: {
       store: (_: unknown, then: (outcome: StoreOutcome, now: number) => void) => {
-        counts.looks += 1;
+        counts.treeReads += 1;
         due.push(() => then(outcome, now));
       },
     },
     isComplete: () => false,
     queryCompleteness: () => undefined,
     handOver: (_: unknown, done: (isGiven: boolean) => void) => {
-      counts.gives += 1;
+      counts.attempts += 1;
       due.push(() => done(isAccepted));
     },
   } as unknown as FormerOwnerCleanupDeps;
@@ -48,7 +48,8 @@ function run(outcome: StoreOutcome, isAccepted: boolean) {
     cleanup.tick(now);
     for (let next = due.shift(); next !== undefined; next = due.shift()) next();
   }
-  for (let each = 0; each < partitions; each++) counts.given += Number(cleanup.isHandedOver(each));
+  for (let each = 0; each < partitions; each++)
+    counts.handedOver += Number(cleanup.isHandedOver(each));
   return counts;
 }
 
@@ -61,14 +62,14 @@ const nonEmptyTree: StoreOutcome = {
 
 test("every partition is handed over once", () => {
   expect(run(nonEmptyTree, true)).toEqual({
-    looks: partitions,
-    gives: partitions,
-    given: partitions,
+    treeReads: partitions,
+    attempts: partitions,
+    handedOver: partitions,
   });
 });
 
 test("failed handovers are retried at a limited rate", () => {
-  const { looks: treeReads, gives: attempts, given: handedOver } = run(nonEmptyTree, false);
+  const { treeReads, attempts, handedOver } = run(nonEmptyTree, false);
   expect(handedOver).toBe(0);
   expect(treeReads).toBe(attempts);
   // After the ring change delay, two scans run per second, with 16 partitions each.

@@ -34,11 +34,11 @@ function createTracker(status: ReplicaStatus) {
     ring: () => env.ring,
     isHandedOver: () => env.isHandedOver,
   });
-  return { filled: tracker, sent, world: env };
+  return { tracker, sent, env };
 }
 
 function answerOf(status: ReplicaStatus, isHandedOver = false): Message | undefined {
-  const { filled: tracker, sent, world: env } = createTracker(status);
+  const { tracker, sent, env } = createTracker(status);
   env.isHandedOver = isHandedOver;
   tracker.receive(0, 2, { kind: "filled-ask", epoch: 5, partitions: [0, 1, 2, 99] });
   return sent[0];
@@ -55,7 +55,7 @@ test("a node reports an unowned partition as complete after handing it over", ()
 });
 
 test("a peer's report expires after 3 seconds", () => {
-  const { filled: tracker } = createTracker("current");
+  const { tracker } = createTracker("current");
   expect(tracker.isComplete(0, 2, 2)).toBe(false);
   tracker.receive(0, 2, { kind: "filled", epoch: 5, partitions: [2] });
   expect(tracker.isComplete(2_999, 2, 2)).toBe(true);
@@ -64,7 +64,7 @@ test("a peer's report expires after 3 seconds", () => {
 });
 
 test("a peer's report is valid only in its epoch", () => {
-  const { filled: tracker, world: env } = createTracker("current");
+  const { tracker, env } = createTracker("current");
   tracker.receive(0, 2, { kind: "filled", epoch: 4, partitions: [2] });
   expect(tracker.isComplete(0, 2, 2)).toBe(false);
   tracker.receive(0, 2, { kind: "filled", epoch: 5, partitions: [2] });

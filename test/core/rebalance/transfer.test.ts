@@ -17,48 +17,48 @@ const keys = 2_000;
 
 /** Creates three nodes with data, then starts moving all of node 1's replicas to node 4. */
 function startJoin(options: Partial<ReplicaClusterOptions> = {}, count = keys): ReplicaCluster {
-  const town = new ReplicaCluster({ seed, nodes: 3, partitions: 8, ...options });
-  for (let i = 0; i < count; i++) town.put(2, numberedKey(i), "x".repeat(200), [1, 2, 3]);
-  town.start();
-  town.run(4_000);
-  town.sent.length = 0;
-  town.change((state) => ({
+  const cluster = new ReplicaCluster({ seed, nodes: 3, partitions: 8, ...options });
+  for (let i = 0; i < count; i++) cluster.put(2, numberedKey(i), "x".repeat(200), [1, 2, 3]);
+  cluster.start();
+  cluster.run(4_000);
+  cluster.sent.length = 0;
+  cluster.change((state) => ({
     members: [...state.members, memberOf(4)],
     moves: state.owners.map((owners, partition) => ({
       partition,
       to: owners.map((id) => (id === 1 ? 4 : id)),
     })),
   }));
-  town.start(4);
-  return town;
+  cluster.start(4);
+  return cluster;
 }
 
-function runUntilRebuilt(town: ReplicaCluster, node: NodeId = 4): void {
-  town.run(120_000, () => isRebuilt(town, node));
-  expect(isRebuilt(town, node), `seed ${seed}`).toBe(true);
+function runUntilRebuilt(cluster: ReplicaCluster, node: NodeId = 4): void {
+  cluster.run(120_000, () => isRebuilt(cluster, node));
+  expect(isRebuilt(cluster, node), `seed ${seed}`).toBe(true);
 }
 
-function isRebuilt(town: ReplicaCluster, node: NodeId): boolean {
-  return town.isUp(node) && town.services(node).replicaState.rebuildingCount() === 0;
+function isRebuilt(cluster: ReplicaCluster, node: NodeId): boolean {
+  return cluster.isUp(node) && cluster.services(node).replicaState.rebuildingCount() === 0;
 }
 
-function chunks(town: ReplicaCluster) {
-  return town.sent.flatMap(({ message, ...sent }) =>
+function chunks(cluster: ReplicaCluster) {
+  return cluster.sent.flatMap(({ message, ...sent }) =>
     message.kind === "transfer-chunk" ? [{ ...sent, message }] : [],
   );
 }
 
-function keysSent(town: ReplicaCluster): number {
-  const carried = town.sent.map(({ message }) =>
+function keysSent(cluster: ReplicaCluster): number {
+  const carried = cluster.sent.map(({ message }) =>
     message.kind === "transfer-chunk" || message.kind === "tree-push" ? message.entries.length : 0,
   );
   return carried.reduce((sum, each) => sum + each, 0);
 }
 
 /** Returns the encoded size of all entries, at one entry per message. */
-function bytesOfAll(town: ReplicaCluster): number {
+function bytesOfAll(cluster: ReplicaCluster): number {
   const writer = new FrameWriter();
-  for (const entry of town.store(2).data.values()) {
+  for (const entry of cluster.store(2).data.values()) {
     writer.add({ kind: "hints", request: 0, entries: [entry], keepFor: undefined });
   }
   return writer.take().reduce((sum, { length }) => sum + length, 0);
@@ -66,54 +66,54 @@ function bytesOfAll(town: ReplicaCluster): number {
 
 describe("a transfer", () => {
   test("sends every key once, in chunks of bounded size", () => {
-    const town = startJoin();
-    runUntilRebuilt(town);
-    expect(town.store(4).data.size).toBe(keys);
-    expect(keysSent(town)).toBe(keys);
-    const sizes = chunks(town).map(({ message }) => message.entries.length);
+    const cluster = startJoin();
+    runUntilRebuilt(cluster);
+    expect(cluster.store(4).data.size).toBe(keys);
+    expect(keysSent(cluster)).toBe(keys);
+    const sizes = chunks(cluster).map(({ message }) => message.entries.length);
     expect(Math.max(...sizes)).toBeLessThanOrEqual(128);
-    expect(Math.max(...chunks(town).map(({ bytes }) => bytes))).toBeLessThan(75_000);
+    expect(Math.max(...chunks(cluster).map(({ bytes }) => bytes))).toBeLessThan(75_000);
   });
 
   test("adds less than 5 % of network overhead", () => {
-    const town = startJoin({}, 8_000);
-    runUntilRebuilt(town);
-    const bytes = town.sent
+    const cluster = startJoin({}, 8_000);
+    runUntilRebuilt(cluster);
+    const bytes = cluster.sent
       .filter(({ message: { kind } }) => /^(transfer|tree|filled)/.test(kind))
       .filter(({ from, to }) => from === 4 || to === 4)
       .reduce((sum, each) => sum + each.bytes, 0);
-    expect(bytes / bytesOfAll(town)).toBeLessThan(1.05);
+    expect(bytes / bytesOfAll(cluster)).toBeLessThan(1.05);
   });
 
   test("comes from several owners, a few partitions at a time", () => {
-    const town = startJoin();
+    const cluster = startJoin();
     let peak = 0;
-    town.run(60_000, () => {
-      const reports = town.services(4).transfers.report();
+    cluster.run(60_000, () => {
+      const reports = cluster.services(4).transfers.report();
       peak = Math.max(peak, reports.filter(({ phase }) => phase === "streaming").length);
-      return isRebuilt(town, 4);
+      return isRebuilt(cluster, 4);
     });
     expect(peak).toBe(2);
-    const sources = chunks(town).map(({ from }) => from);
+    const sources = chunks(cluster).map(({ from }) => from);
     for (const id of [1, 2, 3]) expect(sources.filter((from) => from === id)).not.toEqual([]);
   });
 
   test("is refused by a source at its concurrency limit", () => {
-    const town = startJoin({ transfers: { inboundMax: 8, outboundMax: 1 } });
-    runUntilRebuilt(town);
-    const busy = town.sent.filter(
+    const cluster = startJoin({ transfers: { inboundMax: 8, outboundMax: 1 } });
+    runUntilRebuilt(cluster);
+    const busy = cluster.sent.filter(
       ({ message }) => message.kind === "transfer-close" && message.outcome === "busy",
     );
     expect(busy).not.toEqual([]);
-    expect(keysSent(town)).toBe(keys);
+    expect(keysSent(cluster)).toBe(keys);
   });
 
   test("keeps a bounded number of chunks in flight", () => {
-    const town = startJoin({ partitions: 2, transfers: { inboundMax: 1 } });
+    const cluster = startJoin({ partitions: 2, transfers: { inboundMax: 1 } });
     let [asked, received, peak] = [0, 0, 0];
-    for (let at = 0; !isRebuilt(town, 4); at = town.sent.length) {
-      town.run(10);
-      for (const { message } of town.sent.slice(at)) {
+    for (let at = 0; !isRebuilt(cluster, 4); at = cluster.sent.length) {
+      cluster.run(10);
+      for (const { message } of cluster.sent.slice(at)) {
         if (message.kind === "transfer-ask" && message.chunks > 0) asked = received;
         else if (message.kind === "transfer-chunk") received += 1;
         peak = Math.max(peak, received - asked);
@@ -123,64 +123,64 @@ describe("a transfer", () => {
   });
 
   test("skips data that the target already has", () => {
-    const town = startJoin();
-    for (const entry of town.store(2).data.values()) town.store(4).mergeEntry(entry);
-    runUntilRebuilt(town);
-    expect(keysSent(town)).toBe(0);
+    const cluster = startJoin();
+    for (const entry of cluster.store(2).data.values()) cluster.store(4).mergeEntry(entry);
+    runUntilRebuilt(cluster);
+    expect(keysSent(cluster)).toBe(0);
   });
 
   test("slows down when the background budget is low", () => {
     const took = [1, 0.1].map((share) => {
-      const town = startJoin({ partitions: 2 }, 6_000);
-      town.share = share;
-      const from = town.now + transferDefaults.startDelayMs;
-      runUntilRebuilt(town);
-      return town.now - from;
+      const cluster = startJoin({ partitions: 2 }, 6_000);
+      cluster.share = share;
+      const from = cluster.now + transferDefaults.startDelayMs;
+      runUntilRebuilt(cluster);
+      return cluster.now - from;
     });
     expect(took[1]).toBeGreaterThan(2 * took[0]!);
   });
 
   test("preserves concurrent writes", () => {
-    const town = startJoin();
-    for (let i = 0; !isRebuilt(town, 4); i++) {
-      town.put(1, numberedKey(town.random.below(keys)), `newer ${i}`, [1, 2, 3, 4]);
-      town.run(10);
+    const cluster = startJoin();
+    for (let i = 0; !isRebuilt(cluster, 4); i++) {
+      cluster.put(1, numberedKey(cluster.random.below(keys)), `newer ${i}`, [1, 2, 3, 4]);
+      cluster.run(10);
     }
-    for (const entry of town.store(1).data.values()) {
-      expect(isEqual(town.store(4).versionsOf(entry.key), entry.versions)).toBe(true);
+    for (const entry of cluster.store(1).data.values()) {
+      expect(isEqual(cluster.store(4).versionsOf(entry.key), entry.versions)).toBe(true);
     }
-    expect(keysSent(town)).toBeLessThan(keys * 1.1);
+    expect(keysSent(cluster)).toBeLessThan(keys * 1.1);
   });
 });
 
 describe("an interrupted transfer", () => {
   test("resumes from another owner when the source crashes", () => {
-    const town = startJoin();
+    const cluster = startJoin();
     const sources = () =>
-      town
+      cluster
         .services(4)
         .transfers.report()
         .flatMap(({ source }) => source ?? []);
-    town.run(60_000, () => town.store(4).data.size > keys / 4 && sources().length > 0);
+    cluster.run(60_000, () => cluster.store(4).data.size > keys / 4 && sources().length > 0);
     const [source] = sources();
-    town.stop(source!);
-    runUntilRebuilt(town);
-    expect(town.store(4).data.size).toBe(keys);
-    expect(keysSent(town)).toBeLessThan(keys * 1.15);
+    cluster.stop(source!);
+    runUntilRebuilt(cluster);
+    expect(cluster.store(4).data.size).toBe(keys);
+    expect(keysSent(cluster)).toBeLessThan(keys * 1.15);
   });
 
   test("resumes at its last position when the target restarts", () => {
-    const town = startJoin({ partitions: 2, transfers: { chunks: 2, chunkKeys: 50 } });
+    const cluster = startJoin({ partitions: 2, transfers: { chunks: 2, chunkKeys: 50 } });
     for (const part of [0.2, 0.5, 0.8]) {
-      town.run(60_000, () => town.store(4).data.size > keys * part);
-      town.stop(4);
-      town.run(2_000);
-      town.start(4);
+      cluster.run(60_000, () => cluster.store(4).data.size > keys * part);
+      cluster.stop(4);
+      cluster.run(2_000);
+      cluster.start(4);
     }
-    runUntilRebuilt(town);
-    expect(town.store(4).data.size).toBe(keys);
+    runUntilRebuilt(cluster);
+    expect(cluster.store(4).data.size).toBe(keys);
     // Each restart loses at most two in-flight chunks for each of two partitions.
-    expect(keysSent(town)).toBeLessThanOrEqual(keys + 3 * 2 * 2 * 50 + 100);
+    expect(keysSent(cluster)).toBeLessThanOrEqual(keys + 3 * 2 * 2 * 50 + 100);
   });
 
   test.each([
@@ -190,9 +190,9 @@ describe("an interrupted transfer", () => {
     { loss: 10, repeat: 20, delayMsMax: 100 },
   ])("completes with $loss % loss, $repeat % duplicates, $delayMsMax ms delay", (network) => {
     for (let round = 0; round < 3; round++) {
-      const town = startJoin({ ...network, seed: seed + round, partitions: 4 }, 500);
-      runUntilRebuilt(town);
-      expect(town.store(4).data.size, `seed ${seed + round}`).toBe(500);
+      const cluster = startJoin({ ...network, seed: seed + round, partitions: 4 }, 500);
+      runUntilRebuilt(cluster);
+      expect(cluster.store(4).data.size, `seed ${seed + round}`).toBe(500);
     }
   });
 
@@ -206,45 +206,46 @@ describe("an interrupted transfer", () => {
       expect(kinds).toContain(kind);
     for (const victim of [2, 3, 4]) {
       for (let stage = 1; stage < stages; stage += 2) {
-        const town = startJoin({ partitions: 2 }, 400);
-        town.run(60_000, () => town.sent.length >= stage);
-        town.stop(victim);
-        town.run(500);
-        town.start(victim);
-        runUntilRebuilt(town);
+        const cluster = startJoin({ partitions: 2 }, 400);
+        cluster.run(60_000, () => cluster.sent.length >= stage);
+        cluster.stop(victim);
+        cluster.run(500);
+        cluster.start(victim);
+        runUntilRebuilt(cluster);
         const where = `seed ${seed}, node ${victim} at message ${stage}`;
-        expect(town.store(4).data.size, where).toBe(400);
-        expect(keysSent(town), where).toBeLessThanOrEqual(800);
+        expect(cluster.store(4).data.size, where).toBe(400);
+        expect(keysSent(cluster), where).toBeLessThanOrEqual(800);
       }
     }
   });
 
   test("waits for its only source to return", () => {
-    const town = new ReplicaCluster({ seed, nodes: 1, n: 1, partitions: 4 });
-    for (let i = 0; i < 500; i++) town.put(1, numberedKey(i), "x".repeat(200));
-    town.start();
-    town.run(4_000);
-    town.change(({ members }) => ({
+    const cluster = new ReplicaCluster({ seed, nodes: 1, n: 1, partitions: 4 });
+    for (let i = 0; i < 500; i++) cluster.put(1, numberedKey(i), "x".repeat(200));
+    cluster.start();
+    cluster.run(4_000);
+    cluster.change(({ members }) => ({
       members: [...members, memberOf(2)],
       moves: [0, 1].map((partition) => ({ partition, to: [2] })),
     }));
-    town.start(2);
-    town.run(150);
-    town.stop(1);
-    town.run(30_000);
-    expect(isRebuilt(town, 2)).toBe(false);
-    town.start(1);
-    runUntilRebuilt(town, 2);
+    cluster.start(2);
+    cluster.run(150);
+    cluster.stop(1);
+    cluster.run(30_000);
+    expect(isRebuilt(cluster, 2)).toBe(false);
+    cluster.start(1);
+    runUntilRebuilt(cluster, 2);
   });
 
   test("falls back to anti-entropy if every owner refuses", () => {
-    const town = startJoin();
+    const cluster = startJoin();
     for (const id of [1, 2, 3]) {
-      for (let p = 0; p < 8; p++) town.services(id).replicaState.markLost(town.now, p);
+      for (let p = 0; p < 8; p++) cluster.services(id).replicaState.markLost(cluster.now, p);
     }
-    for (const id of [1, 2, 3]) town.store(id).data.delete([...town.store(id).data.keys()][id]!);
-    runUntilRebuilt(town);
-    expect(town.store(4).data.size).toBe(keys);
+    for (const id of [1, 2, 3])
+      cluster.store(id).data.delete([...cluster.store(id).data.keys()][id]!);
+    runUntilRebuilt(cluster);
+    expect(cluster.store(4).data.size).toBe(keys);
   });
 });
 
@@ -257,15 +258,15 @@ describe("invalid messages", () => {
     ["too many chunks", { partition: 0, chunks: 100 }],
     ["a leaf bitmap of the wrong size", { partition: 0, chunks: 1, skip: new Uint8Array(5) }],
   ])("a request with %s is refused", (_what, asked) => {
-    const town = new ReplicaCluster({ seed, nodes: 4, partitions: 4 });
-    town.start();
-    town.run(4_000);
-    town.sent.length = 0;
+    const cluster = new ReplicaCluster({ seed, nodes: 4, partitions: 4 });
+    cluster.start();
+    cluster.run(4_000);
+    cluster.sent.length = 0;
     const ask = { kind: "transfer-ask", transfer: 7, ...defaults, ...asked } as const;
     // Node 1 owns all partitions but the second.
-    town.services(1).transfers.receive(town.now, 2, ask);
-    town.run(1_000);
-    const answers = town.sent.filter(({ message }) => /^transfer/.test(message.kind));
+    cluster.services(1).transfers.receive(cluster.now, 2, ask);
+    cluster.run(1_000);
+    const answers = cluster.sent.filter(({ message }) => /^transfer/.test(message.kind));
     const { partition } = asked;
     expect(answers.map(({ message }) => message)).toEqual([
       { kind: "transfer-close", transfer: 7, partition, outcome: "refused" },
@@ -273,39 +274,39 @@ describe("invalid messages", () => {
   });
 
   test("a chunk that is unsolicited or from the wrong peer is ignored", () => {
-    const town = startJoin({ partitions: 2 });
-    const entry = town.put(3, numberedKey(keys + 1), "stray", [3]);
+    const cluster = startJoin({ partitions: 2 });
+    const entry = cluster.put(3, numberedKey(keys + 1), "stray", [3]);
     const partition = Math.floor(entry.key.high / 2 ** 31);
     const stray = { kind: "transfer-chunk", partition, round: 0, index: 0 } as const;
     const chunk = { ...stray, entries: [entry], next: undefined };
     for (let i = 0; i < 500; i++) {
-      town.services(4).transfers.receive(town.now, 1 + (i % 3), { ...chunk, transfer: i });
-      const asked = town.sent.findLast(({ message }) => message.kind === "transfer-ask");
+      cluster.services(4).transfers.receive(cluster.now, 1 + (i % 3), { ...chunk, transfer: i });
+      const asked = cluster.sent.findLast(({ message }) => message.kind === "transfer-ask");
       const transfer = asked?.message.kind === "transfer-ask" ? asked.message.transfer : 0;
       const wrongPeer = asked?.to === 1 ? 2 : 1;
-      town.services(4).transfers.receive(town.now, wrongPeer, { ...chunk, transfer });
+      cluster.services(4).transfers.receive(cluster.now, wrongPeer, { ...chunk, transfer });
     }
-    expect(town.store(4).data.size).toBe(0);
-    runUntilRebuilt(town);
-    expect(town.store(4).data.size).toBe(keys + 1);
+    expect(cluster.store(4).data.size).toBe(0);
+    runUntilRebuilt(cluster);
+    expect(cluster.store(4).data.size).toBe(keys + 1);
   });
 
   test("a chunk with keys of another partition is rejected", () => {
-    const town = startJoin({ partitions: 2 });
-    town.run(5_000, () => town.sent.some(({ message }) => isChunkRequest(message)));
-    const asked = town.sent.find(({ message }) => isChunkRequest(message));
+    const cluster = startJoin({ partitions: 2 });
+    cluster.run(5_000, () => cluster.sent.some(({ message }) => isChunkRequest(message)));
+    const asked = cluster.sent.find(({ message }) => isChunkRequest(message));
     if (asked?.message.kind !== "transfer-ask") throw new Error("no transfer was requested");
     const { transfer, partition } = asked.message;
-    const misplaced = [...town.store(2).data.values()].find(
+    const misplaced = [...cluster.store(2).data.values()].find(
       ({ key }) => Math.floor(key.high / 2 ** 31) !== partition,
     );
     const header = { kind: "transfer-chunk", transfer, partition, index: 0, round: 0 } as const;
     const chunk = { ...header, entries: [misplaced!], next: undefined };
-    const had = town.store(4).data.size;
-    town.services(4).transfers.receive(town.now, asked.to, chunk);
-    expect(town.store(4).data.size).toBe(had);
-    runUntilRebuilt(town);
-    expect(town.store(4).data.size).toBe(keys);
+    const had = cluster.store(4).data.size;
+    cluster.services(4).transfers.receive(cluster.now, asked.to, chunk);
+    expect(cluster.store(4).data.size).toBe(had);
+    runUntilRebuilt(cluster);
+    expect(cluster.store(4).data.size).toBe(keys);
   });
 });
 
@@ -315,10 +316,10 @@ function isChunkRequest(message: Message): boolean {
 
 describe("transfer progress", () => {
   test("includes keys, bytes and an estimate of the remaining time", () => {
-    const town = startJoin({ partitions: 2, transfers: { inboundMax: 1 } }, 6_000);
+    const cluster = startJoin({ partitions: 2, transfers: { inboundMax: 1 } }, 6_000);
     const seen: number[] = [];
-    town.run(60_000, () => {
-      for (const report of town.services(4).transfers.report()) {
+    cluster.run(60_000, () => {
+      for (const report of cluster.services(4).transfers.report()) {
         if (report.phase !== "streaming" || report.keysTotal === undefined) continue;
         seen.push(report.keysDone);
         expect(report.keysTotal).toBeGreaterThan(2_000);
@@ -326,51 +327,53 @@ describe("transfer progress", () => {
         expect(report).toMatchObject({ target: 4, etaMs: expect.any(Number) });
         expect(report.bytesDone).toBeGreaterThan(report.keysDone * 200);
       }
-      return isRebuilt(town, 4);
+      return isRebuilt(cluster, 4);
     });
     expect(seen.length).toBeGreaterThan(3);
-    town.run(100);
-    expect(town.services(4).transfers.report()).toEqual([]);
+    cluster.run(100);
+    expect(cluster.services(4).transfers.report()).toEqual([]);
   });
 });
 
 describe("data on a former owner", () => {
   test("is handed over if the owners lack it", () => {
-    const town = startJoin();
-    runUntilRebuilt(town);
+    const cluster = startJoin();
+    runUntilRebuilt(cluster);
     const partition = (number: number) => Math.floor(numberedKey(number).high / 2 ** 29);
-    town.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));
+    cluster.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));
     // Simulate writes that node 1 accepted before it learned of the new epoch.
-    for (let i = 0; i < 20; i++) town.put(1, numberedKey(keys + i), "late", [1]);
-    for (let i = 0; i < 20; i++) town.put(1, numberedKey(i), "later", [1]);
-    town.sent.length = 0;
-    town.run(20_000);
+    for (let i = 0; i < 20; i++) cluster.put(1, numberedKey(keys + i), "late", [1]);
+    for (let i = 0; i < 20; i++) cluster.put(1, numberedKey(i), "later", [1]);
+    cluster.sent.length = 0;
+    cluster.run(20_000);
     for (let i = 0; i < 20; i++) {
       for (const number of [i, keys + i]) {
-        const owners = town.state.owners[partition(number)]!;
+        const owners = cluster.state.owners[partition(number)]!;
         for (const id of owners) {
-          const found = town.store(id).versionsOf(numberedKey(number));
-          const given = town.store(1).versionsOf(numberedKey(number));
+          const found = cluster.store(id).versionsOf(numberedKey(number));
+          const given = cluster.store(1).versionsOf(numberedKey(number));
           expect(isEqual(found, given), `node ${id}`).toBe(true);
         }
       }
     }
-    expect(town.services(1).formerOwnerCleanup.isHandedOver(0)).toBe(true);
-    const toFirst = town.sent.filter(({ to, message }) => to === 1 && message.kind === "tree-push");
+    expect(cluster.services(1).formerOwnerCleanup.isHandedOver(0)).toBe(true);
+    const toFirst = cluster.sent.filter(
+      ({ to, message }) => to === 1 && message.kind === "tree-push",
+    );
     expect(toFirst).toEqual([]);
   });
 
   test("is dropped only after all owners confirm complete replicas", () => {
-    const town = startJoin();
-    runUntilRebuilt(town);
-    town.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));
-    town.run(5_000);
-    town.stop(3);
-    town.run(700_000);
-    expect(town.store(1).data.size).toBe(keys);
-    town.start(3);
-    town.run(60_000);
-    expect(town.store(1).data.size).toBe(0);
-    for (const id of [2, 3, 4]) expect(town.store(id).data.size).toBe(keys);
+    const cluster = startJoin();
+    runUntilRebuilt(cluster);
+    cluster.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));
+    cluster.run(5_000);
+    cluster.stop(3);
+    cluster.run(700_000);
+    expect(cluster.store(1).data.size).toBe(keys);
+    cluster.start(3);
+    cluster.run(60_000);
+    expect(cluster.store(1).data.size).toBe(0);
+    for (const id of [2, 3, 4]) expect(cluster.store(id).data.size).toBe(keys);
   });
 });

@@ -12,12 +12,12 @@ const threeNodes: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [
 
 describe("a trace", () => {
   test("of a read lists requests, replies and stale replicas", () => {
-    const world = new QuorumCluster(threeNodes);
-    world.link(1, 2, "lost");
-    world.request(1, world.put(cart, "milk", { w: 1 }));
-    world.link(1, 2, "open");
-    world.request(1, world.get(cart, { trace: true }));
-    const result = world.results.at(-1);
+    const cluster = new QuorumCluster(threeNodes);
+    cluster.link(1, 2, "lost");
+    cluster.request(1, cluster.put(cart, "milk", { w: 1 }));
+    cluster.link(1, 2, "open");
+    cluster.request(1, cluster.get(cart, { trace: true }));
+    const result = cluster.results.at(-1);
     const lines = JSON.parse((result?.kind === "found" && result.trace) || "[]");
     expect(
       lines.map(({ node, what }: { node: number; what: string }) => `${node} ${what}`),
@@ -33,9 +33,9 @@ describe("a trace", () => {
   });
 
   test("of a forwarded write includes the events of both nodes", () => {
-    const world = new QuorumCluster({ ...threeNodes, nodes: 4 });
-    world.request(4, world.put(cart, "milk", { trace: true }));
-    const result = world.results.at(-1);
+    const cluster = new QuorumCluster({ ...threeNodes, nodes: 4 });
+    cluster.request(4, cluster.put(cart, "milk", { trace: true }));
+    const result = cluster.results.at(-1);
     const lines = JSON.parse((result?.kind === "stored" && result.trace) || "[]");
     const events = lines.map(({ node, what }: { node: number; what: string }) => `${node} ${what}`);
     expect(events).toContain("1 asked to coordinate");
@@ -47,11 +47,11 @@ describe("a trace", () => {
 describe("a scan", () => {
   const all = Array.from({ length: 60 }, (_, i) => `key${i}`);
 
-  function scanAll(world: QuorumCluster, limit: number): string[] {
+  function scanAll(cluster: QuorumCluster, limit: number): string[] {
     const found: string[] = [];
     let after: Parameters<typeof keyOf>[1] | undefined;
     for (;;) {
-      world.request(1, {
+      cluster.request(1, {
         kind: "scan",
         partition: 0,
         limit,
@@ -60,8 +60,8 @@ describe("a scan", () => {
         after: after === undefined ? undefined : keyOf("", after),
         deadlineMs: 1_000,
       });
-      world.wait(600);
-      const page = world.results.at(-1);
+      cluster.wait(600);
+      const page = cluster.results.at(-1);
       if (page?.kind !== "page") throw new Error(JSON.stringify(page));
       found.push(...page.entries.map(({ key }) => new TextDecoder().decode(key.bytes)));
       after = page.next?.bytes;
@@ -70,49 +70,49 @@ describe("a scan", () => {
   }
 
   test("returns every key once, including keys that one replica lacks", () => {
-    const world = new QuorumCluster({ ...threeNodes, w: 1 });
+    const cluster = new QuorumCluster({ ...threeNodes, w: 1 });
     for (const [i, name] of all.entries()) {
-      world.link(1, 2, i % 3 === 0 ? "lost" : "open");
-      world.request(1, world.put(keyNamed(name), "v"));
+      cluster.link(1, 2, i % 3 === 0 ? "lost" : "open");
+      cluster.request(1, cluster.put(keyNamed(name), "v"));
     }
-    expect(scanAll(world, 7)).toEqual([...all].sort());
-    expect(scanAll(world, 1_000)).toEqual([...all].sort());
+    expect(scanAll(cluster, 7)).toEqual([...all].sort());
+    expect(scanAll(cluster, 1_000)).toEqual([...all].sort());
   });
 
   test("skips unresponsive and rebuilding owners", () => {
-    const world = new QuorumCluster({ ...threeNodes, w: 3 });
-    for (const name of all) world.request(1, world.put(keyNamed(name), "v"));
-    world.link(1, 2, "lost");
-    expect(scanAll(world, 50)).toHaveLength(60);
-    world.link(1, 2, "open");
-    world.node(2).standing = "rebuilding";
-    expect(scanAll(world, 50)).toHaveLength(60);
-    world.down(3);
-    expect(() => scanAll(world, 50)).toThrow(/QUORUM_UNAVAILABLE/);
+    const cluster = new QuorumCluster({ ...threeNodes, w: 3 });
+    for (const name of all) cluster.request(1, cluster.put(keyNamed(name), "v"));
+    cluster.link(1, 2, "lost");
+    expect(scanAll(cluster, 50)).toHaveLength(60);
+    cluster.link(1, 2, "open");
+    cluster.node(2).standing = "rebuilding";
+    expect(scanAll(cluster, 50)).toHaveLength(60);
+    cluster.down(3);
+    expect(() => scanAll(cluster, 50)).toThrow(/QUORUM_UNAVAILABLE/);
   });
 });
 
 describe("a read at a node that is rebuilding", () => {
   function createRebuildingCluster(): QuorumCluster {
-    const world = new QuorumCluster({ ...threeNodes, w: 3 });
-    world.request(2, world.put(cart, "milk"));
-    world.node(1).standing = "rebuilding";
-    world.log.length = 0;
-    return world;
+    const cluster = new QuorumCluster({ ...threeNodes, w: 3 });
+    cluster.request(2, cluster.put(cart, "milk"));
+    cluster.node(1).standing = "rebuilding";
+    cluster.log.length = 0;
+    return cluster;
   }
 
   test("queries the other owners and skips the local replica", () => {
-    const world = createRebuildingCluster();
-    world.request(1, world.get(cart, { r: 2 }));
-    expect(world.results.at(-1)).toMatchObject({ kind: "found" });
-    const asked = world.log.filter((line) => line.startsWith("n1 > "));
+    const cluster = createRebuildingCluster();
+    cluster.request(1, cluster.get(cart, { r: 2 }));
+    expect(cluster.results.at(-1)).toMatchObject({ kind: "found" });
+    const asked = cluster.log.filter((line) => line.startsWith("n1 > "));
     expect(asked.map((line) => line.slice(0, 7))).toEqual(["n1 > n2", "n1 > n3"]);
   });
 
   test("counts a value from the local replica when another owner is down", () => {
-    const world = createRebuildingCluster();
-    world.down(3);
-    world.request(1, world.get(cart, { r: 2 }));
-    expect(world.results.at(-1)).toMatchObject({ kind: "found" });
+    const cluster = createRebuildingCluster();
+    cluster.down(3);
+    cluster.request(1, cluster.get(cart, { r: 2 }));
+    expect(cluster.results.at(-1)).toMatchObject({ kind: "found" });
   });
 });

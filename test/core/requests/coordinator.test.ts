@@ -31,44 +31,44 @@ function textsOf(result: Result | undefined): readonly string[] {
 }
 
 describe("request validation", () => {
-  const world = new QuorumCluster(threeNodes);
+  const cluster = new QuorumCluster(threeNodes);
   const big = { value: new Uint8Array((1 << 20) + 1) };
   const key = (length: number) => keyOf("", new Uint8Array(length));
   const refused: [string, DataCommand, string][] = [
-    ["KEY_EMPTY", world.get(key(0)), "got 0"],
-    ["KEY_TOO_LARGE", world.get(key(keyBytesMax + 1)), "1025 bytes, limit 1024"],
-    ["QUORUM_INVALID", world.get(cart, { r: 0 }), "r=0"],
-    ["QUORUM_INVALID", world.get(cart, { r: 2.5 }), "r=2.5"],
-    ["QUORUM_INVALID", world.get(cart, { r: Number.NaN }), "r=NaN"],
-    ["QUORUM_INVALID", world.put(cart, "", { w: 4 }), "w=4 exceeds n=3"],
-    ["QUORUM_INVALID", world.put(cart, "", { w: -1 }), "w=-1"],
-    ["DEADLINE_INVALID", world.get(cart, { deadlineMs: 9 }), "10..60000 ms, got 9"],
-    ["DEADLINE_INVALID", world.get(cart, { deadlineMs: deadlineMsMax + 1 }), "got 60001"],
-    ["DEADLINE_INVALID", world.get(cart, { deadlineMs: Number.NaN }), "got NaN"],
-    ["VALUE_TOO_LARGE", world.put(cart, "", big), "1048577 bytes, limit 1048576"],
-    ["TTL_INVALID", world.put(cart, "", { ttlMs: -1 }), "got -1"],
-    ["TTL_INVALID", world.put(cart, "", { ttlMs: ttlMsMax + 1 }), `got ${ttlMsMax + 1}`],
-    ["TTL_INVALID", world.put(cart, "", { ttlMs: Number.NaN }), "got NaN"],
+    ["KEY_EMPTY", cluster.get(key(0)), "got 0"],
+    ["KEY_TOO_LARGE", cluster.get(key(keyBytesMax + 1)), "1025 bytes, limit 1024"],
+    ["QUORUM_INVALID", cluster.get(cart, { r: 0 }), "r=0"],
+    ["QUORUM_INVALID", cluster.get(cart, { r: 2.5 }), "r=2.5"],
+    ["QUORUM_INVALID", cluster.get(cart, { r: Number.NaN }), "r=NaN"],
+    ["QUORUM_INVALID", cluster.put(cart, "", { w: 4 }), "w=4 exceeds n=3"],
+    ["QUORUM_INVALID", cluster.put(cart, "", { w: -1 }), "w=-1"],
+    ["DEADLINE_INVALID", cluster.get(cart, { deadlineMs: 9 }), "10..60000 ms, got 9"],
+    ["DEADLINE_INVALID", cluster.get(cart, { deadlineMs: deadlineMsMax + 1 }), "got 60001"],
+    ["DEADLINE_INVALID", cluster.get(cart, { deadlineMs: Number.NaN }), "got NaN"],
+    ["VALUE_TOO_LARGE", cluster.put(cart, "", big), "1048577 bytes, limit 1048576"],
+    ["TTL_INVALID", cluster.put(cart, "", { ttlMs: -1 }), "got -1"],
+    ["TTL_INVALID", cluster.put(cart, "", { ttlMs: ttlMsMax + 1 }), `got ${ttlMsMax + 1}`],
+    ["TTL_INVALID", cluster.put(cart, "", { ttlMs: Number.NaN }), "got NaN"],
   ];
   for (const [code, command, expectedText] of refused) {
     test(`${code}: ${expectedText}`, () => {
-      const before = world.log.length;
-      world.request(1, command);
-      expect(world.results.at(-1)).toMatchObject({ kind: "failed", code, applied: "no" });
-      expect(world.describe(world.results.at(-1) as Result)).toContain(expectedText);
-      expect(world.log.slice(before)).toHaveLength(1);
+      const before = cluster.log.length;
+      cluster.request(1, command);
+      expect(cluster.results.at(-1)).toMatchObject({ kind: "failed", code, applied: "no" });
+      expect(cluster.describe(cluster.results.at(-1) as Result)).toContain(expectedText);
+      expect(cluster.log.slice(before)).toHaveLength(1);
     });
   }
 
   test("accepts arguments exactly at their limits", () => {
     const bound: DataCommand[] = [
-      world.get(key(keyBytesMax), { r: 3, deadlineMs: deadlineMsMax }),
-      world.put(key(1), "", { w: 3, deadlineMs: 10, ttlMs: ttlMsMax }),
-      world.put(cart, "", { value: new Uint8Array(1 << 20) }),
+      cluster.get(key(keyBytesMax), { r: 3, deadlineMs: deadlineMsMax }),
+      cluster.put(key(1), "", { w: 3, deadlineMs: 10, ttlMs: ttlMsMax }),
+      cluster.put(cart, "", { value: new Uint8Array(1 << 20) }),
     ];
     for (const command of bound) {
-      world.request(1, command);
-      expect(world.results.at(-1)?.kind).not.toBe("failed");
+      cluster.request(1, command);
+      expect(cluster.results.at(-1)?.kind).not.toBe("failed");
     }
   });
 });
@@ -83,13 +83,13 @@ describe("common quorum settings with n=3", () => {
   for (const { name, r, w, readsAfter, writesAfter } of settings) {
     test(`${name}: reads tolerate ${readsAfter} failures, writes ${writesAfter}`, () => {
       for (let dead = 0; dead <= 2; dead++) {
-        const world = new QuorumCluster({ ...threeNodes, r, w });
-        world.request(1, world.put(cart, "before"));
-        for (let node = 3; node > 3 - dead; node--) world.down(node);
-        world.request(1, world.get(cart));
-        expect(world.results.at(-1)?.kind).toBe(dead <= readsAfter ? "found" : "failed");
-        world.request(1, world.put(cart, "after"));
-        expect(world.results.at(-1)?.kind).toBe(dead <= writesAfter ? "stored" : "failed");
+        const cluster = new QuorumCluster({ ...threeNodes, r, w });
+        cluster.request(1, cluster.put(cart, "before"));
+        for (let node = 3; node > 3 - dead; node--) cluster.down(node);
+        cluster.request(1, cluster.get(cart));
+        expect(cluster.results.at(-1)?.kind).toBe(dead <= readsAfter ? "found" : "failed");
+        cluster.request(1, cluster.put(cart, "after"));
+        expect(cluster.results.at(-1)?.kind).toBe(dead <= writesAfter ? "stored" : "failed");
       }
     });
   }
@@ -104,18 +104,18 @@ describe("common quorum settings with n=3", () => {
           [1, 3],
           [3, 1],
         ][random.below(3)] ?? [];
-      const world = new QuorumCluster({ ...threeNodes, r, w });
+      const cluster = new QuorumCluster({ ...threeNodes, r, w });
       const cut = [1, 2, 3].flatMap((from) => [1, 2, 3].map((to) => [from, to] as const));
-      for (const [from, to] of cut) if (random.below(4) === 0) world.link(from, to, "lost");
+      for (const [from, to] of cut) if (random.below(4) === 0) cluster.link(from, to, "lost");
       const writer = 1 + random.below(3);
-      world.request(writer, world.put(cart, "milk", { strict: true, deadlineMs: 100 }));
-      world.wait(150);
-      if (world.results.at(-1)?.kind !== "stored") continue;
+      cluster.request(writer, cluster.put(cart, "milk", { strict: true, deadlineMs: 100 }));
+      cluster.wait(150);
+      if (cluster.results.at(-1)?.kind !== "stored") continue;
       acknowledged += 1;
-      for (const [from, to] of cut) world.link(from, to, "open");
-      world.request(1 + random.below(3), world.get(cart, { strict: true }));
-      world.wait(50);
-      expect(textsOf(world.results.at(-1)), `seed ${seed}, round ${round}`).toEqual(["milk"]);
+      for (const [from, to] of cut) cluster.link(from, to, "open");
+      cluster.request(1 + random.below(3), cluster.get(cart, { strict: true }));
+      cluster.wait(50);
+      expect(textsOf(cluster.results.at(-1)), `seed ${seed}, round ${round}`).toEqual(["milk"]);
     }
     expect(acknowledged).toBeGreaterThan(50);
   });
@@ -123,52 +123,52 @@ describe("common quorum settings with n=3", () => {
 
 describe("one operation", () => {
   test("retried through every node makes one sibling", () => {
-    const world = new QuorumCluster({ ...threeNodes, nodes: 5 });
-    const command = world.put(cart, "milk");
+    const cluster = new QuorumCluster({ ...threeNodes, nodes: 5 });
+    const command = cluster.put(cart, "milk");
     for (const at of [1, 4, 2, 5, 3, 1]) {
       const operation = { ...command.operation, retried: at !== 1 };
-      world.request(at, { ...command, operation });
-      expect(world.results.at(-1)).toMatchObject({ kind: "stored" });
+      cluster.request(at, { ...command, operation });
+      expect(cluster.results.at(-1)).toMatchObject({ kind: "stored" });
     }
-    world.request(2, world.get(cart, { r: 3 }));
-    expect(textsOf(world.results.at(-1))).toEqual(["milk"]);
+    cluster.request(2, cluster.get(cart, { r: 3 }));
+    expect(textsOf(cluster.results.at(-1))).toEqual(["milk"]);
   });
 
   test("sent to two owners at once still ends as one sibling", () => {
-    const world = new QuorumCluster(threeNodes);
-    const command = world.put(cart, "milk");
+    const cluster = new QuorumCluster(threeNodes);
+    const command = cluster.put(cart, "milk");
     for (const [from, to] of [
       [1, 2],
       [2, 1],
       [1, 3],
       [2, 3],
     ] as const)
-      world.link(from, to, "held");
-    world.request(1, { ...command, w: 1 });
-    world.request(2, { ...command, w: 1, operation: { ...command.operation, retried: true } });
+      cluster.link(from, to, "held");
+    cluster.request(1, { ...command, w: 1 });
+    cluster.request(2, { ...command, w: 1, operation: { ...command.operation, retried: true } });
     for (const [from, to] of [
       [1, 2],
       [2, 1],
       [1, 3],
       [2, 3],
     ] as const)
-      world.link(from, to, "open");
-    world.drain();
-    world.request(3, world.get(cart, { r: 3 }));
-    expect(textsOf(world.results.at(-1))).toEqual(["milk"]);
+      cluster.link(from, to, "open");
+    cluster.drain();
+    cluster.request(3, cluster.get(cart, { r: 3 }));
+    expect(textsOf(cluster.results.at(-1))).toEqual(["milk"]);
   });
 
   test("forwarded to a non-owner is coordinated there and not forwarded again", () => {
-    const world = new QuorumCluster({ ...threeNodes, nodes: 5 });
-    const command = world.put(cart, "milk");
-    world.receiveForwarded(4, command);
-    world.drain();
-    expect(world.log.filter((line) => line.includes("forward"))).toEqual([
+    const cluster = new QuorumCluster({ ...threeNodes, nodes: 5 });
+    const command = cluster.put(cart, "milk");
+    cluster.receiveForwarded(4, command);
+    cluster.drain();
+    expect(cluster.log.filter((line) => line.includes("forward"))).toEqual([
       "n4 > n5 forwarded: stored",
     ]);
-    expect(world.log).toContain("n4 write: durable");
+    expect(cluster.log).toContain("n4 write: durable");
     for (const owner of [1, 2, 3])
-      expect(world.node(owner).store.versionsOf(cart).siblings).toHaveLength(1);
+      expect(cluster.node(owner).store.versionsOf(cart).siblings).toHaveLength(1);
   });
 });
 
@@ -180,17 +180,17 @@ describe("a forwarded write", () => {
       [3, 3],
       [4, 1],
     ] as const) {
-      const world = new QuorumCluster(fiveNodes);
-      world.request(5, world.put(cart, "milk", { fastest }));
-      expect(world.log[0]).toBe(`n5 > n${target} forward`);
+      const cluster = new QuorumCluster(fiveNodes);
+      cluster.request(5, cluster.put(cart, "milk", { fastest }));
+      expect(cluster.log[0]).toBe(`n5 > n${target} forward`);
     }
   });
 
   test("goes to another owner as a first attempt if the target's disk is full", () => {
-    const world = new QuorumCluster(fiveNodes);
-    world.node(1).store.failure = "DISK_FULL";
-    world.request(5, world.put(cart, "milk"));
-    expect(world.log.filter((line) => line.includes("forward"))).toEqual([
+    const cluster = new QuorumCluster(fiveNodes);
+    cluster.node(1).store.failure = "DISK_FULL";
+    cluster.request(5, cluster.put(cart, "milk"));
+    expect(cluster.log.filter((line) => line.includes("forward"))).toEqual([
       "n5 > n1 forward",
       "n1 > n5 forwarded: failed",
       "n5 > n2 forward",
@@ -199,99 +199,99 @@ describe("a forwarded write", () => {
   });
 
   test("reports applied=maybe if one target timed out, even if the others refuse", () => {
-    const world = new QuorumCluster(fiveNodes);
-    world.link(1, 5, "lost");
-    for (const owner of [2, 3]) world.node(owner).store.failure = "DISK_FULL";
-    world.request(5, world.put(cart, "milk"));
-    world.wait(1_600);
-    expect(world.results).toMatchObject([{ code: "DISK_FULL", applied: "maybe" }]);
+    const cluster = new QuorumCluster(fiveNodes);
+    cluster.link(1, 5, "lost");
+    for (const owner of [2, 3]) cluster.node(owner).store.failure = "DISK_FULL";
+    cluster.request(5, cluster.put(cart, "milk"));
+    cluster.wait(1_600);
+    expect(cluster.results).toMatchObject([{ code: "DISK_FULL", applied: "maybe" }]);
   });
 
   test("is coordinated locally within its deadline when all owners fail", () => {
-    const world = new QuorumCluster(fiveNodes);
-    for (const owner of [1, 2, 3]) world.link(owner, 5, "lost");
-    world.request(5, world.put(cart, "milk"));
-    for (const owner of [1, 2, 3]) world.node(5).dead.add(owner);
-    world.wait(200);
-    expect(world.results).toMatchObject([{ kind: "stored", fastest: 5 }]);
+    const cluster = new QuorumCluster(fiveNodes);
+    for (const owner of [1, 2, 3]) cluster.link(owner, 5, "lost");
+    cluster.request(5, cluster.put(cart, "milk"));
+    for (const owner of [1, 2, 3]) cluster.node(5).dead.add(owner);
+    cluster.wait(200);
+    expect(cluster.results).toMatchObject([{ kind: "stored", fastest: 5 }]);
   });
 
   test("is rejected by the receiver if it is invalid", () => {
-    const world = new QuorumCluster(fiveNodes);
-    const command = world.put(cart, "milk", { w: 9 });
-    world.receiveForwarded(1, command);
-    expect(world.log).toEqual(["n1 > n5 forwarded: failed"]);
+    const cluster = new QuorumCluster(fiveNodes);
+    const command = cluster.put(cart, "milk", { w: 9 });
+    cluster.receiveForwarded(1, command);
+    expect(cluster.log).toEqual(["n1 > n5 forwarded: failed"]);
   });
 });
 
 describe("limits", () => {
   test("requests beyond requestsMax fail with OVERLOADED and a retry delay", () => {
-    const world = new QuorumCluster({ ...threeNodes, tuning: { requestsMax: 4 } });
-    world.link(1, 2, "lost");
-    world.link(1, 3, "lost");
-    for (let i = 0; i < 6; i++) world.request(1, world.get(cart));
-    expect(world.results).toMatchObject([{ code: "OVERLOADED" }, { code: "OVERLOADED" }]);
-    const [first] = world.results;
+    const cluster = new QuorumCluster({ ...threeNodes, tuning: { requestsMax: 4 } });
+    cluster.link(1, 2, "lost");
+    cluster.link(1, 3, "lost");
+    for (let i = 0; i < 6; i++) cluster.request(1, cluster.get(cart));
+    expect(cluster.results).toMatchObject([{ code: "OVERLOADED" }, { code: "OVERLOADED" }]);
+    const [first] = cluster.results;
     expect(first?.kind === "failed" && first.retryAfterMs).toBeGreaterThanOrEqual(20);
-    world.wait(6_000);
-    expect(world.results).toHaveLength(6);
-    expect(world.node(1).coordinator.unanswered).toBe(0);
+    cluster.wait(6_000);
+    expect(cluster.results).toHaveLength(6);
+    expect(cluster.node(1).coordinator.unanswered).toBe(0);
   });
 
   test("the oldest background write becomes a hint beyond backgroundRequestsMax", () => {
-    const world = new QuorumCluster({ ...threeNodes, tuning: { backgroundRequestsMax: 10 } });
-    world.link(1, 3, "lost");
-    for (let i = 0; i < 25; i++) world.request(1, world.put(keyNamed(`key${i}`), "v"));
-    expect(world.results.every(({ kind }) => kind === "stored")).toBe(true);
-    expect(world.node(1).store.hints.get(3)?.size).toBe(15);
-    world.wait(2_100);
-    expect(world.node(1).store.hints.get(3)?.size).toBe(25);
+    const cluster = new QuorumCluster({ ...threeNodes, tuning: { backgroundRequestsMax: 10 } });
+    cluster.link(1, 3, "lost");
+    for (let i = 0; i < 25; i++) cluster.request(1, cluster.put(keyNamed(`key${i}`), "v"));
+    expect(cluster.results.every(({ kind }) => kind === "stored")).toBe(true);
+    expect(cluster.node(1).store.hints.get(3)?.size).toBe(15);
+    cluster.wait(2_100);
+    expect(cluster.node(1).store.hints.get(3)?.size).toBe(25);
   });
 
   test("the oldest background write is found without scanning all past request IDs", () => {
-    const world = new QuorumCluster({ ...threeNodes, tuning: { backgroundRequestsMax: 10 } });
-    for (let i = 0; i < 5000; i++) world.request(1, world.get(cart));
-    world.link(1, 3, "lost");
-    world.request(1, world.put(cart, "v", { w: 3 }));
+    const cluster = new QuorumCluster({ ...threeNodes, tuning: { backgroundRequestsMax: 10 } });
+    for (let i = 0; i < 5000; i++) cluster.request(1, cluster.get(cart));
+    cluster.link(1, 3, "lost");
+    cluster.request(1, cluster.put(cart, "v", { w: 3 }));
     const lookups = vi.spyOn(NumberTable.prototype, "get");
-    for (let i = 0; i < 500; i++) world.request(1, world.put(keyNamed(`key${i}`), "v"));
-    expect(world.node(1).store.hints.get(3)?.size).toBe(490);
+    for (let i = 0; i < 500; i++) cluster.request(1, cluster.put(keyNamed(`key${i}`), "v"));
+    expect(cluster.node(1).store.hints.get(3)?.size).toBe(490);
     expect(lookups.mock.calls.length).toBeLessThan(500 * 10);
     lookups.mockRestore();
   });
 
   test("a write that would exceed the sibling limit is rejected", () => {
-    const world = new QuorumCluster(threeNodes);
-    for (let i = 0; i < siblingsMax; i++) world.request(1, world.put(cart, `v${i}`));
-    expect(world.results.at(-1)?.kind).toBe("stored");
-    world.request(1, world.put(cart, "one more"));
-    expect(world.results.at(-1)).toMatchObject({ code: "TOO_MANY_SIBLINGS", applied: "no" });
+    const cluster = new QuorumCluster(threeNodes);
+    for (let i = 0; i < siblingsMax; i++) cluster.request(1, cluster.put(cart, `v${i}`));
+    expect(cluster.results.at(-1)?.kind).toBe("stored");
+    cluster.request(1, cluster.put(cart, "one more"));
+    expect(cluster.results.at(-1)).toMatchObject({ code: "TOO_MANY_SIBLINGS", applied: "no" });
   });
 
   test("at most 1 in 20 reads is hedged", () => {
-    const world = new QuorumCluster(threeNodes);
-    world.link(1, 2, "lost");
+    const cluster = new QuorumCluster(threeNodes);
+    cluster.link(1, 2, "lost");
     for (let i = 0; i < 200; i++) {
-      world.request(1, world.get(cart));
-      world.wait(10);
+      cluster.request(1, cluster.get(cart));
+      cluster.wait(10);
     }
-    expect(world.log.filter((line) => line.includes("a hedge")).length).toBeLessThanOrEqual(11);
-    world.wait(2_000);
-    expect(world.results).toHaveLength(200);
-    expect(world.results.every(({ kind }) => kind === "found")).toBe(true);
+    expect(cluster.log.filter((line) => line.includes("a hedge")).length).toBeLessThanOrEqual(11);
+    cluster.wait(2_000);
+    expect(cluster.results).toHaveLength(200);
+    expect(cluster.results.every(({ kind }) => kind === "found")).toBe(true);
   });
 });
 
 describe("replies", () => {
   test("late, duplicate and unknown replies are ignored, but late ones update latency", () => {
-    const world = new QuorumCluster(threeNodes);
-    const { coordinator, replies } = world.node(1);
-    world.link(2, 1, "lost");
-    world.request(1, world.get(cart));
-    world.wait(10);
-    expect(world.results).toHaveLength(1);
-    world.wait(3_000);
-    const { lastRequest: request } = world;
+    const cluster = new QuorumCluster(threeNodes);
+    const { coordinator, replies } = cluster.node(1);
+    cluster.link(2, 1, "lost");
+    cluster.request(1, cluster.get(cart));
+    cluster.wait(10);
+    expect(cluster.results).toHaveLength(1);
+    cluster.wait(3_000);
+    const { lastRequest: request } = cluster;
     const reply = {
       kind: "read-reply" as const,
       request,
@@ -302,103 +302,104 @@ describe("replies", () => {
       failure: undefined,
     };
     const before = replies.length;
-    coordinator.receive(world.now, 2, reply);
-    coordinator.receive(world.now, 2, { ...reply, request: request + 76 });
-    coordinator.receive(world.now, 2, {
+    coordinator.receive(cluster.now, 2, reply);
+    coordinator.receive(cluster.now, 2, { ...reply, request: request + 76 });
+    coordinator.receive(cluster.now, 2, {
       kind: "write-reply",
       request,
       outcome: "stored",
       failure: undefined,
     });
     expect(replies.slice(before)).toEqual([{ node: 2, tookMs: 3_010 }]);
-    expect(world.results).toHaveLength(1);
+    expect(cluster.results).toHaveLength(1);
   });
 
   test("a write that is stored locally after its deadline is still replicated", () => {
-    const world = new QuorumCluster(threeNodes);
-    const { store } = world.node(1);
+    const cluster = new QuorumCluster(threeNodes);
+    const { store } = cluster.node(1);
     store.isFrozen = true;
-    world.request(1, world.put(cart, "late", { deadlineMs: 500 }));
-    world.wait(3_000);
-    expect(world.results).toMatchObject([{ code: "WRITE_TIMEOUT", applied: "maybe" }]);
+    cluster.request(1, cluster.put(cart, "late", { deadlineMs: 500 }));
+    cluster.wait(3_000);
+    expect(cluster.results).toMatchObject([{ code: "WRITE_TIMEOUT", applied: "maybe" }]);
     store.resume();
-    world.wait(3_000);
+    cluster.wait(3_000);
     for (const id of [1, 2, 3]) {
-      expect(world.node(id).store.versionsOf(cart).siblings, `node ${id}`).toHaveLength(1);
+      expect(cluster.node(id).store.versionsOf(cart).siblings, `node ${id}`).toHaveLength(1);
     }
-    expect(world.results).toHaveLength(1);
-    expect(world.node(1).coordinator.inFlight).toBe(0);
+    expect(cluster.results).toHaveLength(1);
+    expect(cluster.node(1).coordinator.inFlight).toBe(0);
   });
 
   test("a write that fails locally after its deadline gets no second reply", () => {
-    const world = new QuorumCluster(threeNodes);
-    const { store } = world.node(1);
+    const cluster = new QuorumCluster(threeNodes);
+    const { store } = cluster.node(1);
     store.isFrozen = true;
-    world.request(1, world.put(cart, "late", { deadlineMs: 500 }));
-    world.wait(3_000);
+    cluster.request(1, cluster.put(cart, "late", { deadlineMs: 500 }));
+    cluster.wait(3_000);
     store.failure = "DISK_FULL";
     store.resume();
-    world.wait(3_000);
-    expect(world.results).toHaveLength(1);
-    expect(world.node(1).coordinator.inFlight).toBe(0);
+    cluster.wait(3_000);
+    expect(cluster.results).toHaveLength(1);
+    expect(cluster.node(1).coordinator.inFlight).toBe(0);
   });
 
   test("a duplicate acknowledgement counts once", () => {
-    const world = new QuorumCluster({ ...threeNodes, w: 3 });
-    world.link(1, 3, "lost");
-    world.request(1, world.put(cart, "milk"));
-    const { lastRequest: request } = world;
+    const cluster = new QuorumCluster({ ...threeNodes, w: 3 });
+    cluster.link(1, 3, "lost");
+    cluster.request(1, cluster.put(cart, "milk"));
+    const { lastRequest: request } = cluster;
     for (let i = 0; i < 3; i++) {
-      world.node(1).coordinator.receive(world.now, 2, {
+      cluster.node(1).coordinator.receive(cluster.now, 2, {
         kind: "write-reply",
         request,
         outcome: "stored",
         failure: undefined,
       });
     }
-    expect(world.results).toEqual([]);
+    expect(cluster.results).toEqual([]);
   });
 
   test("a refusal does not cancel an earlier acknowledgement", () => {
-    const world = new QuorumCluster({ ...threeNodes, w: 3 });
-    world.link(1, 3, "held");
-    world.request(1, world.put(cart, "milk"));
-    const { lastRequest: request } = world;
-    world.node(1).coordinator.receive(world.now, 2, {
+    const cluster = new QuorumCluster({ ...threeNodes, w: 3 });
+    cluster.link(1, 3, "held");
+    cluster.request(1, cluster.put(cart, "milk"));
+    const { lastRequest: request } = cluster;
+    cluster.node(1).coordinator.receive(cluster.now, 2, {
       kind: "write-reply",
       request,
       outcome: "refused",
       failure: undefined,
     });
-    world.link(1, 3, "open");
-    world.drain();
-    expect(world.results).toMatchObject([{ kind: "stored", acks: 3 }]);
+    cluster.link(1, 3, "open");
+    cluster.drain();
+    expect(cluster.results).toMatchObject([{ kind: "stored", acks: 3 }]);
   });
 
   test("a request is removed after its last reply, and a peer timeout is recorded once", () => {
-    const world = new QuorumCluster(threeNodes);
-    world.request(1, world.put(cart, "milk"));
-    world.request(1, world.get(cart));
-    expect(world.node(1).coordinator.inFlight).toBe(0);
-    world.link(1, 3, "lost");
-    world.request(1, world.put(cart, "bread"));
-    expect(world.node(1).coordinator.inFlight).toBe(1);
-    world.wait(2_100);
-    expect(world.node(1).coordinator.inFlight).toBe(0);
-    expect(world.node(1).timeouts).toEqual([3]);
+    const cluster = new QuorumCluster(threeNodes);
+    cluster.request(1, cluster.put(cart, "milk"));
+    cluster.request(1, cluster.get(cart));
+    expect(cluster.node(1).coordinator.inFlight).toBe(0);
+    cluster.link(1, 3, "lost");
+    cluster.request(1, cluster.put(cart, "bread"));
+    expect(cluster.node(1).coordinator.inFlight).toBe(1);
+    cluster.wait(2_100);
+    expect(cluster.node(1).coordinator.inFlight).toBe(0);
+    expect(cluster.node(1).timeouts).toEqual([3]);
   });
 
   test("every request gets exactly one reply and none is leaked", () => {
     const random = seededRandom(seed);
-    const world = new QuorumCluster({ ...threeNodes, nodes: 5 });
+    const cluster = new QuorumCluster({ ...threeNodes, nodes: 5 });
     let asked = 0;
     for (let step = 0; step < 1_500; step++) {
       const [a, b]: NodeId[] = [1 + random.below(5), 1 + random.below(5)];
       const roll = random.below(20);
-      if (roll < 3) world.link(a ?? 1, b ?? 1, roll === 0 ? "lost" : roll === 1 ? "held" : "open");
-      else if (roll === 3) world.down(a ?? 1);
-      else if (roll === 4) world.up(a ?? 1);
-      else if (roll === 5) world.wait(random.below(100));
+      if (roll < 3)
+        cluster.link(a ?? 1, b ?? 1, roll === 0 ? "lost" : roll === 1 ? "held" : "open");
+      else if (roll === 3) cluster.down(a ?? 1);
+      else if (roll === 4) cluster.up(a ?? 1);
+      else if (roll === 5) cluster.wait(random.below(100));
       else {
         asked += 1;
         const key = keyNamed(`key${random.below(10)}`);
@@ -406,14 +407,14 @@ describe("replies", () => {
         const strict = random.below(3) === 0;
         const isPut = roll % 2 === 0;
         const more = { deadlineMs, strict, trace: random.below(2) === 0 };
-        world.request(a ?? 1, isPut ? world.put(key, "v", more) : world.get(key, more));
+        cluster.request(a ?? 1, isPut ? cluster.put(key, "v", more) : cluster.get(key, more));
       }
     }
-    world.wait(3_000);
-    expect(world.results, `seed ${seed}`).toHaveLength(asked);
+    cluster.wait(3_000);
+    expect(cluster.results, `seed ${seed}`).toHaveLength(asked);
     for (const id of [1, 2, 3, 4, 5]) {
-      expect(world.node(id).coordinator.unanswered).toBe(0);
-      expect(world.node(id).coordinator.inFlight).toBe(0);
+      expect(cluster.node(id).coordinator.unanswered).toBe(0);
+      expect(cluster.node(id).coordinator.inFlight).toBe(0);
     }
   });
 });

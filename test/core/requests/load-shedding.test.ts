@@ -68,23 +68,23 @@ describe("load shedding", () => {
 
 test("a slow coordinator sheds requests only if its ticks are late", () => {
   for (const isLate of [true, false]) {
-    const world = new QuorumCluster({ nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
-    world.link(1, 2, "lost");
-    world.link(1, 3, "lost");
-    for (let i = 0; i < 80; i++) world.request(1, world.get(cart));
+    const cluster = new QuorumCluster({ nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+    cluster.link(1, 2, "lost");
+    cluster.link(1, 3, "lost");
+    for (let i = 0; i < 80; i++) cluster.request(1, cluster.get(cart));
     for (let i = 1; i <= 4; i++) {
-      world.request(1, world.get(cart, { deadlineMs: 200 * i }));
+      cluster.request(1, cluster.get(cart, { deadlineMs: 200 * i }));
     }
     for (let i = 1; i <= 4; i++) {
       if (isLate) {
-        world.now += 200;
-        world.node(1).coordinator.tick(world.now);
-      } else world.wait(200);
+        cluster.now += 200;
+        cluster.node(1).coordinator.tick(cluster.now);
+      } else cluster.wait(200);
     }
-    const before = world.results.length;
+    const before = cluster.results.length;
     expect(before).toBe(4);
-    world.request(1, world.get(cart));
-    const replies = world.results.slice(before);
+    cluster.request(1, cluster.get(cart));
+    const replies = cluster.results.slice(before);
     expect(replies).toMatchObject(isLate ? [{ code: "OVERLOADED", applied: "no" }] : []);
   }
 });

@@ -48,9 +48,9 @@ function placementInput(spec: {
 }) {
   const { self, nodes, owners, future, strict = false } = spec;
   const options = { nodes, n: 3, r: 2, w: 2, owners };
-  const world = new QuorumCluster(future === undefined ? options : { ...options, future });
+  const cluster = new QuorumCluster(future === undefined ? options : { ...options, future });
   const liveness = livenessOf(new Set(spec.dead), () => 1);
-  return { ring: world.ringOf(self), partition: 0, liveness, strict };
+  return { ring: cluster.ringOf(self), partition: 0, liveness, strict };
 }
 
 describe("placement", () => {

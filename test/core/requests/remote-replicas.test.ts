@@ -37,47 +37,49 @@ function stateOf(owners: readonly (readonly number[])[], count = 6): RingState {
 
 /** Nodes 1 to 6 own every partition. Further nodes are in the east and own nothing. */
 function createCluster(nodes = 6): ReplicaCluster {
-  const town = new ReplicaCluster({ seed, nodes, n: 3, partitions });
-  town.change(() => {
+  const cluster = new ReplicaCluster({ seed, nodes, n: 3, partitions });
+  cluster.change(() => {
     const { members, owners } = stateOf(Array(partitions).fill(allOwners), nodes);
     return { members, owners };
   });
-  return town;
+  return cluster;
 }
 
 function isCrossDc(from: number, to: number): boolean {
   return from <= 3 !== to <= 3;
 }
 
-function countCrossDcEntries(town: ReplicaCluster): number {
-  return town.sent
+function countCrossDcEntries(cluster: ReplicaCluster): number {
+  return cluster.sent
     .filter(({ from, to }) => isCrossDc(from, to))
     .reduce((sum, { message }) => sum + ("entries" in message ? message.entries.length : 0), 0);
 }
 
-function hasEntries(town: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
-  return entries.every(({ key, versions }) => isEqual(town.store(node).versionsOf(key), versions));
+function hasEntries(cluster: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
+  return entries.every(({ key, versions }) =>
+    isEqual(cluster.store(node).versionsOf(key), versions),
+  );
 }
 
-function areCurrent(town: ReplicaCluster, node: number): boolean {
-  const { replicaState } = town.services(node);
+function areCurrent(cluster: ReplicaCluster, node: number): boolean {
+  const { replicaState } = cluster.services(node);
   return [0, 1, 2, 3].every((partition) => replicaState.of(partition) === "current");
 }
 
-function isRebuilt(town: ReplicaCluster, node: number): boolean {
-  return town.services(node).replicaState.rebuildingCount() === 0;
+function isRebuilt(cluster: ReplicaCluster, node: number): boolean {
+  return cluster.services(node).replicaState.rebuildingCount() === 0;
 }
 
-function runUntilCurrent(town: ReplicaCluster, node: number): void {
-  town.run(70_000, () => areCurrent(town, node));
-  expect(areCurrent(town, node), `seed ${seed}`).toBe(true);
+function runUntilCurrent(cluster: ReplicaCluster, node: number): void {
+  cluster.run(70_000, () => areCurrent(cluster, node));
+  expect(areCurrent(cluster, node), `seed ${seed}`).toBe(true);
 }
 
 /** Writes keys in the west only, and stores hints for eastern node 4 on node 1. */
-function storeHints(town: ReplicaCluster, count: number): readonly Entry[] {
+function storeHints(cluster: ReplicaCluster, count: number): readonly Entry[] {
   return Array.from({ length: count }, (_, i) => {
-    const entry = town.put(1, numberedKey(i), "kept", [1, 2, 3]);
-    town.store(1).storeHint(4, entry);
+    const entry = cluster.put(1, numberedKey(i), "kept", [1, 2, 3]);
+    cluster.store(1).storeHint(4, entry);
     return entry;
   });
 }
@@ -89,60 +91,63 @@ describe("a hint for another data centre", () => {
     ["reaches live owners immediately and the others when they return", [4, 6]],
   ] as const) {
     test(title, () => {
-      const town = createCluster();
-      town.start();
-      for (const id of allOwners) runUntilCurrent(town, id);
-      for (const id of dead) town.stop(id);
-      const before = countCrossDcEntries(town);
-      const entries = storeHints(town, 200);
+      const cluster = createCluster();
+      cluster.start();
+      for (const id of allOwners) runUntilCurrent(cluster, id);
+      for (const id of dead) cluster.stop(id);
+      const before = countCrossDcEntries(cluster);
+      const entries = storeHints(cluster, 200);
       const living = [4, 5, 6].filter((id) => !dead.includes(id as never));
       const isDelivered = (nodes: readonly number[]): boolean =>
-        nodes.every((id) => hasEntries(town, id, entries));
-      town.run(8_000, () => isDelivered(living));
+        nodes.every((id) => hasEntries(cluster, id, entries));
+      cluster.run(8_000, () => isDelivered(living));
       expect(isDelivered(living), `seed ${seed}`).toBe(true);
-      town.run(2_000);
-      expect(town.store(1).hints.get(4)?.size ?? 0).toBe(0);
-      expect(countCrossDcEntries(town) - before).toBe(200);
-      if (dead.length > 0) town.start(...dead);
-      town.run(8_000, () => isDelivered([4, 5, 6]));
+      cluster.run(2_000);
+      expect(cluster.store(1).hints.get(4)?.size ?? 0).toBe(0);
+      expect(countCrossDcEntries(cluster) - before).toBe(200);
+      if (dead.length > 0) cluster.start(...dead);
+      cluster.run(8_000, () => isDelivered([4, 5, 6]));
       expect(isDelivered([4, 5, 6]), `seed ${seed}`).toBe(true);
     });
   }
 
   test("is not blocked by hints for partitions with no live remote owner", () => {
-    const town = createCluster(9);
+    const cluster = createCluster(9);
     const other = [1, 2, 3, 4, 8, 9];
-    town.change(() => ({ owners: [allOwners, other, allOwners, other] }));
-    town.start();
-    for (const id of [1, 2, 3, 4, 5, 6, 8, 9]) town.run(70_000, () => isRebuilt(town, id));
-    for (const id of [4, 5, 6]) town.stop(id);
-    const entries = storeHints(town, 60);
+    cluster.change(() => ({ owners: [allOwners, other, allOwners, other] }));
+    cluster.start();
+    for (const id of [1, 2, 3, 4, 5, 6, 8, 9]) cluster.run(70_000, () => isRebuilt(cluster, id));
+    for (const id of [4, 5, 6]) cluster.stop(id);
+    const entries = storeHints(cluster, 60);
     const deliverable = entries.filter(({ key }) => Math.floor(key.high / 2 ** 30) % 2 === 1);
     expect(deliverable.length).toBeGreaterThan(10);
-    town.run(8_000, () => hasEntries(town, 8, deliverable) && hasEntries(town, 9, deliverable));
-    expect(hasEntries(town, 8, deliverable) && hasEntries(town, 9, deliverable)).toBe(true);
-    town.start(4, 5, 6);
-    town.run(40_000, () =>
+    cluster.run(
+      8_000,
+      () => hasEntries(cluster, 8, deliverable) && hasEntries(cluster, 9, deliverable),
+    );
+    expect(hasEntries(cluster, 8, deliverable) && hasEntries(cluster, 9, deliverable)).toBe(true);
+    cluster.start(4, 5, 6);
+    cluster.run(40_000, () =>
       hasEntries(
-        town,
+        cluster,
         5,
         entries.filter((entry) => !deliverable.includes(entry)),
       ),
     );
-    expect(town.store(1).hints.get(4)?.size ?? 0).toBe(0);
+    expect(cluster.store(1).hints.get(4)?.size ?? 0).toBe(0);
   });
 
   test("is kept until a remote owner has stored the write and hints for its peers", () => {
-    const town = createCluster();
-    town.start();
-    for (const id of allOwners) runUntilCurrent(town, id);
-    for (const id of [4, 5, 6]) town.store(id).failing.add("keep-hints");
-    const entries = storeHints(town, 50);
-    town.run(6_000);
-    expect(town.store(1).hints.get(4)?.size).toBe(50);
-    for (const id of [4, 5, 6]) town.store(id).failing.clear();
-    town.run(40_000, () => [4, 5, 6].every((id) => hasEntries(town, id, entries)));
-    expect([4, 5, 6].every((id) => hasEntries(town, id, entries))).toBe(true);
+    const cluster = createCluster();
+    cluster.start();
+    for (const id of allOwners) runUntilCurrent(cluster, id);
+    for (const id of [4, 5, 6]) cluster.store(id).failing.add("keep-hints");
+    const entries = storeHints(cluster, 50);
+    cluster.run(6_000);
+    expect(cluster.store(1).hints.get(4)?.size).toBe(50);
+    for (const id of [4, 5, 6]) cluster.store(id).failing.clear();
+    cluster.run(40_000, () => [4, 5, 6].every((id) => hasEntries(cluster, id, entries)));
+    expect([4, 5, 6].every((id) => hasEntries(cluster, id, entries))).toBe(true);
   });
 });
 
@@ -247,67 +252,69 @@ describe("the anti-entropy schedule", () => {
 });
 
 describe("a node with an empty disk", () => {
-  function wipeNode3(town: ReplicaCluster): void {
-    town.stop(3);
-    town.run(200);
-    town.wipe(3);
-    town.start(3);
+  function wipeNode3(cluster: ReplicaCluster): void {
+    cluster.stop(3);
+    cluster.run(200);
+    cluster.wipe(3);
+    cluster.start(3);
   }
 
   test("becomes current from a local majority while the remote data centre is down", () => {
-    const town = createCluster();
-    town.start();
-    for (const id of allOwners) runUntilCurrent(town, id);
+    const cluster = createCluster();
+    cluster.start();
+    for (const id of allOwners) runUntilCurrent(cluster, id);
     const entries = Array.from({ length: 40 }, (_, i) =>
-      town.put(1, numberedKey(i), "v", [1, 2, 3]),
+      cluster.put(1, numberedKey(i), "v", [1, 2, 3]),
     );
-    for (const id of [4, 5, 6]) town.stop(id);
-    wipeNode3(town);
-    runUntilCurrent(town, 3);
-    expect(hasEntries(town, 3, entries)).toBe(true);
+    for (const id of [4, 5, 6]) cluster.stop(id);
+    wipeNode3(cluster);
+    runUntilCurrent(cluster, 3);
+    expect(hasEntries(cluster, 3, entries)).toBe(true);
   });
 
   test("does not become current from remote replicas alone", () => {
-    const town = createCluster();
-    town.start();
-    for (const id of allOwners) runUntilCurrent(town, id);
-    for (const id of [1, 2]) town.stop(id);
-    wipeNode3(town);
-    town.run(30_000);
-    expect(town.services(3).replicaState.of(0)).toBe("rebuilding");
-    town.start(1, 2);
-    runUntilCurrent(town, 3);
+    const cluster = createCluster();
+    cluster.start();
+    for (const id of allOwners) runUntilCurrent(cluster, id);
+    for (const id of [1, 2]) cluster.stop(id);
+    wipeNode3(cluster);
+    cluster.run(30_000);
+    expect(cluster.services(3).replicaState.of(0)).toBe("rebuilding");
+    cluster.start(1, 2);
+    runUntilCurrent(cluster, 3);
   });
 
   test("rebuilds without transferring entries between data centres", () => {
-    const town = createCluster();
-    for (let i = 0; i < 300; i++) town.put(1, numberedKey(i), `value ${i}`, allOwners);
-    town.start();
-    for (const id of allOwners) runUntilCurrent(town, id);
-    const before = countCrossDcEntries(town);
-    wipeNode3(town);
-    runUntilCurrent(town, 3);
-    expect(countCrossDcEntries(town) - before).toBe(0);
+    const cluster = createCluster();
+    for (let i = 0; i < 300; i++) cluster.put(1, numberedKey(i), `value ${i}`, allOwners);
+    cluster.start();
+    for (const id of allOwners) runUntilCurrent(cluster, id);
+    const before = countCrossDcEntries(cluster);
+    wipeNode3(cluster);
+    runUntilCurrent(cluster, 3);
+    expect(countCrossDcEntries(cluster) - before).toBe(0);
   });
 
   test("rebuilds from a remote majority if it is the first node of its data centre", () => {
-    const town = createCluster();
-    const entries = Array.from({ length: 40 }, (_, i) => town.put(1, numberedKey(i), "v", [1, 2]));
+    const cluster = createCluster();
+    const entries = Array.from({ length: 40 }, (_, i) =>
+      cluster.put(1, numberedKey(i), "v", [1, 2]),
+    );
     const south = { ...memberIn(7), dc: "south" };
-    town.change(({ members, owners }) => ({
+    cluster.change(({ members, owners }) => ({
       members: [...members, south],
       moves: owners.map((_, partition) => ({ partition, to: [...allOwners, 7] })),
     }));
-    town.start(1, 2, 3, 4, 5, 6);
-    town.run(2_000);
-    for (const id of [2, 3]) town.stop(id);
-    for (const id of [4, 5]) town.stop(id);
-    town.start(7);
-    town.run(20_000);
+    cluster.start(1, 2, 3, 4, 5, 6);
+    cluster.run(2_000);
+    for (const id of [2, 3]) cluster.stop(id);
+    for (const id of [4, 5]) cluster.stop(id);
+    cluster.start(7);
+    cluster.run(20_000);
     // One live owner per data centre is not a majority of either.
-    expect(town.services(7).replicaState.of(0)).toBe("rebuilding");
-    town.start(2, 3);
-    runUntilCurrent(town, 7);
-    expect(hasEntries(town, 7, entries)).toBe(true);
+    expect(cluster.services(7).replicaState.of(0)).toBe("rebuilding");
+    cluster.start(2, 3);
+    runUntilCurrent(cluster, 7);
+    expect(hasEntries(cluster, 7, entries)).toBe(true);
   });
 });

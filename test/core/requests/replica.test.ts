@@ -25,65 +25,65 @@ function createCluster(): QuorumCluster {
   return new QuorumCluster({ nodes: 4, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
 }
 
-function deliver(world: QuorumCluster, to: number, message: ReplicaMessage): string[] {
-  const before = world.log.length;
-  world.node(to).replica.receive(world.now, 1, message);
-  world.drain();
-  return world.log.slice(before);
+function deliver(cluster: QuorumCluster, to: number, message: ReplicaMessage): string[] {
+  const before = cluster.log.length;
+  cluster.node(to).replica.receive(cluster.now, 1, message);
+  cluster.drain();
+  return cluster.log.slice(before);
 }
 
 describe("a write", () => {
   test("is acknowledged after it is durable, not before", () => {
-    const world = createCluster();
-    world.node(2).store.isSyncPaused = true;
-    expect(deliver(world, 2, write)).toEqual([]);
-    world.node(2).store.resume();
-    world.drain();
-    expect(world.log).toEqual(["n2 merge: merged", "n2 > n1 stored"]);
+    const cluster = createCluster();
+    cluster.node(2).store.isSyncPaused = true;
+    expect(deliver(cluster, 2, write)).toEqual([]);
+    cluster.node(2).store.resume();
+    cluster.drain();
+    expect(cluster.log).toEqual(["n2 merge: merged", "n2 > n1 stored"]);
   });
 
   test("is refused by a non-owner unless it is a hint", () => {
-    const world = createCluster();
-    expect(deliver(world, 4, write)).toEqual(["n4 > n1 not-owner"]);
-    expect(world.node(4).store.entries.size).toBe(0);
+    const cluster = createCluster();
+    expect(deliver(cluster, 4, write)).toEqual(["n4 > n1 not-owner"]);
+    expect(cluster.node(4).store.entries.size).toBe(0);
   });
 
   test("sent as a hint is stored per target, separately from the node's own data", () => {
-    const world = createCluster();
-    expect(deliver(world, 4, { ...write, hintFor: [2, 3] }).at(-1)).toBe("n4 > n1 stored");
-    expect([...world.node(4).store.hints.keys()]).toEqual([2, 3]);
-    expect(world.node(4).store.entries.size).toBe(0);
+    const cluster = createCluster();
+    expect(deliver(cluster, 4, { ...write, hintFor: [2, 3] }).at(-1)).toBe("n4 > n1 stored");
+    expect([...cluster.node(4).store.hints.keys()]).toEqual([2, 3]);
+    expect(cluster.node(4).store.entries.size).toBe(0);
   });
 
   test("that is both a copy and a hint is acknowledged when both are durable", () => {
-    const world = createCluster();
-    const { store } = world.node(2);
+    const cluster = createCluster();
+    const { store } = cluster.node(2);
     store.isSyncPaused = true;
-    expect(deliver(world, 2, { ...write, hintFor: [3] })).toEqual([]);
+    expect(deliver(cluster, 2, { ...write, hintFor: [3] })).toEqual([]);
     store.resume();
-    world.drain();
-    expect(world.log.filter((line) => line === "n2 > n1 stored")).toHaveLength(1);
+    cluster.drain();
+    expect(cluster.log.filter((line) => line === "n2 > n1 stored")).toHaveLength(1);
     expect(store.versionsOf(cart)).toEqual(versions);
     expect(store.hints.get(3)?.size).toBe(1);
   });
 
   test("that fails in the store is refused with the error code", () => {
-    const world = createCluster();
-    world.node(2).store.failure = "DISK_FULL";
-    expect(deliver(world, 2, write).at(-1)).toBe("n2 > n1 refused DISK_FULL");
+    const cluster = createCluster();
+    cluster.node(2).store.failure = "DISK_FULL";
+    expect(deliver(cluster, 2, write).at(-1)).toBe("n2 > n1 refused DISK_FULL");
   });
 
   test("for read repair gets no reply, and is dropped when 512 writes are pending", () => {
-    const world = createCluster();
-    expect(deliver(world, 2, { ...write, repair: true })).toEqual(["n2 merge: merged"]);
-    const { store } = world.node(3);
+    const cluster = createCluster();
+    expect(deliver(cluster, 2, { ...write, repair: true })).toEqual(["n2 merge: merged"]);
+    const { store } = cluster.node(3);
     store.isSyncPaused = true;
-    for (let i = 0; i < 512; i++) deliver(world, 3, { ...write, key: keyNamed(`key${i}`) });
-    deliver(world, 3, { ...write, repair: true });
+    for (let i = 0; i < 512; i++) deliver(cluster, 3, { ...write, key: keyNamed(`key${i}`) });
+    deliver(cluster, 3, { ...write, repair: true });
     store.resume();
-    world.drain();
+    cluster.drain();
     expect(store.entries.size).toBe(512);
-    deliver(world, 3, { ...write, repair: true });
+    deliver(cluster, 3, { ...write, repair: true });
     expect(store.entries.size).toBe(513);
   });
 
@@ -96,34 +96,34 @@ describe("a read", () => {
   const read: ReplicaMessage & { kind: "read" } = { kind: "read", ...common, full: true };
 
   test("returns the replica state and digest, plus the versions on request", () => {
-    const world = createCluster();
-    world.node(2).store.put({ key: cart, versions });
-    world.node(2).standing = "catching-up";
-    expect(deliver(world, 2, read)).toEqual(["n2 > n1 has milk {n1:1}, catching-up"]);
-    expect(deliver(world, 2, { ...read, full: false })).toEqual([
+    const cluster = createCluster();
+    cluster.node(2).store.put({ key: cart, versions });
+    cluster.node(2).standing = "catching-up";
+    expect(deliver(cluster, 2, read)).toEqual(["n2 > n1 has milk {n1:1}, catching-up"]);
+    expect(deliver(cluster, 2, { ...read, full: false })).toEqual([
       "n2 > n1 has digest, catching-up",
     ]);
-    expect(digestOf(world.node(2).store.versionsOf(cart))).toEqual(digestOf(versions));
+    expect(digestOf(cluster.node(2).store.versionsOf(cart))).toEqual(digestOf(versions));
   });
 
   test("on a fallback node returns hinted values and reports the state as rebuilding", () => {
-    const world = createCluster();
-    expect(deliver(world, 4, read)).toEqual(["n4 > n1 has nothing, rebuilding"]);
-    world.node(4).store.storeHints([2], { key: cart, versions });
-    expect(deliver(world, 4, read)).toEqual(["n4 > n1 has milk {n1:1}, rebuilding"]);
+    const cluster = createCluster();
+    expect(deliver(cluster, 4, read)).toEqual(["n4 > n1 has nothing, rebuilding"]);
+    cluster.node(4).store.storeHints([2], { key: cart, versions });
+    expect(deliver(cluster, 4, read)).toEqual(["n4 > n1 has milk {n1:1}, rebuilding"]);
   });
 
   test("of corrupt data fails with CORRUPTION", () => {
-    const world = createCluster();
-    world.node(2).store.failure = "CORRUPTION";
-    expect(deliver(world, 2, read).at(-1)).toBe("n2 > n1 fails CORRUPTION");
+    const cluster = createCluster();
+    cluster.node(2).store.failure = "CORRUPTION";
+    expect(deliver(cluster, 2, read).at(-1)).toBe("n2 > n1 fails CORRUPTION");
   });
 });
 
 describe("a list", () => {
   test("returns no keys for an unowned or nonexistent partition", () => {
-    const world = createCluster();
-    world.node(2).store.put({ key: cart, versions });
+    const cluster = createCluster();
+    cluster.node(2).store.put({ key: cart, versions });
     const list: ReplicaMessage = {
       kind: "list",
       request: 5,
@@ -131,8 +131,8 @@ describe("a list", () => {
       after: undefined,
       limit: 10,
     };
-    expect(deliver(world, 2, list)).toEqual(["n2 > n1 lists 1 keys"]);
-    expect(deliver(world, 4, list)).toEqual(["n4 > n1 lists 0 keys"]);
-    expect(deliver(world, 2, { ...list, partition: 16 })).toEqual(["n2 > n1 lists 0 keys"]);
+    expect(deliver(cluster, 2, list)).toEqual(["n2 > n1 lists 1 keys"]);
+    expect(deliver(cluster, 4, list)).toEqual(["n4 > n1 lists 0 keys"]);
+    expect(deliver(cluster, 2, { ...list, partition: 16 })).toEqual(["n2 > n1 lists 0 keys"]);
   });
 });

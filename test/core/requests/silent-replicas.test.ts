@@ -11,10 +11,10 @@ const cart = keyNamed("cart");
 const threeNodes: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 function clusterWithFrozenNode(options: QuorumClusterOptions = threeNodes): QuorumCluster {
-  const world = new QuorumCluster(options);
-  world.link(1, 2, "lost");
-  world.node(1).silentPeers.add(2);
-  return world;
+  const cluster = new QuorumCluster(options);
+  cluster.link(1, 2, "lost");
+  cluster.node(1).silentPeers.add(2);
+  return cluster;
 }
 
 function countHedges({ log }: QuorumCluster): number {
@@ -23,44 +23,44 @@ function countHedges({ log }: QuorumCluster): number {
 
 describe("reads sent to an unresponsive replica", () => {
   test("are hedged after two checks, regardless of the hedge budget", () => {
-    const world = clusterWithFrozenNode();
-    for (let i = 0; i < 100; i++) world.request(1, world.get(cart));
-    world.wait(30);
-    expect(world.results.length).toBeGreaterThan(0);
-    expect(world.results.length).toBeLessThan(10);
-    world.wait(50);
-    expect(world.results.map(({ kind }) => kind)).toEqual(Array(100).fill("found"));
-    expect(countHedges(world)).toBe(100);
+    const cluster = clusterWithFrozenNode();
+    for (let i = 0; i < 100; i++) cluster.request(1, cluster.get(cart));
+    cluster.wait(30);
+    expect(cluster.results.length).toBeGreaterThan(0);
+    expect(cluster.results.length).toBeLessThan(10);
+    cluster.wait(50);
+    expect(cluster.results.map(({ kind }) => kind)).toEqual(Array(100).fill("found"));
+    expect(countHedges(cluster)).toBe(100);
   });
 
   test("stay within the hedge budget if the replica responds before the second check", () => {
-    const world = clusterWithFrozenNode();
-    for (let i = 0; i < 100; i++) world.request(1, world.get(cart));
-    world.wait(30);
-    const first = countHedges(world);
-    world.node(1).silentPeers.delete(2);
-    world.wait(200);
-    expect(countHedges(world)).toBe(first);
+    const cluster = clusterWithFrozenNode();
+    for (let i = 0; i < 100; i++) cluster.request(1, cluster.get(cart));
+    cluster.wait(30);
+    const first = countHedges(cluster);
+    cluster.node(1).silentPeers.delete(2);
+    cluster.wait(200);
+    expect(countHedges(cluster)).toBe(first);
   });
 
   test("are not hedged if all owners were already queried", () => {
-    const world = clusterWithFrozenNode();
-    world.request(1, world.get(cart, { r: 3 }));
-    world.wait(900);
-    expect(world.results).toEqual([]);
-    expect(countHedges(world)).toBe(0);
+    const cluster = clusterWithFrozenNode();
+    cluster.request(1, cluster.get(cart, { r: 3 }));
+    cluster.wait(900);
+    expect(cluster.results).toEqual([]);
+    expect(countHedges(cluster)).toBe(0);
   });
 });
 
 test("fallback nodes answer a read if its owners fail while it is pending", () => {
-  const world = new QuorumCluster({ ...threeNodes, nodes: 5 });
-  world.request(1, world.put(cart, "milk"));
-  for (const owner of [2, 3]) world.link(1, owner, "lost");
-  world.request(1, world.get(cart));
-  expect(world.results.length).toBe(1);
-  for (const owner of [2, 3]) world.down(owner);
-  world.wait(100);
-  expect(world.results.map(({ kind }) => kind)).toEqual(["stored", "found"]);
+  const cluster = new QuorumCluster({ ...threeNodes, nodes: 5 });
+  cluster.request(1, cluster.put(cart, "milk"));
+  for (const owner of [2, 3]) cluster.link(1, owner, "lost");
+  cluster.request(1, cluster.get(cart));
+  expect(cluster.results.length).toBe(1);
+  for (const owner of [2, 3]) cluster.down(owner);
+  cluster.wait(100);
+  expect(cluster.results.map(({ kind }) => kind)).toEqual(["stored", "found"]);
 });
 
 describe("latency ranking", () => {
@@ -89,10 +89,10 @@ describe("latency ranking", () => {
   });
 
   test("a reconnect or a local stall clears the unresponsive flag", () => {
-    for (const change of ["linkChanged", "forgive"] as const) {
+    for (const change of ["linkChanged", "resetSilence"] as const) {
       const liveness = createLiveness();
       liveness.recordSlowRequest(other, 1_010);
-      if (change === "forgive") liveness.resetSilence(2_000);
+      if (change === "resetSilence") liveness.resetSilence(2_000);
       else liveness.linkChanged(other, true, 2_000);
       expect(liveness.latencyMs(other)).toBe(1);
     }

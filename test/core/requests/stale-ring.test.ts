@@ -7,17 +7,17 @@ import { setWeight } from "../../support/ring-changes.ts";
 const seed = Number(process.env["SEED"] ?? 1);
 
 test("a ring of an earlier epoch is neither installed nor saved", () => {
-  const council = new ConsensusCluster({ seed, members: 3 });
-  council.run(20);
-  const seat = council.nodes.get(2)!;
-  const earlier = seat.state;
-  council.propose(1, (state) => setWeight(state, 1, 2));
-  council.run(1_000);
-  expect(seat.state.epoch).toBe(2);
+  const cluster = new ConsensusCluster({ seed, members: 3 });
+  cluster.run(20);
+  const member = cluster.nodes.get(2)!;
+  const earlier = member.state;
+  cluster.propose(1, (state) => setWeight(state, 1, 2));
+  cluster.run(1_000);
+  expect(member.state.epoch).toBe(2);
   // Isolate the node so that peers cannot resend the newer ring.
-  council.isCut = () => true;
-  council.receive(2, 1, { kind: "ring", state: earlier });
-  council.run(1_000);
-  expect(seat.state.epoch).toBe(2);
-  expect(decodeRing(seat.meta.get("ring")!)?.epoch).toBe(2);
+  cluster.isCut = () => true;
+  cluster.receive(2, 1, { kind: "ring", state: earlier });
+  cluster.run(1_000);
+  expect(member.state.epoch).toBe(2);
+  expect(decodeRing(member.meta.get("ring")!)?.epoch).toBe(2);
 });

@@ -10,9 +10,9 @@ const cart = keyNamed("cart");
 const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 test.each(["get", "scan"] as const)("a %s waits for replicas that are starting", (kind) => {
-  const world = new QuorumCluster(three);
-  world.request(1, world.put(cart, "milk", { w: 3 }));
-  for (const id of [1, 2, 3]) world.node(id).isStarting = true;
+  const cluster = new QuorumCluster(three);
+  cluster.request(1, cluster.put(cart, "milk", { w: 3 }));
+  for (const id of [1, 2, 3]) cluster.node(id).isStarting = true;
   const page = {
     partition: 0,
     after: undefined,
@@ -20,19 +20,19 @@ test.each(["get", "scan"] as const)("a %s waits for replicas that are starting",
     bucket: "",
     prefix: new Uint8Array(0),
   };
-  const command = kind === "get" ? world.get(cart) : { kind, ...page, deadlineMs: 5_000 };
-  world.request(1, command);
-  world.wait(300);
-  expect(world.results).toHaveLength(1);
-  for (const id of [1, 2]) world.node(id).isStarting = false;
-  world.wait(300);
-  expect(world.results[1]).toMatchObject({ kind: kind === "get" ? "found" : "page" });
-  expect(world.node(1).timeouts).toEqual([]);
+  const command = kind === "get" ? cluster.get(cart) : { kind, ...page, deadlineMs: 5_000 };
+  cluster.request(1, command);
+  cluster.wait(300);
+  expect(cluster.results).toHaveLength(1);
+  for (const id of [1, 2]) cluster.node(id).isStarting = false;
+  cluster.wait(300);
+  expect(cluster.results[1]).toMatchObject({ kind: kind === "get" ? "found" : "page" });
+  expect(cluster.node(1).timeouts).toEqual([]);
 });
 
 test.each(["get", "scan"] as const)("a %s times out if replicas start too slowly", (kind) => {
-  const world = new QuorumCluster(three);
-  for (const id of [1, 2, 3]) world.node(id).isStarting = true;
+  const cluster = new QuorumCluster(three);
+  for (const id of [1, 2, 3]) cluster.node(id).isStarting = true;
   const page = {
     partition: 0,
     after: undefined,
@@ -41,8 +41,8 @@ test.each(["get", "scan"] as const)("a %s times out if replicas start too slowly
     prefix: new Uint8Array(0),
   };
   const more = { deadlineMs: 500 };
-  const command = kind === "get" ? world.get(cart, more) : { kind, ...page, ...more };
-  world.request(1, command);
-  world.wait(1_000);
-  expect(world.results).toMatchObject([{ kind: "failed", code: "READ_TIMEOUT" }]);
+  const command = kind === "get" ? cluster.get(cart, more) : { kind, ...page, ...more };
+  cluster.request(1, command);
+  cluster.wait(1_000);
+  expect(cluster.results).toMatchObject([{ kind: "failed", code: "READ_TIMEOUT" }]);
 });

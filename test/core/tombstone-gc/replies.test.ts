@@ -15,7 +15,7 @@ interface Scenario {
   /** Whether the store refuses to promise the round. */
   readonly isRefused?: boolean;
   /** The attempt that received this node's cut before the scenario took effect. */
-  readonly told?: number;
+  readonly cutAttempt?: number;
 }
 
 const roundId = { partition: 0, attempt: 9 };
@@ -28,7 +28,7 @@ const cutAsk: GcMessage & { readonly kind: "cut-ask" } = {
 
 /** Returns the reply to node 2 from node 1, which owns partition 0 in epoch 5. */
 function answerOf(message: GcMessage, scenario: Scenario = {}): Message | undefined {
-  const { moves = [], standing = "current", isRefused = false, told } = scenario;
+  const { moves = [], standing = "current", isRefused = false, cutAttempt } = scenario;
   const sent: Message[] = [];
   const env = { ring: ringWith([]), standing: "current" as ReplicaStatus };
   const answer = ({ kind }: StoreWork): StoreOutcome => {
@@ -41,7 +41,7 @@ function answerOf(message: GcMessage, scenario: Scenario = {}): Message | undefi
     ...stubContext(),
     self: 1,
     out: {
-      send: (_to, told) => sent.push(told),
+      send: (_to, reply) => sent.push(reply),
       store: (work, then) => then(answer(work), 1_000),
       notice: () => {},
     },
@@ -59,7 +59,7 @@ function answerOf(message: GcMessage, scenario: Scenario = {}): Message | undefi
     tuning: gcDefaults,
     ring: () => env.ring,
   });
-  if (told !== undefined) gc.receive(900, 2, { ...cutAsk, attempt: told });
+  if (cutAttempt !== undefined) gc.receive(900, 2, { ...cutAsk, attempt: cutAttempt });
   sent.length = 0;
   env.ring = ringWith(moves);
   env.standing = standing;
@@ -88,7 +88,7 @@ describe("a seal", () => {
   const seal: GcMessage = { kind: "seal", ...header, round: 7 };
 
   test("is granted by a current owner after its promise is durable", () => {
-    const sealed = answerOf(seal, { told: 9 });
+    const sealed = answerOf(seal, { cutAttempt: 9 });
     expect(sealed).toEqual({ kind: "sealed", ...roundId, isSealed: true });
   });
 
@@ -99,9 +99,9 @@ describe("a seal", () => {
     ["while the replica is rebuilding", seal, { standing: "rebuilding" }],
     ["while the replica is catching up", seal, { standing: "catching-up" }],
     ["for a round that was already promised", seal, { isRefused: true }],
-    ["for an attempt that received no cut", seal, { told: 8 }],
+    ["for an attempt that received no cut", seal, { cutAttempt: 8 }],
   ])("is refused %s", (_when, message, scenario) => {
-    const sealed = answerOf(message, { told: 9, ...scenario });
+    const sealed = answerOf(message, { cutAttempt: 9, ...scenario });
     expect(sealed).toEqual({ kind: "sealed", ...roundId, isSealed: false });
   });
 });
