@@ -1,10 +1,12 @@
 /** The client's data centre selection and failover. */
+
 import { afterEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { chooseDataCentre } from "../../src/client/routing.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { ringOf, until } from "../server/helpers.ts";
+import { closedAddress } from "../support/closed-address.ts";
 import { WanProxy } from "../support/wan-proxy.ts";
 import { FakeNode, refusal } from "./fake-node.ts";
 
@@ -146,5 +148,7 @@ describe("a client", () => {
 });
 
 test("dc must be a string", async () => {
-  await expect(connect("127.0.0.1:1", { dc: 7 as never })).rejects.toBeInstanceOf(TypeError);
+  await expect(connect(await closedAddress(), { dc: 7 as never })).rejects.toBeInstanceOf(
+    TypeError,
+  );
 });

@@ -6,6 +6,7 @@ import { afterEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { ringOf, until } from "../server/helpers.ts";
+import { closedAddress } from "../support/closed-address.ts";
 import {
   authority,
   expiredValidity,
@@ -169,7 +170,7 @@ describe("authentication failure", () => {
   test("connect reports AUTH_FAILED even if another endpoint is unreachable", async () => {
     const node = await openNode();
     node.refusal = { status: 401, code: "AUTH_FAILED", message: "this token is not known" };
-    const { code, message } = await connectError(`127.0.0.1:1,${node.address}`, {
+    const { code, message } = await connectError(`${await closedAddress()},${node.address}`, {
       token: "secret",
     });
     expect([code, message]).toEqual([
@@ -221,13 +222,13 @@ test("TLS options are validated before connecting", async () => {
     [{ rejectUnauthorized: false }, /unknown tls option "rejectUnauthorized"/],
   ];
   for (const [tls, pattern] of wrong) {
-    const attempt = connect("127.0.0.1:1", { tls } as ConnectOptions);
+    const attempt = connect(await closedAddress(), { tls } as ConnectOptions);
     await expect(attempt).rejects.toMatchObject({
       code: "INVALID_ARGUMENT",
       message: expect.stringMatching(pattern),
     });
   }
   for (const tls of [false, null, "yes", { ca: 1 }]) {
-    await expect(connect("127.0.0.1:1", { tls } as never)).rejects.toThrow(TypeError);
+    await expect(connect(await closedAddress(), { tls } as never)).rejects.toThrow(TypeError);
   }
 });
