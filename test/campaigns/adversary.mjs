@@ -111,7 +111,7 @@ async function runLoad(client, seconds) {
     const due = startedAt + (i * 1000) / requestsPerSecond;
     const wait = due - performance.now();
     if (wait > 0) await new Promise((resolve) => setTimeout(resolve, wait));
-    const key = `key-${i % 100}`;
+    const key = `key-${(i >> 1) % 100}`;
     const call = i % 2 === 0 ? client.get(key) : client.put(key, `value ${i}`, putOptions(i));
     pending.push(
       call.then(
@@ -132,7 +132,7 @@ async function runLoad(client, seconds) {
 }
 
 function putOptions(i) {
-  const known = contexts.get(`key-${i % 100}`);
+  const known = contexts.get(`key-${(i >> 1) % 100}`);
   return known === undefined ? {} : { context: known };
 }
 

@@ -175,7 +175,7 @@ describe("authentication failure", () => {
     });
     expect([code, message]).toEqual([
       "AUTH_FAILED",
-      expect.stringMatching(/^connection rejected: .*127\.0\.0\.1:1, .*this token is not known/),
+      expect.stringMatching(/^connection rejected: .*127\.0\.0\.1:\d+, .*this token is not known/),
     ]);
     expect(message).not.toContain("secret");
   });
