@@ -1,4 +1,4 @@
-/** Checks the manual's links, and runs its JavaScript examples against the built package. */
+/** Checks the manual's links and paths, and runs its examples against the built package. */
 import { execFile } from "node:child_process";
 import {
   existsSync,
@@ -35,17 +35,18 @@ function linkResolves(page: string, link: string): boolean {
   return fragment === undefined || headings().map(anchor).includes(fragment);
 }
 
-test.each(pages)("links and source paths in %s resolve", (page) => {
-  const prose = proseOf(page);
-  const links = prose.match(/(?<=\]\()(?!https?:)[^\s)]+(?=\))/g) ?? [];
-  const paths =
-    prose.match(
-      /(?<=`)(?:src|bin|bench|test|docs|native-free-engine)\/[\w./-]+\.(?:ts|mjs|md)(?=`)/g,
-    ) ?? [];
-  expect([
-    ...links.filter((link) => !linkResolves(page, link)),
-    ...paths.filter((path) => !existsSync(join(root, path))),
-  ]).toEqual([]);
+test.each(pages)("links in %s resolve", (page) => {
+  const links = proseOf(page).match(/(?<=\]\()(?!https?:)[^\s)]+(?=\))/g) ?? [];
+  expect(links.filter((link) => !linkResolves(page, link))).toEqual([]);
+});
+
+/** A file or directory in prose or in a code block, without a sentence's final full stop. */
+const repositoryPath = /(?<![\w./-])(?:src|bin|bench|test|docs|native-free-engine)\/[\w./-]*\w/g;
+
+test.each(pages)("repository paths in %s exist", (page) => {
+  const named = read(page).match(repositoryPath) ?? [];
+  const paths = named.filter((path) => !path.includes("node_modules"));
+  expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([]);
 });
 
 describe("JavaScript examples", () => {
