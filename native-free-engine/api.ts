@@ -168,9 +168,13 @@ export interface EngineStats {
   readonly logBytes: number;
   /** Bytes written by the application since opening, including per-operation headers. */
   readonly userBytes: number;
+  /** Bytes written to the WAL since opening. */
   readonly logBytesWritten: number;
+  /** Table bytes written by flushes since opening. */
   readonly flushBytesWritten: number;
+  /** Table bytes read by compactions since opening. */
   readonly compactionBytesRead: number;
+  /** Table bytes written by compactions since opening. */
   readonly compactionBytesWritten: number;
   /** WAL, flush and compaction bytes written, divided by `userBytes`. 0 before any write. */
   readonly writeAmplification: number;
@@ -180,7 +184,9 @@ export interface EngineStats {
   readonly trivialMoves: number;
   /** Number of running or pending flushes and compactions. */
   readonly backgroundJobs: number;
+  /** Bytes in the block cache. */
   readonly cacheBytes: number;
+  /** Capacity of the block cache in bytes. */
   readonly cacheBytesMax: number;
   readonly cacheHits: number;
   readonly cacheMisses: number;

@@ -27,8 +27,9 @@ export interface NodeShare {
   readonly dc: string;
   readonly weight: number;
   readonly state: Member["state"];
-  /** Number of partitions that the node owns before and after the change. */
+  /** Number of partitions that the node owns before the change. */
   readonly before: number;
+  /** Number of partitions that the node owns after the change. */
   readonly after: number;
 }
 
@@ -38,8 +39,9 @@ export interface Plan {
   readonly epoch: number;
   readonly changes: readonly StagedChange[];
   readonly moves: readonly PlannedMove[];
-  /** Number of replicas to transfer. `copiesMin` is the lower bound for any plan. */
+  /** Number of replicas to transfer. */
   readonly copies: number;
+  /** Lower bound on `copies` for any plan. */
   readonly copiesMin: number;
   /** Estimated bytes to transfer; null if no owner of a moving partition reported its size. */
   readonly bytes: number | null;

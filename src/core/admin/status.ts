@@ -26,8 +26,9 @@ export interface NodeStatus {
   readonly hasForgottenVotes: boolean;
   /** True if the node's disk is full. It then serves reads and deletes but rejects other writes. */
   readonly diskFull: boolean;
-  /** Number of partitions that the node owns. `hints` counts the keys that peers hold for it. */
+  /** Number of partitions that the node owns. */
   readonly partitions: number;
+  /** Number of keys for which peers hold hints for the node. */
   readonly hints: number;
 }
 

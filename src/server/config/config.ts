@@ -90,7 +90,7 @@ export interface NodeConfig {
   readonly tokenFile?: string | undefined;
   /** Allows listening on a non-loopback address without TLS or authentication. Default: false. */
   readonly insecure?: boolean | undefined;
-  /** Memtable size in bytes that triggers a flush, from 64 KiB to 1 GiB. Default: 16 MiB. */
+  /** Memtable size in bytes that triggers a flush, from 64 KiB to 128 MiB. Default: 16 MiB. */
   readonly memtableBytes?: number | undefined;
   /**
    * Size of the storage engine's cache in bytes. Default: 104 MiB or one eighth of the machine's
