@@ -188,3 +188,7 @@ export function isClusterError(error: unknown, code?: ClusterCode): error is Clu
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
+
+export function invalidArgument(message: string): ClusterError {
+  return new ClusterError("INVALID_ARGUMENT", message);
+}

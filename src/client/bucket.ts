@@ -4,7 +4,7 @@ import type { Key } from "../core/base/key.ts";
 import type { ExpiringValue } from "../core/commands.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
 import type { Operation } from "../core/versions/operations.ts";
-import { ClusterError } from "../errors.ts";
+import { ClusterError, invalidArgument } from "../errors.ts";
 import type {
   BytesInput,
   CallOptions,
@@ -20,7 +20,6 @@ import type {
   Stored,
 } from "./api.ts";
 import type { CallRequest } from "./call.ts";
-import type { CallDispatcher } from "./call-dispatcher.ts";
 import { mapConcurrently } from "./concurrency.ts";
 import type { NodeReply } from "./connection.ts";
 import type { Incrementer } from "./increment.ts";
@@ -50,10 +49,7 @@ import { ClusterSession } from "./session.ts";
 import { type ReadWriter, readOptions, Update, type UpdateDeps } from "./update.ts";
 
 export interface ClusterBucketDeps extends UpdateDeps {
-  readonly calls: CallDispatcher;
-  readonly timeoutMs: number;
   readonly increments: Incrementer;
-  newOperation(): Operation;
 }
 
 export class ClusterBucket implements NamedBucket {
@@ -86,9 +82,8 @@ export class ClusterBucket implements NamedBucket {
       const { context } = await this.#get(parsedKey, readOptions(options));
       writeOptions = { ...options, context, timeoutMs: remainingMs() };
     }
-    return storedFromReply(
-      await this.#deps.calls.run(this.#writeRequest(parsedKey, undefined, writeOptions)),
-    );
+    const request = this.#writeRequest(parsedKey, undefined, writeOptions);
+    return storedFromReply(await this.#deps.calls.run(request));
   }
 
   async update(
@@ -141,10 +136,8 @@ export class ClusterBucket implements NamedBucket {
   }
 
   async #get(key: Key, options: GetOptions): Promise<Found> {
-    return this.#resolveSiblings(
-      await this.#deps.calls.run(this.#readRequest(key, options)),
-      options,
-    );
+    const reply = await this.#deps.calls.run(this.#readRequest(key, options));
+    return this.#resolveSiblings(reply, options);
   }
 
   #resolveSiblings(reply: NodeReply, options: GetOptions): Found {
@@ -187,7 +180,7 @@ export class ClusterBucket implements NamedBucket {
         ttlMs: toWireTtl(options.ttlMs),
         expiresAt: this.#expiryOf(options),
         olderSiblings,
-        operation: this.#deps.newOperation(),
+        operation: newOperation(),
         w: checkedQuorum("w", options.w),
         strict: options.strict === true,
         deadlineMs: 0,
@@ -204,7 +197,7 @@ export class ClusterBucket implements NamedBucket {
   #expiryOf({ expiresAt, ttlMs }: PutOptions): number | undefined {
     if (expiresAt === undefined) return undefined;
     if (ttlMs !== undefined) {
-      throw new ClusterError("INVALID_ARGUMENT", "pass either ttlMs or expiresAt, not both");
+      throw invalidArgument("pass either ttlMs or expiresAt, not both");
     }
     const ring = this.#deps.ring();
     if (ring !== undefined && clusterProtocolOf(ring) >= 2) return toWireExpiry(expiresAt);
@@ -215,4 +208,9 @@ export class ClusterBucket implements NamedBucket {
   #timeoutOf({ timeoutMs }: CallOptions): number {
     return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
   }
+}
+
+/** Creates the operation ID that identifies a write across retries. */
+function newOperation(): Operation {
+  return { at: Date.now(), nonce: Math.floor(Math.random() * 0x100000000), retried: false };
 }

@@ -6,6 +6,7 @@ import type { Failed } from "../core/base/failure.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {
+  abortedError,
   type Call,
   type CallAttempt,
   type CallRequest,
@@ -19,12 +20,10 @@ import {
   hasSideEffects,
   type NodeConnection,
   retryPolicyOf,
-  signalAbortedError,
 } from "./call.ts";
 import type { NodeReply } from "./connection.ts";
 import { Hedging } from "./hedging.ts";
 import { isLate } from "./request-window.ts";
-import { TriedList } from "./routing.ts";
 
 /** Interval of the single timer that checks all calls for timeouts and hedging. */
 const tickIntervalMs = 5;
@@ -65,7 +64,7 @@ export class CallDispatcher {
   run(request: CallRequest): Promise<NodeReply> {
     const { signal, timeoutMs } = request;
     if (this.#isClosed) return Promise.reject(new ClusterError("CLOSED", "the client was closed"));
-    if (signal?.aborted) return Promise.reject(signalAbortedError(signal, "no"));
+    if (signal?.aborted) return Promise.reject(abortedError(signal, "no"));
     if (this.#calls.length >= this.#callsMax) {
       const message = `${this.#callsMax} calls are pending; wait for some, or raise requestsMax`;
       return Promise.reject(new ClusterError("OVERLOADED", message));
@@ -78,7 +77,7 @@ export class CallDispatcher {
         resolve,
         reject,
         attempts: [],
-        tried: new TriedList(),
+        tried: [],
         index: this.#calls.length,
         attemptCount: 0,
         failovers: 0,
@@ -126,7 +125,7 @@ export class CallDispatcher {
 
   #send(call: Call, connection: NodeConnection, now: number): void {
     const command = commandForAttempt(call, call.deadline - now);
-    call.tried.add(connection);
+    call.tried.push(connection);
     call.attemptCount += 1;
     const attempt: CallAttempt = {
       connection,
@@ -160,15 +159,13 @@ export class CallDispatcher {
     const policy = retryPolicyOf(failed);
     const connection =
       policy === "none" ? undefined : this.#connections.choose(call.request, call.tried);
-    const isUntried = connection !== undefined && !call.tried.has(connection);
+    const isUntried = connection !== undefined && !call.tried.includes(connection);
     if (policy === "elsewhere" && isUntried && call.failovers < failoversMax) {
       call.failovers += 1;
       this.#send(call, connection, now);
     } else if (policy === "later" && call.attemptCount < attemptsMax) {
-      const delayMs = Math.max(
-        failed.retryAfterMs,
-        isUntried ? 0 : backoffDelayMs(call.attemptCount),
-      );
+      const backoffMs = isUntried ? 0 : backoffDelayMs(call.attemptCount);
+      const delayMs = Math.max(failed.retryAfterMs, backoffMs);
       if (now + delayMs >= call.deadline) this.#fail(call, callFailedError(call, failed));
       else if (isUntried && delayMs === 0) this.#send(call, connection, now);
       else {

@@ -10,7 +10,6 @@ import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
 import type { Command } from "../core/commands.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { NodeReply, ReplyListener } from "./connection.ts";
-import type { TriedList, TriedSet } from "./routing.ts";
 
 export interface CallRequest {
   readonly command: Command;
@@ -30,7 +29,7 @@ export interface NodeConnection {
   readonly lastReceivedAt: number;
   /** Routing prefers other nodes until this time, because a request to this node was slow. */
   avoidUntil: number;
-  send(command: Command, token: Uint8Array | undefined, waiter: ReplyListener): number;
+  send(command: Command, token: Uint8Array | undefined, listener: ReplyListener): number;
   cancel(request: number): void;
   recordLatency(ms: number): void;
   /** Adjusts the request window after a request succeeded or timed out. */
@@ -39,7 +38,7 @@ export interface NodeConnection {
 
 export interface ConnectionSource {
   /** Picks the best usable connection, preferring untried ones. Undefined if none is usable. */
-  choose(request: CallRequest, tried: TriedSet): NodeConnection | undefined;
+  choose(request: CallRequest, tried: readonly NodeConnection[]): NodeConnection | undefined;
   /** Undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
 }
@@ -66,7 +65,8 @@ export interface Call {
   readonly reject: (error: unknown) => void;
   /** Attempts that await a reply, oldest first. */
   readonly attempts: CallAttempt[];
-  readonly tried: TriedList;
+  /** The connections used so far. A short array is cheaper than a Set. */
+  readonly tried: NodeConnection[];
   /** Position in the dispatcher's array of pending calls. */
   index: number;
   attemptCount: number;
@@ -160,13 +160,10 @@ export function callFailedError(call: Call, { code, message, applied }: Failed):
 }
 
 export function callAbortedError(call: Call): ClusterError {
-  return signalAbortedError(call.request.signal, appliedOf(call));
+  return abortedError(call.request.signal, appliedOf(call));
 }
 
-export function signalAbortedError(
-  signal: AbortSignal | undefined,
-  applied: Applied,
-): ClusterError {
+export function abortedError(signal: AbortSignal | undefined, applied: Applied): ClusterError {
   return new ClusterError("ABORTED", "the call was aborted", { cause: signal?.reason, applied });
 }
 

@@ -5,8 +5,7 @@
 
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
-import type { Operation } from "../core/versions/operations.ts";
-import { ClusterError } from "../errors.ts";
+import { ClusterError, invalidArgument } from "../errors.ts";
 import type {
   BucketProperties,
   CallOptions,
@@ -64,13 +63,10 @@ class ClusterClient extends ClusterBucket implements Client {
 
   constructor(endpoints: readonly string[], options: ConnectOptions) {
     const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
-    const { isAware, headers, tls, dc, callsMax, hedge } = resolveConnectOptions(options);
+    const { callsMax, hedge, ...poolOptions } = resolveConnectOptions(options);
     const pool = new ConnectionPool({
       endpoints,
-      isAware,
-      headers,
-      tls,
-      dc,
+      ...poolOptions,
       onChange: () => {
         calls.dispatchWaiting();
         for (const listener of this.#changeListeners) listener();
@@ -81,7 +77,6 @@ class ClusterClient extends ClusterBucket implements Client {
       calls,
       timeoutMs,
       ring: () => pool.ring,
-      newOperation,
       updateQueue: new UpdateQueue(),
       increments: new Incrementer(),
     };
@@ -107,13 +102,11 @@ class ClusterClient extends ClusterBucket implements Client {
         else if (this.#pool.hasFailed) settle(this.#connectError());
       };
       const timer = setTimeout(() => settle(this.#connectError()), this.#deps.timeoutMs);
-      const dcTimer = setTimeout(
-        () => {
-          isWaitingForDc = false;
-          checkReady();
-        },
-        Math.min(dcWaitMs, this.#deps.timeoutMs / 2),
-      );
+      const waitMs = Math.min(dcWaitMs, this.#deps.timeoutMs / 2);
+      const dcTimer = setTimeout(() => {
+        isWaitingForDc = false;
+        checkReady();
+      }, waitMs);
       this.#changeListeners.add(checkReady);
     });
   }
@@ -158,14 +151,12 @@ class ClusterClient extends ClusterBucket implements Client {
     checkOptions("admin", options);
     const text = JSON.stringify(args);
     if (text.length > valueBytesMax / 4) {
-      throw new ClusterError(
-        "INVALID_ARGUMENT",
+      throw invalidArgument(
         `arguments of ${name} have ${text.length} characters; the limit is ${valueBytesMax / 4}`,
       );
     }
-    const command = { kind: "admin", name, arguments: text, deadlineMs: 0 } as const;
     const { result } = await this.#deps.calls.run({
-      command,
+      command: { kind: "admin", name, arguments: text, deadlineMs: 0 },
       position: undefined,
       token: undefined,
       preferred: 0,
@@ -190,15 +181,9 @@ class ClusterClient extends ClusterBucket implements Client {
   }
 
   #connectError(): ClusterError {
-    const { code, reason } = this.#pool.describeFailures() ?? {
-      ...({ code: "NO_ENDPOINT", reason: "no node sent the ring" } as const),
-    };
+    const { code = "NO_ENDPOINT", reason = "no node sent the ring" } =
+      this.#pool.describeFailures() ?? {};
     const problem = code === "NO_ENDPOINT" ? "no node is reachable" : "connection rejected";
     return new ClusterError(code, `${problem}: ${reason}`);
   }
-}
-
-/** Creates the operation ID that identifies a write across retries. */
-function newOperation(): Operation {
-  return { at: Date.now(), nonce: Math.floor(Math.random() * 0x100000000), retried: false };
 }

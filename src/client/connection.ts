@@ -35,7 +35,7 @@ export interface ConnectionDeps {
   readonly keepAlive: KeepAlive;
   /** `code` is the node's error code or TLS_FAILED, and undefined for a network failure. */
   onClose(reason: string, code: string | undefined): void;
-  onRingUpdate(connection: Connection, state: RingState, down: readonly number[]): void;
+  onRingUpdate(state: RingState, down: readonly number[]): void;
 }
 
 /** The connection accepts no requests while more bytes than this are unsent. */
@@ -98,9 +98,8 @@ export class Connection {
 
   /** Moving average of the reply latency, but at least `minRoundTripMs`. */
   get latencyMs(): number {
-    const isBelowMinimum =
-      this.#minRoundTripMs > this.#latencyMs && Number.isFinite(this.#minRoundTripMs);
-    return isBelowMinimum ? this.#minRoundTripMs : this.#latencyMs;
+    if (!Number.isFinite(this.#minRoundTripMs)) return this.#latencyMs;
+    return Math.max(this.#minRoundTripMs, this.#latencyMs);
   }
 
   /** The fastest reply seen, as an estimate of network distance. */
@@ -196,15 +195,14 @@ export class Connection {
 
   #onMessage(message: Message): void {
     switch (message.kind) {
-      case "result": {
+      case "result":
         this.#pending.take(message.request)?.onReply(message);
         this.#closeWhenIdle();
         break;
-      }
       case "ring-news":
         this.#hasRing = true;
         this.#minRoundTripMs = Math.min(this.#minRoundTripMs, performance.now() - this.#openedAt);
-        this.#deps.onRingUpdate(this, message.state, message.down);
+        this.#deps.onRingUpdate(message.state, message.down);
         break;
       case "go-away":
         this.#isLeaving = true;

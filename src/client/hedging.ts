@@ -51,7 +51,7 @@ export class Hedging {
 
     call.notBefore = now + hedgeDelayMsMin;
     const target = this.#connections.choose(call.request, call.tried);
-    if (target === undefined || call.tried.has(target)) return undefined;
+    if (target === undefined || call.tried.includes(target)) return undefined;
     // Failover from a silent node to a responsive one is free. Any other delay may be caused by
     // overload, which unlimited hedges would make worse.
     const isFailover = isSilent && now - target.lastReceivedAt <= responsiveMs;

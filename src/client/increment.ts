@@ -3,7 +3,7 @@
  * that builds on a stale read of its own total loses increments. The client therefore remembers the
  * totals that it wrote, and takes a new writer name whenever a read shows different ones.
  */
-import { ClusterError } from "../errors.ts";
+import { invalidArgument } from "../errors.ts";
 import { fromSiblings } from "./crdt/crdt.ts";
 import { type PnCounter, pnCounter } from "./crdt/pn-counter.ts";
 import type { Update } from "./update.ts";
@@ -17,26 +17,23 @@ export class Incrementer {
 
   async add(update: Update, by: number): Promise<number> {
     if (!Number.isSafeInteger(by)) {
-      throw new ClusterError("INVALID_ARGUMENT", `an increment must be an integer, got ${by}`);
+      throw invalidArgument(`an increment must be an integer, got ${by}`);
     }
     if (update.isLww || update.hasCustomResolver) {
       const problem = "an lww bucket or a resolve option would discard concurrent increments";
-      throw new ClusterError("INVALID_ARGUMENT", `${problem}; use a counter bucket or no resolver`);
+      throw invalidArgument(`${problem}; use a counter bucket or no resolver`);
     }
     let counter = pnCounter.empty;
-    const change = (values: Uint8Array[]): Uint8Array => {
+    await update.run((values) => {
       const current = fromSiblings(pnCounter, values);
       if (current === undefined) {
-        const remedy = "delete it first, or use another key";
-        throw new ClusterError(
-          "INVALID_ARGUMENT",
-          `the key's value is not a PN-Counter; ${remedy}`,
+        throw invalidArgument(
+          "the key's value is not a PN-Counter; delete it first, or use another key",
         );
       }
       counter = this.#applyIncrement(update.name, current, by);
       return pnCounter.encode(counter);
-    };
-    await update.run(change);
+    });
     return pnCounter.value(counter);
   }
 

@@ -20,7 +20,7 @@ import {
 import { copyToSlab, tryEncodeAscii } from "../core/base/slab.ts";
 import type { ExpiringValue } from "../core/commands.ts";
 import { validateBucketName } from "../core/ring/buckets.ts";
-import { ClusterError } from "../errors.ts";
+import { ClusterError, invalidArgument } from "../errors.ts";
 import type {
   BucketProperties,
   BytesInput,
@@ -40,28 +40,22 @@ const callsMaxDefault = 32_768;
 
 type NamesOf<T> = Readonly<Record<keyof T, true>>;
 
-const callOptionNames: NamesOf<CallOptions> = {
+const callNames: NamesOf<CallOptions> = {
   timeoutMs: true,
   signal: true,
   strict: true,
   trace: true,
 };
-const getOptionNames: NamesOf<GetOptions> = { ...callOptionNames, r: true, resolve: true };
-const putOptionNames: NamesOf<PutOptions> = {
-  ...callOptionNames,
-  context: true,
-  w: true,
-  ttlMs: true,
-  expiresAt: true,
-};
-const deleteOptionNames: NamesOf<DeleteOptions> = { ...callOptionNames, context: true, w: true };
-const scanOptionNames: NamesOf<ScanOptions> = {
+const getNames: NamesOf<GetOptions> = { ...callNames, r: true, resolve: true };
+const deleteNames: NamesOf<DeleteOptions> = { ...callNames, context: true, w: true };
+const putNames: NamesOf<PutOptions> = { ...deleteNames, ttlMs: true, expiresAt: true };
+const scanNames: NamesOf<ScanOptions> = {
   prefix: true,
   limit: true,
   timeoutMs: true,
   signal: true,
 };
-const connectOptionNames: NamesOf<ConnectOptions> = {
+const connectNames: NamesOf<ConnectOptions> = {
   routing: true,
   dc: true,
   timeoutMs: true,
@@ -71,15 +65,15 @@ const connectOptionNames: NamesOf<ConnectOptions> = {
   hedge: true,
 };
 const optionNamesByMethod = {
-  connect: connectOptionNames,
-  get: getOptionNames,
-  getMany: getOptionNames,
-  put: putOptionNames,
-  delete: deleteOptionNames,
-  putSiblings: deleteOptionNames,
-  update: { ...getOptionNames, ...putOptionNames },
-  scan: scanOptionNames,
-  admin: callOptionNames,
+  connect: connectNames,
+  get: getNames,
+  getMany: getNames,
+  put: putNames,
+  delete: deleteNames,
+  putSiblings: deleteNames,
+  update: { ...getNames, ...putNames },
+  scan: scanNames,
+  admin: callNames,
 } as const;
 
 const encoder = new TextEncoder();
@@ -122,10 +116,8 @@ export function checkedKeyList(keys: readonly BytesInput[]): readonly BytesInput
 export function checkedValue(input: BytesInput): Uint8Array {
   const value = copyInputBytes(input, "value");
   if (value.length <= valueBytesMax) return value;
-  const message =
-    `value is ${value.length} bytes, over the limit of ${valueBytesMax}; ` +
-    "split it across several keys";
-  throw new ClusterError("VALUE_TOO_LARGE", message);
+  const problem = `value is ${value.length} bytes, over the limit of ${valueBytesMax}`;
+  throw new ClusterError("VALUE_TOO_LARGE", `${problem}; split it across several keys`);
 }
 
 export function checkedPrefix(input: BytesInput | undefined): Uint8Array {
@@ -154,10 +146,8 @@ export function checkedSignal(input: AbortSignal | undefined): AbortSignal | und
 export function checkedLimit(input: number | undefined): number {
   if (input === undefined) return Number.POSITIVE_INFINITY;
   if (Number.isInteger(input) && input >= 0) return input;
-  throw new ClusterError(
-    "RANGE_INVALID",
-    `limit must be a non-negative integer, got ${String(input)}`,
-  );
+  const message = `limit must be a non-negative integer, got ${String(input)}`;
+  throw new ClusterError("RANGE_INVALID", message);
 }
 
 /** Rejects unknown options. Otherwise a misspelt `prefix`, for example, would scan all keys. */
@@ -166,7 +156,7 @@ export function checkOptions(call: keyof typeof optionNamesByMethod, options: ob
   for (const name in options) {
     if (names[name] === true) continue;
     const message = `${call} has no option ${name}; valid options: ${Object.keys(names).join(", ")}`;
-    throw new ClusterError("INVALID_ARGUMENT", message);
+    throw invalidArgument(message);
   }
 }
 
@@ -174,20 +164,17 @@ export function resolveConnectOptions(options: ConnectOptions) {
   checkOptions("connect", options);
   const { routing, requestsMax, token, hedge, dc } = options;
   if (routing !== undefined && routing !== "aware" && routing !== "any") {
-    const message = `routing must be "aware" or "any", got ${JSON.stringify(routing)}`;
-    throw new ClusterError("INVALID_ARGUMENT", message);
+    throw invalidArgument(`routing must be "aware" or "any", got ${JSON.stringify(routing)}`);
   }
   if (requestsMax !== undefined && !(Number.isInteger(requestsMax) && requestsMax >= 1)) {
-    const message = `requestsMax must be a positive integer, got ${String(requestsMax)}`;
-    throw new ClusterError("INVALID_ARGUMENT", message);
+    throw invalidArgument(`requestsMax must be a positive integer, got ${String(requestsMax)}`);
   }
   if (dc !== undefined && typeof dc !== "string") {
     throw new TypeError(`dc must be a string, got ${describeType(dc)}`);
   }
   // The token is sent in an HTTP header, where other characters are invalid or end the line.
   if (token !== undefined && !/^[\x21-\x7e]+$/.test(token)) {
-    const message = "token must consist of printable ASCII characters without spaces";
-    throw new ClusterError("INVALID_ARGUMENT", message);
+    throw invalidArgument("token must consist of printable ASCII characters without spaces");
   }
   return {
     isAware: routing !== "any",
@@ -205,7 +192,7 @@ export function checkBucket(name: string): void {
   const problem = validateBucketName(name);
   if (problem === undefined) return;
   const quoted = JSON.stringify(name.slice(0, bucketBytesMax));
-  throw new ClusterError("INVALID_ARGUMENT", `${problem}: ${quoted}`);
+  throw invalidArgument(`${problem}: ${quoted}`);
 }
 
 /** Rejects unknown properties, so that a misspelt one is not silently ignored. */
@@ -215,20 +202,15 @@ export function checkedBucketProperties(input: BucketProperties): BucketProperti
   const wireTtlMs = ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlMs;
   if (unknownName === undefined) return { r, w, resolver, ttlMs: wireTtlMs };
   const message = `unknown bucket property ${JSON.stringify(unknownName)}; use r, w, resolver or ttlMs`;
-  throw new ClusterError("INVALID_ARGUMENT", message);
+  throw invalidArgument(message);
 }
 
 export function checkedTimeout(input: number | undefined, fallback = deadlineMsDefault): number {
   const timeoutMs = input ?? fallback;
   const isNumber = typeof timeoutMs === "number";
-  if (!isNumber || !(timeoutMs >= deadlineMsMin && timeoutMs <= deadlineMsMax)) {
-    const bounds = `${deadlineMsMin} to ${deadlineMsMax} milliseconds`;
-    throw new ClusterError(
-      "DEADLINE_INVALID",
-      `timeoutMs must be ${bounds}, got ${String(timeoutMs)}`,
-    );
-  }
-  return timeoutMs;
+  if (isNumber && timeoutMs >= deadlineMsMin && timeoutMs <= deadlineMsMax) return timeoutMs;
+  const rule = `timeoutMs must be ${deadlineMsMin} to ${deadlineMsMax} milliseconds`;
+  throw new ClusterError("DEADLINE_INVALID", `${rule}, got ${String(timeoutMs)}`);
 }
 
 export function checkedQuorum(name: "r" | "w", input: number | undefined): number | undefined {
@@ -242,9 +224,8 @@ export function toWireTtl(input: number | undefined): number | undefined {
   if (input === undefined) return undefined;
   if (input === Number.POSITIVE_INFINITY) return 0;
   if (Number.isFinite(input) && input > 0 && input <= ttlMsMax) return Math.ceil(input);
-  const message =
-    "ttlMs must be above 0 and at most ten years, or Infinity for no expiry, got " + String(input);
-  throw new ClusterError("TTL_INVALID", message);
+  const expected = "above 0 and at most ten years, or Infinity for no expiry";
+  throw new ClusterError("TTL_INVALID", `ttlMs must be ${expected}, got ${String(input)}`);
 }
 
 /** Converts an expiry time to its wire form, in which 0 means never. */
@@ -257,8 +238,7 @@ export function toWireExpiry(input: number | undefined): number {
 
 export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[] {
   if (!Array.isArray(input) || input.length === 0) {
-    const expected = "a non-empty array of { value, expiresAt }";
-    throw new ClusterError("INVALID_ARGUMENT", `siblings must be ${expected}`);
+    throw invalidArgument("siblings must be a non-empty array of { value, expiresAt }");
   }
   const siblings = input.map(({ value, expiresAt }) => ({
     value: checkedValue(value),

@@ -6,10 +6,10 @@
 import type { NodeId } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
-import type { ClusterCode } from "../errors.ts";
+import { type ClusterCode, messageOf } from "../errors.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
 import type { DialTls } from "../transport/sockets.ts";
-import type { CallRequest, ConnectFailure, ConnectionSource } from "./call.ts";
+import type { CallRequest, ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts";
 import { Connection } from "./connection.ts";
 import {
   DataCentreSelector,
@@ -17,7 +17,6 @@ import {
   pickCandidate,
   pickPreferringLive,
   rankOwners,
-  type TriedSet,
 } from "./routing.ts";
 
 /** Clusters up to this size are connected eagerly. In larger ones, members connect on first use. */
@@ -29,7 +28,11 @@ const backoffMsMax = 2_000;
 
 /** Handshake errors that a retry cannot fix, most informative first. */
 const permanentErrorCodes: readonly ClusterCode[] = [
-  ...(["AUTH_FAILED", "AUTH_REQUIRED", "FORBIDDEN", "TLS_FAILED", "PROTOCOL_UNSUPPORTED"] as const),
+  "AUTH_FAILED",
+  "AUTH_REQUIRED",
+  "FORBIDDEN",
+  "TLS_FAILED",
+  "PROTOCOL_UNSUPPORTED",
 ];
 
 interface EndpointState {
@@ -83,16 +86,16 @@ export class ConnectionPool implements ConnectionSource {
 
   choose(
     { position, preferred }: Pick<CallRequest, "position" | "preferred">,
-    tried: TriedSet,
+    tried: readonly NodeConnection[],
   ): Connection | undefined {
     const now = performance.now();
     const ring = this.#ring;
     if (!this.#options.isAware || ring === undefined || position === undefined) {
-      return pickCandidate(this.#roundRobin(), { tried, now });
+      return pickCandidate(this.#roundRobin(), tried, now);
     }
     const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
     const best = this.#bestOwner(owners, preferred, now);
-    if (best !== undefined && !tried.has(best)) return best;
+    if (best !== undefined && !tried.includes(best)) return best;
     const { live, down } = rankOwners({
       owners,
       preferred,
@@ -102,19 +105,15 @@ export class ConnectionPool implements ConnectionSource {
     });
     for (const node of live) {
       const connection = this.#connectionTo(node);
-      if (connection === undefined || tried.has(connection)) continue;
+      if (connection === undefined || tried.includes(connection)) continue;
       if (connection.avoidUntil <= now) return connection;
     }
-    const ownerConnections = [...live, ...down].map((node) => this.#connectionTo(node));
-    const others = this.#roundRobin().filter(
-      (connection) => !ownerConnections.includes(connection),
+    const liveOwners = live.flatMap((node) => this.#connectionTo(node) ?? []);
+    const downOwners = down.flatMap((node) => this.#connectionTo(node) ?? []);
+    const nonOwners = this.#roundRobin().filter(
+      (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
     );
-    const isDefined = (connection: Connection | undefined) => connection !== undefined;
-    const up = [...ownerConnections.slice(0, live.length).filter(isDefined), ...others];
-    return pickPreferringLive(up, ownerConnections.slice(live.length).filter(isDefined), {
-      tried,
-      now,
-    });
+    return pickPreferringLive([...liveOwners, ...nonOwners], downOwners, tried, now);
   }
 
   /**
@@ -156,19 +155,15 @@ export class ConnectionPool implements ConnectionSource {
   /** False while the requested data centre has a connection in progress and none established. */
   get isDcReady(): boolean {
     if (!this.#dcSelector.hasRequestedDc(this.#members)) return true;
-    const endpoints = this.#members
+    const connections = this.#members
       .filter(({ dc }) => dc === this.#options.dc)
-      .map(({ address }) => this.#endpoints.get(address)?.connection);
-    const isConnecting = endpoints.some(
-      (connection) => connection !== undefined && !connection.isUp,
-    );
-    return !isConnecting || endpoints.some((connection) => connection?.isUp);
+      .flatMap(({ address }) => this.#endpoints.get(address)?.connection ?? []);
+    return connections.length === 0 || connections.some(({ isUp }) => isUp);
   }
 
   /** True if every connection attempt has failed and no node reported that it is starting. */
   get hasFailed(): boolean {
-    const endpoints = [...this.#endpoints.values()];
-    return endpoints.every(
+    return [...this.#endpoints.values()].every(
       ({ connection, code }) => connection === undefined && code !== "NOT_READY",
     );
   }
@@ -258,14 +253,11 @@ export class ConnectionPool implements ConnectionSource {
         tls: this.#options.tls,
         keepAlive: this.#keepAlive,
         onClose: (reason, code) => this.#onClose(endpoint, reason, code),
-        onRingUpdate: (connection, state, down) =>
-          this.#onRingUpdate(endpoint, connection, state, down),
+        onRingUpdate: (state, down) => this.#onRingUpdate(endpoint, state, down),
       });
     } catch (error) {
       // The ring may contain an invalid address. Do not throw into the ring update handler.
-      queueMicrotask(() =>
-        this.#onClose(endpoint, error instanceof Error ? error.message : "invalid address"),
-      );
+      queueMicrotask(() => this.#onClose(endpoint, messageOf(error)));
     }
   }
 
@@ -278,9 +270,8 @@ export class ConnectionPool implements ConnectionSource {
     if (this.#isMemberOrEndpoint(endpoint.address)) {
       const delayMs = endpoint.backoffMs * (0.5 + Math.random() / 2);
       endpoint.backoffMs = Math.min(backoffMsMax, endpoint.backoffMs * 2);
-      endpoint.timer = setTimeout(() => this.#dial(endpoint.address), delayMs);
       // A reconnect timer must not keep the process alive.
-      endpoint.timer.unref();
+      endpoint.timer = setTimeout(() => this.#dial(endpoint.address), delayMs).unref();
     } else this.#endpoints.delete(endpoint.address);
     this.#updateDownNodes();
     this.#options.onChange();
@@ -290,14 +281,9 @@ export class ConnectionPool implements ConnectionSource {
     return this.#nodes.has(address) || this.#options.endpoints.includes(address);
   }
 
-  #onRingUpdate(
-    endpoint: EndpointState,
-    connection: Connection,
-    state: RingState,
-    down: readonly NodeId[],
-  ): void {
+  #onRingUpdate(endpoint: EndpointState, state: RingState, down: readonly NodeId[]): void {
     if (this.#ring !== undefined && state.clusterId !== this.#ring.clusterId) {
-      connection.abort(
+      endpoint.connection?.abort(
         `${endpoint.address} belongs to cluster ${state.clusterId.slice(0, 8)}…, ` +
           `expected ${this.#ring.clusterId.slice(0, 8)}…`,
       );

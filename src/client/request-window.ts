@@ -35,10 +35,8 @@ export class RequestWindow {
     if (now - ms < this.#intervalStart) return;
     this.#minFraction = Math.min(this.#minFraction, ms / timeoutMs);
     if (now - this.#intervalStart < intervalMs) return;
-    this.#size = Math.max(
-      inFlightMin,
-      Math.min(inFlightMax, Math.ceil(this.#size * this.#resizeFactor)),
-    );
+    const size = Math.ceil(this.#size * this.#resizeFactor);
+    this.#size = Math.max(inFlightMin, Math.min(inFlightMax, size));
     this.#intervalStart = now;
     this.#minFraction = Number.POSITIVE_INFINITY;
   }

@@ -10,8 +10,7 @@ import type { BytesInput, Found, Stored } from "./api.ts";
 import type { NodeReply } from "./connection.ts";
 import { Context } from "./context.ts";
 import { copyInputBytes } from "./input.ts";
-import type { Resolver, WrittenValue } from "./resolvers.ts";
-import { resolvers } from "./resolvers.ts";
+import { type Resolver, resolvers, type WrittenValue } from "./resolvers.ts";
 
 const noBytes = new Uint8Array(0);
 
@@ -26,28 +25,23 @@ export function foundFromScan({ siblings }: Versions): Found {
   const values = siblings.map(({ value }) => value);
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
-  const fields = { values, written, expiries, degraded: false, trace: undefined };
-  return new FoundValues(fields, new Context(copyAllOut(noBytes)));
+  return new FoundValues({ values, written, expiries }, new Context(copyAllOut(noBytes)));
 }
 
 export function applyCustomResolver(
   found: Found,
-  resolve: ((values: Uint8Array[]) => BytesInput) | undefined,
+  resolve: (values: Uint8Array[]) => BytesInput,
 ): Found {
-  const { values, written, expiries, context, degraded, trace } = found;
-  if (resolve === undefined || values.length < 2) return found;
-  const merged = copyInputBytes(resolve([...values]), "resolved value");
-  return new FoundValues(
-    { values, written, expiries, degraded: degraded === true, trace, merged },
-    context,
-  );
+  if (found.values.length < 2) return found;
+  const merged = copyInputBytes(resolve([...found.values]), "resolved value");
+  return new FoundValues(found, found.context, merged);
 }
 
 /** Returns `found` unchanged if the resolver cannot merge its siblings. */
 export function applyBucketResolver(found: Found, resolver: Resolver | undefined): Found {
   if (resolver === undefined || found.values.length < 2) return found;
   const merged = resolver(writtenValues(found));
-  return merged === undefined ? found : applyCustomResolver(found, () => merged);
+  return merged === undefined ? found : new FoundValues(found, found.context, merged);
 }
 
 export function writtenValues({ values, written }: Found): readonly WrittenValue[] {
@@ -83,25 +77,15 @@ class FoundValues implements Found {
   readonly #expiries: Found["expiries"];
   readonly #merged: Uint8Array | undefined;
 
-  constructor(
-    fields: {
-      readonly values: readonly Uint8Array[];
-      readonly written: Found["written"];
-      readonly degraded: boolean;
-      readonly trace: string | undefined;
-      readonly expiries?: Found["expiries"];
-      readonly merged?: Uint8Array;
-    },
-    context: Context,
-  ) {
+  constructor(fields: Omit<Found, "context" | "value">, context: Context, merged?: Uint8Array) {
     // Decoded values are unaligned views of a buffer that other replies share.
     this.values = fields.values.map(copyAllOut);
     this.written = fields.written;
-    this.degraded = fields.degraded;
+    this.degraded = fields.degraded === true;
     this.trace = fields.trace;
     this.context = context;
     this.#expiries = fields.expiries;
-    this.#merged = fields.merged && copyAllOut(fields.merged);
+    this.#merged = merged && copyAllOut(merged);
   }
 
   get expiries(): Found["expiries"] {

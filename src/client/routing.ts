@@ -52,36 +52,18 @@ interface Candidate {
   readonly avoidUntil: number;
 }
 
-export interface TriedSet {
-  has(candidate: Candidate): boolean;
-}
-
-/** The connections that a call has used. A short array is cheaper than a Set. */
-export class TriedList implements TriedSet {
-  readonly #tried: Candidate[] = [];
-
-  has(candidate: Candidate): boolean {
-    return this.#tried.includes(candidate);
-  }
-
-  add(candidate: Candidate): void {
-    this.#tried.push(candidate);
-  }
-}
-
 /** Prefers untried candidates, then those that are not being avoided, then list order. */
 export function pickCandidate<T extends Candidate>(
-  candidates: Iterable<T>,
-  { tried, now }: { readonly tried: TriedSet; readonly now: number },
+  candidates: readonly T[],
+  tried: readonly Candidate[],
+  now: number,
 ): T | undefined {
-  let avoided: T | undefined;
-  let alreadyTried: T | undefined;
-  for (const candidate of candidates) {
-    if (tried.has(candidate)) alreadyTried = preferNotAvoided(alreadyTried, candidate, now);
-    else if (candidate.avoidUntil <= now) return candidate;
-    else avoided ??= candidate;
-  }
-  return avoided ?? alreadyTried;
+  return (
+    candidates.find((one) => !tried.includes(one) && one.avoidUntil <= now) ??
+    candidates.find((one) => !tried.includes(one)) ??
+    candidates.find((one) => one.avoidUntil <= now) ??
+    candidates[0]
+  );
 }
 
 /**
@@ -91,16 +73,11 @@ export function pickCandidate<T extends Candidate>(
 export function pickPreferringLive<T extends Candidate>(
   up: readonly T[],
   down: readonly T[],
-  view: { readonly tried: TriedSet; readonly now: number },
+  tried: readonly Candidate[],
+  now: number,
 ): T | undefined {
-  const first = pickCandidate(up, view);
-  return first === undefined || view.tried.has(first)
-    ? pickCandidate([...up, ...down], view)
-    : first;
-}
-
-function preferNotAvoided<T extends Candidate>(known: T | undefined, other: T, now: number): T {
-  return known === undefined || (known.avoidUntil > now && other.avoidUntil <= now) ? other : known;
+  const hasUntried = up.some((one) => !tried.includes(one));
+  return pickCandidate(hasUntried ? up : [...up, ...down], tried, now);
 }
 
 /** Returns the nodes that a majority reports as down. An isolated node reports all its peers. */
@@ -110,9 +87,7 @@ export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlyS
   return new Set([...votes].filter(([, count]) => 2 * count > views.length).map(([node]) => node));
 }
 
-/**
- * The client switches to a data centre only if it is twice as fast and saves at least this much.
- */
+/** The client switches only to a data centre that is twice as fast and saves this much. */
 const switchMarginMs = 2;
 
 /**
@@ -137,9 +112,7 @@ export class DataCentreSelector {
     return members.some(({ dc }) => dc === this.#requested);
   }
 
-  /**
-   * `roundTripOf` returns a member's minimum round-trip time, or undefined if it is unreachable.
-   */
+  /** `roundTripOf` returns a member's minimum round-trip time, or undefined if unreachable. */
   update(members: readonly Member[], roundTripOf: (member: Member) => number | undefined): void {
     const distances = new Map<string, number>();
     for (const member of members) {
@@ -147,7 +120,7 @@ export class DataCentreSelector {
       const known = distances.get(member.dc) ?? Number.POSITIVE_INFINITY;
       if (distance !== undefined) distances.set(member.dc, Math.min(known, distance));
     }
-    this.#dc = chooseDataCentre(distances, { requested: this.#requested, current: this.#dc });
+    this.#dc = chooseDataCentre(distances, this.#requested, this.#dc);
     const remote = members.filter(({ dc }) => this.#dc !== undefined && dc !== this.#dc);
     this.#remoteNodes = new Set(remote.map(({ id }) => id));
   }
@@ -155,10 +128,8 @@ export class DataCentreSelector {
 
 export function chooseDataCentre(
   distances: ReadonlyMap<string, number>,
-  {
-    requested,
-    current,
-  }: { readonly requested: string | undefined; readonly current: string | undefined },
+  requested?: string,
+  current?: string,
 ): string | undefined {
   if (requested !== undefined && distances.has(requested)) return requested;
   const [nearest] = [...distances].sort(([, a], [, b]) => a - b);

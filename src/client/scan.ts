@@ -7,7 +7,7 @@ import type { Command, Result } from "../core/commands.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Entry } from "../core/versions/versions.ts";
-import { ClusterError, isClusterError } from "../errors.ts";
+import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { ExportedEntry, ExportOptions, Found, ScanOptions } from "./api.ts";
 import type { CallDispatcher } from "./call-dispatcher.ts";
 import {
@@ -35,7 +35,7 @@ const exportRetries = 2;
 
 type Page = Result & { readonly kind: "page" };
 
-export interface ClientScanDeps {
+export interface ClientDeps {
   readonly calls: CallDispatcher;
   readonly timeoutMs: number;
   ring(): RingState | undefined;
@@ -45,7 +45,7 @@ interface ScanSpec {
   /** Undefined: all buckets. */
   readonly bucket: string | undefined;
   /** When scanning all buckets, return one entry per bucket and page, without values. */
-  readonly namesOnly?: true;
+  readonly namesOnly?: boolean;
   /** How many times a page that timed out is requested again. Default 0. */
   readonly retries?: number;
   readonly prefix: Uint8Array;
@@ -56,7 +56,7 @@ interface ScanSpec {
 
 /** Validates and copies the options before iteration starts, so the prefix buffer can be reused. */
 export function scanBucket(
-  deps: ClientScanDeps,
+  deps: ClientDeps,
   bucket: string,
   options: ScanOptions,
 ): AsyncGenerator<[key: Uint8Array, found: Found]> {
@@ -67,14 +67,12 @@ export function scanBucket(
 }
 
 export function exportEntries(
-  deps: ClientScanDeps,
+  deps: ClientDeps,
   { bucket, allBuckets, ...options }: ExportOptions,
 ): AsyncGenerator<ExportedEntry> {
-  if (bucket !== undefined) {
-    checkBucket(bucket);
-    if (allBuckets)
-      throw new ClusterError("INVALID_ARGUMENT", "set bucket or allBuckets, not both");
-  }
+  if (bucket !== undefined) checkBucket(bucket);
+  if (bucket !== undefined && allBuckets)
+    throw invalidArgument("set bucket or allBuckets, not both");
   const scan = toScanSpec(deps, allBuckets ? undefined : (bucket ?? ""), options);
   return scanEntries(deps, { ...scan, retries: exportRetries }, ({ key, versions }) => ({
     bucket: key.bucket,
@@ -88,25 +86,14 @@ export function exportEntries(
   }));
 }
 
-export async function bucketsWithData(
-  deps: ClientScanDeps,
-  options: ScanOptions,
-): Promise<string[]> {
-  const scan: ScanSpec = {
-    ...toScanSpec(deps, undefined, options),
-    namesOnly: true,
-    retries: exportRetries,
-  };
+export async function bucketsWithData(deps: ClientDeps, options: ScanOptions): Promise<string[]> {
+  const scan = { ...toScanSpec(deps, undefined, options), namesOnly: true, retries: exportRetries };
   const names = new Set<string>();
   for await (const name of scanEntries(deps, scan, ({ key }) => key.bucket)) names.add(name);
   return [...names].sort();
 }
 
-function toScanSpec(
-  deps: ClientScanDeps,
-  bucket: string | undefined,
-  options: ScanOptions,
-): ScanSpec {
+function toScanSpec(deps: ClientDeps, bucket: string | undefined, options: ScanOptions): ScanSpec {
   checkOptions("scan", options);
   return {
     bucket,
@@ -117,12 +104,7 @@ function toScanSpec(
   };
 }
 
-function pageCommand(
-  scan: ScanSpec,
-  partition: number,
-  after: Key | undefined,
-  limit: number,
-): Command {
+function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: Key): Command {
   const { bucket, prefix, namesOnly } = scan;
   if (bucket !== undefined) {
     return { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs: 0 };
@@ -135,12 +117,8 @@ function pageCommand(
 
 /** A 0.1.0 node reports an unknown admin command as INVALID_ARGUMENT. */
 function rethrowPageError(cause: unknown): never {
-  if (
-    !isClusterError(cause, "INVALID_ARGUMENT") ||
-    !cause.message.includes("there is no command")
-  ) {
-    throw cause;
-  }
+  if (!isClusterError(cause, "INVALID_ARGUMENT")) throw cause;
+  if (!cause.message.includes("there is no command")) throw cause;
   const message =
     "a node is too old to scan all buckets; upgrade it or connect to an upgraded node";
   throw new ClusterError("PROTOCOL_UNSUPPORTED", message, { cause });
@@ -151,7 +129,7 @@ function rethrowPageError(cause: unknown): never {
  * dominate for small partitions: prefetching makes a scan of 600 keys four times as fast.
  */
 async function* scanEntries<T>(
-  { calls, ring }: ClientScanDeps,
+  { calls, ring }: ClientDeps,
   scan: ScanSpec,
   convert: (entry: Entry) => T,
 ): AsyncGenerator<T> {
@@ -166,7 +144,7 @@ async function* scanEntries<T>(
     const limit = Math.min(remaining, keysPerPage);
     const { result } = await calls
       .run({
-        command: pageCommand(scan, partition, after, limit),
+        command: pageCommand(scan, partition, limit, after),
         position: { high: partition * (0x100000000 / partitions) },
         token: undefined,
         preferred: 0,
@@ -178,11 +156,7 @@ async function* scanEntries<T>(
     return result;
   };
   // Retries run when the page is needed, one at a time, so they do not fill the queue again.
-  const read = async (
-    partition: number,
-    after?: Key,
-    prefetched?: Promise<Page>,
-  ): Promise<Page> => {
+  const read = async (partition: number, after?: Key, prefetched?: Promise<Page>) => {
     let pending = prefetched ?? fetchPage(partition, after);
     for (let retries = scan.retries ?? 0; retries > 0; retries--) {
       try {
@@ -196,12 +170,8 @@ async function* scanEntries<T>(
   };
   for (let partition = 0; partition < partitions && remaining > 0; partition++) {
     const end = Math.min(partitions, partition + prefetchMax);
-    for (
-      ;
-      nextToFetch < end && (nextToFetch === partition || calls.hasSpareCapacity);
-      nextToFetch++
-    ) {
-      const first = fetchPage(nextToFetch, undefined);
+    while (nextToFetch < end && (nextToFetch === partition || calls.hasSpareCapacity)) {
+      const first = fetchPage(nextToFetch++, undefined);
       // Prevents an unhandled rejection if the scan ends before this page is awaited.
       first.catch(() => undefined);
       prefetchQueue.push(first);
@@ -220,24 +190,18 @@ async function* scanEntries<T>(
 
 /** Finds one key by scanning its partition, which is far slower than a `get`. */
 export async function scanForKey(
-  { calls, ring }: ClientScanDeps,
+  { calls, ring }: ClientDeps,
   key: Key,
-  { remainingMs, signal }: { remainingMs(): number; readonly signal: AbortSignal | undefined },
+  remainingMs: () => number,
+  signal: AbortSignal | undefined,
 ): Promise<Found | undefined> {
   const partition = partitionOf(key, ring()?.owners.length ?? partitionsDefault);
   const { bucket, bytes: prefix } = key;
+  const limit = keysPerPage;
   let after: Key | undefined;
   do {
     const { result } = await calls.run({
-      command: {
-        kind: "scan",
-        partition,
-        after,
-        limit: keysPerPage,
-        bucket,
-        prefix,
-        deadlineMs: 0,
-      },
+      command: { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs: 0 },
       position: key,
       token: undefined,
       preferred: 0,

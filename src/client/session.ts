@@ -5,7 +5,7 @@
  */
 
 import { decodeUnverifiedContext } from "../core/protocol/context-token.ts";
-import { type CausalContext, includesContext } from "../core/versions/versions.ts";
+import { includesContext } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type {
   Bucket,
@@ -133,15 +133,15 @@ export class ClusterSession implements Session {
 
   #satisfies(hexKey: string, found: Found): boolean {
     const seen = this.#seen.get(hexKey) ?? [];
-    const received = decodeContext(found.context);
-    return seen.every((context) => includesContext(received, decodeContext(context)));
+    const received = decodeUnverifiedContext(found.context.bytes);
+    return seen.every(({ bytes }) => includesContext(received, decodeUnverifiedContext(bytes)));
   }
 
   #remember<T extends { readonly context: Context }>(hexKey: string, result: T): T {
     const { context } = result;
-    const received = decodeContext(context);
+    const received = decodeUnverifiedContext(context.bytes);
     const others = (this.#seen.get(hexKey) ?? []).filter(
-      (known) => !includesContext(received, decodeContext(known)),
+      (known) => !includesContext(received, decodeUnverifiedContext(known.bytes)),
     );
     // Reinsert the key to keep the map in LRU order.
     this.#seen.delete(hexKey);
@@ -156,10 +156,7 @@ export class ClusterSession implements Session {
       const seen = JSON.parse(Buffer.from(token, "base64url").toString()) as [unknown, string[]][];
       for (const [key, contexts] of seen) {
         if (typeof key !== "string") throw new TypeError("session key must be a hex string");
-        this.#seen.set(
-          key,
-          contexts.map((text) => Context.parse(text)),
-        );
+        this.#seen.set(key, contexts.map(Context.parse));
       }
     } catch (cause) {
       const message = "malformed session token; pass the value of `session.token`";
@@ -179,10 +176,6 @@ function notSatisfiedError(cause?: unknown): ClusterError {
       "more nodes are up, or read outside the session",
     { cause },
   );
-}
-
-function decodeContext({ bytes }: Context): CausalContext {
-  return decodeUnverifiedContext(bytes);
 }
 
 function toHex(key: Uint8Array): string {

@@ -3,7 +3,7 @@
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { describeType } from "../../native-free-engine/base/text.ts";
-import { ClusterError, messageOf } from "../errors.ts";
+import { ClusterError, invalidArgument, messageOf } from "../errors.ts";
 import type { DialTls } from "../transport/sockets.ts";
 import type { BytesInput, ConnectOptions } from "./api.ts";
 
@@ -25,42 +25,32 @@ export function checkedTlsOptions(input: ConnectOptions["tls"]): DialTls | undef
   if (servername !== undefined && !/^[\w.:-]{1,253}$/.test(servername)) {
     throw invalidArgument(`tls.servername must be a host name, got ${JSON.stringify(servername)}`);
   }
-  const ca = checkedPem("ca", input.ca, "CERTIFICATE");
-  const cert = checkedPem("cert", input.cert, "CERTIFICATE");
-  const key = checkedPem("key", input.key, "KEY");
+  const ca = checkedPem("ca", input.ca);
+  const cert = checkedPem("cert", input.cert);
+  const key = checkedPem("key", input.key);
   if ((cert === undefined) !== (key === undefined)) {
-    throw invalidArgument(
-      `tls.${cert === undefined ? "cert" : "key"} is missing; set both cert and key`,
-    );
+    throw invalidArgument(`tls.${cert ? "key" : "cert"} is missing; set both cert and key`);
   }
   try {
     // OpenSSL silently skips malformed CA certificates, and would then trust no node.
     for (const [block] of (ca ?? "").matchAll(certificatePattern)) new X509Certificate(block);
     createSecureContext({ ca, cert, key });
   } catch (cause) {
-    const reason = messageOf(cause);
-    throw invalidArgument(`invalid TLS certificate or key: ${reason}`, cause);
+    const message = `invalid TLS certificate or key: ${messageOf(cause)}`;
+    throw new ClusterError("INVALID_ARGUMENT", message, { cause });
   }
   return { ca, cert, key, servername };
 }
 
 /** Requires a PEM block, because OpenSSL treats input without one as if the option were unset. */
-function checkedPem(
-  name: string,
-  input: BytesInput | undefined,
-  label: string,
-): string | undefined {
+function checkedPem(name: string, input: BytesInput | undefined): string | undefined {
   if (input === undefined) return undefined;
   if (typeof input !== "string" && !(input instanceof Uint8Array)) {
     throw new TypeError(`tls.${name} must be a string or a Uint8Array, got ${describeType(input)}`);
   }
   const text = typeof input === "string" ? input : Buffer.from(input).toString("latin1");
+  const label = name === "key" ? "KEY" : "CERTIFICATE";
   if (new RegExp(`-----BEGIN [A-Z ]*${label}-----`).test(text)) return text;
-  throw invalidArgument(
-    `tls.${name} contains no PEM ${label === "KEY" ? "private key" : "certificate"}`,
-  );
-}
-
-function invalidArgument(message: string, cause?: unknown): ClusterError {
-  return new ClusterError("INVALID_ARGUMENT", message, cause === undefined ? {} : { cause });
+  const expected = name === "key" ? "private key" : "certificate";
+  throw invalidArgument(`tls.${name} contains no PEM ${expected}`);
 }

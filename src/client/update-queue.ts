@@ -4,7 +4,7 @@
  */
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
-import { signalAbortedError } from "./call.ts";
+import { abortedError } from "./call.ts";
 
 interface QueuedUpdate {
   readonly name: string;
@@ -43,7 +43,7 @@ export class UpdateQueue {
     });
     await this.sleep(waitMs, signal, freed);
     if (isFree) return;
-    if (signal?.aborted) throw signalAbortedError(signal, "no");
+    if (signal?.aborted) throw abortedError(signal, "no");
     const problem = `earlier updates of this key took more than ${Math.round(waitMs)} ms`;
     throw new ClusterError("OVERLOADED", `${problem}; start fewer at once, or raise timeoutMs`);
   }

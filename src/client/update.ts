@@ -17,9 +17,9 @@ import {
   checkOptions,
   deadlineAfter,
 } from "./input.ts";
-import { lww } from "./resolvers.ts";
+import { lww, type Resolver } from "./resolvers.ts";
 import { findBucketResolver, mergedValues, writtenValues } from "./results.ts";
-import { type ClientScanDeps, scanForKey } from "./scan.ts";
+import { type ClientDeps, scanForKey } from "./scan.ts";
 import type { UpdateQueue } from "./update-queue.ts";
 
 /** Writes after which an update stops merging the siblings that other clients keep creating. */
@@ -29,7 +29,7 @@ const backoffRoundsMax = 32;
 
 const crdts: readonly Crdt<unknown>[] = [pnCounter, gSet, orSet];
 
-export interface UpdateDeps extends ClientScanDeps {
+export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
 }
 
@@ -80,10 +80,8 @@ export class Update {
       if (this.#bucketResolver()?.([{ value, time: 0, actor: "" }])) return { stored, value };
       const merge = resolve === undefined ? crdtMergeFor(value) : (found: Found) => found.value;
       if (merge !== undefined) return { stored, value, merge };
-      return {
-        stored: await this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied),
-        value,
-      };
+      const last = await this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
+      return { stored: last, value };
     });
     // The change is stored, so a failure to merge siblings must not make the caller repeat it.
     return merge ? this.#mergeSiblings(stored, value, merge).catch(() => stored) : stored;
@@ -144,10 +142,9 @@ export class Update {
     return stored;
   }
 
-  #bucketResolver(): ReturnType<typeof findBucketResolver> {
-    return this.hasCustomResolver
-      ? undefined
-      : findBucketResolver(this.#deps.ring(), this.#key.bucket);
+  #bucketResolver(): Resolver | undefined {
+    if (this.hasCustomResolver) return undefined;
+    return findBucketResolver(this.#deps.ring(), this.#key.bucket);
   }
 
   #read(): Promise<Found> {
@@ -169,13 +166,11 @@ export class Update {
     const { signal } = this.#options;
     const ring = this.#deps.ring();
     // In protocol 1, only scan pages carry expiry times.
-    const source =
-      found.expiries === undefined
-        ? await scanForKey(this.#deps, this.#key, {
-            remainingMs: this.#remainingMs,
-            signal,
-          }).catch(throwAsExpiryLookup)
-        : found;
+    const source = found.expiries
+      ? found
+      : await scanForKey(this.#deps, this.#key, this.#remainingMs, signal).catch(
+          throwAsExpiryLookup,
+        );
     if (source === undefined) {
       const problem = "the key expired, was deleted or has not reached its owners yet";
       throw new ClusterError("CONFLICT", `${problem}; retry the update, or pass ttlMs`);

@@ -13,7 +13,6 @@ export interface ActorIndex {
 }
 
 const actorBytes = 8;
-const scanBatchSize = 1000;
 
 export class ActorTable implements ActorIndex {
   readonly #actors: Actor[] = [];
@@ -25,13 +24,9 @@ export class ActorTable implements ActorIndex {
 
   static async load(engine: Engine): Promise<ActorTable> {
     const table = new ActorTable();
-    const scan = engine.scan(rangeOfKind(kindActor));
-    for (;;) {
-      const entries = await scan.nextMany(scanBatchSize);
-      for (const [key, value] of entries) table.#put(decodeActorIndex(key), decodeActor(value));
-      if (entries.length === 0) break;
+    for await (const [key, value] of engine.scan(rangeOfKind(kindActor))) {
+      table.#put(decodeActorIndex(key), Buffer.from(value).toString("hex", 0, actorBytes));
     }
-    await scan.close();
     return table;
   }
 
@@ -81,7 +76,3 @@ export class ActorTable implements ActorIndex {
 }
 
 const noIndices: readonly number[] = [];
-
-function decodeActor(bytes: Uint8Array): Actor {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, actorBytes).toString("hex");
-}

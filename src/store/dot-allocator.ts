@@ -74,7 +74,6 @@ export class DotAllocator {
   }
 
   #createRole(targets: readonly NodeId[]): Role {
-    const renewals = new Uint32Array(this.#partitions);
-    return { targets, renewals, actors: [] };
+    return { targets, renewals: new Uint32Array(this.#partitions), actors: [] };
   }
 }

@@ -10,39 +10,24 @@ import { hasCausalMetadata } from "../core/versions/gc-watermark.ts";
 import { collectableAt } from "../core/versions/last-write-wins.ts";
 import { isTombstone, type Versions } from "../core/versions/versions.ts";
 
-export interface PartitionGcStats {
-  readonly newestCounters: ReadonlyMap<Actor, number>;
-  readonly keys: number;
+class PartitionGcStats {
+  readonly newestCounters = new Map<Actor, number>();
+  keys = 0;
   /** Number of keys with causal metadata that GC could remove. Includes tombstones. */
-  readonly reapable: number;
-  readonly tombstones: number;
+  reapable = 0;
+  tombstones = 0;
   /** The earliest time at which GC can remove an expired sibling, or 0 for never. */
-  readonly expiresFrom: Millis;
-}
-
-interface MutableStats {
-  readonly newestCounters: Map<Actor, number>;
-  keys: number;
-  reapable: number;
-  tombstones: number;
-  expiresFrom: Millis;
+  expiresFrom: Millis = 0;
   /** One flag per Merkle leaf, set if a key in it may have causal metadata or an expiry. */
-  leaves: Uint8Array | undefined;
+  leaves: Uint8Array | undefined = undefined;
 }
 
 export class GcStatistics {
-  readonly #byPartition: readonly MutableStats[];
+  readonly #byPartition: readonly PartitionGcStats[];
   readonly #leafLayout: MerkleTree;
 
   constructor(partitions: number) {
-    this.#byPartition = Array.from({ length: partitions }, () => ({
-      newestCounters: new Map<Actor, number>(),
-      keys: 0,
-      reapable: 0,
-      tombstones: 0,
-      expiresFrom: 0,
-      leaves: undefined,
-    }));
+    this.#byPartition = Array.from({ length: partitions }, () => new PartitionGcStats());
     // Used only to map keys to leaves. The mapping is the same in every partition.
     this.#leafLayout = new MerkleTree({ partition: 0, partitions });
   }
@@ -57,39 +42,37 @@ export class GcStatistics {
     for (const { actor, counter } of after.vector) recordCounter(stats, actor, counter);
     for (const { actor, counter } of after.dots) recordCounter(stats, actor, counter);
     for (const { dot } of after.siblings) recordCounter(stats, dot.actor, dot.counter);
-    if (hasCausalMetadata(after) || earliestCollectableAt(after) > 0) {
-      this.#mark(stats, this.#leafLayout.leafOf(key));
-    }
+    this.markIfCollectable(key, after);
   }
 
-  get(partition: Partition): PartitionGcStats {
+  get(partition: Partition): Readonly<PartitionGcStats> {
     const stats = this.#byPartition[partition];
     if (stats === undefined) throw new RangeError(`partition ${partition} is out of range`);
     return stats;
   }
 
-  /** Returns and clears the leaves to sweep. The sweep must report keys it skips to `onSkipped`. */
+  /** Returns and clears the leaves to sweep. Pass unchanged keys to `markIfCollectable`. */
   takeMarkedLeaves(partition: Partition): readonly number[] {
     const stats = this.#byPartition[partition];
+    if (stats === undefined) return [];
     const marked: number[] = [];
-    stats?.leaves?.forEach((mark, leaf) => {
+    stats.leaves?.forEach((mark, leaf) => {
       if (mark === 1) marked.push(leaf);
     });
-    if (stats !== undefined) {
-      stats.leaves = undefined;
-      stats.expiresFrom = 0;
-    }
+    stats.leaves = undefined;
+    stats.expiresFrom = 0;
     return marked;
   }
 
-  /** Marks the key's leaf again if a later sweep may have to change the key. */
-  onSkipped(key: Key, versions: Versions): void {
+  /** Marks the key's leaf if a later sweep may have to change the key. */
+  markIfCollectable(key: Key, versions: Versions): void {
     const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
     if (stats === undefined) return;
     const expiresFrom = earliestCollectableAt(versions);
     if (hasCausalMetadata(versions) || expiresFrom > 0)
       this.#mark(stats, this.#leafLayout.leafOf(key));
-    recordExpiry(stats, expiresFrom);
+    if (expiresFrom === 0) return;
+    if (stats.expiresFrom === 0 || expiresFrom < stats.expiresFrom) stats.expiresFrom = expiresFrom;
   }
 
   mark(partition: Partition, leaves: readonly number[]): void {
@@ -97,20 +80,19 @@ export class GcStatistics {
     if (stats !== undefined) for (const leaf of leaves) this.#mark(stats, leaf);
   }
 
-  #mark(stats: MutableStats, leaf: number): void {
+  #mark(stats: PartitionGcStats, leaf: number): void {
     stats.leaves ??= new Uint8Array(leavesPerTree);
     stats.leaves[leaf] = 1;
   }
 }
 
-function adjustCounts(stats: MutableStats, versions: Versions, delta: 1 | -1): void {
+function adjustCounts(stats: PartitionGcStats, versions: Versions, delta: 1 | -1): void {
   stats.keys += delta;
   if (hasCausalMetadata(versions)) stats.reapable += delta;
   if (isTombstone(versions)) stats.tombstones += delta;
-  if (delta === 1) recordExpiry(stats, earliestCollectableAt(versions));
 }
 
-function recordCounter({ newestCounters }: MutableStats, actor: Actor, counter: number): void {
+function recordCounter({ newestCounters }: PartitionGcStats, actor: Actor, counter: number): void {
   if ((newestCounters.get(actor) ?? 0) < counter) newestCounters.set(actor, counter);
 }
 
@@ -122,9 +104,4 @@ function earliestCollectableAt({ siblings }: Versions): Millis {
     if (end > 0 && (first === 0 || end < first)) first = end;
   }
   return first;
-}
-
-function recordExpiry(stats: MutableStats, expiresAt: Millis): void {
-  if (expiresAt === 0) return;
-  if (stats.expiresFrom === 0 || expiresAt < stats.expiresFrom) stats.expiresFrom = expiresAt;
 }

@@ -13,9 +13,7 @@ import type { ActorTable } from "./actor-table.ts";
 import { metaKey } from "./keyspace.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
 
-/**
- * Build these objects without spread syntax. Every write reads one, and spread copies are slower.
- */
+/** Build these without spread syntax. Every write reads one, and spread copies are slower. */
 interface WatermarkState {
   readonly watermark: GcWatermark;
   readonly promised: number;
@@ -37,7 +35,7 @@ export class GcWatermarks {
   static async load(engine: Engine, actors: ActorTable, partitions: number): Promise<GcWatermarks> {
     const watermarks = new GcWatermarks(engine, actors);
     for (let partition = 0; partition < partitions; partition++) {
-      const bytes = await engine.get(metaKey(recordNameOf(partition)));
+      const bytes = await engine.get(watermarkKey(partition));
       const state = bytes === undefined ? undefined : decode(bytes, actors);
       if (state !== undefined) watermarks.#states.set(partition, state);
     }
@@ -81,7 +79,7 @@ export class GcWatermarks {
 
   async remove(partition: Partition): Promise<void> {
     if (!this.#states.delete(partition)) return;
-    await this.#engine.delete(metaKey(recordNameOf(partition)));
+    await this.#engine.delete(watermarkKey(partition));
   }
 
   async #save(partition: Partition, state: WatermarkState): Promise<void> {
@@ -90,7 +88,7 @@ export class GcWatermarks {
     const value = encode(state, actors);
     const unsavedActors = actors.takeUnsaved();
     const actorPuts: BatchOperation[] = unsavedActors.map((index) => actors.putOperationFor(index));
-    const record: BatchOperation = { type: "put", key: metaKey(recordNameOf(partition)), value };
+    const record: BatchOperation = { type: "put", key: watermarkKey(partition), value };
     // GC frees space, so it must be able to proceed on a full disk.
     await this.#engine.batch([...actorPuts, record], { sync: true, useReservedSpace: true });
     actors.markSaved(unsavedActors);
@@ -101,8 +99,8 @@ export class GcWatermarks {
   }
 }
 
-function recordNameOf(partition: Partition): string {
-  return `floor.${partition}`;
+function watermarkKey(partition: Partition): Uint8Array {
+  return metaKey(`floor.${partition}`);
 }
 
 function encode({ watermark, promised }: WatermarkState, actors: ActorTable): Uint8Array {

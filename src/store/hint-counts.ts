@@ -16,13 +16,6 @@ interface TargetCounts {
   lowerBound: Uint8Array | undefined;
 }
 
-/** Record sizes in bytes before and after a write; 0 if the record is absent. */
-export interface HintChange {
-  readonly engineKey: Uint8Array;
-  readonly before: number;
-  readonly after: number;
-}
-
 export class HintCounts {
   readonly #bytesMax: number;
   readonly #counts = new Map<NodeId, TargetCounts>();
@@ -34,12 +27,15 @@ export class HintCounts {
     this.#byPartition = new Uint32Array(partitions);
   }
 
-  recordChange(target: NodeId, { engineKey, before, after }: HintChange): void {
+  /** `before` and `after` are record sizes in bytes, or 0 if the record is absent. */
+  recordChange(target: NodeId, engineKey: Uint8Array, before: number, after: number): void {
     const count = this.#countsFor(target);
     const keyBytes = engineKey.length;
-    count.keys += Number(after > 0) - Number(before > 0);
+    const keysAdded = Number(after > 0) - Number(before > 0);
+    count.keys += keysAdded;
     count.bytes += (after > 0 ? keyBytes + after : 0) - (before > 0 ? keyBytes + before : 0);
-    if (after > 0 !== before > 0) this.#adjustPartitionCount(engineKey, after > 0 ? 1 : -1);
+    const key = keysAdded === 0 ? undefined : decodeRecordKey(engineKey);
+    if (key) this.#byPartition[partitionOf(key, this.#byPartition.length)]! += keysAdded;
     if (after === 0) return;
     count.totalWrites += 1;
     const { lowerBound } = count;
@@ -74,23 +70,15 @@ export class HintCounts {
 
   /**
    * Call before scanning the target's hints, and pass the first key found to the returned function.
-   * The lower bound stays unchanged if a concurrent write added a hint that the scan may have
-   * missed.
+   * The lower bound stays unchanged if a concurrent write added a hint that the scan could miss.
    */
   lowerBoundUpdater(target: NodeId): (found: Uint8Array) => void {
     const count = this.#countsFor(target);
-    const { totalWrites, pendingWrites: adjustPendingWrites } = count;
+    const { totalWrites, pendingWrites } = count;
     return (found) => {
-      if (adjustPendingWrites === 0 && count.totalWrites === totalWrites)
+      if (pendingWrites === 0 && count.totalWrites === totalWrites)
         count.lowerBound = found.slice();
     };
-  }
-
-  #adjustPartitionCount(engineKey: Uint8Array, delta: 1 | -1): void {
-    const key = decodeRecordKey(engineKey);
-    if (key === undefined) return;
-    const partition = partitionOf(key, this.#byPartition.length);
-    this.#byPartition[partition]! += delta;
   }
 
   #countsFor(target: NodeId): TargetCounts {

@@ -8,7 +8,7 @@ import type { Hash, NodeId } from "../core/base/ids.ts";
 import { isSameKey, type Key } from "../core/base/key.ts";
 import { NumberTable } from "../core/base/number-table.ts";
 import type { Versions } from "../core/versions/versions.ts";
-import { StoreError } from "./outcomes.ts";
+import { ClusterError } from "../errors.ts";
 import type { PendingCommit } from "./pending-writes.ts";
 
 /** A key's data record, or its hint record for one target. */
@@ -63,11 +63,9 @@ export class KeyQueue {
       if (colliding === undefined) this.#states.add(task.key.low, [state]);
       else colliding.push(state);
     }
-    const isFull = this.#waiting >= waitingMax || state.tasks.length >= waitingPerKeyMax;
-    if (isFull) {
-      task.fail(
-        new StoreError("OVERLOADED", "too many writes are waiting for the disk; retry later"),
-      );
+    if (this.#waiting >= waitingMax || state.tasks.length >= waitingPerKeyMax) {
+      const message = "too many writes are waiting for the disk; retry later";
+      task.fail(new ClusterError("OVERLOADED", message));
       this.#evictIfIdle(state);
       return;
     }
@@ -95,9 +93,8 @@ export class KeyQueue {
       if (state.writesInFlight === 0) void this.#reload(state);
       return;
     }
-    for (;;) {
-      const task = state.tasks[0];
-      if (task === undefined) break;
+    while (state.tasks.length > 0) {
+      const task = state.tasks[0]!;
       const missing = state.findUnloaded(task.targets);
       if (missing !== undefined) {
         this.#load(state, missing);

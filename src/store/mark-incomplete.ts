@@ -3,19 +3,17 @@
  * replicas before it reports keys as absent, relearns its incarnations from peers, and runs vote
  * recovery.
  */
-import type { Engine } from "../../native-free-engine/index.ts";
+import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import { allVotesLostRecord, voteRecoveryRecordName } from "../core/consensus/vote-recovery.ts";
 import { ownIncarnationsRecordName } from "../core/failure-detector/incarnations.ts";
 import { replicaStateRecordName } from "../core/rebalance/replica-state.ts";
 import { metaKey } from "./keyspace.ts";
 
 export async function markIncomplete(engine: Engine): Promise<void> {
-  await engine.batch(
-    [
-      { type: "del", key: metaKey(replicaStateRecordName) },
-      { type: "del", key: metaKey(ownIncarnationsRecordName) },
-      { type: "put", key: metaKey(voteRecoveryRecordName), value: allVotesLostRecord },
-    ],
-    { sync: true },
-  );
+  const writes: BatchOperation[] = [
+    { type: "del", key: metaKey(replicaStateRecordName) },
+    { type: "del", key: metaKey(ownIncarnationsRecordName) },
+    { type: "put", key: metaKey(voteRecoveryRecordName), value: allVotesLostRecord },
+  ];
+  await engine.batch(writes, { sync: true });
 }

@@ -34,8 +34,8 @@ export class MerkleTrees {
     return this.#trees[partition];
   }
 
-  setScannedCount(partition: Partition): void {
-    this.#scannedCount = partition;
+  setScannedCount(count: number): void {
+    this.#scannedCount = count;
   }
 
   markDamaged(partition: Partition): void {
@@ -59,21 +59,21 @@ export class MerkleTrees {
 
   occupiedLeaves(partition: Partition): StoreOutcome {
     const tree = this.#trees[partition];
-    const ready = tree !== undefined && this.#isReady(partition);
+    const ready = tree !== undefined && this.isReady(partition);
     if (!ready) return { kind: "occupied", ready, root: zeroHash, leaves: noLeaves };
     return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupiedLeaves() };
   }
 
   readHashes({ partition, level, parents }: StoreWorkOf<"tree">, round: number): StoreOutcome {
     const tree = this.#trees[partition];
-    const isReady = this.#isReady(partition);
+    const isReady = this.isReady(partition);
     if (tree === undefined || !isReady) return { kind: "tree", ready: false, round, hashes: [] };
     if (level === "root") return { kind: "tree", ready: true, round, hashes: [tree.root()] };
     const hashes = level === "children" ? tree.children() : tree.leaves(parents);
     return { kind: "tree", ready: true, round, hashes };
   }
 
-  #isReady(partition: Partition): boolean {
+  isReady(partition: Partition): boolean {
     return this.isComplete(partition) && !this.#rewrites.has(partition);
   }
 }

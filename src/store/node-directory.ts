@@ -2,6 +2,7 @@
  * Reads user data from a stopped node's directory, in token order. It omits node-local state
  * (metadata, hints, actor indexes and operation IDs), so replicas in sync give identical output.
  */
+
 import type { Engine } from "../../native-free-engine/index.ts";
 import { type Key, keyOf } from "../core/base/key.ts";
 import { decodeRing } from "../core/protocol/ring.ts";
@@ -21,6 +22,7 @@ import {
   selfTarget,
 } from "./keyspace.ts";
 import { decodeRecord } from "./record.ts";
+import { scanBatches } from "./scan-batches.ts";
 import { detectStoreFormat, unsupportedVersionError } from "./store-format.ts";
 
 /** A user key and its values. `values` is empty if the key was deleted or has expired. */
@@ -75,19 +77,13 @@ export class NodeDirectory {
   /** Yields every key that has a value. */
   async *entries(): AsyncGenerator<UserEntry, void, undefined> {
     const scan = this.#engine.scan(rangeOfKind(kindData));
-    try {
-      for (;;) {
-        const pairs = await scan.nextMany(scanBatchSize);
-        for (const [engineKey, record] of pairs) {
-          const key = decodeRecordKey(engineKey);
-          if (key === undefined) throw corruptionError("a malformed key");
-          const entry = this.#decodeEntry(key, record);
-          if (entry.values.length > 0) yield entry;
-        }
-        if (pairs.length < scanBatchSize) return;
+    for await (const pairs of scanBatches(scan, scanBatchSize)) {
+      for (const [engineKey, record] of pairs) {
+        const key = decodeRecordKey(engineKey);
+        if (key === undefined) throw corruptionError("a malformed key");
+        const entry = this.#decodeEntry(key, record);
+        if (entry.values.length > 0) yield entry;
       }
-    } finally {
-      await scan.close();
     }
   }
 

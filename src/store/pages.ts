@@ -10,6 +10,7 @@ import type { KeyDigest } from "../core/messages.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import { applyWatermark } from "../core/versions/gc-watermark.ts";
 import { type Entry, isEmpty } from "../core/versions/versions.ts";
+import { ClusterError } from "../errors.ts";
 import {
   decodeRecordKey,
   type EngineKeyRange,
@@ -20,13 +21,7 @@ import {
   rangeOfTokens,
   selfTarget,
 } from "./keyspace.ts";
-import { StoreError } from "./outcomes.ts";
 import type { StoreContext } from "./store-context.ts";
-
-interface Page {
-  readonly entries: Entry[];
-  bytes: number;
-}
 
 /** Returns false to stop the scan. */
 type EntryVisitor = (entry: Entry, pair: Pair) => boolean;
@@ -42,42 +37,33 @@ export class PageReader {
     this.#context = context;
   }
 
-  async list({
-    partition,
-    after,
-    limit,
-    bytes,
-    isAwaited,
-  }: StoreWorkOf<"list">): Promise<StoreOutcome> {
+  async list(work: StoreWorkOf<"list">): Promise<StoreOutcome> {
+    const { partition, after, limit, bytes, isAwaited } = work;
     const { gte, lt } = rangeOfPartition(partition, this.#context.partitions);
     const range =
       after === undefined ? { gte, lt } : { gt: encodeRecordKey(after, selfTarget).slice(), lt };
-    const page: Page = { entries: [], bytes: 0 };
+    const page: Entry[] = [];
     const { round } = this.#context.watermarks.get(partition);
-    const isEnd = await this.#scanRange(range, pageFiller(page, { limit, bytes }), { isAwaited });
-    return { kind: "entries", entries: page.entries, isEnd, round };
+    const isEnd = await this.#scanRange(range, pageFiller(page, bytes, limit), isAwaited);
+    return { kind: "entries", entries: page, isEnd, round };
   }
 
   async readByToken({ partition, tokens, bytes }: StoreWorkOf<"by-token">): Promise<StoreOutcome> {
     const { round } = this.#context.watermarks.get(partition);
-    const page: Page = { entries: [], bytes: 0 };
+    const page: Entry[] = [];
     const ranges = tokens.map((token) => rangeOfTokens(token, token));
-    const isEnd = await this.#scanRanges(partition, ranges, pageFiller(page, { bytes }));
-    return { kind: "entries", entries: page.entries, isEnd, round };
+    const isEnd = await this.#scanRanges(partition, ranges, pageFiller(page, bytes));
+    return { kind: "entries", entries: page, isEnd, round };
   }
 
   async leaf({ partition, leaves }: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
     const tree = this.#context.trees.treeOf(partition);
     const digests: KeyDigest[] = [];
     if (tree === undefined) return { kind: "leaf", digests };
-    await this.#scanRanges(
-      partition,
-      rangesOfLeaves(tree, leaves),
-      ({ key: { high, low }, versions }) => {
-        digests.push({ token: { high, low }, digest: digestOf(versions) });
-        return true;
-      },
-    );
+    await this.#scanRanges(partition, rangesOfLeaves(tree, leaves), ({ key, versions }) => {
+      digests.push({ token: { high: key.high, low: key.low }, digest: digestOf(versions) });
+      return true;
+    });
     return { kind: "leaf", digests };
   }
 
@@ -85,23 +71,25 @@ export class PageReader {
     const { hints } = this.#context;
     const range = rangeOfHints(target);
     const updateLowerBound = hints.lowerBoundUpdater(target);
-    const page: Page = { entries: [], bytes: 0 };
-    const isLast = await this.#scanRange(
-      { ...range, gte: hints.lowerBound(target) ?? range.gte },
-      pageFiller(page, { bytes, onFirst: updateLowerBound }),
-    );
-    return { kind: "hints", entries: page.entries, isLast };
+    const page: Entry[] = [];
+    const fill = pageFiller(page, bytes);
+    const gte = hints.lowerBound(target) ?? range.gte;
+    const isLast = await this.#scanRange({ ...range, gte }, (entry, pair) => {
+      if (page.length === 0) updateLowerBound(pair[0]);
+      return fill(entry, pair);
+    });
+    return { kind: "hints", entries: page, isLast };
   }
 
   /** Returns true if the scan reached the end of the range. */
   async #scanRange(
     range: Partial<EngineKeyRange> & { readonly gt?: Uint8Array },
     onEntry: EntryVisitor,
-    { isAwaited = false }: { readonly isAwaited?: boolean | undefined } = {},
+    isAwaited = false,
   ): Promise<boolean> {
     const scan = this.#context.engine.scan({ ...range, lowPriority: !isAwaited });
     try {
-      return await this.#read(scan, { first: scanBatchMax }, onEntry);
+      return await this.#read(scan, onEntry, scanBatchMax);
     } finally {
       await scan.close();
     }
@@ -118,7 +106,7 @@ export class PageReader {
     try {
       for (const { gte, lt } of ranges) {
         scan.seek(gte);
-        if (!(await this.#read(scan, { first: scanBatchMin, lt }, onEntry))) return false;
+        if (!(await this.#read(scan, onEntry, scanBatchMin, lt))) return false;
       }
       return true;
     } finally {
@@ -126,18 +114,14 @@ export class PageReader {
     }
   }
 
-  async #read(
-    scan: Scan,
-    { first, lt }: { readonly first: number; readonly lt?: Uint8Array },
-    onEntry: EntryVisitor,
-  ): Promise<boolean> {
-    for (let count = first; ; count = Math.min(2 * count, scanBatchMax)) {
+  async #read(scan: Scan, visit: EntryVisitor, batch: number, lt?: Uint8Array): Promise<boolean> {
+    for (let count = batch; ; count = Math.min(2 * count, scanBatchMax)) {
       const pairs = await scan.nextMany(count);
       for (const pair of pairs) {
         if (lt !== undefined && compare(pair[0], lt) >= 0) return true;
         const entry = this.#decodeEntry(pair);
         // Skip tombstones below the GC watermark.
-        if (!isEmpty(entry.versions) && !onEntry(entry, pair)) return false;
+        if (!isEmpty(entry.versions) && !visit(entry, pair)) return false;
       }
       if (pairs.length < count) return true;
     }
@@ -147,42 +131,33 @@ export class PageReader {
     const { decode, watermarks, partitions } = this.#context;
     const key = decodeRecordKey(engineKey);
     if (key === undefined) {
-      throw new StoreError("CORRUPTION", "the store contains a malformed key");
+      throw new ClusterError("CORRUPTION", "the store contains a malformed key");
     }
     const versions = decode(record);
     if (engineKey[0] !== kindData) return { key, versions };
-    return {
-      key,
-      versions: applyWatermark(versions, watermarks.get(partitionOf(key, partitions))),
-    };
+    const watermark = watermarks.get(partitionOf(key, partitions));
+    return { key, versions: applyWatermark(versions, watermark) };
   }
 }
 
-/** Returns a visitor that fills `page` up to its bounds. The first entry may exceed `bytes`. */
+/** Returns a visitor that fills `page` up to its bounds. The first entry may exceed `bytesMax`. */
 function pageFiller(
-  page: Page,
-  bounds: {
-    readonly limit?: number;
-    readonly bytes: number;
-    readonly onFirst?: (engineKey: Uint8Array) => void;
-  },
+  page: Entry[],
+  bytesMax: number,
+  limit = Number.POSITIVE_INFINITY,
 ): EntryVisitor {
-  const { limit = Number.POSITIVE_INFINITY, bytes, onFirst } = bounds;
+  let bytes = 0;
   return (entry, [engineKey, record]) => {
-    if (page.entries.length >= limit) return false;
-    if (page.entries.length > 0 && page.bytes >= bytes) return false;
-    if (page.entries.length === 0) onFirst?.(engineKey);
-    page.entries.push(entry);
-    page.bytes += engineKey.length + record.length;
+    if (page.length >= limit) return false;
+    if (page.length > 0 && bytes >= bytesMax) return false;
+    page.push(entry);
+    bytes += engineKey.length + record.length;
     return true;
   };
 }
 
 /** Adjacent leaves are merged into one range. */
-export function rangesOfLeaves(
-  tree: MerkleTree,
-  leaves: readonly number[],
-): readonly EngineKeyRange[] {
+export function rangesOfLeaves(tree: MerkleTree, leaves: readonly number[]): EngineKeyRange[] {
   const ranges: { first: Hash; last: Hash }[] = [];
   let previous = Number.NaN;
   for (const leaf of [...new Set(leaves)].sort((a, b) => a - b)) {

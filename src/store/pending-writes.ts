@@ -6,27 +6,6 @@
 /** Called once. `failure` is undefined on success. */
 export type CommitCallback = (failure: unknown) => void;
 
-export class CommitTracker {
-  readonly #onFailure: (error: unknown) => void;
-  #last: PendingCommit | undefined;
-
-  /** `onFailure` is called once per failed group commit. */
-  constructor(onFailure: (error: unknown) => void) {
-    this.#onFailure = onFailure;
-  }
-
-  /** Returns the shared tracker for an engine write's promise, and handles its rejection. */
-  track(promise: Promise<void>): PendingCommit {
-    if (this.#last?.promise !== promise) {
-      this.#last = new PendingCommit(promise);
-      this.#last.onComplete((failure) => {
-        if (failure !== undefined) this.#onFailure(failure);
-      });
-    }
-    return this.#last;
-  }
-}
-
 export class PendingCommit {
   readonly promise: Promise<void>;
   #callbacks: CommitCallback[] | undefined = [];

@@ -8,6 +8,7 @@ import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import { isEmpty, isTombstone, noVersions, type Versions } from "../core/versions/versions.ts";
+import { ClusterError } from "../errors.ts";
 import type { ActorTable } from "./actor-table.ts";
 import {
   type CachedRecord,
@@ -17,14 +18,14 @@ import {
   type RecordState,
 } from "./key-queue.ts";
 import { encodeRecordKey, selfTarget } from "./keyspace.ts";
-import { StoreError } from "./outcomes.ts";
-import type { CommitTracker, PendingCommit } from "./pending-writes.ts";
+import { PendingCommit } from "./pending-writes.ts";
 import { decodeRecord, encodeRecord } from "./record.ts";
 import type { StoreContext } from "./store-context.ts";
 
 export interface RecordStoreDeps extends StoreContext {
   readonly actors: ActorTable;
-  readonly commits: CommitTracker;
+  /** Called once per failed group commit. */
+  onFailure(error: unknown): void;
   /** Stores the times of version vector entries, which truncation by age needs. */
   readonly keepTimes: boolean;
 }
@@ -36,6 +37,7 @@ const absent: RecordState = { versions: noVersions, digest: undefined, bytes: 0 
 export class RecordStore {
   readonly #deps: RecordStoreDeps;
   readonly #queue: KeyQueue;
+  #lastCommit: PendingCommit | undefined;
 
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
@@ -60,7 +62,7 @@ export class RecordStore {
   decode(bytes: Uint8Array): Versions {
     const decoded = decodeRecord(bytes, this.#deps.actors);
     if (decoded.kind === "versions") return decoded.versions;
-    throw new StoreError("CORRUPTION", `the store contains ${decoded.why}`);
+    throw new ClusterError("CORRUPTION", `the store contains ${decoded.why}`);
   }
 
   enqueue(task: KeyTask): void {
@@ -73,13 +75,10 @@ export class RecordStore {
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
     const freesSpace = isTombstone(versions) || record.length < cached.bytes;
+    const engineKey = encodeRecordKey(key, cached.target);
     const commit = isRemoval
-      ? this.#deps.commits.track(this.#deps.engine.delete(encodeRecordKey(key, cached.target)))
-      : this.#put(
-          encodeRecordKey(key, cached.target),
-          record,
-          freesSpace ? reservedSpaceOptions : undefined,
-        );
+      ? this.#track(this.#deps.engine.delete(engineKey))
+      : this.#put(engineKey, record, freesSpace ? reservedSpaceOptions : undefined);
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(key, cached, { versions, digest, bytes: record.length });
     this.#queue.trackWrite(state, cached, commit);
@@ -103,24 +102,33 @@ export class RecordStore {
     const { actors, keepTimes } = this.#deps;
     const record = encodeRecord(versions, actors, { keepTimes });
     if (record.length <= valueBytesMax) return record;
-    throw new StoreError(
+    throw new ClusterError(
       "VALUE_TOO_LARGE",
       `the key's siblings total ${record.length} bytes, over the limit of ${valueBytesMax}`,
     );
   }
 
   #put(key: Uint8Array, value: Uint8Array, options: WriteOptions | undefined): PendingCommit {
-    const { engine, actors, commits } = this.#deps;
+    const { engine, actors } = this.#deps;
     const unsavedActors = actors.takeUnsaved();
-    if (unsavedActors.length === 0) return commits.track(engine.put(key, value, options));
+    if (unsavedActors.length === 0) return this.#track(engine.put(key, value, options));
     const actorPuts = unsavedActors.map((index) => actors.putOperationFor(index));
-    const commit = commits.track(
-      engine.batch([...actorPuts, { type: "put", key, value }], options),
-    );
+    const commit = this.#track(engine.batch([...actorPuts, { type: "put", key, value }], options));
     commit.onComplete((failure) => {
       if (failure === undefined) actors.markSaved(unsavedActors);
     });
     return commit;
+  }
+
+  /** Writes in one group commit share a promise, and therefore a `PendingCommit`. */
+  #track(promise: Promise<void>): PendingCommit {
+    if (this.#lastCommit?.promise !== promise) {
+      this.#lastCommit = new PendingCommit(promise);
+      this.#lastCommit.onComplete((failure) => {
+        if (failure !== undefined) this.#deps.onFailure(failure);
+      });
+    }
+    return this.#lastCommit;
   }
 
   /** Updates the cached record and the trees and counts derived from it. */
@@ -134,11 +142,7 @@ export class RecordStore {
       );
     } else {
       const engineKey = encodeRecordKey(key, cached.target);
-      this.#deps.hints.recordChange(cached.target, {
-        engineKey,
-        before: cached.bytes,
-        after: next.bytes,
-      });
+      this.#deps.hints.recordChange(cached.target, engineKey, cached.bytes, next.bytes);
     }
     cached.versions = next.versions;
     cached.digest = next.digest;

@@ -14,8 +14,7 @@
  * The header is 0x40 plus the flags defined below. After tombstone GC, a record with one sibling
  * has about 12 bytes of overhead.
  */
-import type { Operation, Operations } from "../core/versions/operations.ts";
-import { noOperations } from "../core/versions/operations.ts";
+import { noOperations, type Operation, type Operations } from "../core/versions/operations.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
 import type { Dot, Sibling, Versions } from "../core/versions/versions.ts";
 import type { ActorIndex } from "./actor-table.ts";
@@ -31,8 +30,8 @@ const hasVector = 1;
 const hasDots = 2;
 const hasOperations = 4;
 const isSingleSibling = 8;
-const singleHasOperation = 16;
-const singleExpires = 32;
+/** The header holds the flags of a single sibling, shifted left by this many bits. */
+const singleFlagsShift = 4;
 const siblingHasOperation = 1;
 const siblingExpires = 2;
 
@@ -52,11 +51,7 @@ export function encodeRecord(
   if (vector.length > 0) header |= hasVector;
   if (dots.length > 0) header |= hasDots;
   if (operations.length > 0) header |= hasOperations;
-  if (single !== undefined) {
-    header |= isSingleSibling;
-    if (single.operation !== undefined) header |= singleHasOperation;
-    if (single.expiresAt > 0) header |= singleExpires;
-  }
+  if (single !== undefined) header |= isSingleSibling | (flagsOf(single) << singleFlagsShift);
   writer.start(encodedBytesMax(versions));
   writer.byte(header);
   if (vector.length > 0) writeVector(vector, actors, options.keepTimes);
@@ -64,9 +59,7 @@ export function encodeRecord(
     writer.varint(dots.length);
     for (const dot of dots) writeDot(dot, actors);
   }
-  if (operations.length > 0) {
-    writeOperations(operations);
-  }
+  if (operations.length > 0) writeOperations(operations);
   if (single === undefined) writeSiblings(siblings, actors);
   else {
     writeSibling(single, actors);
@@ -88,13 +81,7 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
   const siblings =
     (header & isSingleSibling) === 0
       ? readSiblings(actors)
-      : [
-          readSibling(actors, {
-            hasOperation: (header & singleHasOperation) !== 0,
-            expires: (header & singleExpires) !== 0,
-            isSingleSibling: true,
-          }),
-        ];
+      : [readSibling(actors, header >> singleFlagsShift, true)];
   const why = reader.finish();
   if (why !== undefined) return { kind: "invalid", why };
   return { kind: "versions", versions: { vector, dots, operations, siblings } };
@@ -139,12 +126,15 @@ function writeOperation({ at, nonce, retried }: Operation): void {
 function writeSiblings(siblings: readonly Sibling[], actors: ActorIndex): void {
   writer.varint(siblings.length);
   for (const sibling of siblings) {
-    const { operation, expiresAt, value } = sibling;
-    writer.byte((operation ? siblingHasOperation : 0) | (expiresAt > 0 ? siblingExpires : 0));
+    writer.byte(flagsOf(sibling));
     writeSibling(sibling, actors);
-    writer.varint(value.length);
-    writer.bytes(value);
+    writer.varint(sibling.value.length);
+    writer.bytes(sibling.value);
   }
+}
+
+function flagsOf({ operation, expiresAt }: Sibling): number {
+  return (operation ? siblingHasOperation : 0) | (expiresAt > 0 ? siblingExpires : 0);
 }
 
 function writeSibling({ dot, time, operation, expiresAt }: Sibling, actors: ActorIndex): void {
@@ -196,36 +186,22 @@ function readSiblings(actors: ActorIndex): readonly Sibling[] {
     const flags = reader.byte();
     if (flags > (siblingHasOperation | siblingExpires))
       reader.fail(`unknown sibling flags ${flags}`);
-    siblings.push(
-      readSibling(actors, {
-        hasOperation: (flags & siblingHasOperation) !== 0,
-        expires: (flags & siblingExpires) !== 0,
-        isSingleSibling: false,
-      }),
-    );
+    siblings.push(readSibling(actors, flags, false));
   }
   return siblings;
 }
 
-function readSibling(
-  actors: ActorIndex,
-  layout: {
-    readonly hasOperation: boolean;
-    readonly expires: boolean;
-    readonly isSingleSibling: boolean;
-  },
-): Sibling {
+function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibling {
   const dot = readDot(actors);
   const time = reader.varint();
-  const operation = layout.hasOperation ? readOperation() : undefined;
-  const expiresAt = layout.expires ? reader.varint() : 0;
-  const value = reader.bytes(layout.isSingleSibling ? reader.remaining : reader.varint());
+  const operation = (flags & siblingHasOperation) !== 0 ? readOperation() : undefined;
+  const expiresAt = (flags & siblingExpires) !== 0 ? reader.varint() : 0;
+  const value = reader.bytes(isSingle ? reader.remaining : reader.varint());
   return { dot, operation, time, expiresAt, value };
 }
 
 function readDot(actors: ActorIndex): Dot {
-  const actor = readActor(actors);
-  return { actor, counter: reader.varint() };
+  return { actor: readActor(actors), counter: reader.varint() };
 }
 
 function readOperation(): Operation {

@@ -6,12 +6,7 @@
 
 import { setTimeout } from "node:timers/promises";
 import { isShortage } from "../../native-free-engine/errors.ts";
-import {
-  isEngineError,
-  type Pair,
-  type Scan,
-  type Snapshot,
-} from "../../native-free-engine/index.ts";
+import { isEngineError, type Pair, type Snapshot } from "../../native-free-engine/index.ts";
 import type { Partition } from "../core/base/ids.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import {
@@ -22,6 +17,7 @@ import {
   rangeOfKind,
   rangeOfPartition,
 } from "./keyspace.ts";
+import { scanBatches } from "./scan-batches.ts";
 import type { StoreContext } from "./store-context.ts";
 
 export interface StartupScanDeps extends StoreContext {
@@ -34,6 +30,7 @@ const shortageRetryMs = 100;
 
 export class StartupScan {
   readonly #deps: StartupScanDeps;
+  readonly #snapshot: Snapshot;
   #isStopped = false;
   /** Resolves when the hints are counted. Never rejects. */
   readonly hintsCounted: Promise<void>;
@@ -42,81 +39,72 @@ export class StartupScan {
 
   constructor(deps: StartupScanDeps) {
     this.#deps = deps;
-    const snapshot = deps.engine.snapshot();
-    this.hintsCounted = this.#countHints(snapshot);
-    this.done = this.hintsCounted.then(() => this.#buildTrees(snapshot));
+    this.#snapshot = deps.engine.snapshot();
+    this.hintsCounted = this.#countHints();
+    this.done = this.hintsCounted.then(() => this.#buildTrees());
   }
 
   stop(): void {
     this.#isStopped = true;
   }
 
-  async #countHints(snapshot: Snapshot): Promise<void> {
+  async #countHints(): Promise<void> {
     const { hints, onDamage } = this.#deps;
     try {
-      await this.#scanRange(rangeOfKind(kindHint), snapshot, ([engineKey, record]) => {
-        hints.recordChange(decodeHintTarget(engineKey), {
-          engineKey,
-          before: 0,
-          after: record.length,
-        });
+      await this.#scanRange(rangeOfKind(kindHint), ([engineKey, record]) => {
+        hints.recordChange(decodeHintTarget(engineKey), engineKey, 0, record.length);
       });
     } catch (error) {
-      if (!isEngineClosedError(error)) onDamage(undefined, error);
+      if (!isEngineError(error, "CLOSED")) onDamage(undefined, error);
     }
   }
 
-  async #buildTrees(snapshot: Snapshot): Promise<void> {
+  async #buildTrees(): Promise<void> {
     const { partitions, trees } = this.#deps;
     for (let partition = 0; partition < partitions && !this.#isStopped; partition++) {
-      await this.#buildTree(partition, snapshot);
+      await this.#buildTree(partition);
       if (!this.#isStopped) trees.setScannedCount(partition + 1);
     }
     // This is safe even if the engine has already closed.
-    await snapshot.close();
+    await this.#snapshot.close();
   }
 
-  async #buildTree(partition: Partition, snapshot: Snapshot): Promise<void> {
+  async #buildTree(partition: Partition): Promise<void> {
     const { partitions, trees, gcStats, decode, onDamage } = this.#deps;
     const reportDamage = (error: unknown): void => {
-      if (isEngineClosedError(error)) return;
+      if (isEngineError(error, "CLOSED")) return;
       trees.markDamaged(partition);
       onDamage(partition, error);
     };
     try {
-      await this.#scanRange(
-        rangeOfPartition(partition, partitions),
-        snapshot,
-        ([engineKey, record]) => {
-          const key = decodeRecordKey(engineKey);
-          try {
-            const versions = decode(record);
-            if (key === undefined) return;
-            trees.replace(key, undefined, digestOf(versions));
-            gcStats.recordChange(key, undefined, versions);
-          } catch (error) {
-            reportDamage(error);
-          }
-        },
-      );
+      await this.#scanRange(rangeOfPartition(partition, partitions), ([engineKey, record]) => {
+        const key = decodeRecordKey(engineKey);
+        try {
+          const versions = decode(record);
+          if (key === undefined) return;
+          trees.replace(key, undefined, digestOf(versions));
+          gcStats.recordChange(key, undefined, versions);
+        } catch (error) {
+          reportDamage(error);
+        }
+      });
     } catch (error) {
       reportDamage(error);
     }
   }
 
-  async #scanRange(
-    range: EngineKeyRange,
-    snapshot: Snapshot,
-    onPair: (pair: Pair) => void,
-  ): Promise<void> {
+  async #scanRange(range: EngineKeyRange, onPair: (pair: Pair) => void): Promise<void> {
     let last: Uint8Array | undefined;
     while (!this.#isStopped) {
       const rest = last === undefined ? range : { gt: last, lt: range.lt };
       try {
-        return await this.#drain(this.#deps.engine.scan({ ...rest, snapshot }), (pair) => {
-          last = pair[0];
-          onPair(pair);
-        });
+        const scan = this.#deps.engine.scan({ ...rest, snapshot: this.#snapshot });
+        for await (const pairs of scanBatches(scan, scanBatchSize)) {
+          for (const pair of pairs) onPair(pair);
+          last = pairs.at(-1)?.[0] ?? last;
+          if (this.#isStopped) break;
+        }
+        return;
       } catch (error) {
         // A descriptor shortage is not damage: continue after the last counted key.
         if (!isShortage(error)) throw error;
@@ -124,20 +112,4 @@ export class StartupScan {
       }
     }
   }
-
-  async #drain(scan: Scan, onPair: (pair: Pair) => void): Promise<void> {
-    try {
-      while (!this.#isStopped) {
-        const pairs = await scan.nextMany(scanBatchSize);
-        for (const pair of pairs) onPair(pair);
-        if (pairs.length < scanBatchSize) break;
-      }
-    } finally {
-      await scan.close();
-    }
-  }
-}
-
-function isEngineClosedError(error: unknown): boolean {
-  return isEngineError(error, "CLOSED");
 }

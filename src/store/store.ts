@@ -21,21 +21,15 @@ import { GcWatermarks } from "./gc-watermarks.ts";
 import { HintCounts } from "./hint-counts.ts";
 import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./keyspace.ts";
 import { MerkleTrees } from "./merkle-trees.ts";
-import {
-  isFatal,
-  type OutcomeCallback,
-  OutcomeQueue,
-  StoreError,
-  toFailedOutcome,
-} from "./outcomes.ts";
+import { isFatal, type OutcomeCallback, OutcomeQueue, toFailedOutcome } from "./outcomes.ts";
 import { PageReader } from "./pages.ts";
-import { CommitTracker } from "./pending-writes.ts";
 import { RecordStore } from "./record-store.ts";
+import { scanBatches } from "./scan-batches.ts";
 import { StartupScan } from "./startup-scan.ts";
 import type { StoreContext } from "./store-context.ts";
 import { ensureStoreFormat, ringWrites } from "./store-format.ts";
 import { StoreGc } from "./tombstone-gc.ts";
-import { StoreWriter } from "./writes.ts";
+import { hintGcRound, StoreWriter } from "./writes.ts";
 
 export interface StoreOptions {
   /** The caller opens and closes the engine. The store needs exclusive use of it. */
@@ -65,8 +59,6 @@ type CallbackWorkKind =
 
 const hintBytesDefault = 1 << 30;
 const dropBatchSize = 256;
-/** Hints take no part in tombstone GC, so they count as older than every GC round. */
-const hintGcRound = 0;
 
 export class Store {
   /** Partitions with a drop in progress. */
@@ -110,9 +102,9 @@ export class Store {
       decode: (record) => this.#records.decode(record),
     };
     this.#context = context;
-    const commits = new CommitTracker((error) => this.#reportIfFatal(error));
+    const onFailure = (error: unknown): void => this.#reportIfFatal(error);
     const keepTimes = vectorEntriesMax !== undefined;
-    this.#records = new RecordStore({ actors, commits, keepTimes, ...context });
+    this.#records = new RecordStore({ actors, onFailure, keepTimes, ...context });
     const [records, outcomes] = [this.#records, this.#outcomes];
     this.#writes = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
     this.#pages = new PageReader(context);
@@ -121,7 +113,7 @@ export class Store {
       writes: this.#writes,
       hintsCounted: this.#startupScan.hintsCounted,
       isClosed: () => this.#isClosed,
-      onFailure: (error) => this.#reportIfFatal(error),
+      onFailure,
       ...context,
     });
     this.#startupDone = this.#startupScan.done.then(() => this.#gc.resume());
@@ -129,14 +121,8 @@ export class Store {
 
   /** Calls `done` once, except that an accepted `write` first reports `written` as well. */
   run(work: StoreWork, done: OutcomeCallback): void {
-    if (this.#isClosed) {
-      this.#outcomes.deliver(
-        done,
-        toFailedOutcome(new StoreError("CLOSED", "the store is closed")),
-      );
-      return;
-    }
     try {
+      if (this.#isClosed) throw new ClusterError("CLOSED", "the store is closed");
       this.#run(work, done);
     } catch (error) {
       this.#outcomes.deliver(done, toFailedOutcome(error));
@@ -158,6 +144,7 @@ export class Store {
   }
 
   #run(work: StoreWork, done: OutcomeCallback): void {
+    const { trees, watermarks } = this.#context;
     switch (work.kind) {
       case "read":
         this.#read(work.key, work.targets, done);
@@ -181,13 +168,10 @@ export class Store {
         this.#outcomes.deliver(done, { kind: "durable" });
         return;
       case "tree":
-        this.#outcomes.deliver(
-          done,
-          this.#context.trees.readHashes(work, this.#context.watermarks.get(work.partition).round),
-        );
+        this.#outcomes.deliver(done, trees.readHashes(work, watermarks.get(work.partition).round));
         return;
       case "occupied":
-        this.#outcomes.deliver(done, this.#context.trees.occupiedLeaves(work.partition));
+        this.#outcomes.deliver(done, trees.occupiedLeaves(work.partition));
         return;
       case "survey-rounds":
         this.#outcomes.deliver(done, this.#gc.listGcStates());
@@ -203,12 +187,13 @@ export class Store {
     }
   }
 
-  #runAsync(work: Exclude<StoreWork, { kind: CallbackWorkKind }>): Promise<StoreOutcome> {
+  async #runAsync(work: Exclude<StoreWork, { kind: CallbackWorkKind }>): Promise<StoreOutcome> {
     switch (work.kind) {
       case "read-hints":
         return this.#pages.hints(work);
       case "count-hints":
-        return this.#countHints();
+        await this.#startupScan.hintsCounted;
+        return { kind: "counts", hints: this.#context.hints.list() };
       case "measure":
         return this.#measureSize();
       case "checkpoint":
@@ -220,7 +205,7 @@ export class Store {
       case "list":
         return this.#pages.list(work);
       case "load-meta":
-        return this.#loadMeta(work.name);
+        return { kind: "meta", bytes: await this.#context.engine.get(metaKey(work.name)) };
       case "save-meta":
         return this.#saveMeta(work);
       case "drop-partition":
@@ -259,13 +244,10 @@ export class Store {
   }
 
   /** Includes hints, because measuring only the data range would require sorting a memtable. */
-  async #measureSize(): Promise<StoreOutcome> {
+  #measureSize(): StoreOutcome {
     const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
-    return {
-      kind: "measured",
-      bytes: levels.reduce((sum, { bytes }) => sum + bytes, memtableBytes),
-      diskFull,
-    };
+    const bytes = levels.reduce((sum, level) => sum + level.bytes, memtableBytes);
+    return { kind: "measured", bytes, diskFull };
   }
 
   /** The checkpoint includes every write acknowledged before this call. */
@@ -279,15 +261,6 @@ export class Store {
       keys += this.#context.gcStats.get(partition).keys;
     }
     return { kind: "checkpointed", ...checkpoint, keys };
-  }
-
-  async #countHints(): Promise<StoreOutcome> {
-    await this.#startupScan.hintsCounted;
-    return { kind: "counts", hints: this.#context.hints.list() };
-  }
-
-  async #loadMeta(name: string): Promise<StoreOutcome> {
-    return { kind: "meta", bytes: await this.#context.engine.get(metaKey(name)) };
   }
 
   /**
@@ -314,21 +287,17 @@ export class Store {
     const range = rangeOfPartition(partition, this.#context.partitions);
     const scan = this.#context.engine.scan({ ...range, values: false });
     try {
-      while (isStillDropping()) {
-        const pairs = await scan.nextMany(dropBatchSize);
-        const keys = pairs
-          .map(([engineKey]) => decodeRecordKey(engineKey))
-          .filter((key) => key !== undefined);
+      for await (const pairs of scanBatches(scan, dropBatchSize)) {
+        const keys = pairs.flatMap(([engineKey]) => decodeRecordKey(engineKey) ?? []);
         const failure = await new Promise((resolve) =>
           this.#writes.remove(keys, isStillDropping, resolve),
         );
         if (failure !== undefined) return toFailedOutcome(failure);
-        if (pairs.length < dropBatchSize) break;
+        if (!isStillDropping()) break;
       }
       if (isStillDropping()) await this.#context.watermarks.remove(partition);
     } finally {
       this.#dropping.delete(partition);
-      await scan.close();
     }
     this.#context.dotAllocator.renew(partition, []);
     return { kind: "durable" };

@@ -16,6 +16,7 @@ import {
 import type { Versions } from "../core/versions/versions.ts";
 import { decodeRecordKey, type EngineKeyRange, rangeOfPartition } from "./keyspace.ts";
 import { rangesOfLeaves } from "./pages.ts";
+import { scanBatches } from "./scan-batches.ts";
 import type { StoreContext } from "./store-context.ts";
 import type { StoreWriter } from "./writes.ts";
 
@@ -82,7 +83,7 @@ export class StoreGc {
     }
     const { round } = watermarks.get(partition);
     const promised = watermarks.promised(partition);
-    const ready = trees.isComplete(partition) && !trees.isRewriting(partition);
+    const ready = trees.isReady(partition);
     // Saving the unchanged promise syncs the WAL, which makes all earlier writes durable.
     if (ready) await watermarks.promise(partition, promised);
     return { kind: "cut", ready, round, promised, events: sortedEvents(events) };
@@ -180,24 +181,17 @@ export class StoreGc {
   ): Promise<void> {
     const { engine, decode, gcStats, writes, isClosed } = this.#deps;
     for (const range of ranges) {
-      const scan = engine.scan(range);
-      try {
-        for (;;) {
-          const pairs = await scan.nextMany(sweepBatchSize);
-          const changedKeys = pairs.flatMap(([engineKey, record]) => {
-            const key = decodeRecordKey(engineKey);
-            if (key === undefined) return [];
-            const versions = decode(record);
-            if (change(versions) !== versions) return [key];
-            gcStats.onSkipped(key, versions);
-            return [];
-          });
-          if (isClosed()) return;
-          await writes.rewrite(changedKeys, change);
-          if (pairs.length < sweepBatchSize) break;
-        }
-      } finally {
-        await scan.close();
+      for await (const pairs of scanBatches(engine.scan(range), sweepBatchSize)) {
+        const changedKeys = pairs.flatMap(([engineKey, record]) => {
+          const key = decodeRecordKey(engineKey);
+          if (key === undefined) return [];
+          const versions = decode(record);
+          if (change(versions) !== versions) return [key];
+          gcStats.markIfCollectable(key, versions);
+          return [];
+        });
+        if (isClosed()) return;
+        await writes.rewrite(changedKeys, change);
       }
     }
   }

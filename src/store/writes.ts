@@ -5,13 +5,9 @@
 
 import type { NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import type { StoreWorkOf } from "../core/events.ts";
+import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import { digestOf, isSameHash } from "../core/versions/digest.ts";
-import {
-  applyWatermark,
-  dropStaleSiblings,
-  type GcWatermark,
-} from "../core/versions/gc-watermark.ts";
+import { applyWatermark, dropStaleSiblings } from "../core/versions/gc-watermark.ts";
 import { truncate } from "../core/versions/vector.ts";
 import {
   applyWrite,
@@ -22,14 +18,10 @@ import {
   noVersions,
   type Versions,
 } from "../core/versions/versions.ts";
+import { ClusterError } from "../errors.ts";
 import type { KeyState } from "./key-queue.ts";
 import { selfTarget } from "./keyspace.ts";
-import {
-  type OutcomeCallback,
-  type OutcomeQueue,
-  StoreError,
-  toFailedOutcome,
-} from "./outcomes.ts";
+import { type OutcomeCallback, type OutcomeQueue, toFailedOutcome } from "./outcomes.ts";
 import type { CommitCallback } from "./pending-writes.ts";
 import type { RecordStore } from "./record-store.ts";
 import type { StoreContext } from "./store-context.ts";
@@ -44,7 +36,7 @@ export interface StoreWriterDeps extends StoreContext {
 const noChanges: readonly Change[] = [];
 const selfOnly: readonly NodeId[] = [selfTarget];
 /** Hints take no part in tombstone GC, so they count as older than every GC round. */
-const hintGcRound = 0;
+export const hintGcRound = 0;
 
 export class StoreWriter {
   readonly #deps: StoreWriterDeps;
@@ -66,11 +58,8 @@ export class StoreWriter {
   merge({ entries, round }: StoreWorkOf<"merge">, done: OutcomeCallback): void {
     let changed = 0;
     let stale = 0;
-    const onCommit = this.#deliverAfter(entries.length, done, () => ({
-      kind: "merged",
-      changed,
-      stale,
-    }));
+    const outcome = (): StoreOutcome => ({ kind: "merged", changed, stale });
+    const onCommit = this.#deliverAfter(entries.length, done, outcome);
     for (const { key, versions } of entries) {
       this.#deps.records.enqueue({
         key,
@@ -170,21 +159,19 @@ export class StoreWriter {
     const { isDuplicate, context: seen } = written;
     outcomes.deliver(done, { kind: "written", versions, context: seen, isDuplicate, round });
     whenDurable(state, recordTargets, (failure) => {
-      if (failure === undefined) {
-        outcomes.deliver(done, { kind: "durable" });
-        return;
-      }
       // Peers may have received the dot that this node failed to store, so stop using its actor.
-      dotAllocator.renew(partition, targets);
-      outcomes.deliver(done, toFailedOutcome(failure));
+      if (failure !== undefined) dotAllocator.renew(partition, targets);
+      outcomes.deliver(
+        done,
+        failure === undefined ? { kind: "durable" } : toFailedOutcome(failure),
+      );
     });
   }
 
   /** Filters versions from an older GC round, so that collected values cannot reappear. */
   #dropStale(state: KeyState, versions: Versions, round: number): Versions {
-    const watermark = this.#deps.watermarks.pendingOrCurrent(
-      partitionOf(state.key, this.#deps.partitions),
-    );
+    const { watermarks, partitions } = this.#deps;
+    const watermark = watermarks.pendingOrCurrent(partitionOf(state.key, partitions));
     if (round >= watermark.round) return versions;
     return dropStaleSiblings(versions, state.recordFor(selfTarget).versions, watermark);
   }
@@ -192,9 +179,11 @@ export class StoreWriter {
   /** Returns true if the record changed. */
   #mergeRecord(state: KeyState, target: NodeId, versions: Versions): boolean {
     const cached = state.recordFor(target);
-    const joined = merge(cached.versions, versions);
-    const merged =
-      target === selfTarget ? applyWatermark(joined, this.#watermarkOf(state.key)) : joined;
+    let merged = merge(cached.versions, versions);
+    if (target === selfTarget) {
+      const { watermarks, partitions } = this.#deps;
+      merged = applyWatermark(merged, watermarks.get(partitionOf(state.key, partitions)));
+    }
     if (isNoOpMerge(cached.versions, merged)) return false;
     this.#deps.records.write(state, cached, merged);
     return true;
@@ -223,24 +212,14 @@ export class StoreWriter {
     });
   }
 
-  #watermarkOf(key: Key): GcWatermark {
-    return this.#deps.watermarks.get(partitionOf(key, this.#deps.partitions));
-  }
-
   #checkHintCapacity(targets: readonly NodeId[]): void {
     const full = targets.find((target) => this.#deps.hints.isFull(target));
     if (full === undefined) return;
-    throw new StoreError(
-      "HINTS_FULL",
-      `hint storage for node ${full} is full; restart or remove that node`,
-    );
+    const message = `hint storage for node ${full} is full; restart or remove that node`;
+    throw new ClusterError("HINTS_FULL", message);
   }
 
-  #deliverAfter(
-    count: number,
-    done: OutcomeCallback,
-    outcome: () => Parameters<OutcomeCallback>[0],
-  ): CommitCallback {
+  #deliverAfter(count: number, done: OutcomeCallback, outcome: () => StoreOutcome): CommitCallback {
     const { outcomes } = this.#deps;
     return countdown(count, (failure) => {
       outcomes.deliver(done, failure === undefined ? outcome() : toFailedOutcome(failure));

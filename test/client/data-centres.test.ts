@@ -75,16 +75,15 @@ describe("chooseDataCentre", () => {
     ["west", 40],
     ["east", 1],
   ]);
-  const none = { requested: undefined, current: undefined };
 
   test("picks the lowest latency", () => {
-    expect(chooseDataCentre(distances, none)).toBe("east");
-    expect(chooseDataCentre(distances, { ...none, current: "west" })).toBe("east");
+    expect(chooseDataCentre(distances)).toBe("east");
+    expect(chooseDataCentre(distances, undefined, "west")).toBe("east");
   });
 
   test("picks the requested data centre if it is reachable", () => {
-    expect(chooseDataCentre(distances, { ...none, requested: "west" })).toBe("west");
-    expect(chooseDataCentre(distances, { ...none, requested: "south" })).toBe("east");
+    expect(chooseDataCentre(distances, "west")).toBe("west");
+    expect(chooseDataCentre(distances, "south")).toBe("east");
   });
 
   test("keeps the current data centre if another is only slightly faster", () => {
@@ -92,8 +91,8 @@ describe("chooseDataCentre", () => {
       ["west", 3],
       ["east", 1.4],
     ]);
-    expect(chooseDataCentre(close, { ...none, current: "west" })).toBe("west");
-    expect(chooseDataCentre(new Map(), { ...none, current: "west" })).toBe("west");
+    expect(chooseDataCentre(close, undefined, "west")).toBe("west");
+    expect(chooseDataCentre(new Map(), undefined, "west")).toBe("west");
   });
 });
 

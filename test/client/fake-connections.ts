@@ -56,7 +56,7 @@ export function createDispatcher(
     connections: {
       choose: (_request, tried) => {
         const usable = connections.filter(({ isUsable }) => isUsable);
-        return pickCandidate(usable, { tried, now: performance.now() });
+        return pickCandidate(usable, tried, performance.now());
       },
       describeFailures: () => {
         if (connections.some(({ isUsable }) => isUsable)) return undefined;

@@ -100,7 +100,7 @@ describe("overloaded nodes", () => {
         choose(_request, tried) {
           const usable = connections.filter(({ isUsable }) => isUsable);
           usable.sort((a, b) => a.load - b.load);
-          return pickCandidate(usable, { tried, now: performance.now() });
+          return pickCandidate(usable, tried, performance.now());
         },
         describeFailures: () => undefined,
       },

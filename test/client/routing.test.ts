@@ -53,7 +53,7 @@ describe("rankOwners", () => {
 describe("pickPreferringLive", () => {
   const [quick, slow, down] = [{ avoidUntil: 0 }, { avoidUntil: 200 }, { avoidUntil: 0 }];
   const pick = (up: { avoidUntil: number }[], ...tried: { avoidUntil: number }[]) =>
-    pickPreferringLive(up, [down], { tried: new Set(tried), now: 100 });
+    pickPreferringLive(up, [down], tried, 100);
 
   test("picks a down node only after all live nodes were tried", () => {
     expect(pick([slow, quick])).toBe(quick);
@@ -71,7 +71,7 @@ describe("pickPreferringLive", () => {
 describe("pickCandidate", () => {
   const [a, b, c] = [{ avoidUntil: 0 }, { avoidUntil: 0 }, { avoidUntil: 200 }];
   const pick = (candidates: { avoidUntil: number }[], ...tried: { avoidUntil: number }[]) =>
-    pickCandidate(candidates, { tried: new Set(tried), now: 100 });
+    pickCandidate(candidates, tried, 100);
 
   test("picks the first untried candidate", () => {
     expect(pick([a, b, c])).toBe(a);

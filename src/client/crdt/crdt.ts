@@ -1,6 +1,7 @@
 /**
  * Conflict-free replicated data types (Shapiro et al. 2011). Their siblings merge to the same state
- * in any order. States are stored as JSON with a type tag, and equal states have equal bytes.
+ * in any order. States are stored as JSON with a type tag, sorted so that equal states have equal
+ * bytes.
  *
  *     await client.update("cart", (values) => {
  *       const cart = fromSiblings(orSet, values) ?? orSet.empty;
@@ -52,9 +53,7 @@ export function decodeJson(bytes: Uint8Array): unknown {
   }
 }
 
-/**
- * Returns undefined unless `bytes` is a JSON object with exactly this type tag and these fields.
- */
+/** Returns undefined unless `bytes` is a JSON object with exactly this tag and these fields. */
 export function decodeTaggedObject(
   bytes: Uint8Array,
   type: string,
@@ -75,9 +74,4 @@ export function parseStringSet(value: unknown): ReadonlySet<string> | undefined 
   if (!Array.isArray(value) || !value.every((item) => typeof item === "string")) return undefined;
   const set = new Set<string>(value);
   return set.size === value.length ? set : undefined;
-}
-
-/** Encoders sort their output so that equal states have equal bytes. */
-export function sortedStrings(items: Iterable<string>): string[] {
-  return [...items].sort();
 }

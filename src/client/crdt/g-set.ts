@@ -3,13 +3,7 @@
  *
  *     {"type":"g-set","items":["x","y"]}
  */
-import {
-  type Crdt,
-  decodeTaggedObject,
-  encodeJson,
-  parseStringSet,
-  sortedStrings,
-} from "./crdt.ts";
+import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "./crdt.ts";
 
 export type GSet = ReadonlySet<string>;
 
@@ -21,6 +15,6 @@ export const gSet: GSetType = {
   empty: new Set(),
   add: (set, item) => new Set(set).add(item),
   merge: (a, b) => new Set([...a, ...b]),
-  encode: (set) => encodeJson({ type: "g-set", items: sortedStrings(set) }),
+  encode: (set) => encodeJson({ type: "g-set", items: [...set].sort() }),
   decode: (bytes) => parseStringSet(decodeTaggedObject(bytes, "g-set", ["items"])?.["items"]),
 };

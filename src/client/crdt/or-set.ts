@@ -5,13 +5,7 @@
  *
  *     {"type":"or-set","items":{"milk":["5f0c…"]},"removed":["91ab…"]}
  */
-import {
-  type Crdt,
-  decodeTaggedObject,
-  encodeJson,
-  parseStringSet,
-  sortedStrings,
-} from "./crdt.ts";
+import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "./crdt.ts";
 
 type Tags = ReadonlySet<string>;
 
@@ -43,7 +37,7 @@ export const orSet: OrSetType = {
     return { items: remaining, removed: new Set([...removed, ...(items.get(item) ?? [])]) };
   },
 
-  items: ({ items }) => sortedStrings(items.keys()),
+  items: ({ items }) => [...items.keys()].sort(),
 
   merge: (a, b) => {
     const removed = new Set([...a.removed, ...b.removed]);
@@ -60,9 +54,9 @@ export const orSet: OrSetType = {
     encodeJson({
       type: "or-set",
       items: Object.fromEntries(
-        sortedStrings(items.keys()).map((item) => [item, sortedStrings(items.get(item) ?? [])]),
+        [...items.keys()].sort().map((item) => [item, [...(items.get(item) ?? [])].sort()]),
       ),
-      removed: sortedStrings(removed),
+      removed: [...removed].sort(),
     }),
 
   decode: (bytes) => {
@@ -85,6 +79,5 @@ function parseItems(value: unknown): ReadonlyMap<string, Tags> | undefined {
 }
 
 function newTag(): string {
-  const bytes = crypto.getRandomValues(new Uint8Array(8));
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+  return Buffer.from(crypto.getRandomValues(new Uint8Array(8))).toString("hex");
 }

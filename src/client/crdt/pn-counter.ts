@@ -6,7 +6,7 @@
  *
  * Each writer must make one update at a time. Concurrent updates under one name lose counts.
  */
-import { type Crdt, decodeTaggedObject, encodeJson, sortedStrings } from "./crdt.ts";
+import { type Crdt, decodeTaggedObject, encodeJson } from "./crdt.ts";
 
 type Counts = ReadonlyMap<string, number>;
 
@@ -60,9 +60,7 @@ function sum(counts: Counts): number {
 }
 
 function toSortedObject(counts: Counts): Readonly<Record<string, number>> {
-  return Object.fromEntries(
-    sortedStrings(counts.keys()).map((name) => [name, counts.get(name) ?? 0]),
-  );
+  return Object.fromEntries([...counts.keys()].sort().map((name) => [name, counts.get(name)!]));
 }
 
 function parseCounts(value: unknown): Counts | undefined {
