@@ -17,7 +17,7 @@ import { levelCount } from "../base/limits.ts";
 import type { Job } from "../compaction/job.ts";
 import { inlineWorkers, type Workers, withDirectorySyncs } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
-import type { Disk } from "../env/disk.ts";
+import { type Disk, readWholeFile } from "../env/disk.ts";
 import { EngineError, isEngineError } from "../errors.ts";
 import { ManifestWriter, switchCurrent } from "../manifest/manifest.ts";
 import {
@@ -313,24 +313,15 @@ class Salvage {
     this.#disk.syncDirectorySync(lost);
   }
 
-  /** Returns an unused path, or undefined if an interrupted salvage already linked this file. */
+  /** Returns an unused path, or undefined if an earlier salvage saved an identical file. */
   #findUnusedPath(wanted: string, path: string): string | undefined {
-    const length = this.#fileSize(path);
+    const content = readWholeFile(this.#disk, path);
     let name = wanted;
     for (let i = 1; this.#disk.existsSync(name); i++) {
-      if (this.#fileSize(name) === length) return undefined;
+      if (Buffer.compare(readWholeFile(this.#disk, name), content) === 0) return undefined;
       name = `${wanted}.${i}`;
     }
     return name;
-  }
-
-  #fileSize(path: string): number {
-    const file = this.#disk.openSync(path, "read");
-    try {
-      return file.bytesSync();
-    } finally {
-      file.closeSync();
-    }
   }
 
   async #installManifest(): Promise<void> {

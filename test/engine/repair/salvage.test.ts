@@ -81,6 +81,20 @@ test("corrupt files are moved to lost/ unchanged", async () => {
   }
 });
 
+test("lost/ keeps one copy of each distinct file with the same name and size", async () => {
+  const disk = (await buildSample(shapes[2])).disk.clone();
+  for (const content of ["damage A", "damage B", "damage A", "damage B"]) {
+    disk.removeSync(`${directory}/CURRENT`);
+    const file = disk.openSync(`${directory}/CURRENT`, "create");
+    file.writeSync(Buffer.from(content), 0, content.length, 0);
+    file.closeSync();
+    expect((await salvage(disk)).filesMoved).toEqual(["CURRENT"]);
+  }
+  const lost = `${directory}/lost`;
+  const saved = disk.listSync(lost).map((name) => Buffer.from(disk.bytesOf(`${lost}/${name}`)));
+  expect(saved.map(String)).toEqual(["damage A", "damage B"]);
+});
+
 test("plain and compressed blocks are recovered from a table with truncated metadata", async () => {
   const sample = await buildSample(shapes[2]);
   for (const { file, kind, bytes } of filesOf(sample.disk)) {
