@@ -93,8 +93,8 @@ export class EverwriteBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatab
     this.#operations = [];
   }
 
-  _write(options: WriteOptions): Promise<void> {
-    return this.#engine.batch(this.#operations, options).catch(throwLevelError);
+  _write({ sync }: WriteOptions): Promise<void> {
+    return this.#engine.batch(this.#operations, { sync }).catch(throwLevelError);
   }
 }
 

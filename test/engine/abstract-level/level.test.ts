@@ -76,6 +76,13 @@ describe("one writer", () => {
   });
 });
 
+test("chained batch write ignores custom options", async () => {
+  const db = await openLevel();
+  const options = { sync: true, custom: 1 };
+  await db.batch().put("key", "value").write(options);
+  expect(await db.get("key")).toBe("value");
+});
+
 describe("close", () => {
   const operations: Record<string, (db: EverwriteLevel) => Promise<unknown>> = {
     get: (db) => db.get("key"),
