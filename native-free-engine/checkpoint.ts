@@ -35,6 +35,7 @@ export async function createCheckpoint(
   if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
   const view = tree.acquireView();
   const reservedPaths: string[] = [];
+  // Returns the path for a new file and records it for cleanup.
   const reservePath = (name: string): string => {
     const path = pathIn(directory, name);
     if (disk.existsSync(path)) throw notEmptyError(directory);
@@ -43,7 +44,7 @@ export async function createCheckpoint(
   };
   try {
     disk.makeDirectorySync(directory);
-    await writeCheckpointFiles(components, { directory, version: view.set.version, reservePath });
+    await writeCheckpointFiles(components, directory, view.set.version, reservePath);
   } catch (error) {
     removePartialCheckpoint(disk, reservedPaths, existed ? undefined : directory);
     throw error;
@@ -52,16 +53,11 @@ export async function createCheckpoint(
   }
 }
 
-interface CheckpointTarget {
-  readonly directory: string;
-  readonly version: Version;
-  /** Returns the path for a new file and records it for cleanup. Throws if the file exists. */
-  readonly reservePath: (name: string) => string;
-}
-
 async function writeCheckpointFiles(
   components: EngineComponents,
-  { directory, version, reservePath }: CheckpointTarget,
+  directory: string,
+  version: Version,
+  reservePath: (name: string) => string,
 ): Promise<void> {
   const { disk, tree, identity, allocateFileNumber } = components;
   const sealed = [...tree.sealed].reverse().map((segment) => segment.memtable);
@@ -75,18 +71,13 @@ async function writeCheckpointFiles(
   }
   const number = allocateFileNumber();
   reservePath(manifestName(number));
-  const manifest = await ManifestWriter.create({
-    disk,
-    directory,
-    number,
-    state: {
-      ...identity,
-      version,
-      nextFile: number + 1,
-      lastSequence: oldestMemtable.firstSequence,
-      logNumber: oldestMemtable.logNumber,
-      sealedLogs: sealed.map((memtable) => ({ number: memtable.logNumber, end: memtable.end })),
-    },
+  const manifest = await ManifestWriter.create(disk, directory, number, {
+    ...identity,
+    version,
+    nextFile: number + 1,
+    lastSequence: oldestMemtable.firstSequence,
+    logNumber: oldestMemtable.logNumber,
+    sealedLogs: sealed.map((memtable) => ({ number: memtable.logNumber, end: memtable.end })),
   });
   manifest.close();
   reservePath(currentName + temporarySuffix);
@@ -102,14 +93,9 @@ function notEmptyError(directory: string): EngineError {
  * Removes the files of a failed checkpoint, so that it can be retried in the same directory.
  * CURRENT is removed first, so a partial cleanup never looks like a valid database.
  */
-function removePartialCheckpoint(
-  disk: Disk,
-  reservedPaths: readonly string[],
-  directory: string | undefined,
-): void {
+function removePartialCheckpoint(disk: Disk, paths: readonly string[], directory?: string): void {
   try {
-    for (const path of [...reservedPaths].reverse())
-      if (disk.existsSync(path)) disk.removeSync(path);
+    for (const path of paths.toReversed()) if (disk.existsSync(path)) disk.removeSync(path);
     if (directory !== undefined) disk.removeDirectorySync(directory);
   } catch {
     // Ignore cleanup errors, so that the caller sees the original failure.

@@ -35,10 +35,13 @@ export interface Env {
   readonly workers: Workers;
 }
 
-/** State shared by the read and write paths. */
-interface SharedState extends Env {
+interface EngineEnv extends Env {
   readonly directory: string;
   readonly settings: EngineSettings;
+}
+
+/** State shared by the read and write paths. */
+interface SharedState extends EngineEnv {
   readonly identity: DatabaseIdentity;
   readonly recoveryReport: RecoveryResult["report"];
   readonly sealedLogs: RecoveryResult["sealedLogs"];
@@ -71,28 +74,26 @@ export interface EngineComponents extends SharedState, WritePath {
 
 /** Builds the components from the recovered state and starts background work. */
 export function createComponents(
-  env: Env,
-  config: { readonly directory: string; readonly settings: EngineSettings },
+  env: EngineEnv,
   recovered: RecoveryResult,
   lock: DiskLock | undefined,
 ): EngineComponents {
-  const state = createSharedState(env, config, recovered);
+  const state = createSharedState(env, recovered);
   const { disk, directory, settings, tree, clock, budget, readLatency, allocateFileNumber } = state;
   const manifest =
-    recovered.manifest === undefined
-      ? undefined
-      : new RollingManifest(recovered.manifest, {
-          disk,
-          directory,
-          rollBytes: settings.tuning.manifestRollBytes,
-          allocateFileNumber,
-          state: () => manifestState(state),
-        });
+    recovered.manifest &&
+    new RollingManifest(recovered.manifest, {
+      disk,
+      directory,
+      rollBytes: settings.tuning.manifestRollBytes,
+      allocateFileNumber,
+      state: () => manifestState(state),
+    });
   const writePath = createWritePath(state, manifest);
   const { hashSeed } = recovered.identity;
   const components: EngineComponents = {
     reader: new PointReader({ tree, hashSeed, clock, budget, readLatency }),
-    shutDown: (running) => shutDown(components, running, { manifest, lock }),
+    shutDown: (running) => shutDown(components, running, manifest, lock),
     // Keep spreads last. V8 gives each literal that starts with a spread a new hidden class, so
     // opening a second engine would deoptimize the code compiled for the first.
     ...state,
@@ -106,14 +107,9 @@ export function createComponents(
   return components;
 }
 
-function createSharedState(
-  env: Env,
-  config: { readonly directory: string; readonly settings: EngineSettings },
-  recovered: RecoveryResult,
-): SharedState {
-  const { clock } = env;
+function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedState {
+  const { clock, directory, settings } = env;
   const budget = new EventLoopBudget(clock);
-  const { directory, settings } = config;
   const { hashSeed } = recovered.identity;
   const descriptors = new DescriptorCache(env.disk, clock, settings.maxOpenFiles - reservedFiles);
   const disk: Disk = {
@@ -123,7 +119,7 @@ function createSharedState(
   const cache = new BlockCache(settings.cacheBytes);
   const readLatency = new ReadLatencyMonitor(clock, { startsSlow: true });
   const files = new TableCache({ disk, directory, hashSeed, cache, readLatency });
-  const set = TableSet.of(files, recovered.version, { metadataByTable: recovered.metadataByTable });
+  const set = new TableSet(files, recovered.version, recovered.metadataByTable);
   const { reserveBytes } = settings.tuning;
   let nextFile = recovered.nextFile;
   return {
@@ -144,7 +140,6 @@ function createSharedState(
     descriptors,
     ...env,
     disk,
-    ...config,
   };
 }
 
@@ -152,10 +147,6 @@ function createSharedState(
 function createWritePath(state: SharedState, manifest: RollingManifest | undefined): WritePath {
   const { clock, budget, workers, space, snapshots } = state;
   const { hashSeed } = state.identity;
-  const scheduleSync =
-    state.settings.durability === "interval"
-      ? createIntervalSyncer(clock, () => ({ commit, scheduler }))
-      : undefined;
   const segments: SegmentManager = new SegmentManager({
     hashSeed,
     scheduler: () => scheduler,
@@ -166,7 +157,7 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
       scheduleSync?.();
     },
     prepareFlush: () => workers.prepare(),
-    onSealed: () => space.refreshInBackground(),
+    onSealed: () => void space.refresh(),
     ...state,
   });
   const commit: GroupCommit = new GroupCommit({ host: segments, clock, budget });
@@ -178,6 +169,8 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
     ...state,
     snapshots: () => snapshots.marks(),
   });
+  const isInterval = state.settings.durability === "interval";
+  const scheduleSync = isInterval ? createIntervalSyncer(clock, commit, scheduler) : undefined;
   return { segments, commit, scheduler };
 }
 
@@ -194,14 +187,10 @@ function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): M
 }
 
 /** Returns a post-write callback that syncs the WAL periodically until all writes are durable. */
-function createIntervalSyncer(
-  clock: Clock,
-  components: () => Pick<WritePath, "commit" | "scheduler">,
-): () => void {
+function createIntervalSyncer(clock: Clock, commit: GroupCommit, scheduler: JobScheduler) {
   let running = false;
   // Sync errors are ignored here: GroupCommit records them and rejects later writes.
   const loop = async (): Promise<void> => {
-    const { commit, scheduler } = components();
     do {
       await clock.sleep(syncIntervalMs);
       if (scheduler.isStopping) break;
@@ -221,14 +210,11 @@ function createIntervalSyncer(
  * sealed, synced and recorded in the manifest, so that recovery can distinguish corruption from a
  * torn tail. Files and the lock are released even if a step fails.
  */
-
-export async function shutDown(
+async function shutDown(
   components: EngineComponents,
   calls: Iterable<Promise<void>>,
-  resources: {
-    readonly manifest: RollingManifest | undefined;
-    readonly lock: DiskLock | undefined;
-  },
+  manifest: RollingManifest | undefined,
+  lock: DiskLock | undefined,
 ): Promise<void> {
   const { commit, scheduler, files, tree, workers, scans } = components;
   try {
@@ -245,9 +231,9 @@ export async function shutDown(
       await commit.waitForWrites();
     }
     await scheduler.stop();
-    if (resources.manifest !== undefined && commit.failure === undefined) {
+    if (manifest !== undefined && commit.failure === undefined) {
       await sealLogs(components);
-      await resources.manifest.finish();
+      await manifest.finish();
     }
   } finally {
     await scheduler.stop();
@@ -259,9 +245,9 @@ export async function shutDown(
     // A running sync would keep its file open after close() resolves.
     await commit.idle();
     for (const { log } of [tree.active, ...tree.sealed]) log.close();
-    resources.manifest?.close();
+    manifest?.close();
     await workers.close();
-    await resources.lock?.release();
+    await lock?.release();
   }
 }
 

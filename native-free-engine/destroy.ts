@@ -2,6 +2,7 @@
 
 import { currentName, parseFileName } from "./base/file-names.ts";
 import type { Disk } from "./env/disk.ts";
+import { hasCode } from "./errors.ts";
 import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
 
 /** Rejects with LOCKED if the database is in use. Does nothing if the directory is missing. */
@@ -28,6 +29,6 @@ export async function destroyDatabase(disk: Disk, directory: string): Promise<vo
     disk.removeDirectorySync(directory);
   } catch (error) {
     // Keep a directory that contains unrelated files.
-    if (!["ENOTEMPTY", "EEXIST"].includes(String((error as { code?: unknown }).code))) throw error;
+    if (!hasCode(error, "ENOTEMPTY", "EEXIST")) throw error;
   }
 }

@@ -138,10 +138,8 @@ export class LsmEngine implements Engine {
 
   snapshot(): Snapshot {
     this.#checkOpen();
-    return this.#components.snapshots.take(
-      this.#components.tree.sequence,
-      this.#components.clock.now(),
-    );
+    const { snapshots, tree, clock } = this.#components;
+    return snapshots.take(tree.sequence, clock.now());
   }
 
   flush(): Promise<void> {
@@ -236,7 +234,7 @@ export class LsmEngine implements Engine {
   }
 
   #prepareRead(options: ReadOptions, names = readOptionNames): SnapshotMark | undefined {
-    if (this.#closing !== undefined) throw closedError();
+    this.#checkOpen();
     if (options === noOptions) return undefined;
     rejectUnknownOptions(options, names);
     const { snapshot } = options;
@@ -244,22 +242,18 @@ export class LsmEngine implements Engine {
   }
 
   #checkOpen(): void {
-    if (this.#closing !== undefined) throw closedError();
+    if (this.#closing !== undefined) throw new EngineError("CLOSED", "the engine is closed");
   }
 
   #checkWritable(): void {
-    if (this.#closing !== undefined) throw closedError();
+    this.#checkOpen();
     if (this.#components.settings.readOnly) {
       throw new EngineError("READ_ONLY", "cannot write: the engine was opened with readOnly: true");
     }
   }
 }
 
-function closedError(): EngineError {
-  return new EngineError("CLOSED", "the engine is closed");
-}
-
-export function collectEngineStats(components: EngineComponents): EngineStats {
+function collectEngineStats(components: EngineComponents): EngineStats {
   const { tree, segments, scheduler, cache, commit, settings, snapshots, scans, space } =
     components;
   const { counters } = scheduler;

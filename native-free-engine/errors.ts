@@ -91,23 +91,38 @@ export function isEngineError(error: unknown, code?: EngineCode): error is Engin
   return error instanceof EngineError && (code === undefined || error.code === code);
 }
 
+export function errorMessage(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Avoids `instanceof Error`, which is false for Node's own errors inside a vm context. */
+export function hasCode(error: unknown, ...codes: string[]): boolean {
+  if (typeof error !== "object" || error === null || !("code" in error)) return false;
+  return codes.includes(String(error.code));
+}
+
+/** Returns the result of `read`, or undefined if it throws CORRUPTION. */
+export function unlessCorrupt<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (isEngineError(error, "CORRUPTION")) return undefined;
+    throw error;
+  }
+}
+
 /** Wraps a failed file operation. `operation` is a verb such as "read" or "write". */
 export function ioError(place: Place, operation: string, cause: unknown): EngineError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
   const applied = operation === "read" ? "no" : "maybe";
-  return new EngineError("IO", `${operation} of ${place.file} failed: ${reason}`, {
-    cause,
-    applied,
-    place,
-  });
+  const message = `${operation} of ${place.file} failed: ${errorMessage(cause)}`;
+  return new EngineError("IO", message, { cause, applied, place });
 }
 
 /** Wraps a Node system error as an IO error. Returns any other error unchanged. */
 export function wrapSystemError(error: unknown, operation: string): unknown {
   const code = (error as { code?: unknown } | undefined)?.code;
   if (error instanceof EngineError || typeof code !== "string") return error;
-  const reason = error instanceof Error ? error.message : String(error);
-  return new EngineError("IO", `${operation} failed: ${reason}`, { cause: error });
+  return new EngineError("IO", `${operation} failed: ${errorMessage(error)}`, { cause: error });
 }
 
 /** Node's code for a worker thread that could not start. */
@@ -122,8 +137,8 @@ export function isShortage(error: unknown): boolean {
 
 /** The error for a write that was rejected during a shortage. */
 export function shortageError(cause: unknown): EngineError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
   const remedy = "retry later, or raise the limit on open files (ulimit -n) or threads (ulimit -u)";
   const code = isEngineError(cause, "WORKER") ? "WORKER" : "IO";
-  return new EngineError(code, `write rejected: ${reason}; ${remedy}`, { cause, applied: "no" });
+  const message = `write rejected: ${errorMessage(cause)}; ${remedy}`;
+  return new EngineError(code, message, { cause, applied: "no" });
 }

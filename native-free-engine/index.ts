@@ -98,8 +98,5 @@ export async function destroyEngine(location: string): Promise<void> {
 
 function newIdentity(): DatabaseIdentity {
   const random = randomBytes(20);
-  return {
-    databaseId: random.subarray(0, 16).toString("hex"),
-    hashSeed: random.readUInt32LE(16),
-  };
+  return { databaseId: random.subarray(0, 16).toString("hex"), hashSeed: random.readUInt32LE(16) };
 }

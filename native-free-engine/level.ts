@@ -17,7 +17,7 @@ import { notOpenError, throwLevelError, toLevelError } from "./abstract-level/er
 import {
   copyInput,
   type LevelData,
-  lookupConverter,
+  lookupConverters,
   toBytesInput,
 } from "./abstract-level/formats.ts";
 import {
@@ -58,7 +58,7 @@ import {
   EverwriteSnapshot,
   unwrapSnapshot,
 } from "./abstract-level/resources.ts";
-import type { Engine, BatchOperation as EngineOperation } from "./api.ts";
+import type { Engine } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { isEngineError } from "./errors.ts";
 import { destroyEngine, openEngine, type SalvageReport, salvageEngine } from "./index.ts";
@@ -224,13 +224,13 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
 
   _get(key: LevelData, options: LevelReadRequest): Promise<LevelData | undefined> {
     const result = this.#requireEngine().get(toBytesInput(key), toReadOptions(options));
-    return result.then(lookupConverter(options.valueEncoding), throwLevelError);
+    return result.then(lookupConverters[options.valueEncoding], throwLevelError);
   }
 
   _getSync(key: LevelData, options: LevelReadRequest): LevelData | undefined {
     try {
       const result = this.#requireEngine().getSync(toBytesInput(key), toReadOptions(options));
-      return lookupConverter(options.valueEncoding)(result);
+      return lookupConverters[options.valueEncoding](result);
     } catch (error) {
       throw toLevelError(error);
     }
@@ -241,7 +241,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     options: LevelReadRequest,
   ): Promise<(LevelData | undefined)[]> {
     const result = this.#requireEngine().getMany(keys.map(toBytesInput), toReadOptions(options));
-    const convert = lookupConverter(options.valueEncoding);
+    const convert = lookupConverters[options.valueEncoding];
     return result.then((values) => values.map(convert), throwLevelError);
   }
 
@@ -280,8 +280,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
       operation.key = toBytesInput(operation.key);
       if (operation.type === "put") operation.value = toBytesInput(operation.value);
     }
-    const converted: readonly EngineOperation[] = operations;
-    return this.#requireEngine().batch(converted, toWriteOptions(options)).catch(throwLevelError);
+    return this.#requireEngine().batch(operations, toWriteOptions(options)).catch(throwLevelError);
   }
 
   _chainedBatch(): EverwriteBatch<this, KDefault, VDefault> {
@@ -332,14 +331,10 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     }
   }
 
-  #encodeBounds<K>(
-    start: K,
-    end: K,
-    options: StartEndOptions<K> | undefined,
-  ): [start: string | Uint8Array, end: string | Uint8Array] {
+  #encodeBounds<K>(start: K, end: K, options: StartEndOptions<K> | undefined) {
     // keyEncoding() accepts a name, an object or undefined, but no overload covers the union.
     const requested = options?.keyEncoding as Transcoder.MixedEncoding<K, LevelData, K>;
     const encoding = this.keyEncoding(requested);
-    return [toBytesInput(encoding.encode(start)), toBytesInput(encoding.encode(end))];
+    return [toBytesInput(encoding.encode(start)), toBytesInput(encoding.encode(end))] as const;
   }
 }

@@ -6,13 +6,13 @@ import { withDirectorySyncs } from "./compaction/workers.ts";
 import { createComponents, type Env } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
 import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
-import type { Disk } from "./env/disk.ts";
 import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
-import { EngineError, isEngineError } from "./errors.ts";
-import { type EngineSettings, type EngineTuning, resolveEngineSettings } from "./options.ts";
+import { EngineError, errorMessage, hasCode } from "./errors.ts";
+import { type EngineTuning, resolveEngineSettings } from "./options.ts";
 import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
 import {
   type DatabaseIdentity,
+  type RecoveryDeps,
   readDirectoryState,
   recover,
   recoverReadOnly,
@@ -45,19 +45,15 @@ export async function openWithEnv(
     const settings = resolveEngineSettings(options, context, context.tuning);
     await loadHash();
     const open = settings.readOnly ? openReadOnly : openReadWrite;
-    return await open(env, directory, settings, context);
+    return await open({ ...env, directory, settings, newIdentity: context.newIdentity });
   } catch (error) {
     await env.workers.close();
     throw typeof directory === "string" ? wrapOpenError(error, directory) : error;
   }
 }
 
-async function openReadWrite(
-  baseEnv: Env,
-  directory: string,
-  settings: EngineSettings,
-  context: OpenContext,
-): Promise<LsmEngine> {
+async function openReadWrite(baseEnv: RecoveryDeps): Promise<LsmEngine> {
+  const { directory, settings } = baseEnv;
   const disk = withDirectorySyncGuard(baseEnv.disk);
   const env = { ...baseEnv, disk, workers: withDirectorySyncs(disk, baseEnv.workers) };
   if (!disk.existsSync(directory)) {
@@ -69,23 +65,19 @@ async function openReadWrite(
   rejectForeignDatabase(disk, directory);
   const lock = await disk.lock(directory);
   try {
-    const recovered = await recover({ ...env, directory, settings, ...context });
-    const components = createComponents(env, { directory, settings }, recovered, lock);
+    const recovered = await recover(env);
+    const components = createComponents(env, recovered, lock);
     // Measure free space now, so that even the first write is rejected on a full disk.
     await components.space.refresh();
     return new LsmEngine(components);
   } catch (error) {
     await lock.release();
-    throw isDiskFullError(error) ? diskFullError(disk, { directory, settings }, error) : error;
+    throw isDiskFullError(error) ? diskFullError(env, error) : error;
   }
 }
 
 /** Opening needs space to rewrite the WALs, plus half the reserve for a node's startup writes. */
-function diskFullError(
-  disk: Disk,
-  { directory, settings }: { readonly directory: string; readonly settings: EngineSettings },
-  cause: unknown,
-): EngineError {
+function diskFullError({ disk, directory, settings }: RecoveryDeps, cause: unknown): EngineError {
   let bytes = settings.tuning.reserveBytes / 2;
   for (const name of disk.listSync(directory)) {
     if (parseFileName(name).kind !== "log") continue;
@@ -98,19 +90,14 @@ function diskFullError(
   return new EngineError("DISK_FULL", message, { cause });
 }
 
-async function openReadOnly(
-  env: Env,
-  directory: string,
-  settings: EngineSettings,
-  context: OpenContext,
-): Promise<LsmEngine> {
+async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
   // Recovery is synchronous. Yield, so that reopening in a loop cannot starve the event loop.
   await env.clock.sleep(0);
   let previousMessage: string | undefined;
   for (let attempt = 1; ; attempt++) {
     try {
-      const recovered = recoverReadOnly({ ...env, directory, settings, ...context });
-      const components = createComponents(env, { directory, settings }, recovered, undefined);
+      const recovered = recoverReadOnly(env);
+      const components = createComponents(env, recovered, undefined);
       try {
         // Open every table now: an open file stays readable after the writer unlinks it.
         for (const handle of components.tree.set.handles) handle.table();
@@ -120,8 +107,7 @@ async function openReadOnly(
       }
       return new LsmEngine(components);
     } catch (error) {
-      const fatal =
-        isEngineError(error, "DATABASE_MISSING") || isEngineError(error, "FORMAT_TOO_NEW");
+      const fatal = hasCode(error, "DATABASE_MISSING", "FORMAT_TOO_NEW");
       const message = String(error);
       if (fatal || message === previousMessage || attempt === readOnlyAttemptsMax) throw error;
       previousMessage = message;
@@ -134,14 +120,8 @@ async function openReadOnly(
 function wrapOpenError(error: unknown, directory: string): unknown {
   const code = (error as { code?: unknown } | undefined)?.code;
   if (error instanceof EngineError || typeof code !== "string") return error;
-  const message = error instanceof Error ? error.message : String(error);
+  const message = `cannot open ${directory}: ${errorMessage(error)}`;
   const unusable = ["ENOTDIR", "EACCES", "EPERM", "EROFS", "EEXIST"].includes(code);
-  return new EngineError(
-    unusable ? "DIRECTORY_INVALID" : "IO",
-    `cannot open ${directory}: ${message}`,
-    {
-      cause: error,
-      applied: "no",
-    },
-  );
+  const engineCode = unusable ? "DIRECTORY_INVALID" : "IO";
+  return new EngineError(engineCode, message, { cause: error, applied: "no" });
 }

@@ -1,8 +1,7 @@
-/** Validates engine options and fills in defaults. `Tuning` holds constants that tests override. */
+/** Validates engine options and fills in defaults. Tests override `EngineTuning`. */
 import type {
   Codec,
   Compression,
-  Durability,
   EngineOptions,
   PutOptions,
   Range,
@@ -32,16 +31,8 @@ export interface LevelLimits {
   readonly tableBytes: number;
 }
 
-export interface EngineSettings {
-  readonly createIfMissing: boolean;
-  readonly errorIfExists: boolean;
-  readonly readOnly: boolean;
-  readonly durability: Durability;
-  readonly memtableBytes: number;
-  readonly cacheBytes: number;
-  readonly maxOpenFiles: number;
+export interface EngineSettings extends Required<EngineOptions> {
   readonly compression: "auto" | readonly Codec[];
-  readonly workers: boolean;
   readonly tuning: EngineTuning;
 }
 
@@ -110,22 +101,12 @@ export function resolveEngineSettings(
     throw new TypeError(`options must be an object, got ${describeType(options)}`);
   }
   rejectUnknownOptions(options, engineOptionNames);
-  const memtableBytes = integerOption(
-    "memtableBytes",
-    options.memtableBytes,
-    defaultMemtableBytes,
-    {
-      min: memtableBytesMin,
-      max: memtableBytesMax,
-    },
-  );
-  const eighthOfMemory = Math.floor(machine.memoryBytes / 8);
-  const cacheBytes = integerOption(
-    "cacheBytes",
-    options.cacheBytes,
-    Math.min(defaultCacheBytes, eighthOfMemory),
-    { min: 0, max: cacheBytesMax },
-  );
+  const memtableBytes =
+    integerOption(options, "memtableBytes", memtableBytesMin, memtableBytesMax) ??
+    defaultMemtableBytes;
+  const cacheBytes =
+    integerOption(options, "cacheBytes", 0, cacheBytesMax) ??
+    Math.min(defaultCacheBytes, Math.floor(machine.memoryBytes / 8));
   const readOnly = booleanOption("readOnly", options.readOnly, false);
   return {
     createIfMissing: booleanOption("createIfMissing", options.createIfMissing, true) && !readOnly,
@@ -134,10 +115,8 @@ export function resolveEngineSettings(
     durability: enumOption("durability", options.durability ?? "os", ["os", "interval", "sync"]),
     memtableBytes,
     cacheBytes,
-    maxOpenFiles: integerOption("maxOpenFiles", options.maxOpenFiles, defaultOpenFiles, {
-      min: openFilesMin,
-      max: openFilesMax,
-    }),
+    maxOpenFiles:
+      integerOption(options, "maxOpenFiles", openFilesMin, openFilesMax) ?? defaultOpenFiles,
     compression: parseCompression(options.compression ?? "auto"),
     workers: booleanOption("workers", options.workers, true),
     tuning: { ...defaultTuning(memtableBytes), ...tuning },
@@ -168,18 +147,15 @@ function parseCompression(choice: Compression): "auto" | readonly Codec[] {
 }
 
 function integerOption(
-  name: string,
-  value: number | undefined,
-  defaultValue: number,
-  bounds: { readonly min: number; readonly max: number },
-): number {
-  if (value === undefined) return defaultValue;
-  if (Number.isInteger(value) && value >= bounds.min && value <= bounds.max) return value;
-  throw invalidOptionError(
-    name,
-    value,
-    `must be a whole number from ${bounds.min} to ${bounds.max}`,
-  );
+  options: EngineOptions,
+  name: "memtableBytes" | "cacheBytes" | "maxOpenFiles",
+  min: number,
+  max: number,
+): number | undefined {
+  const value = options[name];
+  if (value === undefined) return undefined;
+  if (Number.isInteger(value) && value >= min && value <= max) return value;
+  throw invalidOptionError(name, value, `must be a whole number from ${min} to ${max}`);
 }
 
 function booleanOption(name: string, value: boolean | undefined, defaultValue: boolean): boolean {
@@ -225,10 +201,7 @@ export const scanOptionNames: OptionNames<ScanOptions> = {
  * Throws OPTION_INVALID for an unknown option; otherwise a misspelled bound would scan the whole
  * database. `for … in` does not allocate, so the check is cheap enough for puts.
  */
-export function rejectUnknownOptions(
-  options: object,
-  allowedNames: Readonly<Record<string, true>>,
-): void {
+export function rejectUnknownOptions(options: object, allowedNames: Record<string, true>): void {
   for (const name in options) {
     if (allowedNames[name] === true) continue;
     const known = Object.keys(allowedNames).join(", ");

@@ -9,7 +9,7 @@ import {
   type LevelData,
   type ScanConverter,
   type StorageFormat,
-  scanConverter,
+  scanConverters,
 } from "./formats.ts";
 
 export type LevelEntry = [key: LevelData | undefined, value: LevelData | undefined];
@@ -56,8 +56,8 @@ export class EntryReader {
     } catch (error) {
       this.#scan = failedScan(error);
     }
-    this.#convertKey = options.keys ? scanConverter(options.keyEncoding) : undefined;
-    this.#convertValue = options.values ? scanConverter(options.valueEncoding) : undefined;
+    this.#convertKey = options.keys ? scanConverters[options.keyEncoding] : undefined;
+    this.#convertValue = options.values ? scanConverters[options.valueEncoding] : undefined;
     // Convert to uint32 as classic-level does, so Infinity becomes 0.
     this.#highWaterMarkBytes = (options.highWaterMarkBytes ?? defaultHighWaterMarkBytes) >>> 0;
     this.#signal = options.signal;

@@ -31,58 +31,22 @@ export function copyInput(data: LevelData): BytesInput {
   return typeof bytes === "string" ? bytes : Buffer.from(bytes);
 }
 
-/** Returns the converter for point reads. The engine has already copied their bytes. */
-export function lookupConverter(format: StorageFormat): LookupConverter {
-  switch (format) {
-    case "utf8":
-      return resultAsText;
-    case "buffer":
-      return resultAsBuffer;
-    case "view":
-      return resultAsBytes;
-  }
-}
+/** Converters for point reads. The engine has already copied their bytes. */
+export const lookupConverters: Record<StorageFormat, LookupConverter> = {
+  utf8: (bytes) => bytes && decoder.decode(bytes),
+  buffer: (bytes) => bytes && Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
+  view: (bytes) => bytes,
+};
 
-/** Returns the converter for scans. It copies, so a retained value does not pin a 64 KiB slab. */
-export function scanConverter(format: StorageFormat): ScanConverter {
-  switch (format) {
-    case "utf8":
-      return decodeUtf8;
-    case "buffer":
-      return copyToBuffer;
-    case "view":
-      return copyBytes;
-  }
-}
+/** Converters for scans. They copy, so that a retained value does not pin a 64 KiB slab. */
+export const scanConverters: Record<StorageFormat, ScanConverter> = {
+  utf8: (bytes) => decoder.decode(bytes),
+  buffer: (bytes) => Buffer.from(bytes),
+  view: (bytes) => bytes.slice(),
+};
 
 /** The `view` encoding accepts any ArrayBufferView, including those from another realm. */
 function viewToBytes(view: ArrayBufferView): Uint8Array {
   if (!ArrayBuffer.isView(view)) return view;
   return new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
-}
-
-function decodeUtf8(bytes: Uint8Array): string {
-  return decoder.decode(bytes);
-}
-
-function copyToBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes);
-}
-
-function copyBytes(bytes: Uint8Array): Uint8Array {
-  return bytes.slice();
-}
-
-function resultAsText(bytes: Uint8Array | undefined): string | undefined {
-  return bytes === undefined ? undefined : decoder.decode(bytes);
-}
-
-function resultAsBuffer(bytes: Uint8Array | undefined): Buffer | undefined {
-  return bytes === undefined
-    ? undefined
-    : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-}
-
-function resultAsBytes(bytes: Uint8Array | undefined): Uint8Array | undefined {
-  return bytes;
 }

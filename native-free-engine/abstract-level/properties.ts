@@ -6,10 +6,7 @@ const filesAtLevelPattern = /^leveldb\.num-files-at-level(\d+)$/;
 /** Returns an empty string for an unknown property. */
 export function formatProperty(stats: EngineStats, name: string): string {
   const level = filesAtLevelPattern.exec(name)?.[1];
-  if (level !== undefined) {
-    const levelStats = stats.levels[Number(level)];
-    return levelStats === undefined ? "" : String(levelStats.tables);
-  }
+  if (level !== undefined) return String(stats.levels[Number(level)]?.tables ?? "");
   switch (name) {
     case "leveldb.stats":
       return formatStats(stats);

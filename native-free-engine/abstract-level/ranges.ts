@@ -1,16 +1,10 @@
 /** clear() and hasMany(), run in chunks over one snapshot to avoid blocking the event loop. */
-import type { BytesInput, Engine, Range, Snapshot } from "../api.ts";
+import type { BytesInput, Engine, ScanOptions, Snapshot } from "../api.ts";
 
 const keysPerChunk = 1000;
 
-export interface ClearRangeOptions extends Range {
-  readonly reverse?: boolean | undefined;
-  readonly limit?: number | undefined;
-  readonly snapshot?: Snapshot | undefined;
-}
-
 /** Deletes the keys in the range at call time. Concurrent writes may or may not survive. */
-export async function clearRange(engine: Engine, range: ClearRangeOptions): Promise<void> {
+export async function clearRange(engine: Engine, range: ScanOptions): Promise<void> {
   const scan = engine.scan({ ...range, values: false });
   try {
     for (;;) {
@@ -24,39 +18,22 @@ export async function clearRange(engine: Engine, range: ClearRangeOptions): Prom
 }
 
 /** Checks which keys exist at call time, without returning their values. */
-export function hasMany(
+export async function hasMany(
   engine: Engine,
   keys: readonly BytesInput[],
   callerSnapshot: Snapshot | undefined,
 ): Promise<boolean[]> {
-  if (keys.length <= keysPerChunk) return hasChunk(engine, keys, callerSnapshot);
-  return hasManyInChunks(engine, keys, callerSnapshot);
-}
-
-async function hasManyInChunks(
-  engine: Engine,
-  keys: readonly BytesInput[],
-  callerSnapshot: Snapshot | undefined,
-): Promise<boolean[]> {
-  const ownSnapshot = callerSnapshot === undefined ? engine.snapshot() : undefined;
+  // The lookups of one chunk start in the same tick, so they see the same state without a snapshot.
+  const needsSnapshot = callerSnapshot === undefined && keys.length > keysPerChunk;
+  const snapshot = needsSnapshot ? engine.snapshot() : callerSnapshot;
   try {
     const found: boolean[] = [];
     for (let at = 0; at < keys.length; at += keysPerChunk) {
       const chunk = keys.slice(at, at + keysPerChunk);
-      for (const exists of await hasChunk(engine, chunk, callerSnapshot ?? ownSnapshot))
-        found.push(exists);
+      found.push(...(await Promise.all(chunk.map((key) => engine.has(key, { snapshot })))));
     }
     return found;
   } finally {
-    await ownSnapshot?.close();
+    if (needsSnapshot) await snapshot?.close();
   }
-}
-
-/** All lookups start in the same tick, so they see the same state. */
-function hasChunk(
-  engine: Engine,
-  keys: readonly BytesInput[],
-  snapshot: Snapshot | undefined,
-): Promise<boolean[]> {
-  return Promise.all(keys.map((key) => engine.has(key, { snapshot })));
 }

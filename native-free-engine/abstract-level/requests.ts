@@ -12,11 +12,7 @@ export interface LevelReadRequest {
   readonly valueEncoding: StorageFormat;
 }
 
-export interface LevelRangeRequest {
-  readonly gt?: LevelData;
-  readonly gte?: LevelData;
-  readonly lt?: LevelData;
-  readonly lte?: LevelData;
+export interface LevelRangeRequest extends Range {
   readonly reverse: boolean;
   /** -1 means no limit. */
   readonly limit: number;

@@ -16,10 +16,8 @@ export function absolutePath<T>(path: T): T | string {
 /** A copy of `options` with the named fields resolved. */
 export function withAbsolutePaths<T>(options: T, fields: readonly (keyof T)[]): T {
   if (typeof options !== "object" || options === null || Array.isArray(options)) return options;
-  const presentFields = fields.filter((field) => options[field] !== undefined);
-  const paths = Object.fromEntries(
-    presentFields.map((field) => [field, absolutePath(options[field])]),
-  );
+  const present = fields.filter((field) => options[field] !== undefined);
+  const paths = Object.fromEntries(present.map((field) => [field, absolutePath(options[field])]));
   // Keep the prototype: settings may be inherited from an object of defaults.
   return Object.setPrototypeOf({ ...options, ...paths }, Object.getPrototypeOf(options));
 }

@@ -38,6 +38,21 @@ export function sharedPrefixBytes(
   return i;
 }
 
+export function commonPrefixLength(keys: readonly Uint8Array[]): number {
+  const first = keys[0];
+  if (first === undefined) return 0;
+  let shared = first.length;
+  for (const key of keys) shared = sharedPrefixBytes(first, 0, shared, key, 0, key.length);
+  return shared;
+}
+
+/** Returns the end of `bytes[from, to)` without its trailing zeros. */
+export function trimTrailingZeros(bytes: Uint8Array, from: number, to: number): number {
+  let end = to;
+  while (end > from && bytes[end - 1] === 0) end -= 1;
+  return end;
+}
+
 /** Number of key bytes that `keyHead` encodes. */
 export const headBytes = 6;
 

@@ -19,7 +19,7 @@ export const blocked = 2;
  * `bytes[valueAt, +valueLength]`. `head` is the `keyHead` of the key without the prefix that all
  * merged keys share (the cursor's `skip` option), so most comparisons are numeric.
  */
-export interface Cursor {
+export interface CursorEntry {
   state: number;
   bytes: Uint8Array;
   prefixAt: number;
@@ -34,6 +34,9 @@ export interface Cursor {
   /** Expiry time in Unix milliseconds, or 0 for none. */
   expiry: number;
   head: number;
+}
+
+export interface Cursor extends CursorEntry {
   first(): void;
   last(): void;
   /** Moves to the first entry at or after `key`. */

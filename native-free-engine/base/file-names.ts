@@ -33,6 +33,16 @@ export function pathIn(directory: string, name: string): string {
   return `${directory}/${name}`;
 }
 
+export function tablePath(directory: string, number: number): string {
+  return pathIn(directory, tableName(number));
+}
+
+/** Returns the numbers of the files of one kind, in ascending order. */
+export function fileNumbers(names: readonly string[], kind: FileKind): number[] {
+  const files = names.map(parseFileName).filter((file) => file.kind === kind);
+  return files.map(({ number }) => number).sort((a, b) => a - b);
+}
+
 export function parseFileName(name: string): ParsedFileName {
   if (name === currentName) return { kind: "current", number: 0 };
   if (name === lockName) return { kind: "lock", number: 0 };

@@ -5,19 +5,17 @@
 import { mkdirSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 
+const stat = (path: string) => statSync(path, { throwIfNoEntry: false });
+
 /** Returns the topmost directory created, or undefined if none was. Throws like `mkdirSync`. */
 export function makeDirectory(directory: string, mode = 0o777): string | undefined {
   const missing: string[] = [];
   let path = resolve(directory);
-  for (; !pathExists(path) && path !== dirname(path); path = dirname(path)) missing.unshift(path);
+  for (; !stat(path) && path !== dirname(path); path = dirname(path)) missing.unshift(path);
   // The path exists. This call throws if it is not a directory.
   if (missing.length === 0) ensureDirectory(path, mode);
   for (const missingPath of missing) ensureDirectory(missingPath, mode);
   return missing[0];
-}
-
-function pathExists(path: string): boolean {
-  return statSync(path, { throwIfNoEntry: false }) !== undefined;
 }
 
 /** Tolerates a directory that another process has just created. */
@@ -25,6 +23,6 @@ function ensureDirectory(path: string, mode: number): void {
   try {
     mkdirSync(path, { mode });
   } catch (error) {
-    if (!statSync(path, { throwIfNoEntry: false })?.isDirectory()) throw error;
+    if (!stat(path)?.isDirectory()) throw error;
   }
 }

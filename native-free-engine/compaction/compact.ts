@@ -6,9 +6,9 @@
 import { assert } from "../base/assert.ts";
 import { compareBytes } from "../base/bytes.ts";
 import { kindTombstone, kindValue } from "../base/cursor.ts";
-import { pathIn, tableName } from "../base/file-names.ts";
+import { tableName, tablePath } from "../base/file-names.ts";
 import { keyBytesMax } from "../base/limits.ts";
-import type { Disk } from "../env/disk.ts";
+import { type Disk, tryRemove } from "../env/disk.ts";
 import { corruptionError, type EngineError } from "../errors.ts";
 import { VersionRetention } from "../iterator/visibility.ts";
 import { totalTableBytes } from "../manifest/version.ts";
@@ -73,25 +73,15 @@ function* mergeAll(
     if (action !== "drop") {
       entriesOut += 1;
       const writer = outputs.writerFor(order > 0);
-      const storedSequence = retention.storedSequence(sequence);
+      const outSequence = retention.storedSequence(sequence);
       if (action === "tombstone") {
-        writer.addFields(key, 0, length, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
+        writer.add(key, 0, length, emptyValue, 0, 0, kindTombstone, outSequence, 0);
       } else {
         const valueAt = columns.valueAt[at]!;
         const valueLength = columns.valueLength[at]!;
         const expiry = columns.expiry[at]!;
         const { bytes } = columns;
-        writer.addFields(
-          key,
-          0,
-          length,
-          bytes,
-          valueAt,
-          valueLength,
-          storedKind,
-          storedSequence,
-          expiry,
-        );
+        writer.add(key, 0, length, bytes, valueAt, valueLength, storedKind, outSequence, expiry);
       }
       // Once a block is written, earlier entries no longer reference their input buffers.
       if (outputs.blocks !== blocks) {
@@ -136,10 +126,8 @@ class CompactionOutputs {
     this.#disk = disk;
     this.#job = job;
     const inputs = job.runs.flat();
-    this.#tableBytes = balancedTableBytes(
-      totalTableBytes(inputs) / (job.part?.count ?? 1),
-      job.tableBytes,
-    );
+    const inputBytes = totalTableBytes(inputs) / (job.part?.count ?? 1);
+    this.#tableBytes = balancedTableBytes(inputBytes, job.tableBytes);
     this.#sequences = {
       min: Math.min(...inputs.map((table) => table.minSequence)),
       max: Math.max(...inputs.map((table) => table.maxSequence)),
@@ -160,17 +148,11 @@ class CompactionOutputs {
   abandon(): void {
     this.#writer?.abandon();
     for (const { info } of this.#built) {
-      try {
-        this.#disk.removeSync(pathIn(this.#job.directory, tableName(info.number)));
-      } catch {
-        // The file is not in the manifest, so the next open deletes it.
-      }
+      tryRemove(this.#disk, tablePath(this.#job.directory, info.number));
     }
   }
 
-  /**
-   * Returns the writer for the next entry. If file numbers run out, the last table keeps growing.
-   */
+  /** Returns the writer for the next entry. If file numbers run out, the last table grows. */
   writerFor(isNewKey: boolean): TableWriter {
     if (isNewKey && this.#writer !== undefined && this.#writer.bytes >= this.#tableBytes) {
       if (this.#tablesStarted < this.#job.numbers.length) this.#finishTable();
@@ -179,7 +161,7 @@ class CompactionOutputs {
       const { directory, numbers, format } = this.#job;
       const number = numbers[this.#tablesStarted++];
       assert(number !== undefined, "compaction job must have an output file number");
-      const path = pathIn(directory, tableName(number));
+      const path = tablePath(directory, number);
       this.#writer = new TableWriter({ disk: this.#disk, path, number, format });
     }
     return this.#writer;
@@ -213,14 +195,10 @@ class DeeperLevelRanges {
   }
 
   mayContain(key: Uint8Array, length: number): boolean {
-    const ranges = this.#ranges;
-    while (
-      this.#next < ranges.length &&
-      compareBound(ranges[this.#next]!.largest, key, length) < 0
-    ) {
-      this.#next += 1;
+    let range = this.#ranges[this.#next];
+    while (range !== undefined && compareBound(range.largest, key, length) < 0) {
+      range = this.#ranges[++this.#next];
     }
-    const range = ranges[this.#next];
     return range !== undefined && compareBound(range.smallest, key, length) <= 0;
   }
 }

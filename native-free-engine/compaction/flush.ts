@@ -4,7 +4,7 @@
  */
 import { readU64 } from "../base/bytes.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
-import { pathIn, tableName } from "../base/file-names.ts";
+import { tablePath } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
 import { VersionRetention } from "../iterator/visibility.ts";
 import { compareKeys, sortOperations, wordView } from "../memtable/sort-operations.ts";
@@ -29,10 +29,10 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
   yield;
   sortOperations(arena, offsets);
   yield;
-  const path = pathIn(job.directory, tableName(job.number));
+  const path = tablePath(job.directory, job.number);
   const writer = new TableWriter({ disk, path, number: job.number, format: job.format });
   try {
-    yield* writeEntries(writer, job, arena, offsets);
+    yield* writeEntries(writer, job, offsets);
     if (writer.entries === 0) {
       writer.abandon();
       return { ...toJobOutputs([]), entriesIn, entriesOut: 0, bytesRead: 0, bytesWritten: 0 };
@@ -49,9 +49,7 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
 
 function operationOffsets(arena: Uint8Array, end: number): Int32Array {
   let count = 0;
-  forEachOperation(arena, end, () => {
-    count += 1;
-  });
+  forEachOperation(arena, end, () => count++);
   const offsets = new Int32Array(count);
   let next = 0;
   forEachOperation(arena, end, (at) => {
@@ -60,12 +58,8 @@ function operationOffsets(arena: Uint8Array, end: number): Int32Array {
   return offsets;
 }
 
-function* writeEntries(
-  writer: TableWriter,
-  job: FlushJob,
-  arena: Uint8Array,
-  offsets: Int32Array,
-): Generator<void, void> {
+function* writeEntries(writer: TableWriter, job: FlushJob, offsets: Int32Array): Generator<void> {
+  const { arena } = job;
   const words = wordView(arena);
   const retention = new VersionRetention(job.snapshots, job.now);
   for (let i = 0; i < offsets.length; i++) {
@@ -84,21 +78,11 @@ function* writeEntries(
     if (action === "drop") continue;
     const storedSequence = retention.storedSequence(sequence);
     if (action === "tombstone") {
-      writer.addFields(arena, keyAt, keyLength, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
+      writer.add(arena, keyAt, keyLength, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
       continue;
     }
     const valueAt = keyAt + keyLength;
     const valueLength = words[(operation >>> 2) + 2]!;
-    writer.addFields(
-      arena,
-      keyAt,
-      keyLength,
-      arena,
-      valueAt,
-      valueLength,
-      kind,
-      storedSequence,
-      expiry,
-    );
+    writer.add(arena, keyAt, keyLength, arena, valueAt, valueLength, kind, storedSequence, expiry);
   }
 }

@@ -3,14 +3,14 @@
  * input tables' indexes, so every job computes the same boundaries independently.
  */
 import { assert } from "../base/assert.ts";
-import { headBytes, sharedPrefixBytes } from "../base/bytes.ts";
-import { pathIn, tableName } from "../base/file-names.ts";
+import { commonPrefixLength, headBytes } from "../base/bytes.ts";
+import { tablePath } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
 import { overlaps, totalTableBytes } from "../manifest/version.ts";
 import { ReadBufferPool } from "../sstable/block-body.ts";
 import { BlockCache } from "../sstable/block-cache.ts";
 import { BlockColumns, type KeySpan } from "../sstable/block-columns.ts";
-import type { BlockStream } from "../sstable/block-stream.ts";
+import type { BlockStream, BlockStreamOptions } from "../sstable/block-stream.ts";
 import { passThroughBlockBytesMax } from "../sstable/packed-block.ts";
 import { Table } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
@@ -31,13 +31,12 @@ export class CompactionInputs {
   /** Opens the first table of each run. Call `close` even if this throws. */
   start(): LoserTreeMerge {
     const { runs } = this.#job;
-    const skip = commonPrefixLength(runs.flat());
-    const span = this.#keyRange();
+    const skip = commonPrefixLength(runs.flat().flatMap((info) => [info.smallest, info.largest]));
     const options: RunOptions = {
       open: (info) => this.#open(info),
       buffers: this.buffers,
       skip,
-      span,
+      span: this.#keyRange(),
       keepsPacked: this.#keepsPacked(),
     };
     this.#runs = runs.map((run) => new InputRun(run, options));
@@ -88,19 +87,16 @@ export class CompactionInputs {
 
   #open(info: TableInfo): Table {
     const { directory, format } = this.#job;
-    const path = pathIn(directory, tableName(info.number));
+    const path = tablePath(directory, info.number);
     const { hashSeed } = format;
     return Table.open({ disk: this.#disk, path, info, hashSeed, cache: this.#cache });
   }
 }
 
-interface RunOptions {
+interface RunOptions extends BlockStreamOptions {
   readonly open: (info: TableInfo) => Table;
-  readonly buffers: ReadBufferPool;
   /** Length of the prefix common to all input keys. */
   readonly skip: number;
-  readonly span: KeySpan;
-  readonly keepsPacked: boolean;
 }
 
 /** Reads a sorted run. Opens one table at a time, because a run may have hundreds. */
@@ -134,16 +130,6 @@ class InputRun implements MergeSource {
     this.#blocks?.close();
     this.#blocks = undefined;
   }
-}
-
-function commonPrefixLength(tables: readonly TableInfo[]): number {
-  const first = tables[0]!.smallest;
-  let shared = first.length;
-  for (const { smallest, largest } of tables) {
-    shared = sharedPrefixBytes(first, 0, shared, smallest, 0, smallest.length);
-    shared = sharedPrefixBytes(first, 0, shared, largest, 0, largest.length);
-  }
-  return shared;
 }
 
 export interface MergeSource {
@@ -246,11 +232,7 @@ export class LoserTreeMerge {
   #compare(a: number, b: number): number {
     const { columns } = this.#sources[a]!;
     const other = this.#sources[b]!.columns;
-    return columns.compare(
-      this.#entryIndexes[a]!,
-      other,
-      this.#entryIndexes[b]!,
-      this.#equalPrefixBytes,
-    );
+    const indexes = this.#entryIndexes;
+    return columns.compare(indexes[a]!, other, indexes[b]!, this.#equalPrefixBytes);
   }
 }

@@ -20,6 +20,9 @@ import type { LevelLimits } from "../options.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { KeyRange } from "./job.ts";
 
+/** Disjoint tables in key order. */
+type SortedTables = readonly TableInfo[];
+
 /** Round-robin state: per level, the key at which the next search starts. */
 export interface PickState {
   readonly cursors: (Uint8Array | undefined)[];
@@ -31,7 +34,7 @@ export type CompactionPlan =
       readonly from: number;
       readonly to: number;
       /** Newest first. */
-      readonly runs: readonly (readonly TableInfo[])[];
+      readonly runs: readonly SortedTables[];
       readonly removed: readonly RemovedTable[];
       readonly deeper: readonly KeyRange[];
     }
@@ -102,13 +105,10 @@ export function pickIdle(version: Version): CompactionPlan | undefined {
   if (level0.length > 0) return pickLevel0(version, level0);
   for (let level = 1; level < levelCount - 1; level++) {
     const below = version.levels[level + 1]!;
-    if (below.length === 0) continue;
-    const candidate = version.levels[level]!.find((table) => {
-      if (!isTombstoneHeavy(table)) return false;
-      const [from, to] = overlapIndexRange(below, table);
-      return from < to;
-    });
-    if (candidate !== undefined) return planIntoNextLevel(version, level, [candidate]);
+    const candidate = version.levels[level]!.find(
+      (table) => isTombstoneHeavy(table) && overlappingTables(below, table).length > 0,
+    );
+    if (candidate !== undefined) return planIntoNextLevel(version, level, [[candidate]]);
   }
   return undefined;
 }
@@ -128,19 +128,17 @@ export function pickRange(
     table.tombstones > 0 || table.firstExpiry > 0 || state.hasShadowedVersions?.(table) === true;
   const within = { smallest: bounds.low, largest: bounds.high };
   const level0 = version.levels[0]!.filter((table) => table.number < state.before);
-  if (level0.some((table) => overlaps(table, within))) {
-    const inside = level0.findLast((table) => overlaps(table, within))!;
-    return pickLevel0(version, level0, inside, mayDropEntries);
-  }
+  const oldest = level0.findLast((table) => overlaps(table, within));
+  if (oldest !== undefined) return pickLevel0(version, level0, oldest, mayDropEntries);
   const touched = version.levels.map((tables, level) =>
-    level === 0 ? [] : overlappingTables(tables, within.smallest, within.largest),
+    level === 0 ? [] : overlappingTables(tables, within),
   );
   const highest = touched.findIndex((tables) => tables.length > 0);
   const lowest = touched.findLastIndex((tables) => tables.length > 0);
   if (highest === -1) return undefined;
   if (highest < lowest) {
     const step = nextStepInputs(touched[highest]!, version.levels[highest + 1]!);
-    return planIntoNextLevel(version, highest, step, mayDropEntries);
+    return planIntoNextLevel(version, highest, [step], mayDropEntries);
   }
   const stale = touched[lowest]!.find(
     (table) =>
@@ -182,26 +180,15 @@ function pickLevel0(
   first = level0.at(-1)!,
   shouldRewrite: RewritePredicate = wouldDropTombstones,
 ): CompactionPlan {
-  const group = transitiveOverlaps(level0, first);
-  const below = version.levels[1]!;
-  const { smallest, largest } = boundingRange(group);
-  const overlapped = overlappingTables(below, smallest, largest);
-  const isMovable = group.length === 1 && overlapped.length === 0;
-  if (isMovable && !shouldRewrite(version, 1, first))
-    return { kind: "move", from: 0, to: 1, table: first };
-  const runs = group.map((table) => [table]);
-  return planMerge(version, 0, 1, runs, overlapped);
+  const runs = transitiveOverlaps(level0, first).map((table) => [table]);
+  return planIntoNextLevel(version, 0, runs, shouldRewrite);
 }
 
 /** Picks the table with the lowest overlap ratio with the next level. Ties go round-robin. */
 function pickMinOverlap(version: Version, level: number, state: PickState): CompactionPlan {
   const tables = version.levels[level]!;
   const overlapBytes = nextLevelOverlapBytes(tables, version.levels[level + 1]!);
-  const cursor = state.cursors[level];
-  const [start] =
-    cursor === undefined
-      ? [0]
-      : overlapIndexRange(tables, { smallest: cursor, largest: undefined });
+  const [start] = overlapIndexRange(tables, { smallest: state.cursors[level] });
   let best = -1;
   let bestRatio = Number.POSITIVE_INFINITY;
   for (let i = 0; i < tables.length; i++) {
@@ -213,30 +200,30 @@ function pickMinOverlap(version: Version, level: number, state: PickState): Comp
   }
   const table = tables[best]!;
   state.cursors[level] = tables[(best + 1) % tables.length]!.smallest;
-  return planIntoNextLevel(version, level, [table]);
+  return planIntoNextLevel(version, level, [[table]]);
 }
 
-/** Plans a trivial move of adjacent tables to the next level if possible, or else a merge. */
+/** Plans a trivial move to the next level if possible, or else a merge. */
 function planIntoNextLevel(
   version: Version,
   level: number,
-  tables: readonly TableInfo[],
+  runs: readonly SortedTables[],
   shouldRewrite: RewritePredicate = wouldDropTombstones,
 ): CompactionPlan {
-  const { smallest, largest } = boundingRange(tables);
-  const overlapped = overlappingTables(version.levels[level + 1]!, smallest, largest);
+  const tables = runs.flat();
+  const overlapped = overlappingTables(version.levels[level + 1]!, boundingRange(tables));
   const table = tables[0]!;
   if (tables.length === 1 && overlapped.length === 0 && !shouldRewrite(version, level + 1, table)) {
     return { kind: "move", from: level, to: level + 1, table };
   }
-  return planMerge(version, level, level + 1, [tables], overlapped);
+  return planMerge(version, level, level + 1, runs, overlapped);
 }
 
 function planMerge(
   version: Version,
   from: number,
   to: number,
-  upper: readonly (readonly TableInfo[])[],
+  upper: readonly SortedTables[],
   overlapped: readonly TableInfo[],
 ): CompactionPlan {
   const above = upper.flat();
@@ -271,10 +258,7 @@ function transitiveOverlaps(level0: readonly TableInfo[], first: TableInfo): rea
 }
 
 /** Returns the leading tables that fit in `stepBytesMax`, counting their next-level overlap. */
-function nextStepInputs(
-  tables: readonly TableInfo[],
-  below: readonly TableInfo[],
-): readonly TableInfo[] {
+function nextStepInputs(tables: SortedTables, below: SortedTables): readonly TableInfo[] {
   const overlapBytes = nextLevelOverlapBytes(tables, below);
   // A table without overlap is taken alone, to allow a trivial move.
   if (overlapBytes[0] === 0) return tables.slice(0, 1);
@@ -289,10 +273,7 @@ function nextStepInputs(
 }
 
 /** For each table, the total size of the tables that it overlaps in the next level. */
-function nextLevelOverlapBytes(
-  tables: readonly TableInfo[],
-  below: readonly TableInfo[],
-): Float64Array {
+function nextLevelOverlapBytes(tables: SortedTables, below: SortedTables): Float64Array {
   const sums = new Float64Array(tables.length);
   let at = 0;
   for (let i = 0; i < tables.length; i++) {
@@ -312,7 +293,7 @@ function nextLevelOverlapBytes(
 function rangesBelow(version: Version, level: number, bounds: KeyRange): readonly KeyRange[] {
   const tables = version.levels
     .slice(level + 1)
-    .flatMap((below) => overlappingTables(below, bounds.smallest, bounds.largest))
+    .flatMap((below) => overlappingTables(below, bounds))
     .sort((a, b) => compare(a.smallest, b.smallest));
   const joined: { smallest: Uint8Array; largest: Uint8Array }[] = [];
   for (const { smallest, largest } of tables) {

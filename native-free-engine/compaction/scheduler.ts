@@ -9,7 +9,13 @@ import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import { type DiskSpaceMonitor, formatMebibytes, isDiskFullError } from "../env/disk-space.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
-import { EngineError, isShortage, shortageError, wrapSystemError } from "../errors.ts";
+import {
+  EngineError,
+  errorMessage,
+  isShortage,
+  shortageError,
+  wrapSystemError,
+} from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import type { RollingManifest } from "../manifest/manifest.ts";
 import { type TableCache, TableSet } from "../manifest/table-set.ts";
@@ -90,9 +96,7 @@ export class JobScheduler {
   /** The disk-full error that stopped flushing during close. */
   #diskFull: { readonly error: unknown } | undefined;
   readonly #retries: Record<Job["kind"], ShortageRetries>;
-  /**
-   * The resource shortage that paused each job kind. No retry timer runs, so the process can exit.
-   */
+  /** The shortage that paused each job kind. No retry timer runs, so the process can exit. */
   readonly #pausedBy = new Map<Job["kind"], unknown>();
   #pausedAt = 0;
   #isIdleCheckScheduled = false;
@@ -185,10 +189,7 @@ export class JobScheduler {
           await this.#executePlan(plan);
         }
       })();
-      this.#compacting = running.then(
-        () => {},
-        () => {},
-      );
+      this.#compacting = running.catch(() => {});
       try {
         await running;
       } finally {
@@ -228,17 +229,14 @@ export class JobScheduler {
   /** Appends an edit to the manifest, then installs the resulting version. */
   install(edit: VersionEdit, metadataByTable?: MetadataByTable): Promise<void> {
     const done = this.#editQueue.then(async () => {
-      const { tree, files, manifest, nextFile } = this.#deps;
+      const { tree, files, manifest, nextFile, settings } = this.#deps;
       assert(manifest !== undefined, "cannot edit the manifest of a read-only database");
       const version = applyEdit(tree.set.version, edit);
       await manifest.append({ nextFile: nextFile(), ...edit });
-      tree.replaceTableSet(TableSet.of(files, version, { previous: tree.set, metadataByTable }));
-      this.#updateWritePressure();
+      tree.replaceTableSet(new TableSet(files, version, metadataByTable, tree.set));
+      this.#pressure = writePressure(version, settings.tuning.limits, tree.sealed.length);
     });
-    this.#editQueue = done.then(
-      () => {},
-      () => {},
-    );
+    this.#editQueue = done.catch(() => {});
     return done;
   }
 
@@ -322,18 +320,18 @@ export class JobScheduler {
     const { settings, files, allocateFileNumber, clock, workers, tree } = this.#deps;
     const { tableBytes } = settings.tuning.limits;
     const { runs, deeper } = plan;
-    const budget = await this.#compactionSpace.admit({
-      bytes: totalTableBytes(runs.flat()),
-      version: tree.set.version,
-      isManual: this.#manualCompactions > 0,
-    });
-    const job = { ...this.#jobBase(plan.to), runs, tableBytes, deeper };
+    const bytes = totalTableBytes(runs.flat());
+    const isManual = this.#manualCompactions > 0;
+    const budget = await this.#compactionSpace.admit(bytes, tree.set.version, isManual);
+    const job = {
+      kind: "compaction" as const,
+      ...this.#jobBase(plan.to),
+      runs,
+      tableBytes,
+      deeper,
+    };
     const startMs = clock.elapsed();
-    const subcompactions = splitCompaction(
-      { kind: "compaction", ...job },
-      allocateFileNumber,
-      budget.partBytesMax,
-    );
+    const subcompactions = splitCompaction(job, allocateFileNumber, budget.partBytesMax);
     const result = await runSubcompactions(subcompactions, {
       run: async (part) => {
         await budget.check(subcompactions.length);
@@ -417,18 +415,12 @@ export class JobScheduler {
   /** Records the first fatal error and rejects all later writes with it. Reads continue. */
   fail(error: unknown): void {
     if (this.#failure !== undefined) return;
-    const reason = error instanceof Error ? error.message : String(error);
     const failure =
       error instanceof EngineError
         ? error
-        : new EngineError("IO", `background work failed: ${reason}`, { cause: error });
+        : new EngineError("IO", `background work failed: ${errorMessage(error)}`, { cause: error });
     this.#failure = failure;
     this.#deps.commit().fail(failure);
-  }
-
-  #updateWritePressure(): void {
-    const { tree, settings } = this.#deps;
-    this.#pressure = writePressure(tree.set.version, settings.tuning.limits, tree.sealed.length);
   }
 
   /** Schedules a check that runs idle compactions and frees spare buffers once writes stop. */
@@ -451,20 +443,14 @@ function smoothedRate(rate: number, bytes: number, ms: number): number {
 /** The database is idle if less than this fraction of a memtable is written within `idleMs`. */
 const idleWriteFraction = 1 / 64;
 
-export interface IdleDetectorDeps {
-  readonly tree: LsmTree;
-  readonly settings: EngineSettings;
-  readonly clock: Clock;
-}
-
 /** Detects periods with few writes, when optional and parallel compactions may run. */
-export class IdleDetector {
-  readonly #deps: IdleDetectorDeps;
+class IdleDetector {
+  readonly #deps: JobSchedulerDeps;
   /** Time and sequence number at the start of the current low-write period. */
   #periodStartMs = 0;
   #periodStartSequence = 0;
 
-  constructor(deps: IdleDetectorDeps) {
+  constructor(deps: JobSchedulerDeps) {
     this.#deps = deps;
   }
 
@@ -488,14 +474,6 @@ export class IdleDetector {
 /** Limits overhead: every subcompaction opens all input tables. */
 const lowSpaceSubcompactionsMax = 256;
 
-interface SpaceRequest {
-  /** Total size of the input tables. */
-  readonly bytes: number;
-  readonly version: Version;
-  /** Manual compactions are always attempted, and report DISK_FULL to their caller. */
-  readonly isManual: boolean;
-}
-
 export interface SpaceBudget {
   readonly partBytesMax: number;
   /** Call before each subcompaction with the total count. Throws DISK_FULL if it may not fit. */
@@ -517,12 +495,14 @@ class CompactionSpace {
     this.#space = space;
   }
 
-  /** Throws DISK_FULL if there is too little space to start the compaction. */
-  async admit(request: SpaceRequest): Promise<SpaceBudget> {
-    const { bytes, version, isManual } = request;
-    const freeBytes = await this.#space.compactionBytesAvailable(request);
+  /**
+   * Throws DISK_FULL if there is too little space to compact `bytes` of tables. A manual compaction
+   * is attempted even if the last attempt on this version failed.
+   */
+  async admit(bytes: number, version: Version, isManual: boolean): Promise<SpaceBudget> {
+    const freeBytes = await this.#space.compactionBytesAvailable(isManual);
     const check = async (count: number): Promise<void> => {
-      const left = await this.#space.compactionBytesAvailable(request);
+      const left = await this.#space.compactionBytesAvailable(isManual);
       if (left < bytes / count) throw diskFullError(bytes, left);
     };
     if (bytes <= freeBytes) return { partBytesMax: Number.POSITIVE_INFINITY, check };

@@ -80,14 +80,14 @@ export async function runSubcompactions(
 }
 
 function combineResults(results: readonly JobResult[]): JobResult {
-  const sum = (select: (result: JobResult) => number): number =>
-    results.reduce((total, result) => total + select(result), 0);
+  const sum = (field: "entriesIn" | "entriesOut" | "bytesRead" | "bytesWritten") =>
+    results.reduce((total, result) => total + result[field], 0);
   return {
     tables: results.flatMap(({ tables }) => tables),
     metadataByTable: new Map(results.flatMap(({ metadataByTable }) => [...metadataByTable])),
-    entriesIn: sum(({ entriesIn }) => entriesIn),
-    entriesOut: sum(({ entriesOut }) => entriesOut),
-    bytesRead: sum(({ bytesRead }) => bytesRead),
-    bytesWritten: sum(({ bytesWritten }) => bytesWritten),
+    entriesIn: sum("entriesIn"),
+    entriesOut: sum("entriesOut"),
+    bytesRead: sum("bytesRead"),
+    bytesWritten: sum("bytesWritten"),
   };
 }

@@ -3,14 +3,13 @@
  * A compaction yields every 4 ms, so that a flush on the same thread does not wait for it.
  */
 import { getPriority, setPriority } from "node:os";
-import { setImmediate } from "node:timers/promises";
 import { loadHash } from "../base/hash.ts";
 import { nodeDisk } from "../env/node-disk.ts";
 import { systemClock } from "../env/system-clock.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
 import { type SerializedError, serializeError } from "./thread-failure.ts";
-import { runJob } from "./workers.ts";
+import { jobSliceMs, runInSlices, runJob } from "./workers.ts";
 
 /** The pool sends a ping first, to detect a thread that failed to load this file. */
 export type WorkerTask =
@@ -23,7 +22,6 @@ export type WorkerReply =
   | { readonly kind: "done"; readonly result: JobResult }
   | { readonly kind: "failed"; readonly failure: SerializedError };
 
-const sliceMs = 4;
 /**
  * Gives requests priority over background jobs. With three nodes compacting on two cores, p99
  * latency was 30 to 42 ms instead of 56 to 164 ms (`npm run changes -- --only compaction --rate
@@ -47,20 +45,11 @@ export async function runTask(task: WorkerTask): Promise<WorkerReply> {
   lowerThreadPriority();
   if (task.kind === "ping") return { kind: "pong" };
   try {
-    return { kind: "done", result: await runSteps(task.job, task.heartbeat) };
+    const sliceMs = task.job.kind === "flush" ? Number.POSITIVE_INFINITY : jobSliceMs;
+    const onStep = () => Atomics.add(task.heartbeat, 0, 1);
+    const result = await runInSlices(runJob(nodeDisk(), task.job), systemClock, sliceMs, onStep);
+    return { kind: "done", result };
   } catch (error) {
     return { kind: "failed", failure: serializeError(error) };
-  }
-}
-
-async function runSteps(job: Job, heartbeat: Int32Array): Promise<JobResult> {
-  const steps = runJob(nodeDisk(), job);
-  for (let sliceStartMs = systemClock.elapsed(); ; ) {
-    const step = steps.next();
-    if (step.done === true) return step.value;
-    Atomics.add(heartbeat, 0, 1);
-    if (job.kind === "flush" || systemClock.elapsed() - sliceStartMs < sliceMs) continue;
-    await setImmediate();
-    sliceStartMs = systemClock.elapsed();
   }
 }

@@ -2,69 +2,42 @@
  * Serializes errors thrown in worker threads. Structured cloning drops an error's code and file
  * location, which the engine needs to distinguish a full disk (retried) from corruption (fatal).
  */
-import {
-  type Applied,
-  type EngineCode,
-  EngineError,
-  type EngineErrorOptions,
-  engineCodes,
-  type Place,
-} from "../errors.ts";
+import { type Applied, type EngineCode, EngineError, engineCodes, type Place } from "../errors.ts";
 
 export interface SerializedError {
   readonly message: string;
-  readonly stack: string | undefined;
+  readonly stack?: string | undefined;
   /** An engine or operating system error code. */
-  readonly code: string | undefined;
-  readonly applied: Applied | undefined;
-  readonly place: Place | undefined;
-  readonly cause: SerializedError | undefined;
+  readonly code?: string;
+  readonly applied?: Applied;
+  readonly place?: Place | undefined;
+  readonly cause?: SerializedError;
 }
 
 const causeDepthMax = 4;
 
 export function serializeError(error: unknown, depthLeft = causeDepthMax): SerializedError {
-  if (!(error instanceof Error)) {
-    const emptyFields = { stack: undefined, code: undefined, applied: undefined, place: undefined };
-    return { message: String(error), ...emptyFields, cause: undefined };
-  }
-  const { code } = error as { code?: unknown };
-  const cause =
-    error.cause === undefined || depthLeft === 0
-      ? undefined
-      : serializeError(error.cause, depthLeft - 1);
+  if (!(error instanceof Error)) return { message: String(error) };
+  const { message, stack, code, cause } = error as Error & { code?: unknown };
   return {
-    message: error.message,
-    stack: error.stack,
-    code: typeof code === "string" ? code : undefined,
-    applied: error instanceof EngineError ? error.applied : undefined,
-    place: error instanceof EngineError ? error.place : undefined,
-    cause,
+    message,
+    stack,
+    ...(typeof code === "string" && { code }),
+    ...(error instanceof EngineError && { applied: error.applied, place: error.place }),
+    ...(cause !== undefined && depthLeft > 0 && { cause: serializeError(cause, depthLeft - 1) }),
   };
 }
 
 /** Rebuilds an error, with the worker thread's stack trace. */
 export function deserializeError(failure: SerializedError): Error {
-  const error = isEngineCode(failure.code)
-    ? new EngineError(failure.code, failure.message, toErrorOptions(failure))
-    : plainError(failure);
-  if (failure.stack !== undefined) error.stack = failure.stack;
+  const { message, stack, code, applied, place, cause } = failure;
+  const options = cause && { cause: deserializeError(cause) };
+  const details = { ...(applied && { applied }), ...(place && { place }) };
+  const error = isEngineCode(code)
+    ? new EngineError(code, message, { ...options, ...details })
+    : Object.assign(new Error(message, options), code === undefined ? {} : { code });
+  if (stack !== undefined) error.stack = stack;
   return error;
-}
-
-function toErrorOptions({ applied, place, cause }: SerializedError): EngineErrorOptions {
-  return {
-    ...(applied === undefined ? {} : { applied }),
-    ...(place === undefined ? {} : { place }),
-    ...(cause === undefined ? {} : { cause: deserializeError(cause) }),
-  };
-}
-
-/** Rebuilds a non-engine error, preserving its operating system code if it has one. */
-function plainError({ message, code, cause }: SerializedError): Error {
-  const options = cause === undefined ? {} : { cause: deserializeError(cause) };
-  const error = new Error(message, options);
-  return code === undefined ? error : Object.assign(error, { code });
 }
 
 function isEngineCode(code: string | undefined): code is EngineCode {

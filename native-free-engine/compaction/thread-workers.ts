@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import type { Piscina } from "piscina";
 import { assert } from "../base/assert.ts";
 import type { Disk } from "../env/disk.ts";
-import { EngineError, workerStartCode } from "../errors.ts";
+import { EngineError, errorMessage, workerStartCode } from "../errors.ts";
 import type { Job, JobResult } from "./job.ts";
 import type { WorkerReply, WorkerTask } from "./thread-entry.ts";
 import { deserializeError } from "./thread-failure.ts";
@@ -61,8 +61,8 @@ class SharedThread {
  * Flushes and compactions share the primary thread, which leaves a core for the application on a
  * two-core machine. The secondary thread only runs concurrent compactions.
  */
-const primaryThread = new SharedThread();
-const secondaryThread = new SharedThread();
+const primary = new SharedThread();
+const secondary = new SharedThread();
 let secondaryIdleTimer: NodeJS.Timeout | undefined;
 let openHandles = 0;
 
@@ -86,17 +86,17 @@ export function threadWorkers(): Workers {
     prepare(): void {
       if (!open) return;
       // The next job reports a startup failure.
-      primaryThread.pool().catch(() => {});
+      primary.pool().catch(() => {});
     },
     async run(job: Job): Promise<JobResult> {
       assert(open, "cannot run a job after the workers are closed");
-      return job.kind === "flush" ? runInPool(await primaryThread.pool(), job) : runCompaction(job);
+      return job.kind === "flush" ? runInPool(await primary.pool(), job) : runCompaction(job);
     },
     async close(): Promise<void> {
       if (!open) return;
       open = false;
       openHandles -= 1;
-      if (openHandles === 0) await Promise.all([primaryThread.close(), secondaryThread.close()]);
+      if (openHandles === 0) await Promise.all([primary.close(), secondary.close()]);
     },
   };
 }
@@ -104,27 +104,22 @@ export function threadWorkers(): Workers {
 /** Runs a compaction on the less busy thread. */
 async function runCompaction(job: Job): Promise<JobResult> {
   const thread =
-    threadsMax > 1 && primaryThread.activeCompactions > secondaryThread.activeCompactions
-      ? secondaryThread
-      : primaryThread;
+    threadsMax > 1 && primary.activeCompactions > secondary.activeCompactions ? secondary : primary;
   thread.activeCompactions += 1;
   try {
     // Fall back to the primary thread if the secondary cannot start.
-    const pool =
-      thread === primaryThread
-        ? primaryThread.pool()
-        : secondaryThread.pool().catch(() => primaryThread.pool());
+    const pool = thread === primary ? primary.pool() : secondary.pool().catch(() => primary.pool());
     return await runInPool(await pool, job);
   } finally {
     thread.activeCompactions -= 1;
-    if (thread === secondaryThread) closeSecondaryWhenIdle();
+    if (thread === secondary) closeSecondaryWhenIdle();
   }
 }
 
 function closeSecondaryWhenIdle(): void {
   clearTimeout(secondaryIdleTimer);
   secondaryIdleTimer = setTimeout(() => {
-    if (secondaryThread.activeCompactions === 0) void secondaryThread.close();
+    if (secondary.activeCompactions === 0) void secondary.close();
   }, secondaryIdleTimeoutMs).unref();
 }
 
@@ -132,11 +127,8 @@ async function runInPool({ threads, watchdog }: Pool, job: Job): Promise<JobResu
   watchdog.onJobStart();
   let reply: WorkerReply;
   try {
-    reply = await threads.run({
-      kind: "job",
-      job,
-      heartbeat: watchdog.heartbeat,
-    } satisfies WorkerTask);
+    const task: WorkerTask = { kind: "job", job, heartbeat: watchdog.heartbeat };
+    reply = await threads.run(task);
   } catch (cause) {
     throw threadError(watchdog.isHung ? new Error("no job made progress for 5 minutes") : cause);
   } finally {
@@ -177,7 +169,7 @@ async function startPool(onEnd: () => void): Promise<Pool> {
   } catch (cause) {
     await threads?.destroy().catch(() => {});
     // Without descriptors, module loading also fails with unrelated codes (MODULE_NOT_FOUND).
-    const error = new Error(cause instanceof Error ? cause.message : String(cause), { cause });
+    const error = new Error(errorMessage(cause), { cause });
     throw threadError(Object.assign(error, { code: workerStartCode }));
   }
 }
@@ -193,10 +185,8 @@ function withoutPreloads(): { execArgv?: string[]; env?: Record<string, string> 
 async function ping(threads: Piscina): Promise<void> {
   let timer: NodeJS.Timeout | undefined;
   const timeout = new Promise<never>((_, reject) => {
-    timer = setTimeout(
-      () => reject(new Error(`no reply to the startup ping within ${pingTimeoutMs} ms`)),
-      pingTimeoutMs,
-    );
+    const message = `no reply to the startup ping within ${pingTimeoutMs} ms`;
+    timer = setTimeout(() => reject(new Error(message)), pingTimeoutMs);
   });
   try {
     await Promise.race([threads.run({ kind: "ping" } satisfies WorkerTask), timeout]);
@@ -232,8 +222,7 @@ function workerScriptPath(): string | undefined {
 
 /** Error for a failure of the thread itself, as opposed to an error thrown by a job. */
 function threadError(cause: unknown): EngineError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
-  return new EngineError("WORKER", `a worker thread failed: ${reason}`, { cause });
+  return new EngineError("WORKER", `a worker thread failed: ${errorMessage(cause)}`, { cause });
 }
 
 /** Ten checks 30 s apart allow a step 5 minutes. The longest step is a table's fdatasync. */

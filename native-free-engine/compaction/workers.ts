@@ -3,7 +3,6 @@
  * them on the calling thread: for tests, for `workers: false` and when threads are unavailable.
  */
 
-import { unreachable } from "../base/assert.ts";
 import { loadHash } from "../base/hash.ts";
 import type { Clock } from "../env/clock.ts";
 import type { Disk } from "../env/disk.ts";
@@ -23,7 +22,7 @@ export interface Workers {
 }
 
 /** How long a job runs before yielding to the event loop. */
-const sliceMs = 4;
+export const jobSliceMs = 4;
 
 export function inlineWorkers(disk: Disk, clock: Clock): Workers {
   return {
@@ -31,14 +30,7 @@ export function inlineWorkers(disk: Disk, clock: Clock): Workers {
     prepare: () => {},
     async run(job) {
       await Promise.all([loadHash(), loadFilterPackage()]);
-      const steps = runJob(disk, job);
-      for (let sliceStartMs = clock.elapsed(); ; ) {
-        const step = steps.next();
-        if (step.done === true) return step.value;
-        if (clock.elapsed() - sliceStartMs < sliceMs) continue;
-        await clock.sleep(0);
-        sliceStartMs = clock.elapsed();
-      }
+      return runInSlices(runJob(disk, job), clock, jobSliceMs);
     },
     close: () => Promise.resolve(),
   };
@@ -46,13 +38,23 @@ export function inlineWorkers(disk: Disk, clock: Clock): Workers {
 
 /** Yields wherever the caller may pause. Await `loadHash` and `loadFilterPackage` first. */
 export function runJob(disk: Disk, job: Job): Generator<void, JobResult> {
-  switch (job.kind) {
-    case "flush":
-      return flush(disk, job);
-    case "compaction":
-      return compact(disk, job);
-    default:
-      return unreachable(job);
+  return job.kind === "flush" ? flush(disk, job) : compact(disk, job);
+}
+
+/** Runs a job to its end. Yields to the event loop every `sliceMs`. */
+export async function runInSlices(
+  steps: Generator<void, JobResult>,
+  clock: Clock,
+  sliceMs: number,
+  onStep?: () => void,
+): Promise<JobResult> {
+  for (let sliceStartMs = clock.elapsed(); ; ) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+    onStep?.();
+    if (clock.elapsed() - sliceStartMs < sliceMs) continue;
+    await clock.sleep(0);
+    sliceStartMs = clock.elapsed();
   }
 }
 

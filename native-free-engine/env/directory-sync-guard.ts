@@ -4,6 +4,8 @@
  * pending directory entry, even if a later sync succeeds. For example, a compaction's failed sync
  * may have lost the entry of a new WAL file.
  */
+
+import { errorMessage } from "../errors.ts";
 import { type Disk, forwardTo } from "./disk.ts";
 
 export function withDirectorySyncGuard(disk: Disk): Disk {
@@ -11,9 +13,8 @@ export function withDirectorySyncGuard(disk: Disk): Disk {
   const throwIfFailed = (directory: string): void => {
     const cause = failures.get(directory);
     if (cause === undefined) return;
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    const error = new Error(`EIO: an earlier sync of ${directory} failed: ${reason}`, { cause });
-    throw Object.assign(error, { code: "EIO", syscall: "fsync" });
+    const message = `EIO: an earlier sync of ${directory} failed: ${errorMessage(cause)}`;
+    throw Object.assign(new Error(message, { cause }), { code: "EIO", syscall: "fsync" });
   };
   const recordFailure = (directory: string, error: unknown): never => {
     failures.set(directory, error);

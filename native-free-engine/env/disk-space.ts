@@ -4,7 +4,7 @@
  * use half of the reserve. Reads are never rejected.
  */
 
-import { EngineError, isEngineError } from "../errors.ts";
+import { EngineError, hasCode, isEngineError } from "../errors.ts";
 import type { Clock } from "./clock.ts";
 import type { Disk } from "./disk.ts";
 import type { EventLoopBudget } from "./event-loop-budget.ts";
@@ -16,29 +16,23 @@ const resumeRatio = 1.5;
 /** Fraction of the reserve that compactions always leave for flushes, WALs and the manifest. */
 const minimumReserveFraction = 1 / 8;
 
+interface DiskSpaceDeps {
+  readonly disk: Disk;
+  readonly directory: string;
+  readonly reserveBytes: number;
+  readonly clock: Clock;
+  readonly budget: EventLoopBudget;
+}
+
 export class DiskSpaceMonitor {
-  readonly #disk: Disk;
-  readonly #directory: string;
-  readonly #reserveBytes: number;
-  readonly #clock: Clock;
-  readonly #budget: EventLoopBudget;
+  readonly #deps: DiskSpaceDeps;
   #fullError: EngineError | undefined;
   #rejectsDeletes = false;
   #refreshing: Promise<void> | undefined;
   #refreshedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(deps: {
-    readonly disk: Disk;
-    readonly directory: string;
-    readonly reserveBytes: number;
-    readonly clock: Clock;
-    readonly budget: EventLoopBudget;
-  }) {
-    this.#disk = deps.disk;
-    this.#directory = deps.directory;
-    this.#reserveBytes = deps.reserveBytes;
-    this.#clock = deps.clock;
-    this.#budget = deps.budget;
+  constructor(deps: DiskSpaceDeps) {
+    this.#deps = deps;
   }
 
   /** Throws DISK_FULL if space is too low. A "reserved" write may use half of the reserve. */
@@ -60,11 +54,7 @@ export class DiskSpaceMonitor {
    * ENOSPC fails the WAL permanently. Uses the turn's start time to avoid reading the clock.
    */
   onWritten(): void {
-    if (this.#budget.startedAt - this.#refreshedAt > refreshIntervalMs) this.refreshInBackground();
-  }
-
-  refreshInBackground(): void {
-    void this.refresh();
+    if (this.#deps.budget.startedAt - this.#refreshedAt > refreshIntervalMs) void this.refresh();
   }
 
   /** Measures free space. Never rejects: if the measurement fails, writes are allowed. */
@@ -74,12 +64,13 @@ export class DiskSpaceMonitor {
   }
 
   async #measure(): Promise<void> {
-    this.#refreshedAt = this.#clock.elapsed();
+    const { disk, directory, clock, reserveBytes } = this.#deps;
+    this.#refreshedAt = clock.elapsed();
     try {
-      const free = await this.#disk.freeBytes(this.#directory);
-      const requiredBytes = this.#reserveBytes * (this.#fullError === undefined ? 1 : resumeRatio);
+      const free = await disk.freeBytes(directory);
+      const requiredBytes = reserveBytes * (this.#fullError === undefined ? 1 : resumeRatio);
       this.#fullError = free >= requiredBytes ? undefined : this.#createFullError(free);
-      this.#rejectsDeletes = free < this.#reserveBytes / 2;
+      this.#rejectsDeletes = free < reserveBytes / 2;
     } catch {
       this.#fullError = undefined;
     } finally {
@@ -92,25 +83,25 @@ export class DiskSpaceMonitor {
    * accepted, or half if only deletes are accepted or the compaction is manual. Once deletes are
    * rejected too, only compaction can free space, so it leaves just `minimumReserveFraction`.
    */
-  async compactionBytesAvailable({ isManual }: { readonly isManual: boolean }): Promise<number> {
+  async compactionBytesAvailable(isManual: boolean): Promise<number> {
     await this.refresh();
     const keepsFullReserve = this.#fullError === undefined && !isManual;
     const fraction = this.#rejectsDeletes ? minimumReserveFraction : keepsFullReserve ? 1 : 1 / 2;
-    return this.#disk.freeBytes(this.#directory).then(
-      (free) => free - fraction * this.#reserveBytes,
+    return this.#deps.disk.freeBytes(this.#deps.directory).then(
+      (free) => free - fraction * this.#deps.reserveBytes,
       () => Number.POSITIVE_INFINITY,
     );
   }
 
   #refreshIfStale(): void {
-    if (this.#clock.elapsed() - this.#refreshedAt > refreshIntervalMs) this.refreshInBackground();
+    if (this.#deps.clock.elapsed() - this.#refreshedAt > refreshIntervalMs) void this.refresh();
   }
 
   #createFullError(free: number): EngineError {
-    const reserve = this.#reserveBytes;
+    const reserve = this.#deps.reserveBytes;
     return new EngineError(
       "DISK_FULL",
-      `only ${formatMebibytes(free)} free on the disk of ${this.#directory}, ` +
+      `only ${formatMebibytes(free)} free on the disk of ${this.#deps.directory}, ` +
         "below the reserve; free up space: " +
         `deletes need ${formatMebibytes(reserve / 2)} ` +
         `and puts need ${formatMebibytes(resumeRatio * reserve)}`,
@@ -120,9 +111,7 @@ export class DiskSpaceMonitor {
 
 export function isDiskFullError(error: unknown): boolean {
   if (isEngineError(error, "DISK_FULL")) return true;
-  const cause = isEngineError(error, "IO") ? error.cause : error;
-  const systemCode = (cause as { code?: unknown } | undefined)?.code;
-  return systemCode === "ENOSPC" || systemCode === "EDQUOT";
+  return hasCode(isEngineError(error, "IO") ? error.cause : error, "ENOSPC", "EDQUOT");
 }
 
 export function formatMebibytes(bytes: number): string {

@@ -127,12 +127,20 @@ export async function readFully(
   return done;
 }
 
-export function readWholeFile(disk: Disk, path: string): Uint8Array {
+/** Reads the file, or at most `bytesMax` bytes of it. */
+export function readWholeFile(disk: Disk, path: string, bytesMax?: number): Uint8Array {
   const file = disk.openSync(path, "read");
   try {
-    const bytes = new Uint8Array(file.bytesSync());
+    const bytes = new Uint8Array(bytesMax ?? file.bytesSync());
     return bytes.subarray(0, readFullySync(file, bytes, 0, bytes.length, 0));
   } finally {
     file.closeSync();
   }
+}
+
+/** Removes a file that no manifest lists. Ignores errors, because the next open deletes it. */
+export function tryRemove(disk: Disk, path: string): void {
+  try {
+    disk.removeSync(path);
+  } catch {}
 }

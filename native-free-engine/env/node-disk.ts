@@ -8,7 +8,7 @@ import fs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { makeDirectory } from "../base/make-directory.ts";
-import { isShortage } from "../errors.ts";
+import { hasCode, isShortage } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { lockDirectory } from "./node-lock.ts";
 
@@ -100,7 +100,7 @@ class NodeFile implements DiskFile {
         return fs.readSync(this.#requireDescriptor("read"), target, at, length, position);
       } catch (error) {
         // Signals can interrupt reads on network file systems, and libuv does not retry reads.
-        if (errorCode(error) !== "EINTR") throw error;
+        if (!hasCode(error, "EINTR")) throw error;
       }
     }
   }
@@ -112,7 +112,7 @@ class NodeFile implements DiskFile {
           fs.read(descriptor, target, at, length, position, done);
         });
       } catch (error) {
-        if (errorCode(error) !== "EINTR") throw error;
+        if (!hasCode(error, "EINTR")) throw error;
       }
     }
   }
@@ -181,11 +181,8 @@ class NodeFile implements DiskFile {
 }
 
 function listFiles(directory: string): string[] {
-  const entries = fs.readdirSync(directory, { withFileTypes: true });
-  return entries
-    .filter((entry) => entry.isFile())
-    .map((entry) => entry.name)
-    .sort();
+  const files = fs.readdirSync(directory, { withFileTypes: true }).filter((file) => file.isFile());
+  return files.map((file) => file.name).sort();
 }
 
 function makeSyncedDirectory(directory: string): void {
@@ -197,7 +194,7 @@ function makeSyncedDirectory(directory: string): void {
     try {
       syncDirectorySync(dirname(path));
     } catch (error) {
-      if (!isPermissionError(error)) throw error;
+      if (!hasCode(error, "EACCES", "EPERM")) throw error;
     }
     return;
   }
@@ -213,28 +210,20 @@ function rename(from: string, to: string): void {
       fs.renameSync(from, to);
       return;
     } catch (error) {
-      const code = errorCode(error);
-      const isTransient = code === "EPERM" || code === "EACCES" || code === "EBUSY";
+      const isTransient = hasCode(error, "EPERM", "EACCES", "EBUSY");
       if (!isWindows || !isTransient || attempt === renameAttemptsMax) throw error;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, renamePauseMs);
     }
   }
 }
 
-const linkUnsupportedCodes = new Set([
-  "EXDEV",
-  "EPERM",
-  "ENOTSUP",
-  "EOPNOTSUPP",
-  "ENOSYS",
-  "EMLINK",
-]);
+const linkUnsupportedCodes = ["EXDEV", "EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];
 
 function link(from: string, to: string): void {
   try {
     fs.linkSync(from, to);
   } catch (error) {
-    if (!linkUnsupportedCodes.has(errorCode(error) ?? "")) throw error;
+    if (!hasCode(error, ...linkUnsupportedCodes)) throw error;
     copyDurably(from, to);
   }
 }
@@ -287,15 +276,5 @@ async function syncDirectory(directory: string): Promise<void> {
 
 /** Some network and FUSE file systems do not support fsync on directories. */
 function isUnsupported(error: unknown): boolean {
-  const code = errorCode(error);
-  return code === "EINVAL" || code === "ENOTSUP" || code === "EOPNOTSUPP" || code === "ENOSYS";
-}
-
-function isPermissionError(error: unknown): boolean {
-  const code = errorCode(error);
-  return code === "EACCES" || code === "EPERM";
-}
-
-function errorCode(error: unknown): string | undefined {
-  return error instanceof Error ? (error as NodeJS.ErrnoException).code : undefined;
+  return hasCode(error, "EINVAL", "ENOTSUP", "EOPNOTSUPP", "ENOSYS");
 }

@@ -17,7 +17,7 @@ import fs from "node:fs";
 import net from "node:net";
 import os from "node:os";
 import { join } from "node:path";
-import { EngineError } from "../errors.ts";
+import { EngineError, errorMessage, hasCode } from "../errors.ts";
 import type { DiskLock } from "./disk.ts";
 import {
   decodeLockRecord,
@@ -83,9 +83,8 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
     if (cause instanceof EngineError) throw cause;
     const isReadOnly = hasCode(cause, "EACCES", "EPERM", "EROFS");
     const isInvalid = isReadOnly || hasCode(cause, "ENOENT", "ENOTDIR", "ELOOP", "ENAMETOOLONG");
-    const reason = cause instanceof Error ? cause.message : String(cause);
     const advice = isReadOnly ? "; open it readOnly, or make the directory writable" : "";
-    const message = `${directory} cannot be locked: ${reason}${advice}`;
+    const message = `${directory} cannot be locked: ${errorMessage(cause)}${advice}`;
     if (hasCode(cause, "ENOSPC", "EDQUOT")) throw new EngineError("DISK_FULL", message, { cause });
     throw new EngineError(isInvalid ? "DIRECTORY_INVALID" : "IO", message, { cause });
   }
@@ -575,10 +574,4 @@ function ifAvailable<T>(call: () => T): T | undefined {
 /** A resource shortage fails the open. Treating it as a missing feature would weaken the lock. */
 function rethrowShortage(error: unknown): void {
   if (hasCode(error, "EMFILE", "ENFILE", "ENOMEM", "ENOBUFS")) throw error;
-}
-
-/** Avoids `instanceof Error`, which is false for Node's own errors inside a vm context. */
-function hasCode(error: unknown, ...codes: string[]): boolean {
-  if (typeof error !== "object" || error === null || !("code" in error)) return false;
-  return codes.includes(String(error.code));
 }

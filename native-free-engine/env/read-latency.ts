@@ -17,14 +17,13 @@ const poolThreads = 4;
 export class ReadLatencyMonitor {
   readonly #clock: Clock;
   #allowsSyncReads: boolean;
-  #fastReadsLeft: number;
+  #fastReadsLeft = 1;
   #readsInFlight = 0;
 
   /** With `startsSlow`, reads are asynchronous until the first fast read. */
   constructor(clock: Clock, options: { readonly startsSlow: boolean } = { startsSlow: false }) {
     this.#clock = clock;
     this.#allowsSyncReads = !options.startsSlow;
-    this.#fastReadsLeft = 1;
   }
 
   allowsSyncReads(): boolean {

@@ -11,9 +11,7 @@ export const systemClock: Clock = {
 };
 
 function nextTurn(): Promise<void> {
-  return new Promise((resolve) => {
-    setImmediate(resolve);
-  });
+  return new Promise((resolve) => setImmediate(resolve));
 }
 
 /** Node's timers can fire a fraction of a millisecond early, so re-arm until the deadline. */

@@ -8,6 +8,7 @@ import { atEnd, blocked, type Cursor } from "../base/cursor.ts";
 import type { Table } from "../sstable/table.ts";
 import type { TableCursorOptions } from "../sstable/table-cursor.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
+import { emptyEntry } from "./merging-iterator.ts";
 
 /** A table that is opened on first use. Implemented by `TableHandle`. */
 export interface LazyTable {
@@ -22,7 +23,7 @@ type SeekAction = (cursor: Cursor) => void;
 export class LevelIterator implements Cursor {
   readonly #tables: readonly LazyTable[];
   readonly #options: TableCursorOptions;
-  #inner: Cursor;
+  #inner = emptyCursor;
   #position = -1;
   /** Direction of the last move. Determines which table follows an exhausted one. */
   #forward = true;
@@ -32,7 +33,6 @@ export class LevelIterator implements Cursor {
   constructor(tables: readonly LazyTable[], options: TableCursorOptions) {
     this.#tables = tables;
     this.#options = options;
-    this.#inner = emptyCursor;
   }
 
   get state(): number {
@@ -205,18 +205,7 @@ export class LevelIterator implements Cursor {
 
 /** Placeholder used while no table is selected. */
 const emptyCursor: Cursor = {
-  state: atEnd,
-  bytes: new Uint8Array(0),
-  prefixAt: 0,
-  prefixLength: 0,
-  suffixAt: 0,
-  suffixLength: 0,
-  valueAt: 0,
-  valueLength: 0,
-  kind: 0,
-  sequence: 0,
-  expiry: 0,
-  head: 0,
+  ...emptyEntry(),
   first: () => {},
   last: () => {},
   seek: () => {},

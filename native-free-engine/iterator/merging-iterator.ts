@@ -2,20 +2,14 @@
  * Merges memtable and table cursors, ordered newest first, into one entry per key: the newest
  * version visible at the reader's sequence number. Deleted and expired keys are skipped.
  */
-import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
-import { isHidden } from "./visibility.ts";
-
-/** The highest sequence number that a reader sees, and the time used to evaluate expiry. */
-export interface ReadPoint {
-  readonly sequence: number;
-  readonly time: number;
-}
+import { atEnd, atEntry, blocked, type Cursor, type CursorEntry } from "../base/cursor.ts";
+import { isHidden, type SnapshotMark } from "./visibility.ts";
 
 export interface MergingIterator {
   /** `atEnd`, `atEntry`, or `blocked` to read or yield. If blocked, await `load` and recheck. */
   readonly state: number;
   /** Valid only while the state is `atEntry`. */
-  readonly current: IteratorEntry;
+  readonly current: CursorEntry;
   /** Moves to the first entry in iteration order. */
   start(): void;
   /** Moves to the first entry at or after `key` in iteration order. */
@@ -24,19 +18,6 @@ export interface MergingIterator {
   load(): Promise<void>;
 }
 
-export type IteratorEntry = Pick<
-  Cursor,
-  | "bytes"
-  | "prefixAt"
-  | "prefixLength"
-  | "suffixAt"
-  | "suffixLength"
-  | "valueAt"
-  | "valueLength"
-  | "kind"
-  | "expiry"
->;
-
 /** The iterator yields after skipping this many entries, which takes less than 1 ms. */
 const skipsBeforeYield = 4096;
 
@@ -44,11 +25,11 @@ export class ForwardMergingIterator implements MergingIterator {
   state = atEnd;
   current: Cursor;
   readonly #cursors: readonly Cursor[];
-  readonly #readPoint: ReadPoint;
-  /** The last key returned or hidden. Its older versions are skipped. */
-  readonly #previousKey = emptyKeyRef();
+  readonly #readPoint: SnapshotMark;
+  /** The last key returned or hidden, to skip its older versions. Its bytes must not change. */
+  readonly #previousKey = emptyEntry();
 
-  constructor(cursors: readonly Cursor[], readPoint: ReadPoint) {
+  constructor(cursors: readonly Cursor[], readPoint: SnapshotMark) {
     this.#cursors = cursors;
     this.#readPoint = readPoint;
     this.current = cursors[0]!;
@@ -109,7 +90,7 @@ export class ForwardMergingIterator implements MergingIterator {
         }
         if (cursor.state === atEnd) continue;
         if (best === undefined || cursor.head < best.head) best = cursor;
-        else if (cursor.head === best.head && compareKeyRefs(cursor, best) < 0) best = cursor;
+        else if (cursor.head === best.head && compareEntryKeys(cursor, best) < 0) best = cursor;
       }
       if (best === undefined) {
         this.state = atEnd;
@@ -128,14 +109,10 @@ export class ForwardMergingIterator implements MergingIterator {
 /** A cursor and the newest visible version of its largest remaining key. */
 interface ReverseSource {
   readonly cursor: Cursor;
-  readonly entry: BufferedEntry;
+  readonly entry: CursorEntry;
   /** The cursor has passed every version of the key, so `entry` is final. */
   ready: boolean;
 }
-
-type BufferedEntry = { -readonly [Field in keyof Cursor]: Cursor[Field] } extends infer C
-  ? Omit<C, "first" | "last" | "seek" | "seekBelow" | "next" | "previous" | "load" | "close">
-  : never;
 
 /**
  * Iterates in descending key order. In reverse, a cursor reaches the oldest version of a key first,
@@ -143,11 +120,11 @@ type BufferedEntry = { -readonly [Field in keyof Cursor]: Cursor[Field] } extend
  */
 export class ReverseMergingIterator implements MergingIterator {
   state = atEnd;
-  current: BufferedEntry;
+  current: CursorEntry;
   readonly #sources: readonly ReverseSource[];
-  readonly #readPoint: ReadPoint;
+  readonly #readPoint: SnapshotMark;
 
-  constructor(cursors: readonly Cursor[], readPoint: ReadPoint) {
+  constructor(cursors: readonly Cursor[], readPoint: SnapshotMark) {
     this.#readPoint = readPoint;
     this.#sources = cursors.map((cursor) => ({ cursor, entry: emptyEntry(), ready: false }));
     this.current = emptyEntry();
@@ -155,7 +132,7 @@ export class ReverseMergingIterator implements MergingIterator {
 
   start(): void {
     for (const source of this.#sources) {
-      clearBufferedEntry(source);
+      clearEntry(source);
       source.cursor.last();
     }
     this.#findNextVisible();
@@ -163,7 +140,7 @@ export class ReverseMergingIterator implements MergingIterator {
 
   seek(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
     for (const source of this.#sources) {
-      clearBufferedEntry(source);
+      clearEntry(source);
       source.cursor.seekBelow(key, at, length, orEqual);
     }
     this.#findNextVisible();
@@ -180,17 +157,17 @@ export class ReverseMergingIterator implements MergingIterator {
   }
 
   /** Discards this key's buffered entry in every source. */
-  #skipKey(entry: BufferedEntry): void {
+  #skipKey(entry: CursorEntry): void {
     for (const source of this.#sources) {
       if (source.entry !== entry && source.ready && isSameKey(source.entry, entry))
-        clearBufferedEntry(source);
+        clearEntry(source);
     }
-    for (const source of this.#sources) if (source.entry === entry) clearBufferedEntry(source);
+    for (const source of this.#sources) if (source.entry === entry) clearEntry(source);
   }
 
   #findNextVisible(): void {
     for (let skipped = 0; ; skipped++) {
-      let best: BufferedEntry | undefined;
+      let best: CursorEntry | undefined;
       for (const source of this.#sources) {
         if (!source.ready && !this.#bufferNextKey(source)) {
           if (source.cursor.state !== atEnd) {
@@ -201,7 +178,7 @@ export class ReverseMergingIterator implements MergingIterator {
         }
         const { entry } = source;
         if (best === undefined || entry.head > best.head) best = entry;
-        else if (entry.head === best.head && compareKeyRefs(entry, best) > 0) best = entry;
+        else if (entry.head === best.head && compareEntryKeys(entry, best) > 0) best = entry;
       }
       if (best === undefined) {
         this.state = atEnd;
@@ -238,12 +215,12 @@ export class ReverseMergingIterator implements MergingIterator {
   }
 }
 
-function clearBufferedEntry(source: ReverseSource): void {
+function clearEntry(source: ReverseSource): void {
   source.ready = false;
   source.entry.state = atEnd;
 }
 
-function copyEntry(from: Cursor, to: BufferedEntry): void {
+function copyEntry(from: Cursor, to: CursorEntry): void {
   to.state = atEntry;
   to.bytes = from.bytes;
   to.prefixAt = from.prefixAt;
@@ -258,38 +235,25 @@ function copyEntry(from: Cursor, to: BufferedEntry): void {
   to.head = from.head;
 }
 
-function emptyEntry(): BufferedEntry {
+export function emptyEntry(): CursorEntry {
   return {
     state: atEnd,
-    ...emptyKeyRef(),
-    valueAt: 0,
-    valueLength: 0,
-    kind: 0,
-    sequence: 0,
-    expiry: 0,
-  };
-}
-
-/** Location of a key that is stored as a block prefix and an entry suffix. */
-export type KeyRef = Pick<
-  Cursor,
-  "bytes" | "prefixAt" | "prefixLength" | "suffixAt" | "suffixLength" | "head"
->;
-
-/** Returns a mutable `KeyRef`. It does not copy, so the referenced bytes must not change. */
-function emptyKeyRef(): { -readonly [Field in keyof KeyRef]: KeyRef[Field] } {
-  return {
     bytes: new Uint8Array(0),
     prefixAt: 0,
     prefixLength: 0,
     suffixAt: 0,
     suffixLength: 0,
+    valueAt: 0,
+    valueLength: 0,
+    kind: 0,
+    sequence: 0,
+    expiry: 0,
     head: Number.NaN,
   };
 }
 
 /** Compares keys bytewise. Callers should compare the numeric heads first, which is faster. */
-export function compareKeyRefs(a: KeyRef, b: KeyRef): number {
+export function compareEntryKeys(a: CursorEntry, b: CursorEntry): number {
   const aLength = a.prefixLength + a.suffixLength;
   const bLength = b.prefixLength + b.suffixLength;
   const aBytes = a.bytes;
@@ -307,6 +271,6 @@ export function compareKeyRefs(a: KeyRef, b: KeyRef): number {
   return aLength - bLength;
 }
 
-export function isSameKey(a: KeyRef, b: KeyRef): boolean {
-  return a.head === b.head && compareKeyRefs(a, b) === 0;
+export function isSameKey(a: CursorEntry, b: CursorEntry): boolean {
+  return a.head === b.head && compareEntryKeys(a, b) === 0;
 }

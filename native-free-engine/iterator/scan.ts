@@ -6,11 +6,11 @@
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
 import { compareBytes } from "../base/bytes.ts";
 import { allocateOut, copyOut } from "../base/copy-out.ts";
-import { atEnd, blocked, kindExpiring } from "../base/cursor.ts";
+import { atEnd, blocked, type CursorEntry, kindExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
-import type { IteratorEntry, MergingIterator } from "./merging-iterator.ts";
+import type { MergingIterator } from "./merging-iterator.ts";
 
 /** Event-loop budget charged per call for cursor setup and seeks. One unit is one get. */
 const unitsPerCall = 8;
@@ -109,7 +109,7 @@ export class EngineScan implements Scan {
       throw error;
     } finally {
       this.#busy = false;
-      if (this.#closed) this.#release();
+      if (this.#closed) this.#options.onClose();
     }
   }
 
@@ -144,11 +144,7 @@ export class EngineScan implements Scan {
     if (this.#closed) return;
     this.#closed = true;
     this.#ended = true;
-    if (!this.#busy) this.#release();
-  }
-
-  #release(): void {
-    this.#options.onClose();
+    if (!this.#busy) this.#options.onClose();
   }
 
   #seek(iterator: MergingIterator, key: Uint8Array, length: number): void {
@@ -182,14 +178,10 @@ export class EngineScan implements Scan {
       else this.#seek(iterator, seekKey, seekKey.length);
     }
     let bytes = 0;
-    for (
-      let sinceClockCheck = 0;
-      pairs.length < countMax && iterator.state !== blocked;
-      sinceClockCheck++
-    ) {
-      if (sinceClockCheck === entriesPerClockCheck) {
+    for (let unchecked = 0; pairs.length < countMax && iterator.state !== blocked; unchecked++) {
+      if (unchecked === entriesPerClockCheck) {
         if (budget.shouldYield(entriesPerClockCheck >> 1)) break;
-        sinceClockCheck = 0;
+        unchecked = 0;
       }
       if (iterator.state === atEnd || this.#isPastEnd(iterator.current)) {
         this.#ended = true;
@@ -208,13 +200,13 @@ export class EngineScan implements Scan {
     return bytes;
   }
 
-  #isPastEnd(cursor: IteratorEntry): boolean {
+  #isPastEnd(cursor: CursorEntry): boolean {
     const { bounds, reverse } = this.#options;
     if (reverse) return bounds.low !== undefined && compareTo(cursor, bounds.low) < 0;
     return bounds.high !== undefined && compareTo(cursor, bounds.high) >= 0;
   }
 
-  #copyEntry(cursor: IteratorEntry): Pair {
+  #copyEntry(cursor: CursorEntry): Pair {
     const { bytes, prefixAt, prefixLength, suffixAt, suffixLength } = cursor;
     const key = allocateOut(prefixLength + suffixLength);
     for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
@@ -224,7 +216,7 @@ export class EngineScan implements Scan {
   }
 }
 
-function compareTo(cursor: IteratorEntry, key: Uint8Array): number {
+function compareTo(cursor: CursorEntry, key: Uint8Array): number {
   const { bytes, prefixAt, prefixLength } = cursor;
   const head = Math.min(prefixLength, key.length);
   const order = compareBytes(bytes, prefixAt, head, key, 0, head);
@@ -250,10 +242,7 @@ export function isWithinBounds({ low, high }: ScanBounds, key: BytesInput): bool
 }
 
 /** Returns a copy of `from` if given, otherwise the smallest key greater than `above`. */
-function boundKey(
-  from: BytesInput | undefined,
-  above: BytesInput | undefined,
-): Uint8Array | undefined {
+function boundKey(from?: BytesInput, above?: BytesInput): Uint8Array | undefined {
   if (from !== undefined) return copyKey(from);
   if (above === undefined) return undefined;
   const length = loadKey(above);

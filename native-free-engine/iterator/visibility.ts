@@ -9,7 +9,7 @@
 
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 
-/** A live snapshot's sequence number, and the time at which it evaluates expiry. */
+/** The highest sequence number that a reader sees, and the time at which it evaluates expiry. */
 export interface SnapshotMark {
   readonly sequence: number;
   readonly time: number;

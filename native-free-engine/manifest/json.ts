@@ -91,7 +91,7 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
     return "databaseId is not 32 hexadecimal digits";
   }
   const hashSeed = fields.get("hashSeed");
-  if (!isNonNegativeInteger(hashSeed) || hashSeed > 0xffffffff)
+  if (!isUint(hashSeed) || hashSeed > 0xffffffff)
     return "hashSeed is not an unsigned 32-bit integer";
   const edit = decodeEdit(fields);
   if (typeof edit === "string") return edit;
@@ -119,7 +119,7 @@ export function decodeEdit(fields: PayloadFields): VersionEdit | string {
   for (const name of ["nextFile", "lastSequence", "logNumber"] as const) {
     const value = fields.get(name);
     if (value === undefined) continue;
-    if (!isNonNegativeInteger(value)) return `${name} is not a non-negative integer`;
+    if (!isUint(value)) return `${name} is not a non-negative integer`;
     numbers[name] = value;
   }
   return { added, removed, ...numbers, ...(sealedLogs === undefined ? {} : { sealedLogs }) };
@@ -140,33 +140,22 @@ function readAdded(item: unknown): AddedTable | string {
   const fields = toFieldMap(item);
   if (fields === undefined) return "not a list of objects";
   const level = fields.get("level");
-  if (!isNonNegativeInteger(level) || level >= levelCount) return "level is out of range";
-  const numbers = new Map<string, number>();
+  if (!isUint(level) || level >= levelCount) return "level is out of range";
+  const numbers = {} as Record<(typeof numericTableFields)[number], number>;
   for (const name of numericTableFields) {
     const value = fields.get(name);
-    if (!isNonNegativeInteger(value)) return `${name} is not a non-negative integer`;
-    numbers.set(name, value);
+    if (!isUint(value)) return `${name} is not a non-negative integer`;
+    numbers[name] = value;
   }
   const smallest = readKey(fields.get("smallest"));
   const largest = readKey(fields.get("largest"));
   if (smallest === undefined || largest === undefined)
     return "smallest or largest key is missing or is not valid base64";
-  const count = (name: (typeof numericTableFields)[number]) => numbers.get(name) ?? 0;
   const rawBytes = fields.get("rawBytes");
-  if (rawBytes !== undefined && !isNonNegativeInteger(rawBytes))
-    return "rawBytes is not a non-negative integer";
-  const table: TableInfo = {
-    number: count("number"),
-    bytes: count("bytes"),
-    ...(rawBytes !== undefined && { rawBytes }),
-    smallest,
-    largest,
-    entries: count("entries"),
-    tombstones: count("tombstones"),
-    minSequence: count("minSequence"),
-    maxSequence: count("maxSequence"),
-    firstExpiry: count("firstExpiry"),
-  };
+  if (rawBytes !== undefined && !isUint(rawBytes)) return "rawBytes is not a non-negative integer";
+  const { number, bytes, ...totals } = numbers;
+  const raw = rawBytes !== undefined && { rawBytes };
+  const table: TableInfo = { number, bytes, ...raw, smallest, largest, ...totals };
   const problem = findInconsistency(table);
   return problem === undefined ? { level, table } : `table ${table.number}: ${problem}`;
 }
@@ -188,15 +177,13 @@ function readKey(value: unknown): Uint8Array | undefined {
 
 function readRemoved(item: unknown): RemovedTable | string {
   const { level, number } = (item ?? {}) as { level?: unknown; number?: unknown };
-  if (!isNonNegativeInteger(level) || !isNonNegativeInteger(number))
-    return "level or number is not a non-negative integer";
+  if (!isUint(level) || !isUint(number)) return "level or number is not a non-negative integer";
   return { level, number };
 }
 
 function readSealed(item: unknown): SealedLog | string {
   const { number, end } = (item ?? {}) as { number?: unknown; end?: unknown };
-  if (!isNonNegativeInteger(number) || !isNonNegativeInteger(end))
-    return "number or end is not a non-negative integer";
+  if (!isUint(number) || !isUint(end)) return "number or end is not a non-negative integer";
   return { number, end };
 }
 
@@ -205,7 +192,7 @@ function toFieldMap(value: unknown): PayloadFields | undefined {
   return new Map<string, unknown>(Object.entries(value));
 }
 
-function isNonNegativeInteger(value: unknown): value is number {
+function isUint(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 

@@ -7,8 +7,7 @@
  * sector so that one bad sector cannot destroy both. The next edit or `finish` syncs the seal.
  */
 
-import { unreachable } from "../base/assert.ts";
-import { readU32 } from "../base/bytes.ts";
+import { readU32, trimTrailingZeros } from "../base/bytes.ts";
 import {
   currentName,
   logName,
@@ -18,14 +17,14 @@ import {
   temporarySuffix,
 } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
-import { type Disk, type DiskFile, readFullySync, writeFullySync } from "../env/disk.ts";
+import { type Disk, type DiskFile, readWholeFile, tryRemove, writeFullySync } from "../env/disk.ts";
 import {
   corruptionError,
   type EngineError,
   ioError,
-  isEngineError,
   isShortage,
   type Place,
+  unlessCorrupt,
 } from "../errors.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import {
@@ -76,13 +75,12 @@ export class ManifestWriter {
   }
 
   /** Creates a manifest that holds `state`, and syncs the file and its directory. */
-  static async create(options: {
-    readonly disk: Disk;
-    readonly directory: string;
-    readonly number: number;
-    readonly state: ManifestState;
-  }): Promise<ManifestWriter> {
-    const { disk, directory, number, state } = options;
+  static async create(
+    disk: Disk,
+    directory: string,
+    number: number,
+    state: ManifestState,
+  ): Promise<ManifestWriter> {
     const path = pathIn(directory, manifestName(number));
     let file: DiskFile;
     try {
@@ -172,58 +170,34 @@ export class ManifestWriter {
   }
 
   #writeRecord(bytes: Uint8Array, type: number): void {
-    writeRecordHeader(
-      bytes,
-      0,
-      this.number,
-      {
-        type,
-        payloadBytes: bytes.length - recordHeaderBytes,
-        operations: 0,
-        durableSequence: this.#durableOffset,
-      },
-      this.#bytes,
-    );
+    const payloadBytes = bytes.length - recordHeaderBytes;
+    const fields = { type, payloadBytes, operations: 0, durableSequence: this.#durableOffset };
+    writeRecordHeader(bytes, 0, this.number, fields, this.#bytes);
     writeFullySync(this.#file, bytes, 0, bytes.length, this.#bytes);
     this.#bytes += bytes.length;
   }
 }
 
 /** Reads a manifest. Throws on I/O errors; reports corruption in the result. */
-export function readManifest(options: {
-  readonly disk: Disk;
-  readonly directory: string;
-  readonly number: number;
-}): ManifestReadResult {
-  const { disk, directory, number } = options;
+export function readManifest(disk: Disk, directory: string, number: number): ManifestReadResult {
   const file = manifestName(number);
   const bytes = readFile(disk, directory, file);
   if (bytes === undefined) return { kind: "missing" };
   const header = readFileHeader(bytes, bytes.length, { magic: manifestMagic, number });
-  switch (header.kind) {
-    case "tooNew":
-      return { kind: "tooNew", what: `has format version ${header.version}` };
-    case "damaged":
-      return { kind: "damaged", place: { file, offset: 0 }, what: header.what };
-    case "header":
-      break;
-    default:
-      return unreachable(header);
-  }
-  const found = readEdits(bytes, number);
-  if (found.kind !== "damaged") return found;
-  return { kind: "damaged", place: { file, offset: found.offset }, what: found.what };
+  if (header.kind === "header") return readEdits(bytes, number);
+  if (header.kind === "damaged") return damagedAt(number, 0, header.what);
+  return { kind: "tooNew", what: `has format version ${header.version}` };
 }
 
-type EditsReadResult =
-  | Exclude<ManifestReadResult, { readonly kind: "missing" | "damaged" }>
-  | { readonly kind: "damaged"; readonly offset: number; readonly what: string };
+function damagedAt(number: number, offset: number, what: string): ManifestReadResult {
+  return { kind: "damaged", place: { file: manifestName(number), offset }, what };
+}
 
 /**
  * Replays the edits. CURRENT only names a manifest after its first edit is durable, so an
  * unreadable first edit is always corruption.
  */
-function readEdits(bytes: Uint8Array, number: number): EditsReadResult {
+function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
   let state: ManifestState | undefined;
   let at = fileHeaderBytes;
   let durable = 0;
@@ -231,48 +205,37 @@ function readEdits(bytes: Uint8Array, number: number): EditsReadResult {
     const edit = readRecord(bytes, at, bytes.length, number);
     if (edit.kind !== "record") {
       const what = edit.kind === "end" ? "edit record is missing" : edit.what;
-      const proofOffset = findDurabilityProof(bytes, at, number);
-      if (proofOffset !== undefined) return durableDataCorruption(at, what, proofOffset);
-      if (state === undefined) return { kind: "damaged", offset: at, what };
-      return { kind: "ok", state, tornBytes: tornTailBytes(bytes, at) };
+      const proof = findDurabilityProof(bytes, at, number);
+      if (proof !== undefined) return damagedAt(number, at, `${what}, and ${proof}`);
+      if (state === undefined) return damagedAt(number, at, what);
+      // Zeros are unwritten space, not a torn write.
+      const isTorn = trimTrailingZeros(bytes, at, bytes.length) > at;
+      return { kind: "ok", state, tornBytes: isTorn ? bytes.length - at : 0 };
     }
     if (edit.type !== recordTypeEdit || edit.durableSequence !== durable) {
-      return {
-        kind: "damaged",
-        offset: at,
-        what: "edit record has the wrong type or durable offset",
-      };
+      return damagedAt(number, at, "edit record has the wrong type or durable offset");
     }
     const payload = parsePayload(decodeText(bytes, edit.payloadAt, edit.payloadBytes));
     if (payload.kind === "tooNew") return payload;
-    if (payload.kind === "damaged") return { ...payload, offset: at };
+    if (payload.kind === "damaged") return damagedAt(number, at, payload.what);
     const next =
       state === undefined ? decodeState(payload.fields) : applyPayload(state, payload.fields);
-    if (typeof next === "string") return { kind: "damaged", offset: at, what: next };
+    if (typeof next === "string") return damagedAt(number, at, next);
     state = next;
     durable = edit.next;
     const seal = readRecord(bytes, durable, bytes.length, number);
     if (seal.kind === "record") {
       if (seal.type !== recordTypeSeal || seal.durableSequence !== durable) {
-        return {
-          kind: "damaged",
-          offset: durable,
-          what: "seal record has the wrong type or durable offset",
-        };
+        return damagedAt(number, durable, "seal record has the wrong type or durable offset");
       }
     } else {
       const what = seal.kind === "end" ? "seal record is missing" : seal.what;
-      const proofOffset = findDurabilityProof(bytes, durable, number);
-      if (proofOffset !== undefined) return durableDataCorruption(durable, what, proofOffset);
+      const proof = findDurabilityProof(bytes, durable, number);
+      if (proof !== undefined) return damagedAt(number, durable, `${what}, and ${proof}`);
     }
     // A power failure can lose a seal but keep the edit after it. That edit is still valid.
     at = durable + recordHeaderBytes;
   }
-}
-
-function durableDataCorruption(offset: number, what: string, proofOffset: number): EditsReadResult {
-  const proof = `the record at byte ${proofOffset} shows that this data was durable`;
-  return { kind: "damaged", offset, what: `${what}, and ${proof}` };
 }
 
 function applyPayload(state: ManifestState, fields: PayloadFields): ManifestState | string {
@@ -290,23 +253,19 @@ function applyPayload(state: ManifestState, fields: PayloadFields): ManifestStat
   };
 }
 
-/** Returns the offset of a valid record which shows that data past `from` was synced, if any. */
-function findDurabilityProof(bytes: Uint8Array, from: number, number: number): number | undefined {
+/** Describes a valid record which shows that data past `from` was synced, if any. */
+function findDurabilityProof(bytes: Uint8Array, from: number, number: number): string | undefined {
   for (let at = from; at + recordHeaderBytes <= bytes.length; at += 8) {
     // Filter cheaply first: computing a checksum at every offset could take quadratic time.
     const type = bytes[at + 8];
     if (type === recordTypeSeal ? readU32(bytes, at + 4) !== 0 : type !== recordTypeEdit) continue;
     if (type === recordTypeEdit && bytes[at + recordHeaderBytes] !== openingBrace) continue;
     const record = readRecord(bytes, at, bytes.length, number);
-    if (record.kind === "record" && record.durableSequence > from) return at;
+    if (record.kind === "record" && record.durableSequence > from) {
+      return `the record at byte ${at} shows that this data was durable`;
+    }
   }
   return undefined;
-}
-
-/** Length of the torn write at `at`. Returns 0 if only zeros (unwritten space) follow. */
-function tornTailBytes(bytes: Uint8Array, at: number): number {
-  for (let i = at; i < bytes.length; i++) if (bytes[i] !== 0) return bytes.length - at;
-  return 0;
 }
 
 function decodeText(bytes: Uint8Array, at: number, length: number): string {
@@ -322,14 +281,7 @@ function readFile(
 ): Uint8Array | undefined {
   const path = pathIn(directory, file);
   try {
-    if (!disk.existsSync(path)) return undefined;
-    const handle = disk.openSync(path, "read");
-    try {
-      const bytes = new Uint8Array(limit ?? handle.bytesSync());
-      return bytes.subarray(0, readFullySync(handle, bytes, 0, bytes.length, 0));
-    } finally {
-      handle.closeSync();
-    }
+    return disk.existsSync(path) ? readWholeFile(disk, path, limit) : undefined;
   } catch (cause) {
     throw ioError({ file }, "read", cause);
   }
@@ -403,10 +355,7 @@ interface RollingManifestOptions {
   readonly state: () => ManifestState;
 }
 
-/**
- * Appends to the active manifest, and replaces it with a snapshot of the state when it grows too
- * large.
- */
+/** Appends to the active manifest, and replaces it with a snapshot when it grows too large. */
 export class RollingManifest {
   readonly #options: RollingManifestOptions;
   #current: ManifestWriter;
@@ -441,26 +390,18 @@ export class RollingManifest {
     const number = this.#options.allocateFileNumber();
     let next: ManifestWriter | undefined;
     try {
-      next = await ManifestWriter.create({ disk, directory, number, state: this.#options.state() });
+      next = await ManifestWriter.create(disk, directory, number, this.#options.state());
       await switchCurrent(disk, directory, number);
     } catch (error) {
       next?.close();
       if (!isShortage(error)) throw error;
       // File descriptors can only run out before CURRENT is renamed. The next edit retries.
-      this.#remove(number);
+      tryRemove(disk, pathIn(directory, manifestName(number)));
       return;
     }
     this.#current = next;
     previous.close();
-    this.#remove(previous.number);
-  }
-
-  #remove(number: number): void {
-    try {
-      this.#options.disk.removeSync(pathIn(this.#options.directory, manifestName(number)));
-    } catch {
-      // The next open deletes the file.
-    }
+    tryRemove(disk, pathIn(directory, manifestName(previous.number)));
   }
 }
 
@@ -483,19 +424,9 @@ export function checkManifestNotTruncated(
     const { kind, number } = parseFileName(file);
     // A table has a higher number than its WAL file. Lower numbers predate the last recovery.
     if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
-    const path = `${directory}/${file}`;
-    if (readMaxSequence(disk, path, number) <= state.lastSequence) continue;
+    const table = unlessCorrupt(() => describeTable(disk, pathIn(directory, file), number));
+    if (table === undefined || table.info.maxSequence <= state.lastSequence) continue;
     const what = `the table is newer than the manifest, and ${logName(state.logNumber)} is missing`;
     throw corruptionError({ file, offset: 0 }, `${what}: the manifest is truncated`);
-  }
-}
-
-/** Returns a table's highest sequence number, or 0 if the table is incomplete or corrupt. */
-function readMaxSequence(disk: Disk, path: string, number: number): number {
-  try {
-    return describeTable({ disk, path, number }).info.maxSequence;
-  } catch (error) {
-    if (isEngineError(error, "CORRUPTION")) return 0;
-    throw error;
   }
 }

@@ -3,24 +3,15 @@
  * counted. A table file is deleted once the manifest has dropped it and no live set contains it.
  */
 
-import { pathIn, tableName } from "../base/file-names.ts";
+import { pathIn, tableName, tablePath } from "../base/file-names.ts";
 import { openTablesMax } from "../base/limits.ts";
-import type { Disk } from "../env/disk.ts";
-import type { ReadLatencyMonitor } from "../env/read-latency.ts";
-import type { BlockCache } from "../sstable/block-cache.ts";
 import { KeyIndex } from "../sstable/key-index.ts";
 import type { CloneableMetadata, MetadataByTable } from "../sstable/metadata.ts";
-import { Table } from "../sstable/table.ts";
+import { Table, type TableOptions } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { Version } from "./version.ts";
 
-export interface TableCacheDeps {
-  readonly disk: Disk;
-  readonly directory: string;
-  readonly hashSeed: number;
-  readonly cache: BlockCache;
-  readonly readLatency: ReadLatencyMonitor;
-}
+type TableCacheDeps = Omit<TableOptions, "path" | "info"> & { readonly directory: string };
 
 /** A table file that is opened on first use. `TableCache` closes the least recently used. */
 export class TableHandle {
@@ -37,7 +28,7 @@ export class TableHandle {
     this.#tableCache = tableCache;
     this.info = info;
     if (metadata !== undefined) {
-      this.#table = tableCache.adopt(info, metadata);
+      this.#table = Table.adopt(tableCache.tableOptions(info), metadata);
       tableCache.trackOpen(this);
     }
   }
@@ -57,7 +48,7 @@ export class TableHandle {
   table(): Table {
     this.lastAccess = ++this.#tableCache.accessCounter;
     if (this.#table === undefined) {
-      this.#table = this.#tableCache.open(this.info);
+      this.#table = Table.open(this.#tableCache.tableOptions(this.info));
       this.#tableCache.trackOpen(this);
     }
     return this.#table;
@@ -77,7 +68,7 @@ export class TableHandle {
   /** Shared by concurrent callers. If a synchronous open finishes first, its table is used. */
   async #open(): Promise<Table> {
     try {
-      const table = await this.#tableCache.openAsync(this.info);
+      const table = await Table.openAsync(this.#tableCache.tableOptions(this.info));
       if (this.#table === undefined) {
         this.#table = table;
         this.#tableCache.trackOpen(this);
@@ -111,18 +102,6 @@ export class TableCache {
 
   constructor(deps: TableCacheDeps) {
     this.#deps = deps;
-  }
-
-  open(info: TableInfo): Table {
-    return Table.open(this.#tableOptions(info));
-  }
-
-  openAsync(info: TableInfo): Promise<Table> {
-    return Table.openAsync(this.#tableOptions(info));
-  }
-
-  adopt(info: TableInfo, metadata: CloneableMetadata): Table {
-    return Table.adopt(this.#tableOptions(info), metadata);
   }
 
   trackOpen(handle: TableHandle): void {
@@ -164,16 +143,9 @@ export class TableCache {
     this.#open.delete(handle);
   }
 
-  #tableOptions(info: TableInfo) {
+  tableOptions(info: TableInfo): TableOptions {
     const { disk, directory, hashSeed, cache, readLatency } = this.#deps;
-    return {
-      disk,
-      path: `${directory}/${tableName(info.number)}`,
-      info,
-      hashSeed,
-      cache,
-      readLatency,
-    };
+    return { disk, path: tablePath(directory, info.number), info, hashSeed, cache, readLatency };
   }
 }
 
@@ -193,7 +165,20 @@ export class TableSet {
   readonly #handles: ReadonlyMap<number, TableHandle>;
   #refCount = 1;
 
-  private constructor(version: Version, handles: ReadonlyMap<number, TableHandle>) {
+  /** Reuses the handles of `previous`. `metadata` lets new tables open without a read. */
+  constructor(
+    cache: TableCache,
+    version: Version,
+    metadata?: MetadataByTable,
+    previous?: TableSet,
+  ) {
+    const handles = new Map<number, TableHandle>();
+    for (const info of version.levels.flat()) {
+      const { number } = info;
+      const handle =
+        previous?.handle(number) ?? new TableHandle(cache, info, metadata?.get(number));
+      handles.set(number, handle);
+    }
     this.version = version;
     this.#handles = handles;
     const of = (tables: readonly TableInfo[]) => tables.map((info) => handles.get(info.number)!);
@@ -207,25 +192,6 @@ export class TableSet {
         tables: of(tables),
       }));
     for (const handle of handles.values()) handle.refCount += 1;
-  }
-
-  /** Builds the set for a version, reusing the open handles of the previous set. */
-  static of(
-    tableCache: TableCache,
-    version: Version,
-    from?: { readonly previous?: TableSet; readonly metadataByTable?: MetadataByTable | undefined },
-  ): TableSet {
-    const handles = new Map<number, TableHandle>();
-    for (const level of version.levels) {
-      for (const info of level) {
-        const existing = from?.previous?.handle(info.number);
-        handles.set(
-          info.number,
-          existing ?? new TableHandle(tableCache, info, from?.metadataByTable?.get(info.number)),
-        );
-      }
-    }
-    return new TableSet(version, handles);
   }
 
   handle(number: number): TableHandle | undefined {

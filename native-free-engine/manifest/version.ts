@@ -114,13 +114,8 @@ export function overlaps(table: TableInfo, bounds: KeyBounds): boolean {
 }
 
 /** Returns the tables that overlap the inclusive bounds. `tables` must be sorted and disjoint. */
-export function overlappingTables(
-  tables: readonly TableInfo[],
-  smallest: Uint8Array | undefined,
-  largest: Uint8Array | undefined,
-): readonly TableInfo[] {
-  const [from, to] = overlapIndexRange(tables, { smallest, largest });
-  return tables.slice(from, to);
+export function overlappingTables(tables: readonly TableInfo[], bounds: KeyBounds): TableInfo[] {
+  return tables.slice(...overlapIndexRange(tables, bounds));
 }
 
 /** Like `overlappingTables`, but returns the index range [from, to). */
@@ -139,15 +134,12 @@ export function overlapIndexRange(
 }
 
 /** Binary search for the first index at which a monotonic predicate is true. */
-function partitionPoint(
-  tables: readonly TableInfo[],
-  predicate: (table: TableInfo) => boolean,
-): number {
+function partitionPoint<T>(items: readonly T[], predicate: (item: T) => boolean): number {
   let low = 0;
-  let high = tables.length;
+  let high = items.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (predicate(tables[middle]!)) high = middle;
+    if (predicate(items[middle]!)) high = middle;
     else low = middle + 1;
   }
   return low;

@@ -41,12 +41,9 @@ const initialArenaBytes = 64 << 10;
 const initialIndexSlots = 1 << 10;
 
 /** Allocates the maximum size if `full` is set, otherwise the initial size. */
-export function allocateBuffers(size: {
-  readonly bytesMax: number;
-  readonly full: boolean;
-}): MemtableBuffers {
-  const bytes = size.full ? size.bytesMax : Math.min(size.bytesMax, initialArenaBytes);
-  const slots = size.full ? slotsFor(size.bytesMax) : initialIndexSlots;
+export function allocateBuffers(bytesMax: number, full: boolean): MemtableBuffers {
+  const bytes = full ? bytesMax : Math.min(bytesMax, initialArenaBytes);
+  const slots = full ? slotsFor(bytesMax) : initialIndexSlots;
   return { arena: new SharedArrayBuffer(arenaBytesFor(bytes)), ...allocateIndex(slots) };
 }
 

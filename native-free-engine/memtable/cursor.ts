@@ -59,10 +59,8 @@ export class MemtableCursor implements Cursor {
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
     this.#keys = this.#order.bucketNear(key, at, length);
-    this.#moveToVisible(
-      this.#order.countBelow(this.#keys, key, at, length, orEqual ? 1 : 0) - 1,
-      -1,
-    );
+    const count = this.#order.countBelow(this.#keys, key, at, length, orEqual ? 1 : 0);
+    this.#moveToVisible(count - 1, -1);
   }
 
   next(): void {

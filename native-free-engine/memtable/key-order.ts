@@ -160,12 +160,8 @@ export class MemtableOrder {
 
   #sortedAt(index: number, step: 1 | -1): Int32Array {
     let at = index;
-    for (
-      let bucketCount = this.#sortOrSplit(at);
-      bucketCount > 1;
-      bucketCount = this.#sortOrSplit(at)
-    ) {
-      if (step < 0) at += bucketCount - 1;
+    for (let count = this.#sortOrSplit(at); count > 1; count = this.#sortOrSplit(at)) {
+      if (step < 0) at += count - 1;
     }
     return this.#buckets[at]!.sorted;
   }
@@ -226,14 +222,8 @@ export class MemtableOrder {
     if (last < 1) return last;
     const prefixLength = this.#prefixLength;
     const comparedLength = length < prefixLength ? length : prefixLength;
-    const comparison = compareBytes(
-      key,
-      at,
-      comparedLength,
-      this.#arena,
-      this.#keyOffset(this.#firstOperation),
-      prefixLength,
-    );
+    const prefixAt = this.#keyOffset(this.#firstOperation);
+    const comparison = compareBytes(key, at, comparedLength, this.#arena, prefixAt, prefixLength);
     if (comparison !== 0) return comparison < 0 ? 0 : last;
     return this.#search(keyHead(key, at + prefixLength, length - prefixLength), key, at, length);
   }
@@ -269,14 +259,8 @@ export class MemtableOrder {
     for (let i = 0; i < operations.length && prefixLength > 0; i++) {
       const operation = operations[i]!;
       const at = this.#keyOffset(operation);
-      prefixLength = sharedPrefixBytes(
-        arena,
-        firstAt,
-        prefixLength,
-        arena,
-        at,
-        this.#keyLength(operation),
-      );
+      const length = this.#keyLength(operation);
+      prefixLength = sharedPrefixBytes(arena, firstAt, prefixLength, arena, at, length);
     }
     if (prefixLength === this.#prefixLength) return;
     this.#prefixLength = prefixLength;

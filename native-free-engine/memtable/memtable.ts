@@ -6,6 +6,7 @@
  * and neither allocates. The arena is shared memory, so the flush thread reads it in place.
  */
 
+import type { BytesInput } from "../api.ts";
 import { assert } from "../base/assert.ts";
 import { readU64, writeU64 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
@@ -19,7 +20,13 @@ import {
   operationBytes,
   operationHeaderBytes,
 } from "../wal/operation.ts";
-import { fileHeaderBytes, logMagic, recordHeaderBytes, writeFileHeader } from "../wal/record.ts";
+import {
+  fileHeaderBytes,
+  logMagic,
+  recordHeaderBytes,
+  writeFileHeader,
+  writeRecordHeader,
+} from "../wal/record.ts";
 import type { WalWriter } from "../wal/writer.ts";
 import {
   allocateBuffers,
@@ -79,7 +86,7 @@ export class Memtable {
     this.previous = options.previous;
     this.#hashSeed = options.hashSeed;
     this.#bytesMax = options.bytesMax;
-    const { arena, index, keys } = options.buffers ?? allocateBuffers(options);
+    const { arena, index, keys } = options.buffers ?? allocateBuffers(this.#bytesMax, options.full);
     this.#arena = new Uint8Array(arena);
     this.#words = new Int32Array(arena);
     this.#nodeBuffer = Buffer.from(arena);
@@ -106,10 +113,7 @@ export class Memtable {
       previous: { number: 0, end: 0 },
       bytesMax: fileHeaderBytes,
       full: false,
-      buffers: {
-        arena: new SharedArrayBuffer(arenaBytesFor(0)),
-        ...allocateIndexForLog(log.end),
-      },
+      buffers: { arena: new SharedArrayBuffer(arenaBytesFor(0)), ...allocateIndexForLog(log.end) },
     });
     memtable.#useArena(log.arena.buffer as SharedArrayBuffer);
     memtable.#end = log.end;
@@ -173,16 +177,19 @@ export class Memtable {
     return this.#end - at - recordHeaderBytes;
   }
 
+  /** Ends the record at `at` and writes its header. Returns the length of its payload. */
+  finishRecord(at: number, type: number, operations: number, durableSequence: number): number {
+    const payloadBytes = this.endRecord(at);
+    const fields = { type, payloadBytes, operations, durableSequence };
+    writeRecordHeader(this.#arena, at, this.logNumber, fields);
+    return payloadBytes;
+  }
+
   /**
    * Appends an operation and returns its offset. Call `ensureCapacity` with its encoded size first,
    * and `index` afterwards to make it visible to lookups.
    */
-  encode(
-    kind: number,
-    key: string | Uint8Array,
-    value: string | Uint8Array,
-    expiry: number,
-  ): number {
+  encode(kind: number, key: BytesInput, value: BytesInput, expiry: number): number {
     const at = this.#end;
     let next = at + operationHeaderBytes;
     if (kind === kindExpiring) {
@@ -288,14 +295,15 @@ export class Memtable {
    */
   order(limit: number): MemtableOrder {
     this.#order ??= new MemtableOrder(this.#arena, this.#words);
-    while (!this.#isOrderedUpTo(this.#order, limit)) this.#orderNextBatch(this.#order);
+    while (!this.#isOrderedUpTo(this.#order, limit)) this.advanceOrder(limit);
     return this.#order;
   }
 
   /** Does one batch of the work of `order`. Returns true when no work remains. */
   advanceOrder(limit: number): boolean {
     this.#order ??= new MemtableOrder(this.#arena, this.#words);
-    if (!this.#isOrderedUpTo(this.#order, limit)) this.#orderNextBatch(this.#order);
+    if (this.#isOrderedUpTo(this.#order, limit)) return true;
+    this.#order.addBatch(this.#keys.subarray(0, this.#keyCount));
     return this.#isOrderedUpTo(this.#order, limit);
   }
 
@@ -303,11 +311,7 @@ export class Memtable {
     return size === this.#keyCount || this.#keys[size]! >= limit;
   }
 
-  #orderNextBatch(order: MemtableOrder): void {
-    order.addBatch(this.#keys.subarray(0, this.#keyCount));
-  }
-
-  #writeBytes(input: string | Uint8Array, at: number): number {
+  #writeBytes(input: BytesInput, at: number): number {
     if (typeof input === "string") {
       const length = input.length;
       if (length <= 40) {
@@ -353,11 +357,9 @@ export class Memtable {
   }
 
   #growArena(requiredBytes: number): void {
-    const buffer = new SharedArrayBuffer(
-      nextArenaBytes(this.#arena.length, requiredBytes, this.#bytesMax),
-    );
-    const arena = new Uint8Array(buffer);
-    arena.set(new Uint8Array(this.#arena.buffer, 0, this.#end));
+    const bytes = nextArenaBytes(this.#arena.length, requiredBytes, this.#bytesMax);
+    const buffer = new SharedArrayBuffer(bytes);
+    new Uint8Array(buffer).set(new Uint8Array(this.#arena.buffer, 0, this.#end));
     this.#useArena(buffer);
   }
 

@@ -29,10 +29,10 @@ export function sortOperations(arena: Uint8Array, offsets: Int32Array): void {
   const words = wordView(arena);
   const skip = commonPrefixLength(arena, words, offsets);
   const packed = new Uint32Array(2 * count);
-  const discriminating =
-    count < bitSelectionKeysMin ? undefined : findDiscriminatingBits(arena, words, offsets, skip);
-  if (discriminating === undefined) packFirstBytes(packed, arena, words, offsets, skip);
-  else packDiscriminatingBits(packed, arena, words, offsets, discriminating);
+  const differing =
+    count < bitSelectionKeysMin ? undefined : differingBits(arena, words, offsets, skip);
+  if (differing === undefined) packFirstBytes(packed, arena, words, offsets, skip);
+  else packDiscriminatingBits(packed, arena, words, offsets, selectBits(differing, skip));
   new BigUint64Array(packed.buffer).sort();
   const sorted = new Int32Array(count);
   for (let i = 0; i < count; i++) sorted[i] = offsets[packed[2 * i]! & indexMask]!;
@@ -104,14 +104,9 @@ export function mergeOperations(arena: Uint8Array, a: Int32Array, b: Int32Array)
 export function compareKeys(arena: Uint8Array, words: Int32Array, a: number, b: number): number {
   const aKey = words[(a >>> 2) + 1]!;
   const bKey = words[(b >>> 2) + 1]!;
-  return compareBytes(
-    arena,
-    keyOffset(a, aKey >>> 24),
-    aKey & keyLengthMask,
-    arena,
-    keyOffset(b, bKey >>> 24),
-    bKey & keyLengthMask,
-  );
+  const aAt = keyOffset(a, aKey >>> 24);
+  const bAt = keyOffset(b, bKey >>> 24);
+  return compareBytes(arena, aAt, aKey & keyLengthMask, arena, bAt, bKey & keyLengthMask);
 }
 
 /** Returns the first index at or after `from` with a key not less than that of `operation`. */
@@ -212,18 +207,8 @@ export interface DiscriminatingBits {
   readonly weights: Float64Array;
 }
 
-/**
- * Finds the bits that differ between keys after their common prefix of `skip` bytes. Only those
- * bits affect the order. Returns undefined if the first 40 bits all differ, as in random keys.
- */
-function findDiscriminatingBits(
-  arena: Uint8Array,
-  words: Int32Array,
-  offsets: Int32Array,
-  skip: number,
-): DiscriminatingBits | undefined {
-  const differing = differingBits(arena, words, offsets, skip);
-  if (differing === undefined) return undefined;
+/** Selects the first 40 varying bits after the common prefix. Only varying bits affect order. */
+function selectBits(differing: Uint8Array, skip: number): DiscriminatingBits {
   const positions: number[] = [];
   const widths: number[] = [];
   let bitsLeft = packedKeyBits;
@@ -257,13 +242,9 @@ function differingBits(
 ): Uint8Array | undefined {
   const differing = new Uint8Array(examinedBytesMax);
   const first = new Uint8Array(examinedBytesMax);
+  const leading = differing.subarray(0, packedKeyBits / 8);
   for (let i = 0; i < offsets.length; i++) {
-    if (
-      i === earlyExitKeyCount &&
-      differing.subarray(0, packedKeyBits / 8).every((bits) => bits === 0xff)
-    ) {
-      return undefined;
-    }
+    if (i === earlyExitKeyCount && leading.every((bits) => bits === 0xff)) return undefined;
     const operation = offsets[i]!;
     const kindAndKey = words[(operation >>> 2) + 1]!;
     const length = (kindAndKey & keyLengthMask) - skip;

@@ -1,7 +1,7 @@
 /** Opens a scan by merging cursors over the memtables and SSTables that overlap its range. */
 
 import type { Range, Scan, ScanOptions } from "../api.ts";
-import { compare, sharedPrefixBytes } from "../base/bytes.ts";
+import { commonPrefixLength, compare } from "../base/bytes.ts";
 import type { Cursor } from "../base/cursor.ts";
 import { describeType } from "../base/text.ts";
 import type { Clock } from "../env/clock.ts";
@@ -93,22 +93,17 @@ function parseLimit(limit: number | undefined): number {
     return Number.MAX_SAFE_INTEGER;
   }
   if (Number.isInteger(limit) && limit >= 0) return limit;
-  throw new TypeError(`limit must be a whole number or -1 for all, got ${describeLimit(limit)}`);
-}
-
-function describeLimit(limit: unknown): string {
-  return typeof limit === "number" ? String(limit) : describeType(limit);
+  const actual = typeof limit === "number" ? limit : describeType(limit);
+  throw new TypeError(`limit must be a whole number or -1 for all, got ${actual}`);
 }
 
 /** Does one batch of key ordering. Returns true once every memtable is ready to scan. */
 function advanceMemtableOrder(memtables: readonly Memtable[], sequence: number): boolean {
-  return memtables.every((memtable) =>
-    memtable.advanceOrder(visibleOffsetLimit(memtable, sequence)),
-  );
+  return memtables.every((memtable) => memtable.advanceOrder(visibleEnd(memtable, sequence)));
 }
 
 /** Returns the arena offset below which operations are visible at `sequence`. */
-function visibleOffsetLimit(memtable: Memtable, sequence: number): number {
+function visibleEnd(memtable: Memtable, sequence: number): number {
   return sequence + 1 - memtable.firstSequence;
 }
 
@@ -126,15 +121,12 @@ function createCursors(
   const runs = view.set.runs
     .map(({ infos, tables }) => tables.slice(...overlapIndexRange(infos, keyRange)))
     .filter((tables) => tables.length > 0);
+  const orderOf = (memtable: Memtable) => memtable.order(visibleEnd(memtable, sequence));
   const memtables = view.memtables.filter(
-    (memtable) =>
-      memtable.firstSequence <= sequence &&
-      memtable.order(visibleOffsetLimit(memtable, sequence)).size > 0,
+    (memtable) => memtable.firstSequence <= sequence && orderOf(memtable).size > 0,
   );
   // Use plain loops: flatMap took 7 % of the time of a one-entry scan.
-  const keys = memtables.map((memtable) =>
-    memtable.order(visibleOffsetLimit(memtable, sequence)).commonPrefix(),
-  );
+  const keys = memtables.map((memtable) => orderOf(memtable).commonPrefix());
   for (const { info } of level0) keys.push(info.smallest, info.largest);
   // A prefix shared by a level's first and last keys is shared by all keys between them.
   for (const run of runs) keys.push(run[0]!.info.smallest, run.at(-1)!.info.largest);
@@ -144,18 +136,9 @@ function createCursors(
     new LevelIterator(tables, { skip, mayRead });
   return [
     ...memtables.map(
-      (memtable) =>
-        new MemtableCursor(memtable, { limit: visibleOffsetLimit(memtable, sequence), skip }),
+      (memtable) => new MemtableCursor(memtable, { limit: visibleEnd(memtable, sequence), skip }),
     ),
     ...level0.map((handle) => levelCursor([handle])),
     ...runs.map(levelCursor),
   ];
-}
-
-function commonPrefixLength(keys: readonly Uint8Array[]): number {
-  const first = keys[0];
-  if (first === undefined) return 0;
-  let shared = first.length;
-  for (const key of keys) shared = sharedPrefixBytes(first, 0, shared, key, 0, key.length);
-  return shared;
 }

@@ -55,9 +55,7 @@ export class PointReader {
   }
 
   getSync(key: Key, mark: SnapshotMark | undefined): Value {
-    return this.#find(key, mark, undefined) === present
-      ? this.#copyValue(sharedResult, mark)
-      : undefined;
+    return this.#find(key, mark) === present ? this.#copyValue(sharedResult, mark) : undefined;
   }
 
   /** Returns the value at call time, even if the promise resolves later. */
@@ -66,9 +64,7 @@ export class PointReader {
     if (outcome === needsDisk) return this.#readAsync([key], mark).then((values) => values[0]);
     const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
     const units = value === undefined ? 1 : 1 + (value.length >>> bytesPerUnitShift);
-    return this.#budget.shouldYield(units)
-      ? this.#budget.resolveNextTurn(value)
-      : Promise.resolve(value);
+    return this.#resolve(value, units);
   }
 
   has(key: Key, mark: SnapshotMark | undefined): Promise<boolean> {
@@ -77,9 +73,7 @@ export class PointReader {
       return this.#readAsync([key], mark).then((values) => values[0] !== undefined);
     }
     const exists = outcome === present && !this.#isDeletedOrExpired(sharedResult, mark);
-    return this.#budget.shouldYield(1)
-      ? this.#budget.resolveNextTurn(exists)
-      : Promise.resolve(exists);
+    return this.#resolve(exists, 1);
   }
 
   getMany(keys: readonly Key[], mark: SnapshotMark | undefined): Promise<Value[]> {
@@ -95,17 +89,16 @@ export class PointReader {
       if (value !== undefined) bytes += value.length;
       values[i] = value;
     }
-    const units = 1 + (keys.length >>> 1) + (bytes >>> bytesPerUnitShift);
-    const shouldYield = this.#budget.shouldYield(units);
-    return shouldYield ? this.#budget.resolveNextTurn(values) : Promise.resolve(values);
+    return this.#resolve(values, 1 + (keys.length >>> 1) + (bytes >>> bytesPerUnitShift));
+  }
+
+  #resolve<T>(result: T, units: number): Promise<T> {
+    const budget = this.#budget;
+    return budget.shouldYield(units) ? budget.resolveNextTurn(result) : Promise.resolve(result);
   }
 
   /** Fills `sharedResult`, even for a tombstone. Without a latency monitor, reads may block. */
-  #find(
-    key: Key,
-    mark: SnapshotMark | undefined,
-    readLatency: ReadLatencyMonitor | undefined,
-  ): number {
+  #find(key: Key, mark: SnapshotMark | undefined, readLatency?: ReadLatencyMonitor): number {
     const length = loadKey(key);
     const hash = hash32(keyBuffer, 0, length, this.#hashSeed);
     const tree = this.#tree;

@@ -1,6 +1,4 @@
-/**
- * The current state of the LSM tree: the active memtable, the sealed memtables and the SSTables.
- */
+/** The current LSM tree: the active memtable, the sealed memtables and the SSTables. */
 
 import type { TableSet } from "../manifest/table-set.ts";
 import type { Memtable, Segment } from "../memtable/memtable.ts";

@@ -5,7 +5,7 @@
  */
 
 import { parseFileName, pathIn } from "../base/file-names.ts";
-import { type Disk, readFullySync } from "../env/disk.ts";
+import { type Disk, readWholeFile } from "../env/disk.ts";
 import { EngineError } from "../errors.ts";
 import { readCurrentText } from "../manifest/manifest.ts";
 import { logMagic, manifestMagic } from "../wal/record.ts";
@@ -21,11 +21,8 @@ export function rejectForeignDatabase(disk: Disk, directory: string): void {
 }
 
 function isLevelDb(disk: Disk, directory: string): boolean {
-  const hasLevelDbCurrent = /^MANIFEST-\d+\n$/.test(tryReadCurrent(disk, directory) ?? "");
-  return (
-    hasLevelDbCurrent &&
-    !disk.listSync(directory).some((name) => hasEverwriteMagic(disk, directory, name))
-  );
+  if (!/^MANIFEST-\d+\n$/.test(tryReadCurrent(disk, directory) ?? "")) return false;
+  return !disk.listSync(directory).some((name) => hasEverwriteMagic(disk, directory, name));
 }
 
 /** Ignores read errors: recovery reports them later, and `destroyEngine` does not need CURRENT. */
@@ -40,12 +37,6 @@ function tryReadCurrent(disk: Disk, directory: string): string | undefined {
 function hasEverwriteMagic(disk: Disk, directory: string, name: string): boolean {
   const { kind } = parseFileName(name);
   if (kind !== "log" && kind !== "manifest") return false;
-  const file = disk.openSync(pathIn(directory, name), "read");
-  try {
-    const bytes = new Uint8Array(logMagic.length);
-    readFullySync(file, bytes, 0, bytes.length, 0);
-    return [logMagic, manifestMagic].includes(Buffer.from(bytes).toString("latin1"));
-  } finally {
-    file.closeSync();
-  }
+  const magic = readWholeFile(disk, pathIn(directory, name), logMagic.length);
+  return [logMagic, manifestMagic].includes(Buffer.from(magic).toString("latin1"));
 }

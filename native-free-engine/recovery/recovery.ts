@@ -4,16 +4,17 @@
  * any step leaves the database recoverable.
  */
 
-import { assert, unreachable } from "../base/assert.ts";
+import { assert } from "../base/assert.ts";
 import {
   currentName,
+  fileNumbers,
   logName,
   manifestName,
   parseFileName,
   tableName,
 } from "../base/file-names.ts";
-import type { Disk } from "../env/disk.ts";
-import { corruptionError, EngineError } from "../errors.ts";
+import { type Disk, tryRemove } from "../env/disk.ts";
+import { corruptionError, EngineError, hasCode } from "../errors.ts";
 import {
   checkManifestNotTruncated,
   ManifestWriter,
@@ -30,6 +31,8 @@ import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts"
 import { WalWriter } from "../wal/writer.ts";
 import { rejectForeignDatabase } from "./foreign-database.ts";
 import { discardSegment, type LogRewriteDeps, newSegment, rewriteLogs } from "./rewrite-logs.ts";
+
+const salvageAdvice = "run kvctl salvage to rebuild it";
 
 /** Values fixed when a database is created. */
 export interface DatabaseIdentity {
@@ -73,38 +76,26 @@ export function readDirectoryState(
   switch (current.kind) {
     case "damaged":
       rejectForeignDatabase(disk, directory);
-      throw corruptionError(
-        { file: currentName, offset: 0 },
-        `${current.what}; run kvctl salvage to rebuild it`,
-      );
+      throw corruptionError({ file: currentName, offset: 0 }, `${current.what}; ${salvageAdvice}`);
     case "missing":
       rejectOrphanedData(names);
       if (settings.createIfMissing) return { names, state: undefined };
       throw new EngineError("DATABASE_MISSING", `${directory} does not exist or holds no database`);
-    case "ok":
-      break;
   }
   if (settings.errorIfExists) {
     throw new EngineError("DATABASE_EXISTS", `${directory} exists already (errorIfExists is true)`);
   }
-  const found = readManifest({ disk, directory, number: current.number });
+  const found = readManifest(disk, directory, current.number);
+  const file = manifestName(current.number);
   switch (found.kind) {
     case "ok":
       return { names, state: found.state };
     case "missing":
-      throw corruptionError(
-        { file: manifestName(current.number) },
-        "the manifest named by CURRENT is missing",
-      );
+      throw corruptionError({ file }, "the manifest named by CURRENT is missing");
     case "damaged":
       throw corruptionError(found.place, found.what);
     case "tooNew":
-      throw new EngineError(
-        "FORMAT_TOO_NEW",
-        `${manifestName(current.number)} ${found.what}; upgrade Everwrite`,
-      );
-    default:
-      return unreachable(found);
+      throw new EngineError("FORMAT_TOO_NEW", `${file} ${found.what}; upgrade Everwrite`);
   }
 }
 
@@ -118,24 +109,20 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   checkTables(disk, directory, start.version);
   const replay = replayUnflushedLogs(disk, directory, names, start);
   const rewritten = await rewriteLogs(deps, start, replay, allocateFileNumber);
+  const { version, metadataByTable } = rewritten;
   const active =
     rewritten.active ?? newSegment(deps, allocateFileNumber(), start, replay.nextSequence);
   // Record the rewritten WAL's length, so that a later open reports any loss as corruption.
   const { logNumber, end } = active.memtable;
   const sealedLogs = rewritten.active === undefined ? [] : [{ number: logNumber, end }];
   const number = allocateFileNumber();
-  const manifest = await ManifestWriter.create({
-    disk,
-    directory,
-    number,
-    state: {
-      ...start,
-      version: rewritten.version,
-      nextFile,
-      lastSequence: active.memtable.firstSequence,
-      logNumber,
-      sealedLogs,
-    },
+  const manifest = await ManifestWriter.create(disk, directory, number, {
+    ...start,
+    version,
+    nextFile,
+    lastSequence: active.memtable.firstSequence,
+    logNumber,
+    sealedLogs,
   }).catch((error: unknown) => {
     discardSegment(deps, active);
     throw error;
@@ -148,15 +135,11 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
     active.log.close();
     throw error;
   }
-  removeObsolete(disk, directory, names, {
-    version: rewritten.version,
-    logNumber,
-    manifestNumber: number,
-  });
+  removeObsolete(disk, directory, names, { version, logNumber, manifestNumber: number });
   return {
     identity: { databaseId: start.databaseId, hashSeed: start.hashSeed },
-    version: rewritten.version,
-    metadataByTable: rewritten.metadataByTable,
+    version,
+    metadataByTable,
     manifest,
     active,
     sealed: [],
@@ -174,17 +157,15 @@ export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
   assert(state !== undefined, "a read-only open must not create a database");
   checkTables(disk, directory, state.version);
   const replay = replayUnflushedLogs(disk, directory, names, state);
-  const sealed = replay.logs.map(({ number, firstSequence, arena, end }) => {
-    const { hashSeed } = state;
-    const memtable = Memtable.fromLog(
-      { logNumber: number, firstSequence, hashSeed },
-      { arena, end },
-    );
-    return { memtable, log: new WalWriter({ disk, directory, name: logName(number) }) };
+  const { databaseId, hashSeed } = state;
+  const sealed = replay.logs.map((log) => {
+    const { number, firstSequence } = log;
+    const memtable = Memtable.fromLog({ logNumber: number, firstSequence, hashSeed }, log);
+    return { memtable, log: new WalWriter(disk, directory, logName(number)) };
   });
   const active = newSegment(deps, state.nextFile, state, replay.nextSequence);
   return {
-    identity: { databaseId: state.databaseId, hashSeed: state.hashSeed },
+    identity: { databaseId, hashSeed },
     version: state.version,
     metadataByTable: new Map(),
     manifest: undefined,
@@ -213,15 +194,10 @@ export function replayUnflushedLogs(
   state: ManifestState,
 ): ReplayResult {
   checkManifestNotTruncated(disk, directory, names, state);
-  const numbers = names
-    .map(parseFileName)
-    .filter((name) => name.kind === "log" && name.number >= state.logNumber)
-    .map((name) => name.number)
-    .sort((a, b) => a - b);
   return replayLogs({
     disk,
     directory,
-    numbers,
+    numbers: fileNumbers(names, "log").filter((number) => number >= state.logNumber),
     oldestNeeded: state.logNumber,
     sealed: state.sealedLogs,
     nextSequence: state.lastSequence,
@@ -229,7 +205,7 @@ export function replayUnflushedLogs(
 }
 
 /** Checks that every table in the manifest exists and has the recorded size. */
-export function checkTables(disk: Disk, directory: string, version: Version): void {
+function checkTables(disk: Disk, directory: string, version: Version): void {
   for (const table of version.levels.flat()) {
     const file = tableName(table.number);
     if (!disk.existsSync(`${directory}/${file}`)) {
@@ -259,15 +235,10 @@ function initialState(identity: DatabaseIdentity): ManifestState {
 
 /** Prevents creating an empty database over existing tables or WAL files if CURRENT is lost. */
 function rejectOrphanedData(names: readonly string[]): void {
-  const dataFile = names.find((name) => {
-    const { kind } = parseFileName(name);
-    return kind === "table" || kind === "log";
-  });
+  const dataFile = names.find((name) => ["table", "log"].includes(parseFileName(name).kind));
   if (dataFile === undefined) return;
-  throw corruptionError(
-    { file: currentName },
-    `the file is missing, but ${dataFile} exists; run kvctl salvage to rebuild it`,
-  );
+  const problem = `the file is missing, but ${dataFile} exists`;
+  throw corruptionError({ file: currentName }, `${problem}; ${salvageAdvice}`);
 }
 
 function removeObsolete(
@@ -284,12 +255,7 @@ function removeObsolete(
       (kind === "table" && !tables.has(number)) ||
       (kind === "log" && number < live.logNumber) ||
       (kind === "manifest" && number !== live.manifestNumber);
-    if (!obsolete) continue;
-    try {
-      disk.removeSync(`${directory}/${name}`);
-    } catch {
-      // The file is already gone (CURRENT.tmp was renamed), or the next open retries the deletion.
-    }
+    if (obsolete) tryRemove(disk, `${directory}/${name}`);
   }
 }
 
@@ -301,7 +267,7 @@ function listDirectory(disk: Disk, directory: string): readonly string[] {
   try {
     return disk.listSync(directory);
   } catch (error) {
-    if ((error as { code?: unknown }).code === "ENOENT") return [];
+    if (hasCode(error, "ENOENT")) return [];
     throw error;
   }
 }

@@ -8,19 +8,14 @@ import { logName } from "../base/file-names.ts";
 import type { JobResult } from "../compaction/job.ts";
 import type { Workers } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
-import type { Disk } from "../env/disk.ts";
+import { type Disk, tryRemove } from "../env/disk.ts";
 import { EngineError } from "../errors.ts";
 import { applyEdit, type ManifestState, type Version } from "../manifest/version.ts";
 import { Memtable, memtableOverheadBytes, type Segment } from "../memtable/memtable.ts";
 import { codecForLevel, type EngineSettings } from "../options.ts";
 import type { CloneableMetadata, MetadataByTable } from "../sstable/metadata.ts";
 import { forEachOperation, nextRecordOffset } from "../wal/operation.ts";
-import {
-  fileHeaderBytes,
-  recordHeaderBytes,
-  recordTypeGroup,
-  writeRecordHeader,
-} from "../wal/record.ts";
+import { fileHeaderBytes, recordHeaderBytes, recordTypeGroup } from "../wal/record.ts";
 import type { ReplayedLog, ReplayResult } from "../wal/replay.ts";
 import { WalWriter } from "../wal/writer.ts";
 
@@ -55,13 +50,8 @@ export async function rewriteLogs(
     version = applyEdit(version, { added, removed: [] });
   }
   if (kept.length === 0) return { version, metadataByTable, active: undefined };
-  const active = newSegment(
-    deps,
-    allocateFileNumber(),
-    state,
-    replay.nextSequence,
-    totalLogBytes(kept),
-  );
+  const bytes = totalLogBytes(kept);
+  const active = newSegment(deps, allocateFileNumber(), state, replay.nextSequence, bytes);
   try {
     await copyRecords(active, kept, state.lastSequence);
   } catch (error) {
@@ -75,17 +65,10 @@ export async function rewriteLogs(
 /** Deletes a WAL file that no manifest lists, so that failed opens on a full disk leak no files. */
 export function discardSegment({ disk, directory }: LogRewriteDeps, { log }: Segment): void {
   log.close();
-  try {
-    disk.removeSync(`${directory}/${log.name}`);
-  } catch {
-    // The file was never created, or the next open deletes it.
-  }
+  tryRemove(disk, `${directory}/${log.name}`);
 }
 
-function newestLogsThatFit(
-  logs: readonly ReplayedLog[],
-  memtableBytes: number,
-): readonly ReplayedLog[] {
+function newestLogsThatFit(logs: readonly ReplayedLog[], memtableBytes: number): ReplayedLog[] {
   let bytes = memtableOverheadBytes;
   let first = logs.length;
   while (first > 0 && bytes + logs[first - 1]!.end <= memtableBytes) {
@@ -105,10 +88,7 @@ async function copyRecords(
   durableSequence: number,
 ): Promise<void> {
   const { memtable, log } = segment;
-  assert(
-    memtable.ensureCapacity(totalLogBytes(logs)),
-    "rewritten WAL files must fit in the memtable",
-  );
+  assert(memtable.ensureCapacity(totalLogBytes(logs)), "the WAL files must fit in the memtable");
   for (const { arena, end } of logs) {
     for (let from = fileHeaderBytes; from < end; from = nextRecordOffset(arena, from)) {
       if (arena[from + 8] !== recordTypeGroup) continue;
@@ -122,11 +102,7 @@ async function copyRecords(
         operations += 1;
       };
       forEachOperation(arena, next, index, from);
-      const fields = { payloadBytes: next - payloadAt, operations, durableSequence };
-      writeRecordHeader(memtable.arena, at, memtable.logNumber, {
-        type: recordTypeGroup,
-        ...fields,
-      });
+      memtable.finishRecord(at, recordTypeGroup, operations, durableSequence);
     }
   }
   await log.write(memtable.arena, memtable.end);
@@ -178,7 +154,7 @@ export function newSegment(
     bytesMax: settings.memtableBytes,
     full: 4 * bytes > settings.memtableBytes,
   });
-  return { memtable, log: new WalWriter({ disk, directory, name: logName(logNumber) }) };
+  return { memtable, log: new WalWriter(disk, directory, logName(logNumber)) };
 }
 
 /** Rounds up to a multiple of 8, because sequence numbers follow the alignment of WAL records. */

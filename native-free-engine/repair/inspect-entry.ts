@@ -39,7 +39,7 @@ export function describeEntry(entry: {
     ...(offset === undefined ? {} : { offset }),
     ...(sequence === undefined || sequence === 0 ? {} : { sequence }),
     kind: kind === kindTombstone ? "delete" : kind === kindExpiring ? "expiring put" : "put",
-    key: formatPreview(key, keyPreviewBytes),
+    key: formatPreview(key),
     valueBytes: value.length,
     ...(kind === kindTombstone ? {} : { value: formatPreview(value, valuePreviewBytes) }),
     ...(kind === kindExpiring ? { expires: formatTime(expiry) } : {}),
@@ -47,7 +47,7 @@ export function describeEntry(entry: {
 }
 
 /** Formats at most `bytesMax` bytes, truncating text at a character boundary. */
-export function formatPreview(bytes: Uint8Array, bytesMax: number): BytesPreview {
+export function formatPreview(bytes: Uint8Array, bytesMax = keyPreviewBytes): BytesPreview {
   const isTruncated = bytes.length > bytesMax;
   // A UTF-8 character has at most 4 bytes, so one of 4 consecutive offsets is a boundary.
   for (let end = Math.min(bytes.length, bytesMax), tries = 0; tries < 4 && end >= 0; tries++) {

@@ -1,5 +1,5 @@
 /** Lists the records and corrupt regions of a WAL or manifest file, continuing past corruption. */
-import { readU32, readU64 } from "../base/bytes.ts";
+import { readU32, readU64, trimTrailingZeros } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import {
   expiryBytes,
@@ -20,7 +20,6 @@ import {
   recordTypeSeal,
 } from "../wal/record.ts";
 import {
-  type BytesPreview,
   type DescribedDamage,
   type DescribedEntry,
   describeEntry,
@@ -64,6 +63,7 @@ export function describeRecords(
   const magic = kind === "log" ? logMagic : manifestMagic;
   const found = readFileHeader(bytes, bytes.length, { magic, number });
   const header = found.kind === "header" ? found.header : undefined;
+  const { previousNumber = 0, previousEnd = 0, firstSequence = 0 } = header ?? {};
   const damage: DescribedDamage[] = [];
   if (found.kind === "damaged") damage.push({ offset: 0, what: found.what });
   if (found.kind === "tooNew") {
@@ -81,15 +81,11 @@ export function describeRecords(
     recordCount += 1;
     operationCount += record.operations;
     if (listed >= limit) continue;
-    const described = describeRecord(bytes, at, record, {
-      firstSequence: header?.firstSequence ?? 0,
-      limit: limit - listed,
-    });
+    const described = describeRecord(bytes, at, record, { firstSequence, limit: limit - listed });
     listed += Math.max(1, described.operations?.length ?? 1);
     records.push(described);
   }
   const isLog = header !== undefined && kind === "log";
-  const { previousNumber = 0, previousEnd = 0, firstSequence = 0 } = header ?? {};
   return {
     kind,
     file: file.name,
@@ -113,8 +109,7 @@ interface RecordOrGap {
 
 /** Yields each record and the start of each corrupt region. Trailing zeros are preallocation. */
 function* scanRecords(bytes: Uint8Array, number: number): Generator<RecordOrGap> {
-  let end = bytes.length;
-  while (end > 0 && bytes[end - 1] === 0) end -= 1;
+  const end = trimTrailingZeros(bytes, 0, bytes.length);
   let inGap = false;
   for (let at = fileHeaderBytes; at < end; ) {
     // In a corrupt region, check the type first: a checksum at every offset could be quadratic.
@@ -194,13 +189,10 @@ function describeEdit(bytes: Uint8Array, record: ValidRecord): unknown {
   try {
     return JSON.parse(text, (name, value) => {
       const isKey = name === "smallest" || name === "largest";
-      return isKey && typeof value === "string" ? previewBase64Key(value) : value;
+      if (!isKey || typeof value !== "string") return value;
+      return formatPreview(Buffer.from(value, "base64"));
     });
   } catch {
     return text.trimEnd();
   }
-}
-
-function previewBase64Key(base64: string): BytesPreview {
-  return formatPreview(new Uint8Array(Buffer.from(base64, "base64")), 256);
 }

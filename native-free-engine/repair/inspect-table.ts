@@ -14,7 +14,7 @@ import {
   describeEntry,
   formatPreview,
 } from "./inspect-entry.ts";
-import { scanForBlocks, type TableRegion } from "./salvage-table.ts";
+import { tableRegions } from "./salvage-table.ts";
 
 export interface DescribedBlock {
   readonly offset: number;
@@ -97,11 +97,7 @@ function describeMetadata({ hashSeed, properties, filter }: TableMetadata) {
   const { bitCount: bits, probes, keys } = filter;
   return {
     hashSeed,
-    properties: {
-      ...counts,
-      smallest: formatPreview(smallest, 256),
-      largest: formatPreview(largest, 256),
-    },
+    properties: { ...counts, smallest: formatPreview(smallest), largest: formatPreview(largest) },
     filter: { bits, probes, keys },
   };
 }
@@ -112,7 +108,7 @@ function tryDecodeMetadata(
   damage: DescribedDamage[],
 ): TableMetadata | undefined {
   try {
-    return decodeMetadataFromFile(bytes, { number });
+    return decodeMetadataFromFile(bytes, number);
   } catch (error) {
     if (!isEngineError(error)) throw error;
     damage.push({ offset: error.place?.offset ?? 0, what: error.message });
@@ -120,30 +116,12 @@ function tryDecodeMetadata(
   }
 }
 
-function* tableRegions(
-  bytes: Uint8Array,
-  number: number,
-  metadata: TableMetadata | undefined,
-): Generator<TableRegion> {
-  if (metadata === undefined) {
-    yield* scanForBlocks(bytes, number);
-    return;
-  }
-  const { offsets } = metadata;
-  for (let i = 0; i + 1 < offsets.length; i++) {
-    yield { from: offsets[i]!, to: offsets[i + 1]!, isBlock: true };
-  }
-}
-
 function describeBlockEntry(columns: BlockColumns, i: number): DescribedEntry {
-  const { bytes, prefixAt, prefixLength } = columns;
-  const suffixAt = columns.suffixAt[i]!;
-  const suffix = bytes.subarray(suffixAt, suffixAt + columns.suffixLength[i]!);
   const valueAt = columns.valueAt[i]!;
   return describeEntry({
     kind: columns.kind[i]!,
-    key: Buffer.concat([bytes.subarray(prefixAt, prefixAt + prefixLength), suffix]),
-    value: bytes.subarray(valueAt, valueAt + columns.valueLength[i]!),
+    key: columns.key(i),
+    value: columns.bytes.subarray(valueAt, valueAt + columns.valueLength[i]!),
     expiry: columns.expiry[i]!,
     sequence: columns.sequence[i]!,
   });

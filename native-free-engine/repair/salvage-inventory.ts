@@ -4,9 +4,16 @@
  * the list of missing tables, and the state is rebuilt from table metadata.
  */
 
-import { currentName, manifestName, parseFileName, pathIn, tableName } from "../base/file-names.ts";
+import {
+  currentName,
+  fileNumbers,
+  manifestName,
+  parseFileName,
+  pathIn,
+  tablePath,
+} from "../base/file-names.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { EngineError, isEngineError } from "../errors.ts";
+import { EngineError, unlessCorrupt } from "../errors.ts";
 import { decodeState, parsePayload } from "../manifest/json.ts";
 import { checkManifestNotTruncated, readCurrent, readManifest } from "../manifest/manifest.ts";
 import type { ManifestState } from "../manifest/version.ts";
@@ -19,7 +26,6 @@ import { fileHeaderBytes, readRecord, recordTypeEdit } from "../wal/record.ts";
 export const lostDirectory = "lost";
 
 export interface SalvageInventory {
-  readonly names: readonly string[];
   /** Undefined if there is no usable manifest. */
   readonly state: ManifestState | undefined;
   readonly identity: DatabaseIdentity;
@@ -40,15 +46,9 @@ export function takeInventory(
   newIdentity: () => DatabaseIdentity,
 ): SalvageInventory {
   const names = disk.listSync(directory);
-  const numbersOf = (kind: string) =>
-    names
-      .map(parseFileName)
-      .filter((name) => name.kind === kind)
-      .map(({ number }) => number)
-      .sort((a, b) => a - b);
-  const tables = numbersOf("table");
-  const logs = numbersOf("log");
-  const manifests = numbersOf("manifest").reverse();
+  const tables = fileNumbers(names, "table");
+  const logs = fileNumbers(names, "log");
+  const manifests = fileNumbers(names, "manifest").reverse();
   const current = readCurrent(disk, directory);
   if (current.kind === "missing" && tables.length + logs.length + manifests.length === 0) {
     throw new EngineError("DATABASE_MISSING", `${directory} holds no database`);
@@ -60,8 +60,10 @@ export function takeInventory(
   const candidates = [...named, ...later];
   const found = readFirstValidManifest(disk, directory, candidates, damaged);
   // A truncated manifest may list tables that compaction has since deleted.
-  const complete =
-    found !== undefined && isManifestComplete(disk, directory, names, found) ? found : undefined;
+  const complete = unlessCorrupt(() => {
+    if (found !== undefined) checkManifestNotTruncated(disk, directory, names, found);
+    return found;
+  });
   const existingTables = new Set(tables);
   const listed = complete?.version.levels.flat() ?? [];
   const missing = listed.filter(({ number }) => !existingTables.has(number));
@@ -69,23 +71,16 @@ export function takeInventory(
     found ??
     identityFromManifests(disk, directory, [...named, ...manifests]) ??
     identityFromTables(disk, directory, tables, newIdentity);
+  const allNames = [...names, ...listLostDirectory(disk, directory)];
+  const usedNumbers = allNames.map((name) => parseFileName(name).number);
   return {
-    names,
     state: missing.length === 0 ? complete : undefined,
     missing,
     identity: { databaseId: identity.databaseId, hashSeed: identity.hashSeed },
     tables,
     logs,
     damaged,
-    nextFile:
-      1 +
-      Math.max(
-        0,
-        found?.nextFile ?? 0,
-        ...[...names, ...listLostDirectory(disk, directory)].map(
-          (name) => parseFileName(name).number,
-        ),
-      ),
+    nextFile: 1 + Math.max(found?.nextFile ?? 0, ...usedNumbers),
   };
 }
 
@@ -96,7 +91,7 @@ function readFirstValidManifest(
   damaged: string[],
 ): ManifestState | undefined {
   for (const number of numbers) {
-    const found = readManifest({ disk, directory, number });
+    const found = readManifest(disk, directory, number);
     if (found.kind === "ok") return found.state;
     if (found.kind === "tooNew") {
       throw new EngineError("FORMAT_TOO_NEW", `${manifestName(number)} ${found.what}`);
@@ -104,21 +99,6 @@ function readFirstValidManifest(
     if (found.kind === "damaged") damaged.push(manifestName(number));
   }
   return undefined;
-}
-
-function isManifestComplete(
-  disk: Disk,
-  directory: string,
-  names: readonly string[],
-  state: ManifestState,
-): boolean {
-  try {
-    checkManifestNotTruncated(disk, directory, names, state);
-    return true;
-  } catch (error) {
-    if (isEngineError(error, "CORRUPTION")) return false;
-    throw error;
-  }
 }
 
 /** Reads the identity from a manifest's first record, even if later records are corrupt. */
@@ -152,13 +132,9 @@ function identityFromTables(
   const generated = newIdentity();
   const seedCounts = new Map<number, number>();
   for (const number of tables) {
-    try {
-      const path = pathIn(directory, tableName(number));
-      const { hashSeed } = describeTable({ disk, path, number });
-      seedCounts.set(hashSeed, (seedCounts.get(hashSeed) ?? 0) + 1);
-    } catch (error) {
-      if (!isEngineError(error, "CORRUPTION")) throw error;
-    }
+    const path = tablePath(directory, number);
+    const seed = unlessCorrupt(() => describeTable(disk, path, number).hashSeed);
+    if (seed !== undefined) seedCounts.set(seed, (seedCounts.get(seed) ?? 0) + 1);
   }
   const [mostCommon] = [...seedCounts].sort((a, b) => b[1] - a[1]);
   return { databaseId: generated.databaseId, hashSeed: mostCommon?.[0] ?? generated.hashSeed };

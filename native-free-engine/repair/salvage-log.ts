@@ -1,19 +1,16 @@
 /** Reads the intact records of a WAL file, skipping and reporting corrupt regions. */
-import { readU32 } from "../base/bytes.ts";
+import { readU32, trimTrailingZeros } from "../base/bytes.ts";
 import { logName } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError } from "../errors.ts";
 import { Memtable } from "../memtable/memtable.ts";
-import { isValidPayload, keyLengthMask, operationBytes } from "../wal/operation.ts";
 import {
-  fileHeaderBytes,
-  logMagic,
-  readFileHeader,
-  readRecord,
-  recordTypeGroup,
-  recordTypeSeal,
-  writeRecordHeader,
-} from "../wal/record.ts";
+  forEachOperation,
+  isValidPayload,
+  keyLengthMask,
+  operationBytes,
+} from "../wal/operation.ts";
+import { fileHeaderBytes, readRecord, recordTypeGroup, recordTypeSeal } from "../wal/record.ts";
 import { loadLog } from "../wal/replay.ts";
 import type { LostRegion } from "./salvage-table.ts";
 
@@ -40,8 +37,7 @@ export function salvageLog(
 ): SalvagedLog {
   const { number } = log;
   const file = logName(number);
-  const { arena, bytes } = loadLog(disk, directory, number);
-  const header = readFileHeader(arena, bytes, { magic: logMagic, number });
+  const { arena, bytes, header } = loadLog(disk, directory, number);
   if (header.kind === "tooNew") {
     throw new EngineError(
       "FORMAT_TOO_NEW",
@@ -98,13 +94,7 @@ function tryReadOperations(
   const { payloadAt, next, operations } = record;
   if (record.type === recordTypeSeal && operations > 0) return undefined;
   if (!isValidPayload(arena, payloadAt, next, operations)) return undefined;
-  for (
-    let offset = payloadAt;
-    offsets.length < operations;
-    offset += operationSizeAt(arena, offset)
-  ) {
-    offsets.push(offset);
-  }
+  forEachOperation(arena, next, (offset) => offsets.push(offset), at);
   return { offsets, next };
 }
 
@@ -133,17 +123,6 @@ function copyToMemtable(
       memtable.copyOperations(arena, offset, offset + operationSizeAt(arena, offset)),
     );
   }
-  writeRecordHeader(memtable.arena, at, log.number, {
-    type: recordTypeGroup,
-    payloadBytes: memtable.endRecord(at),
-    operations: offsets.length,
-    durableSequence: 0,
-  });
+  memtable.finishRecord(at, recordTypeGroup, offsets.length, 0);
   return memtable;
-}
-
-function trimTrailingZeros(bytes: Uint8Array, from: number, to: number): number {
-  let end = to;
-  while (end > from && bytes[end - 1] === 0) end -= 1;
-  return end;
 }

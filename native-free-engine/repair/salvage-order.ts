@@ -6,6 +6,7 @@
  *   a rewrite, so the result is marked as inferred.
  */
 import { compare } from "../base/bytes.ts";
+import { overlaps } from "../manifest/version.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 
 export interface TableAge {
@@ -35,7 +36,7 @@ export function orderByAge(tables: readonly TableAge[]): AgeOrder {
     for (let j = i + 1; j < count; j++) {
       const a = sorted[i]!;
       const b = sorted[j]!;
-      if (!keyRangesOverlap(a.info, b.info)) continue;
+      if (!overlaps(a.info, b.info)) continue;
       const sequenceOrder = compareBySequence(a, b);
       if (sequenceOrder === 0) inferred = true;
       const [first, second] = sequenceOrder < 0 ? [j, i] : [i, j];
@@ -61,8 +62,7 @@ function groupIntoRuns(newestFirst: readonly TableInfo[]): TableInfo[][] {
   const runs: TableInfo[][] = [];
   for (const table of newestFirst) {
     const last = runs.at(-1);
-    if (last !== undefined && !last.some((other) => keyRangesOverlap(other, table)))
-      last.push(table);
+    if (last !== undefined && !last.some((other) => overlaps(other, table))) last.push(table);
     else runs.push([table]);
   }
   for (const run of runs) run.sort((a, b) => compare(a.smallest, b.smallest));
@@ -79,8 +79,4 @@ function compareBySequence(a: TableAge, b: TableAge): number {
 function compareByLevelAndNumber(a: TableAge, b: TableAge): number {
   if (a.hasMetadata && b.hasMetadata && a.level !== b.level) return a.level - b.level;
   return b.number - a.number;
-}
-
-function keyRangesOverlap(a: TableInfo, b: TableInfo): boolean {
-  return compare(a.smallest, b.largest) <= 0 && compare(b.smallest, a.largest) <= 0;
 }

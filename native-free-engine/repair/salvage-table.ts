@@ -5,10 +5,10 @@
  */
 
 import { compare, readU32 } from "../base/bytes.ts";
-import { pathIn, tableName } from "../base/file-names.ts";
+import { tableName, tablePath } from "../base/file-names.ts";
 import { locationSeed } from "../base/hash.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { isEngineError } from "../errors.ts";
+import { unlessCorrupt } from "../errors.ts";
 import { BlockColumns } from "../sstable/block-columns.ts";
 import { decompress } from "../sstable/compression.ts";
 import { codecNone, codecValues, trailerBytes, validateBlock } from "../sstable/format.ts";
@@ -47,18 +47,21 @@ export function copyIntactBlocks(
   },
 ): CopiedTable {
   const { number, target, format } = job;
-  const { bytes, metadata } = readTable(disk, directory, number);
+  const bytes = readWholeFile(disk, tablePath(directory, number));
+  const metadata = unlessCorrupt(() => decodeMetadataFromFile(bytes, number));
   const sequences = job.sequences ?? {
     min: metadata?.properties.minSequence ?? 0,
     max: metadata?.properties.maxSequence ?? 0,
   };
-  const path = pathIn(directory, tableName(target));
+  const path = tablePath(directory, target);
   const writer = new TableWriter({ disk, path, number: target, format });
   const lost: LostRegion[] = [];
   try {
     const copier = new BlockCopier(writer, bytes);
     for (const { from, to, isBlock } of tableRegions(bytes, number, metadata)) {
-      if (isBlock && copier.copyBlock(from, to)) continue;
+      const seed = locationSeed(number, from);
+      const isIntact = isBlock && validateBlock(bytes, from, to - from, seed) === undefined;
+      if (isIntact && copier.copyBlock(from, to)) continue;
       lost.push({ file: tableName(number), offset: from, bytes: to - from });
     }
     if (metadata === undefined && job.bytes > bytes.length) {
@@ -74,25 +77,8 @@ export function copyIntactBlocks(
   return { built: undefined, lost };
 }
 
-function readTable(
-  disk: Disk,
-  directory: string,
-  number: number,
-): { readonly bytes: Uint8Array; readonly metadata: TableMetadata | undefined } {
-  const bytes = readWholeFile(disk, pathIn(directory, tableName(number)));
-  return { bytes, metadata: tryReadMetadata(() => decodeMetadataFromFile(bytes, { number })) };
-}
-
-function tryReadMetadata(read: () => TableMetadata): TableMetadata | undefined {
-  try {
-    return read();
-  } catch (error) {
-    if (isEngineError(error, "CORRUPTION")) return undefined;
-    throw error;
-  }
-}
-
-function* tableRegions(
+/** Lists the blocks from the index without verifying them, or scans if there is no index. */
+export function* tableRegions(
   bytes: Uint8Array,
   number: number,
   metadata: TableMetadata | undefined,
@@ -103,15 +89,12 @@ function* tableRegions(
   }
   const { offsets } = metadata;
   for (let i = 0; i + 1 < offsets.length; i++) {
-    const from = offsets[i]!;
-    const to = offsets[i + 1]!;
-    const problem = validateBlock(bytes, from, to - from, locationSeed(number, from));
-    yield { from, to, isBlock: problem === undefined };
+    yield { from: offsets[i]!, to: offsets[i + 1]!, isBlock: true };
   }
 }
 
 /** Finds blocks by their trailers. The region after the last block includes the table metadata. */
-export function* scanForBlocks(bytes: Uint8Array, number: number): Generator<TableRegion> {
+function* scanForBlocks(bytes: Uint8Array, number: number): Generator<TableRegion> {
   let start = 0;
   for (let end = 1; end + trailerBytes <= bytes.length; end++) {
     const codec = bytes[end]!;
@@ -145,34 +128,16 @@ class BlockCopier {
     const body = decompress(this.#bytes, from, to - trailerBytes);
     const columns = this.#columns;
     if (body === undefined || columns.decode(body, 0, body.length, 0) !== undefined) return false;
-    const keys = Array.from({ length: columns.n }, (_, i) => this.#copyKey(i));
+    const keys = Array.from({ length: columns.n }, (_, i) => columns.key(i));
     if (!this.#isInOrder(keys)) return false;
     for (const [i, key] of keys.entries()) {
       const { valueAt, valueLength, kind, sequence, expiry } = columns;
-      this.#writer.addFields(
-        key,
-        0,
-        key.length,
-        body,
-        valueAt[i]!,
-        valueLength[i]!,
-        kind[i]!,
-        sequence[i]!,
-        expiry[i]!,
-      );
+      const at = valueAt[i]!;
+      const length = valueLength[i]!;
+      this.#writer.add(key, 0, key.length, body, at, length, kind[i]!, sequence[i]!, expiry[i]!);
     }
     this.#lastKey = keys.at(-1);
     return true;
-  }
-
-  #copyKey(i: number): Uint8Array {
-    const { bytes, prefixAt, prefixLength } = this.#columns;
-    const suffixAt = this.#columns.suffixAt[i]!;
-    const suffixEnd = suffixAt + this.#columns.suffixLength[i]!;
-    const key = new Uint8Array(prefixLength + suffixEnd - suffixAt);
-    key.set(bytes.subarray(prefixAt, prefixAt + prefixLength));
-    key.set(bytes.subarray(suffixAt, suffixEnd), prefixLength);
-    return key;
   }
 
   #isInOrder(keys: readonly Uint8Array[]): boolean {

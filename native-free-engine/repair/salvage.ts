@@ -11,20 +11,21 @@
  * key. The report lists every lost byte range.
  */
 
-import { logName, parseFileName, pathIn, tableName } from "../base/file-names.ts";
+import { logName, parseFileName, pathIn, tableName, tablePath } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { levelCount } from "../base/limits.ts";
 import type { Job } from "../compaction/job.ts";
 import { inlineWorkers, type Workers, withDirectorySyncs } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { EngineError, isEngineError } from "../errors.ts";
+import { EngineError, unlessCorrupt } from "../errors.ts";
 import { ManifestWriter, switchCurrent } from "../manifest/manifest.ts";
 import {
   type AddedTable,
   applyEdit,
   emptyVersion,
   type ManifestState,
+  totalTableBytes,
 } from "../manifest/version.ts";
 import { rejectForeignDatabase } from "../recovery/foreign-database.ts";
 import type { DatabaseIdentity } from "../recovery/recovery.ts";
@@ -182,8 +183,7 @@ class Salvage {
     const { runs, inferred } = orderByAge(sources);
     this.#orderInferred = inferred;
     const inputs = sources.map(({ info }) => info);
-    const total = inputs.reduce((sum, { bytes }) => sum + bytes, 0);
-    const outputsMax = 2 * Math.ceil(total / tableBytes) + inputs.length + 2;
+    const outputsMax = 2 * Math.ceil(totalTableBytes(inputs) / tableBytes) + inputs.length + 2;
     const built = await this.#run({
       kind: "compaction",
       directory: this.#directory,
@@ -208,10 +208,7 @@ class Salvage {
   }
 
   /** Copies a table's intact blocks to a new file number. */
-  #copyTable(
-    { info, level, number, hasMetadata }: TableAge,
-    isDamaged: boolean,
-  ): readonly TableInfo[] {
+  #copyTable({ info, level, number, hasMetadata }: TableAge, isDamaged: boolean): TableInfo[] {
     const { minSequence: min, maxSequence: max } = info;
     const copied = copyIntactBlocks(this.#disk, this.#directory, {
       number,
@@ -233,32 +230,24 @@ class Salvage {
   }
 
   #readTableAge(number: number): TableAge {
-    try {
-      const path = pathIn(this.#directory, tableName(number));
-      const { info, properties } = describeTable({ disk: this.#disk, path, number });
-      this.#sequence = Math.max(this.#sequence, info.maxSequence);
-      return { info, number, level: properties.level, hasMetadata: true };
-    } catch (error) {
-      if (!isEngineError(error, "CORRUPTION")) throw error;
-      return { info: unknownTableInfo, number, level: 0, hasMetadata: false };
-    }
+    const path = tablePath(this.#directory, number);
+    const table = unlessCorrupt(() => describeTable(this.#disk, path, number));
+    if (!table) return { info: unknownTableInfo, number, level: 0, hasMetadata: false };
+    this.#sequence = Math.max(this.#sequence, table.info.maxSequence);
+    return { info: table.info, number, level: table.properties.level, hasMetadata: true };
   }
 
   #isTableIntact(info: TableInfo): boolean {
-    const path = pathIn(this.#directory, tableName(info.number));
+    const path = tablePath(this.#directory, info.number);
     const { hashSeed } = this.#inventory.identity;
     const cache = new BlockCache(0);
+    const table = unlessCorrupt(() =>
+      Table.open({ disk: this.#disk, path, info, hashSeed, cache }),
+    );
     try {
-      const table = Table.open({ disk: this.#disk, path, info, hashSeed, cache });
-      try {
-        table.verify();
-      } finally {
-        table.release();
-      }
-      return true;
-    } catch (error) {
-      if (isEngineError(error, "CORRUPTION")) return false;
-      throw error;
+      return unlessCorrupt(() => table?.verify()) !== undefined;
+    } finally {
+      table?.release();
     }
   }
 
@@ -307,8 +296,7 @@ class Salvage {
       const path = pathIn(this.#directory, name);
       if (!this.#disk.existsSync(path)) continue;
       const copy = this.#findUnusedPath(pathIn(lost, name), path);
-      if (copy === undefined) continue;
-      this.#disk.linkSync(path, copy);
+      if (copy !== undefined) this.#disk.linkSync(path, copy);
     }
     this.#disk.syncDirectorySync(lost);
   }
@@ -328,18 +316,13 @@ class Salvage {
     this.#disk.syncDirectorySync(this.#directory);
     const number = this.#nextFile++;
     const logNumber = this.#nextFile++;
-    const manifest = await ManifestWriter.create({
-      disk: this.#disk,
-      directory: this.#directory,
-      number,
-      state: {
-        ...this.#inventory.identity,
-        version: applyEdit(emptyVersion, { added: this.#tables, removed: [] }),
-        nextFile: this.#nextFile,
-        lastSequence: alignedSequence(this.#sequence),
-        logNumber,
-        sealedLogs: [],
-      },
+    const manifest = await ManifestWriter.create(this.#disk, this.#directory, number, {
+      ...this.#inventory.identity,
+      version: applyEdit(emptyVersion, { added: this.#tables, removed: [] }),
+      nextFile: this.#nextFile,
+      lastSequence: alignedSequence(this.#sequence),
+      logNumber,
+      sealedLogs: [],
     });
     await manifest.finish();
     await switchCurrent(this.#disk, this.#directory, number);

@@ -6,7 +6,7 @@ import { compare } from "../base/bytes.ts";
 import { currentName, tableName } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { corruptionError, EngineError, isEngineError } from "../errors.ts";
+import { corruptionError, EngineError, errorMessage, isEngineError } from "../errors.ts";
 import type { ManifestState } from "../manifest/version.ts";
 import { resolveEngineSettings } from "../options.ts";
 import {
@@ -35,9 +35,7 @@ export interface VerifyReport {
   readonly tableEntries: number;
   readonly logs: number;
   readonly logEntries: number;
-  /**
-   * Size of a torn write at the end of the WAL. Normal after a crash; never reported as durable.
-   */
+  /** Size of the WAL's torn tail. Normal after a crash; never reported as durable. */
   readonly droppedBytes: number;
   readonly droppedAt: { readonly file: string; readonly offset: number } | undefined;
   readonly problems: readonly VerifyProblem[];
@@ -59,24 +57,21 @@ export async function verifyDatabase(disk: Disk, directory: string): Promise<Ver
     const found = runCheck(problems, currentName, () =>
       readDirectoryState(disk, directory, settings),
     );
-    const report = verifyFiles({ disk, directory, verifiedTables }, found, problems);
+    const report = verifyFiles(disk, directory, verifiedTables, found, problems);
     if (report.ok || attempts === attemptsMax) return report;
     if (fingerprint(tryReadDirectoryState(disk, directory)) === fingerprint(found)) return report;
   }
 }
 
 function verifyFiles(
-  deps: {
-    readonly disk: Disk;
-    readonly directory: string;
-    readonly verifiedTables: Map<number, number>;
-  },
+  disk: Disk,
+  directory: string,
+  verifiedTables: Map<number, number>,
   found: DirectoryState | undefined,
   problems: VerifyProblem[],
 ): VerifyReport {
   const state = found?.state;
   if (found === undefined || state === undefined) return buildReport(problems, 0, 0, undefined);
-  const { disk, directory, verifiedTables } = deps;
   let entries = 0;
   const tables = state.version.levels.flat();
   for (const info of tables) {
@@ -117,7 +112,7 @@ function verifyTable(disk: Disk, directory: string, state: ManifestState, info: 
   const table = Table.open({ disk, path, info, hashSeed: state.hashSeed, cache });
   try {
     const { entries } = table.verify();
-    const { smallest, largest } = describeTable({ disk, path, number }).info;
+    const { smallest, largest } = describeTable(disk, path, number).info;
     if (compare(smallest, info.smallest) === 0 && compare(largest, info.largest) === 0) {
       return entries;
     }
@@ -156,8 +151,7 @@ function runCheck<T>(problems: VerifyProblem[], file: string, check: () => T): T
       return undefined;
     }
     if (error instanceof EngineError) throw error;
-    const message = error instanceof Error ? error.message : String(error);
-    problems.push({ file, offset: undefined, what: message });
+    problems.push({ file, offset: undefined, what: errorMessage(error) });
     return undefined;
   }
 }

@@ -47,14 +47,8 @@ export class BlockBuilder {
 
   /** Length of the common prefix of `key` and the last key added. */
   sharedWithLast(key: Uint8Array, at: number, length: number): number {
-    return sharedPrefixBytes(
-      this.#keyBuffer,
-      this.#lastKeyAt,
-      this.#lastKeyLength,
-      key,
-      at,
-      length,
-    );
+    const keys = this.#keyBuffer;
+    return sharedPrefixBytes(keys, this.#lastKeyAt, this.#lastKeyLength, key, at, length);
   }
 
   /** Compares the last key added with `key`, given the length of their common prefix. */
@@ -185,7 +179,13 @@ export class BlockBuilder {
     const suffixAt = from + prefixLength;
     for (let k = 0; k < suffixLength; k++) target[next + k] = keyBuffer[suffixAt + k]!;
     next += suffixLength;
-    copy(this.#valueSources[i]!, this.#valueOffsets[i]!, valueLength, target, next);
+    const value = this.#valueSources[i]!;
+    const valueAt = this.#valueOffsets[i]!;
+    if (valueLength <= loopBytesMax) {
+      for (let k = 0; k < valueLength; k++) target[next + k] = value[valueAt + k]!;
+    } else {
+      target.set(new Uint8Array(value.buffer, value.byteOffset + valueAt, valueLength), next);
+    }
     return next + valueLength;
   }
 
@@ -203,8 +203,7 @@ export class BlockBuilder {
 
   #growKeyBuffer(): void {
     const larger = new Uint8Array(Math.max(this.#keyBufferEnd, 2 * this.#keyBuffer.length));
-    larger.set(this.#keyBuffer);
-    this.#keyBuffer = larger;
+    this.#keyBuffer = copyInto(this.#keyBuffer, larger);
   }
 
   #growColumns(): void {
@@ -226,30 +225,11 @@ function entrySizeBound(keyLength: number, valueLength: number, kind: number): n
 }
 
 /** Upper bound on a body's size. `entryBytes` is the sum of `entrySizeBound` over its entries. */
-function bodySizeBound(
-  n: number,
-  sharedBytes: number,
-  entryBytes: number,
-  sequences: boolean,
-): number {
-  const prefixLength = Math.min(sharedBytes, prefixLengthMax);
+function bodySizeBound(n: number, shared: number, entryBytes: number, sequences: boolean): number {
+  const prefixLength = Math.min(shared, prefixLengthMax);
   const narrow = bodyHeaderBytes + 3 * n + entryBytes - (n - 1) * prefixLength;
   const bytes = narrow + (sequences ? 6 * n : 0);
   return bytes > 0xffff ? bytes + 2 * n : bytes;
-}
-
-function copy(
-  source: Uint8Array,
-  from: number,
-  length: number,
-  target: Uint8Array,
-  at: number,
-): void {
-  if (length <= loopBytesMax) {
-    for (let i = 0; i < length; i++) target[at + i] = source[from + i]!;
-  } else {
-    target.set(new Uint8Array(source.buffer, source.byteOffset + from, length), at);
-  }
 }
 
 function copyInto<T extends Uint8Array | Int32Array | Float64Array>(from: T, to: T): T {

@@ -49,10 +49,7 @@ export class BlockCache {
   #wrapped = false;
 
   constructor(bytesMax: number) {
-    assert(
-      bytesMax >= 0 && bytesMax <= cacheBytesMax,
-      "block cache size must be between 0 and cacheBytesMax",
-    );
+    assert(bytesMax >= 0 && bytesMax <= cacheBytesMax, "block cache size is out of range");
     this.bytesMax = bytesMax;
     this.#chunkSizes = planChunks(Math.floor(bytesMax / unitBytes));
     this.#blockBytesMax = Math.floor(Math.max(0, ...this.#chunkSizes) / 4) * unitBytes;

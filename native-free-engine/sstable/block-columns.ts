@@ -69,9 +69,7 @@ export class BlockColumns {
     return problem;
   }
 
-  /**
-   * Reads only the block header; `decodeFrom` decodes entries. Returns an error message, if any.
-   */
+  /** Reads the header; `decodeFrom` decodes entries. Returns an error message, if any. */
   open(bytes: Uint8Array, at: number, end: number, skip: number): string | undefined {
     this.clear();
     const first = firstEntryOffset(bytes, at, end);
@@ -164,6 +162,13 @@ export class BlockColumns {
     return length - otherLength;
   }
 
+  /** Returns a copy of the key of entry `i`. */
+  key(i: number): Uint8Array {
+    const key = new Uint8Array(this.prefixLength + this.suffixLength[i]!);
+    this.copyKey(i, key);
+    return key;
+  }
+
   /** Copies the key of entry `i` to the start of `target`; returns its length. */
   copyKey(i: number, target: Uint8Array): number {
     const { bytes, prefixAt, prefixLength } = this;
@@ -188,9 +193,8 @@ export class BlockColumns {
     let high = this.n;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const entryOffset = entryAt(bytes, this.#at, this.n, middle);
-      if (entryOffset >= this.end || readEntry(bytes, entryOffset, flags, view) > this.end)
-        return malformed;
+      const offset = entryAt(bytes, this.#at, this.n, middle);
+      if (offset >= this.end || readEntry(bytes, offset, flags, view) > this.end) return malformed;
       const { suffixAt, suffixLength } = view;
       if (compareBytes(bytes, suffixAt, suffixLength, key, rest, restLength) < order) {
         low = middle + 1;

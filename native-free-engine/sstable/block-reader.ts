@@ -87,7 +87,10 @@ export class BlockReader {
     }
     if (!mayRead) return false;
     cache.misses++;
-    this.#setCurrentBody(this.#readIntoCache(block));
+    const body = this.#readIntoCache(block);
+    this.bytes = body.bytes;
+    this.at = body.at;
+    this.end = body.end;
     return true;
   }
 
@@ -119,10 +122,7 @@ export class BlockReader {
     this.retain();
     try {
       const read = () => readFully(this.#open(), bytes, length, at);
-      const { readLatency } = this.#options;
-      const bytesRead = await (readLatency === undefined
-        ? read()
-        : readLatency.timeAsyncRead(read));
+      const bytesRead = await (this.#options.readLatency?.timeAsyncRead(read) ?? read());
       if (bytesRead !== length)
         throw this.corruptionError(first, "unexpected end of file in a block");
     } catch (cause) {
@@ -191,10 +191,7 @@ export class BlockReader {
     const end = this.#cache.hasRoom ? this.#prefetchEnd(wanted) : wanted + 1;
     const at = this.offsets[wanted]!;
     const length = this.offsets[end]! - at;
-    if (length > scratch.length) {
-      const range = this.readRange(wanted, end);
-      return this.#decodeAndCache(range, wanted);
-    }
+    if (length > scratch.length) return this.#decodeAndCache(this.readRange(wanted, end), wanted);
     this.#readSync(scratch, length, at);
     const range = { bytes: scratch, first: wanted, end };
     for (let block = wanted + 1; block < end; block++) {
@@ -230,12 +227,6 @@ export class BlockReader {
   #checkHeader(body: BlockBody, block: number): BlockBody {
     if (firstEntryOffset(body.bytes, body.at, body.end) !== malformed) return body;
     throw this.corruptionError(block, "invalid block header");
-  }
-
-  #setCurrentBody(body: BlockBody): void {
-    this.bytes = body.bytes;
-    this.at = body.at;
-    this.end = body.end;
   }
 
   #readSync(target: Uint8Array, length: number, position: number): void {

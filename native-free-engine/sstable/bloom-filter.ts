@@ -16,9 +16,6 @@ export const falsePositiveRate = 0.01;
 /** A 1% filter never needs more probes, so a higher count indicates corruption. */
 const probesMax = 32;
 
-/** The package's filter with the engine's hash: the reference for the inline implementation. */
-export type PackageFilter = BloomFilter;
-
 export interface TableFilter {
   readonly bits: Uint8Array;
   readonly bitCount: number;
@@ -36,7 +33,8 @@ export async function loadFilterPackage(): Promise<void> {
   filterClass = "default" in file ? file.default : file;
 }
 
-export function createPackageFilter(keys: number, hashSeed: number): PackageFilter {
+/** The package's filter with the engine's hash: the reference for the inline implementation. */
+export function createPackageFilter(keys: number, hashSeed: number): BloomFilter {
   assert(filterClass !== undefined, "loadFilterPackage was not awaited in this thread");
   const filter = filterClass.create(Math.max(1, keys), falsePositiveRate);
   filter._hashing.getIndexes = (element, size, count) => {

@@ -25,20 +25,12 @@ export interface StoredBody {
 
 /** Compresses a body in place. Leaves it uncompressed if that would save less than an eighth. */
 export function compress(bytes: Uint8Array, at: number, length: number, choice: Codec): StoredBody {
-  if (choice === "values") {
-    const body = packBody(bytes, at, length);
-    if (body !== undefined) return storeBody(codecValues, body);
-  } else if (choice === "deflate") {
-    const deflated = deflate(bytes, at, length);
-    if (deflated !== undefined)
-      return storeBody(codecDeflate, { bytes: deflated, rawBytes: length });
-  }
-  return { codec: codecNone, storedBytes: length, rawBytes: length };
-
-  function storeBody(codec: number, body: PackedBody): StoredBody {
-    bytes.set(body.bytes, at);
-    return { codec, storedBytes: body.bytes.length, rawBytes: body.rawBytes };
-  }
+  const encode = choice === "values" ? packBody : deflate;
+  const body = choice === "none" ? undefined : encode(bytes, at, length);
+  if (body === undefined) return { codec: codecNone, storedBytes: length, rawBytes: length };
+  bytes.set(body.bytes, at);
+  const codec = choice === "values" ? codecValues : codecDeflate;
+  return { codec, storedBytes: body.bytes.length, rawBytes: body.rawBytes };
 }
 
 /**
@@ -46,43 +38,25 @@ export function compress(bytes: Uint8Array, at: number, length: number, choice: 
  * trailer at `end` must have passed `validateBlock`.
  */
 export function decompress(bytes: Uint8Array, at: number, end: number): Uint8Array | undefined {
-  const rawBytes = readU32(bytes, end + 1);
-  const raw = decodeByCodec(bytes, at, end, rawBytes);
-  return raw?.length === rawBytes && !isPacked(raw, 0) ? raw : undefined;
+  const raw = decodeByCodec(bytes, at, end);
+  return raw?.length === readU32(bytes, end + 1) && !isPacked(raw, 0) ? raw : undefined;
 }
 
-function decodeByCodec(
-  bytes: Uint8Array,
-  at: number,
-  end: number,
-  rawBytes: number,
-): Uint8Array | undefined {
+function decodeByCodec(bytes: Uint8Array, at: number, end: number): Uint8Array | undefined {
   if (bytes[end] === codecNone) return bytes.slice(at, end);
   if (bytes[end] === codecValues) return unpackBody(bytes, at, end, false)?.slice();
-  return inflate(bytes, at, end - at, rawBytes);
-}
-
-function deflate(bytes: Uint8Array, at: number, length: number): Uint8Array | undefined {
-  const packed = deflateRawSync(
-    new Uint8Array(bytes.buffer, bytes.byteOffset + at, length),
-    deflateOptions,
-  );
-  return packed.length <= length - length / 8 ? toUint8Array(packed) : undefined;
-}
-
-function inflate(
-  bytes: Uint8Array,
-  at: number,
-  length: number,
-  rawBytes: number,
-): Uint8Array | undefined {
-  const packed = new Uint8Array(bytes.buffer, bytes.byteOffset + at, length);
   try {
-    return toUint8Array(inflateRawSync(packed, { maxOutputLength: rawBytes }));
+    const maxOutputLength = readU32(bytes, end + 1);
+    return toUint8Array(inflateRawSync(bytes.subarray(at, end), { maxOutputLength }));
   } catch {
     // Any zlib error means corruption. The caller reports the file and offset.
     return undefined;
   }
+}
+
+function deflate(bytes: Uint8Array, at: number, length: number): PackedBody | undefined {
+  const deflated = toUint8Array(deflateRawSync(bytes.subarray(at, at + length), deflateOptions));
+  return deflated.length <= length - length / 8 ? { bytes: deflated, rawBytes: length } : undefined;
 }
 
 /** Mixing Buffer and Uint8Array makes call sites polymorphic in V8, and therefore slower. */

@@ -46,11 +46,6 @@ export interface Footer {
   readonly properties: MetadataSection;
 }
 
-/** Identifies a table by the number in its file name. */
-export interface TableId {
-  readonly number: number;
-}
-
 /** Writes the trailer after `length` stored bytes and returns the block's total size. */
 export function writeBlockTrailer(
   bytes: Uint8Array,
@@ -66,9 +61,7 @@ export function writeBlockTrailer(
   return length + trailerBytes;
 }
 
-/**
- * Checks a block's checksum and trailer (included in `length`). Returns an error message, if any.
- */
+/** Checks the checksum and trailer (included in `length`). Returns an error message, if any. */
 export function validateBlock(
   bytes: Uint8Array,
   at: number,
@@ -89,16 +82,6 @@ export function validateBlock(
     codec === codecValues ? packableBytesMax : Math.min(rawBytesMax, stored * deflateRatioMax);
   const isPlausible = raw > 0 && raw <= rawLimit;
   return isPlausible ? undefined : `raw length ${raw} is impossible for ${stored} compressed bytes`;
-}
-
-export function checksumSection(
-  bytes: Uint8Array,
-  from: number,
-  to: number,
-  place: { number: number; offset: number },
-): MetadataSection {
-  const seed = locationSeed(place.number, place.offset);
-  return { at: place.offset, bytes: to - from, checksum: checksum(bytes, from, to - from, seed) };
 }
 
 /** `offset` is the footer's file offset. Only tests override `version`. */
@@ -122,14 +105,14 @@ export function writeFooter(
 }
 
 /** Decodes the footer read from file offset `offset`. Throws CORRUPTION or FORMAT_TOO_NEW. */
-export function readFooter(bytes: Uint8Array, at: number, table: TableId, offset: number): Footer {
-  const location = { file: tableName(table.number), offset };
+export function readFooter(bytes: Uint8Array, at: number, number: number, offset: number): Footer {
+  const location = { file: tableName(number), offset };
   for (let i = 0; i < 8; i++) {
     if (bytes[at + 68 + i] !== tableMagic.charCodeAt(i)) {
       throw corruptionError(location, `the table does not end with ${tableMagic}`);
     }
   }
-  const seed = locationSeed(table.number, offset);
+  const seed = locationSeed(number, offset);
   if (readU32(bytes, at + 76) !== checksum(bytes, at, 76, seed)) {
     throw corruptionError(location, "footer checksum does not match");
   }
@@ -148,7 +131,7 @@ export function readFooter(bytes: Uint8Array, at: number, table: TableId, offset
     filter: readSection(bytes, at + 32),
     properties: readSection(bytes, at + 48),
   };
-  if (footer.number !== table.number) {
+  if (footer.number !== number) {
     throw corruptionError(location, `the footer belongs to table ${footer.number}`);
   }
   const { index, filter, properties } = footer;
@@ -160,19 +143,6 @@ export function readFooter(bytes: Uint8Array, at: number, table: TableId, offset
     throw corruptionError(location, "the index, filter, properties and footer are not contiguous");
   }
   return footer;
-}
-
-/** Throws CORRUPTION unless the section that starts at `bytes[at]` matches its checksum. */
-export function checkSection(
-  bytes: Uint8Array,
-  at: number,
-  section: MetadataSection,
-  context: { place: TableId; name: string },
-): void {
-  const seed = locationSeed(context.place.number, section.at);
-  if (checksum(bytes, at, section.bytes, seed) === section.checksum) return;
-  const location = { file: tableName(context.place.number), offset: section.at };
-  throw corruptionError(location, `${context.name} checksum does not match`);
 }
 
 function writeSection(bytes: Uint8Array, at: number, section: MetadataSection): void {

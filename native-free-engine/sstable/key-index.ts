@@ -6,7 +6,7 @@
  * On disk: u32 count | u32 prefix length | u32 key bytes | count × u32 end offset | prefix | key
  * suffixes.
  */
-import { compareBytes, keyHead, readU32, sharedPrefixBytes, writeU32 } from "../base/bytes.ts";
+import { commonPrefixLength, compareBytes, keyHead, readU32, writeU32 } from "../base/bytes.ts";
 
 const headerBytes = 12;
 
@@ -23,6 +23,7 @@ export interface KeyIndexData {
 
 export class KeyIndex {
   readonly count: number;
+  readonly data: KeyIndexData;
   readonly #bytes: Uint8Array;
   readonly #prefixAt: number;
   readonly #prefixLength: number;
@@ -31,6 +32,7 @@ export class KeyIndex {
   readonly #heads: Float64Array;
 
   constructor(data: KeyIndexData) {
+    this.data = data;
     this.count = data.ends.length;
     this.#bytes = data.bytes;
     this.#ends = data.ends;
@@ -38,16 +40,6 @@ export class KeyIndex {
     this.#prefixLength = data.prefixLength;
     this.#keysAt = data.prefixAt + data.prefixLength;
     this.#heads = data.heads;
-  }
-
-  get data(): KeyIndexData {
-    return {
-      bytes: this.#bytes,
-      prefixAt: this.#prefixAt,
-      prefixLength: this.#prefixLength,
-      ends: this.#ends,
-      heads: this.#heads,
-    };
   }
 
   /** `keys` must be in ascending order. */
@@ -118,14 +110,10 @@ export class KeyIndex {
     while (low < high) {
       const middle = (low + high) >>> 1;
       const other = heads[middle]!;
-      if (
-        other < head ||
-        (other === head && this.#compareSuffix(middle, key, rest, restLength) <= 0)
-      ) {
-        low = middle + 1;
-      } else {
-        high = middle;
-      }
+      const isAtOrBelow =
+        other < head || (other === head && this.#compareSuffix(middle, key, rest, restLength) <= 0);
+      if (isAtOrBelow) low = middle + 1;
+      else high = middle;
     }
     return low - 1;
   }
@@ -140,11 +128,7 @@ export class KeyIndex {
 /** `keys` must be in ascending order. */
 export function encodeKeyIndex(keys: readonly Uint8Array[]): Uint8Array {
   const first = keys[0];
-  const last = keys[keys.length - 1];
-  let prefixLength = 0;
-  if (first !== undefined && last !== undefined) {
-    prefixLength = sharedPrefixBytes(first, 0, first.length, last, 0, last.length);
-  }
+  const prefixLength = first === undefined ? 0 : commonPrefixLength([first, keys.at(-1)!]);
   let keyBytes = 0;
   for (const key of keys) keyBytes += key.length - prefixLength;
   const prefixAt = headerBytes + 4 * keys.length;

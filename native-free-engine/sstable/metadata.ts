@@ -6,19 +6,11 @@
  */
 import { readU32, writeU32 } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
+import { checksum, locationSeed } from "../base/hash.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
-import { corruptionError, EngineError, isEngineError } from "../errors.ts";
+import { corruptionError, EngineError, errorMessage, hasCode, isEngineError } from "../errors.ts";
 import { filterHeaderBytes, readFilter, type TableFilter, writeFilter } from "./bloom-filter.ts";
-import {
-  checkSection,
-  checksumSection,
-  type Footer,
-  footerBytes,
-  readFooter,
-  type TableId,
-  trailerBytes,
-  writeFooter,
-} from "./format.ts";
+import { type Footer, footerBytes, readFooter, trailerBytes, writeFooter } from "./format.ts";
 import { encodeKeyIndex, KeyIndex, type KeyIndexData } from "./key-index.ts";
 import {
   decodeProperties,
@@ -79,15 +71,15 @@ export function encodeMetadata(
   const propertiesAt = filterAt + filterHeaderBytes + filter.bits.length;
   const footerAt = propertiesAt + properties.length;
   const encoded = new Uint8Array(new SharedArrayBuffer(footerAt + footerBytes));
-  offsets.forEach((offset, i) => {
-    writeU32(encoded, 4 * i, offset);
-  });
-  writeU32(encoded, 4 * offsets.length, metadataAt);
+  for (const [i, offset] of [...offsets, metadataAt].entries()) writeU32(encoded, 4 * i, offset);
   encoded.set(keys, 4 * (offsets.length + 1));
   writeFilter(encoded, filterAt, filter);
   encoded.set(properties, propertiesAt);
-  const section = (from: number, to: number) =>
-    checksumSection(encoded, from, to, { number, offset: metadataAt + from });
+  const section = (from: number, to: number) => ({
+    at: metadataAt + from,
+    bytes: to - from,
+    checksum: checksum(encoded, from, to - from, locationSeed(number, metadataAt + from)),
+  });
   const footer: Footer = {
     number,
     hashSeed,
@@ -104,19 +96,21 @@ export function encodeMetadata(
 export function decodeMetadata(
   encoded: Uint8Array,
   metadataAt: number,
-  place: TableId,
+  number: number,
 ): TableMetadata {
   const footerAt = encoded.length - footerBytes;
-  const footer = readFooter(encoded, footerAt, place, metadataAt + footerAt);
-  const file = tableName(place.number);
+  const footer = readFooter(encoded, footerAt, number, metadataAt + footerAt);
+  const file = tableName(number);
   const corruptAt = (offset: number, problem: string) => corruptionError({ file, offset }, problem);
   if (footer.index.at !== metadataAt)
     throw corruptAt(metadataAt, "the index is not at the start of the table metadata");
-  checkSection(encoded, 0, footer.index, { place, name: "index" });
+  for (const name of ["index", "filter", "properties"] as const) {
+    const { at, bytes, checksum: expected } = footer[name];
+    const actual = checksum(encoded, at - metadataAt, bytes, locationSeed(number, at));
+    if (actual !== expected) throw corruptAt(at, `${name} checksum does not match`);
+  }
   const filterAt = footer.filter.at - metadataAt;
-  checkSection(encoded, filterAt, footer.filter, { place, name: "filter" });
   const propertiesAt = footer.properties.at - metadataAt;
-  checkSection(encoded, propertiesAt, footer.properties, { place, name: "properties" });
 
   const offsets = readOffsets(encoded, footer);
   if (typeof offsets === "string") throw corruptAt(metadataAt, offsets);
@@ -135,8 +129,8 @@ export function decodeMetadata(
 }
 
 /** Reads and verifies a table's metadata. Throws CORRUPTION or the disk's error. */
-export function readMetadata(file: DiskFile, place: TableId): TableMetadata {
-  const steps = readMetadataSteps(file.bytesSync(), place);
+export function readMetadata(file: DiskFile, number: number): TableMetadata {
+  const steps = readMetadataSteps(file.bytesSync(), number);
   for (let bytesRead = 0; ; ) {
     const step = steps.next(bytesRead);
     if (step.done === true) return step.value;
@@ -145,8 +139,8 @@ export function readMetadata(file: DiskFile, place: TableId): TableMetadata {
   }
 }
 
-export async function readMetadataAsync(file: DiskFile, place: TableId): Promise<TableMetadata> {
-  const steps = readMetadataSteps(file.bytesSync(), place);
+export async function readMetadataAsync(file: DiskFile, number: number): Promise<TableMetadata> {
+  const steps = readMetadataSteps(file.bytesSync(), number);
   for (let bytesRead = 0; ; ) {
     const step = steps.next(bytesRead);
     if (step.done === true) return step.value;
@@ -155,48 +149,36 @@ export async function readMetadataAsync(file: DiskFile, place: TableId): Promise
   }
 }
 
-/** Shared by the sync and async readers: yields read requests and receives the byte counts. */
+/** Shared by the sync and async readers: yields reads that end at EOF; receives byte counts. */
 function* readMetadataSteps(
   bytes: number,
-  place: TableId,
+  number: number,
 ): Generator<{ readonly target: Uint8Array; readonly at: number }, TableMetadata, number> {
-  const name = tableName(place.number);
+  const file = tableName(number);
+  const corruptAt = (offset: number, problem: string) => corruptionError({ file, offset }, problem);
   const footerAt = bytes - footerBytes;
   const end = new Uint8Array(footerBytes);
   if (footerAt < 0 || (yield { target: end, at: footerAt }) !== footerBytes) {
-    throw corruptionError(
-      { file: name, offset: 0 },
-      `a file of ${bytes} bytes is too short to be a table`,
-    );
+    throw corruptAt(0, `a file of ${bytes} bytes is too short to be a table`);
   }
-  const metadataAt = readFooter(end, 0, place, footerAt).index.at;
+  const metadataAt = readFooter(end, 0, number, footerAt).index.at;
   if (metadataAt > footerAt) {
-    throw corruptionError({ file: name, offset: footerAt }, "the index offset is past the footer");
+    throw corruptAt(footerAt, "the index offset is past the footer");
   }
   const encoded = new Uint8Array(bytes - metadataAt);
   if ((yield { target: encoded, at: metadataAt }) !== encoded.length) {
-    throw corruptionError(
-      { file: name, offset: metadataAt },
-      "unexpected end of file in the table metadata",
-    );
+    throw corruptAt(metadataAt, "unexpected end of file in the table metadata");
   }
-  return decodeMetadata(encoded, metadataAt, place);
+  return decodeMetadata(encoded, metadataAt, number);
 }
 
 /** Decodes the metadata from a buffer that holds the entire table file. */
-export function decodeMetadataFromFile(bytes: Uint8Array, place: TableId): TableMetadata {
-  const file = tableName(place.number);
-  const footerAt = bytes.length - footerBytes;
-  if (footerAt < 0)
-    throw corruptionError(
-      { file, offset: 0 },
-      `a file of ${bytes.length} bytes is too short to be a table`,
-    );
-  const metadataAt = readFooter(bytes, footerAt, place, footerAt).index.at;
-  if (metadataAt > footerAt) {
-    throw corruptionError({ file, offset: footerAt }, "the index offset is past the footer");
+export function decodeMetadataFromFile(bytes: Uint8Array, number: number): TableMetadata {
+  const steps = readMetadataSteps(bytes.length, number);
+  for (let step = steps.next(0); ; step = steps.next(step.value.target.length)) {
+    if (step.done === true) return step.value;
+    step.value.target.set(bytes.subarray(step.value.at));
   }
-  return decodeMetadata(bytes.subarray(metadataAt), metadataAt, place);
 }
 
 /** Opens a table file. A missing file is corruption, because the manifest lists it. */
@@ -204,7 +186,7 @@ export function openTableFile(disk: Disk, path: string, number: number): DiskFil
   try {
     return disk.openSync(path, "read");
   } catch (cause) {
-    if ((cause as { code?: unknown }).code === "ENOENT") {
+    if (hasCode(cause, "ENOENT")) {
       throw corruptionError({ file: tableName(number) }, "the table is missing");
     }
     throw tableReadError(number, 0, cause);
@@ -212,21 +194,13 @@ export function openTableFile(disk: Disk, path: string, number: number): DiskFil
 }
 
 /** Reads a table's properties without the manifest, for salvage and inspection. */
-export function describeTable(options: {
-  readonly disk: Disk;
-  readonly path: string;
-  readonly number: number;
-}): { readonly info: TableInfo; readonly hashSeed: number; readonly properties: TableProperties } {
-  const file = openTableFile(options.disk, options.path, options.number);
+export function describeTable(disk: Disk, path: string, number: number) {
+  const file = openTableFile(disk, path, number);
   try {
-    const { bytes, hashSeed, properties } = readMetadata(file, options);
-    return {
-      info: toTableInfo(properties, { number: options.number, bytes }),
-      hashSeed,
-      properties,
-    };
+    const { bytes, hashSeed, properties } = readMetadata(file, number);
+    return { info: toTableInfo(properties, number, bytes), hashSeed, properties };
   } catch (cause) {
-    throw tableReadError(options.number, 0, cause);
+    throw tableReadError(number, 0, cause);
   } finally {
     file.closeSync();
   }
@@ -235,9 +209,8 @@ export function describeTable(options: {
 /** Wraps a system error as an IO error. Engine errors are returned unchanged. */
 export function tableReadError(number: number, offset: number, cause: unknown): EngineError {
   if (isEngineError(cause)) return cause;
-  const reason = cause instanceof Error ? cause.message : String(cause);
   const file = tableName(number);
-  const problem = `cannot read ${file} at byte ${offset}: ${reason}`;
+  const problem = `cannot read ${file} at byte ${offset}: ${errorMessage(cause)}`;
   return new EngineError("IO", problem, { cause, applied: "no", place: { file, offset } });
 }
 

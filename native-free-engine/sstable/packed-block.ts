@@ -30,7 +30,7 @@ import {
   indexReference,
   packedBuffer,
   packValue,
-  type ReferenceValue,
+  type Reference,
   rawBuffer,
   unpackValue,
 } from "./value-compression.ts";
@@ -42,7 +42,7 @@ import {
 const passThroughRatioMax = 3;
 export const passThroughBlockBytesMax = packableBytesMax / (passThroughRatioMax + 1);
 const entry = emptyEntryView();
-const reference: ReferenceValue = { at: 0, end: 0, isUsed: false };
+const reference: Reference = { at: 0, end: 0, isUsed: false };
 
 export interface PackedBody {
   /** Valid until the next pack or unpack call. */

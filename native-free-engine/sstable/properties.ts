@@ -5,23 +5,29 @@
 import { tableVersion } from "./format.ts";
 import type { TableInfo } from "./table-info.ts";
 
-export interface TableProperties {
+/** Totals that the writer accumulates and verification recomputes. */
+export function emptyTableCounts() {
+  return {
+    entries: 0,
+    tombstones: 0,
+    keys: 0,
+    keyBytes: 0,
+    valueBytes: 0,
+    firstExpiry: 0,
+    /** Total size of the block bodies before compression. */
+    rawBytes: 0,
+    deflatedBlocks: 0,
+    blocks: 0,
+  };
+}
+
+export interface TableProperties extends Readonly<ReturnType<typeof emptyTableCounts>> {
   /** The level that the table was written for. A trivial move does not update it. */
   readonly level: number;
-  readonly entries: number;
-  readonly tombstones: number;
-  readonly keys: number;
-  readonly keyBytes: number;
-  readonly valueBytes: number;
   readonly minSequence: number;
   readonly maxSequence: number;
-  readonly firstExpiry: number;
   readonly smallest: Uint8Array;
   readonly largest: Uint8Array;
-  readonly blocks: number;
-  readonly deflatedBlocks: number;
-  /** Total size of the block bodies before compression. */
-  readonly rawBytes: number;
 }
 
 const numericFields = [
@@ -62,44 +68,31 @@ export function decodeProperties(
   }
   if (typeof parsed !== "object" || parsed === null) return "properties are not an object";
   const fields = new Map<string, unknown>(Object.entries(parsed));
+  const numbers = {} as Record<(typeof numericFields)[number], number>;
   for (const name of numericFields) {
     const value = fields.get(name);
     if (!Number.isSafeInteger(value) || (value as number) < 0)
       return `property ${name} is not a non-negative integer`;
+    numbers[name] = value as number;
   }
   const smallest = fields.get("smallest");
   const largest = fields.get("largest");
   if (typeof smallest !== "string" || typeof largest !== "string")
     return "property smallest or largest is missing";
-  const count = (name: (typeof numericFields)[number]): number => fields.get(name) as number;
   return {
-    level: count("level"),
-    entries: count("entries"),
-    tombstones: count("tombstones"),
-    keys: count("keys"),
-    keyBytes: count("keyBytes"),
-    valueBytes: count("valueBytes"),
-    minSequence: count("minSequence"),
-    maxSequence: count("maxSequence"),
-    firstExpiry: count("firstExpiry"),
-    blocks: count("blocks"),
-    deflatedBlocks: count("deflatedBlocks"),
-    rawBytes: count("rawBytes"),
+    ...numbers,
     smallest: new Uint8Array(Buffer.from(smallest, "base64")),
     largest: new Uint8Array(Buffer.from(largest, "base64")),
   };
 }
 
 /** Builds a table's manifest entry from its properties. */
-export function toTableInfo(
-  properties: TableProperties,
-  file: { readonly number: number; readonly bytes: number },
-): TableInfo {
+export function toTableInfo(properties: TableProperties, number: number, bytes: number): TableInfo {
   const { rawBytes } = properties;
   return {
-    number: file.number,
-    bytes: file.bytes,
-    ...(rawBytes > file.bytes && { rawBytes }),
+    number,
+    bytes,
+    ...(rawBytes > bytes && { rawBytes }),
     smallest: properties.smallest,
     largest: properties.largest,
     entries: properties.entries,

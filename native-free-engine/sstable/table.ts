@@ -5,15 +5,14 @@
 import { type Cursor, kindExpiring } from "../base/cursor.ts";
 import { tableName } from "../base/file-names.ts";
 import { absent, type LookupResult, needsDisk, present } from "../base/lookup-result.ts";
-import type { Disk, DiskFile } from "../env/disk.ts";
-import type { ReadLatencyMonitor } from "../env/read-latency.ts";
+import type { DiskFile } from "../env/disk.ts";
 import { corruptionError } from "../errors.ts";
 import { malformed, searchBlock } from "./block.ts";
 import type { BlockBody } from "./block-body.ts";
 import type { BlockCache } from "./block-cache.ts";
-import { BlockReader } from "./block-reader.ts";
+import { BlockReader, type BlockReaderOptions } from "./block-reader.ts";
 import { BlockStream, type BlockStreamOptions } from "./block-stream.ts";
-import { mayContain, type TableFilter } from "./bloom-filter.ts";
+import { mayContain } from "./bloom-filter.ts";
 import { KeyIndex } from "./key-index.ts";
 import {
   type CloneableMetadata,
@@ -28,28 +27,13 @@ import { TableCursor, type TableCursorOptions } from "./table-cursor.ts";
 import type { TableInfo } from "./table-info.ts";
 import { verifyTable } from "./verify.ts";
 
-export {
-  absent,
-  type LookupResult as Found,
-  needsDisk,
-  newLookupResult as emptyFound,
-  present,
-} from "../base/lookup-result.ts";
-
-export interface TableOptions {
-  readonly disk: Disk;
-  readonly path: string;
+export interface TableOptions extends Omit<BlockReaderOptions, "number"> {
   readonly info: TableInfo;
   readonly hashSeed: number;
-  readonly cache: BlockCache;
-  /** Receives the duration of each read. */
-  readonly readLatency?: ReadLatencyMonitor | undefined;
 }
 
 export class Table {
   readonly info: TableInfo;
-  /** Exposed so that callers can probe the filters of several tables directly. */
-  readonly filter: TableFilter;
   readonly #metadata: TableMetadata;
   readonly #reader: BlockReader;
   readonly #cache: BlockCache;
@@ -57,11 +41,13 @@ export class Table {
   readonly #bitCount: number;
   readonly #probes: number;
 
-  private constructor(options: TableOptions, metadata: TableMetadata, reader: BlockReader) {
-    this.info = options.info;
-    this.filter = metadata.filter;
+  private constructor(options: TableOptions, metadata: TableMetadata, file?: DiskFile) {
+    checkAgainstManifest(metadata, options);
+    const { disk, path, info, cache, readLatency } = options;
+    const readerOptions = { disk, path, number: info.number, cache, readLatency };
+    this.info = info;
     this.#metadata = metadata;
-    this.#reader = reader;
+    this.#reader = new BlockReader(readerOptions, metadata.offsets, file);
     this.#cache = options.cache;
     this.#bits = metadata.filter.bits;
     this.#bitCount = metadata.filter.bitCount;
@@ -74,7 +60,7 @@ export class Table {
     const file = openTableFile(disk, path, info.number);
     const startTime = readLatency?.beginSyncRead() ?? 0;
     try {
-      return Table.#fromOpenFile(options, readMetadata(file, info), file);
+      return new Table(options, readMetadata(file, info.number), file);
     } catch (cause) {
       file.closeSync();
       throw tableReadError(info.number, 0, cause);
@@ -88,35 +74,19 @@ export class Table {
     const { disk, path, info, readLatency } = options;
     const file = openTableFile(disk, path, info.number);
     try {
-      const read = () => readMetadataAsync(file, info);
-      return Table.#fromOpenFile(
-        options,
-        await (readLatency === undefined ? read() : readLatency.timeAsyncRead(read)),
-        file,
-      );
+      const read = () => readMetadataAsync(file, info.number);
+      return new Table(options, await (readLatency?.timeAsyncRead(read) ?? read()), file);
     } catch (cause) {
       file.closeSync();
       throw tableReadError(info.number, 0, cause);
     }
   }
 
-  static #fromOpenFile(options: TableOptions, metadata: TableMetadata, file: DiskFile): Table {
-    checkAgainstManifest(metadata, options);
-    return new Table(
-      options,
-      metadata,
-      new BlockReader(readerOptions(options), metadata.offsets, file),
-    );
-  }
-
   /** Wraps a newly written table using its in-memory metadata. The first read opens the file. */
   static adopt(options: TableOptions, cloned: CloneableMetadata): Table {
     const { offsets, filter, properties, hashSeed, footerAt, bytes } = cloned;
     const index = new KeyIndex(cloned.index);
-    const metadata = { index, offsets, filter, properties, hashSeed, footerAt, bytes };
-    checkAgainstManifest(metadata, options);
-    const reader = new BlockReader(readerOptions(options), metadata.offsets, undefined);
-    return new Table(options, metadata, reader);
+    return new Table(options, { index, offsets, filter, properties, hashSeed, footerAt, bytes });
   }
 
   /**
@@ -132,7 +102,7 @@ export class Table {
     found: LookupResult,
     mayRead: boolean,
   ): number {
-    if (!mayContain(this.#bits, this.#bitCount, this.#probes, hash)) {
+    if (!this.mayContain(hash)) {
       this.#cache.filterSkips++;
       return absent;
     }
@@ -157,7 +127,7 @@ export class Table {
     sequence: number,
     found: LookupResult,
   ): Promise<number> {
-    if (!mayContain(this.#bits, this.#bitCount, this.#probes, hash)) {
+    if (!this.mayContain(hash)) {
       this.#cache.filterSkips++;
       return absent;
     }
@@ -173,8 +143,7 @@ export class Table {
       throw reader.corruptionError(block, "an entry extends past the end of its block");
     if (status === present && found.kind > kindExpiring) {
       this.#unpack(found, body, block);
-      // Copy the value: another lookup may reuse the decompression buffer before the caller
-      // resumes.
+      // Another lookup may reuse the decompression buffer before the caller resumes.
       found.bytes = found.bytes.slice(found.at, found.at + found.length);
       found.at = 0;
     }
@@ -218,15 +187,6 @@ export class Table {
 
   /** Reads and verifies the whole table. Throws CORRUPTION on the first problem. */
   verify(): { entries: number } {
-    const steps = this.verifySteps();
-    for (;;) {
-      const step = steps.next();
-      if (step.done === true) return step.value;
-    }
-  }
-
-  /** Like `verify`, but yields about every 256 KiB. */
-  verifySteps(): Generator<void, { entries: number }> {
     return verifyTable(this.#metadata, this.#reader, this.info.number);
   }
 
@@ -242,11 +202,6 @@ export class Table {
 /** Copies the current body, because the cache may evict it before an async caller resumes. */
 function copyCurrentBody(reader: BlockReader) {
   return { bytes: reader.bytes.slice(reader.at, reader.end), at: 0, end: reader.end - reader.at };
-}
-
-function readerOptions(options: TableOptions) {
-  const { disk, path, info, cache, readLatency } = options;
-  return { disk, path, number: info.number, cache, readLatency };
 }
 
 function checkAgainstManifest(metadata: TableMetadata, options: TableOptions): void {

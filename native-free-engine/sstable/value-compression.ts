@@ -27,7 +27,7 @@ const sequenceOverheadMax = 10;
 const skipShift = 5;
 
 /** The dictionary range in `rawBuffer`, and whether the last packed value had a match in it. */
-export interface ReferenceValue {
+export interface Reference {
   at: number;
   end: number;
   isUsed: boolean;
@@ -44,7 +44,7 @@ const baseMax = 2 ** 30;
 let base = 0;
 
 /** Starts a new block: invalidates the hash tables and indexes the block's reference value. */
-export function indexReference({ at, end }: ReferenceValue): void {
+export function indexReference({ at, end }: Reference): void {
   base += packableBytesMax;
   if (base > baseMax) {
     referenceHashTable.fill(0);
@@ -58,12 +58,7 @@ export function indexReference({ at, end }: ReferenceValue): void {
  * Compresses `rawBuffer[from, end)` to `packedBuffer` at `to`. Returns the end offset, or `to` if
  * the value does not shrink.
  */
-export function packValue(
-  from: number,
-  end: number,
-  reference: ReferenceValue,
-  to: number,
-): number {
+export function packValue(from: number, end: number, reference: Reference, to: number): number {
   const limit = to + end - from;
   const last = end - matchBytesMin;
   const tableBase = base | 0;
@@ -81,11 +76,8 @@ export function packValue(
     let matchLength = 0;
     let distance = 0;
     if (referenceMatch >= referenceAt) {
-      matchLength = countMatchingBytes(
-        referenceMatch,
-        at,
-        Math.min(referenceEnd - referenceMatch, end - at),
-      );
+      const lengthMax = Math.min(referenceEnd - referenceMatch, end - at);
+      matchLength = countMatchingBytes(referenceMatch, at, lengthMax);
       distance = at - from + referenceEnd - referenceMatch;
     }
     if (selfMatch >= from) {
@@ -127,12 +119,7 @@ function writeSequence(to: number, from: number, length: number, extraLength: nu
  * Decompresses `packedBuffer[from, end)` to `rawBuffer` at `to`. Returns the end offset, or -1 if
  * the data is malformed. The reference must end at or before `to`.
  */
-export function unpackValue(
-  from: number,
-  end: number,
-  reference: ReferenceValue,
-  to: number,
-): number {
+export function unpackValue(from: number, end: number, reference: Reference, to: number): number {
   const { at: referenceAt, end: referenceEnd } = reference;
   let at = skipVarint(packedBuffer, from);
   const limit = to + readVarint(packedBuffer, from);

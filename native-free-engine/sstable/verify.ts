@@ -5,64 +5,30 @@ import { tableName } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
 import { corruptionError } from "../errors.ts";
 import { BlockColumns } from "./block-columns.ts";
-import type { BlockReader } from "./block-reader.ts";
+import type { BlockRange, BlockReader } from "./block-reader.ts";
 import { mayContain } from "./bloom-filter.ts";
 import { codecDeflate } from "./format.ts";
 import type { TableMetadata } from "./metadata.ts";
+import { emptyTableCounts } from "./properties.ts";
 
-const stepBytes = 256 << 10;
-const emptyKey = new Uint8Array(0);
+const readBytes = 256 << 10;
 
-/** Totals to compare with the table properties of the same names. */
-interface Counts {
-  entries: number;
-  tombstones: number;
-  keys: number;
-  keyBytes: number;
-  valueBytes: number;
-  firstExpiry: number;
-  rawBytes: number;
-  deflatedBlocks: number;
-  blocks: number;
-}
-
-/** Throws CORRUPTION on the first problem. Yields about every 256 KiB. */
-export function* verifyTable(
-  metadata: TableMetadata,
-  reader: BlockReader,
-  number: number,
-): Generator<void, { entries: number }> {
-  const counts: Counts = {
-    entries: 0,
-    tombstones: 0,
-    keys: 0,
-    keyBytes: 0,
-    valueBytes: 0,
-    firstExpiry: 0,
-    rawBytes: 0,
-    deflatedBlocks: 0,
-    blocks: 0,
-  };
-  const verifier = new BlockVerifier(metadata, reader, counts);
+/** Throws CORRUPTION on the first problem. */
+export function verifyTable(metadata: TableMetadata, reader: BlockReader, number: number) {
+  const { offsets, properties } = metadata;
+  const verifier = new BlockVerifier(metadata, reader);
   for (let first = 0; first < reader.count; ) {
     let end = first + 1;
-    while (end < reader.count && reader.offsets[end + 1]! - reader.offsets[first]! <= stepBytes) {
-      end++;
-    }
+    while (end < reader.count && offsets[end + 1]! - offsets[first]! <= readBytes) end++;
     const range = reader.readRange(first, end);
-    for (let block = first; block < end; block++) verifier.block(range, block);
+    for (let block = first; block < end; block++) verifier.verifyBlock(range, block);
     first = end;
-    yield;
   }
-  const { properties } = metadata;
+  const { counts } = verifier;
   // Every block was valid, so report a mismatch at the offset of the table metadata.
-  const offset = metadata.offsets.at(-1);
-  const mismatchError = (problem: string) =>
-    corruptionError(
-      { file: tableName(number), ...(offset === undefined ? {} : { offset }) },
-      problem,
-    );
-  for (const name of Object.keys(counts) as (keyof Counts)[]) {
+  const place = { file: tableName(number), offset: offsets.at(-1)! };
+  const mismatchError = (problem: string) => corruptionError(place, problem);
+  for (const name of Object.keys(counts) as (keyof typeof counts)[]) {
     if (counts[name] === properties[name]) continue;
     throw mismatchError(
       `property ${name} is ${properties[name]}, but the blocks give ${counts[name]}`,
@@ -78,22 +44,21 @@ export function* verifyTable(
 }
 
 class BlockVerifier {
-  lastKey: Uint8Array = emptyKey;
+  lastKey: Uint8Array = new Uint8Array(0);
+  readonly counts = emptyTableCounts();
   readonly #metadata: TableMetadata;
   readonly #reader: BlockReader;
-  readonly #counts: Counts;
   readonly #columns = new BlockColumns();
   #lastSequence = 0;
 
-  constructor(metadata: TableMetadata, reader: BlockReader, counts: Counts) {
+  constructor(metadata: TableMetadata, reader: BlockReader) {
     this.#metadata = metadata;
     this.#reader = reader;
-    this.#counts = counts;
   }
 
-  block(range: Parameters<BlockReader["unpack"]>[0], block: number): void {
+  verifyBlock(range: BlockRange, block: number): void {
     const columns = this.#columns;
-    const counts = this.#counts;
+    const { counts } = this;
     const body = this.#reader.unpack(range, block);
     const problem = columns.decode(body.bytes, body.at, body.end, 0);
     if (problem !== undefined) throw this.#reader.corruptionError(block, problem);
@@ -101,7 +66,7 @@ class BlockVerifier {
     counts.rawBytes += body.end - body.at;
     if (this.#reader.codecOf(range, block) === codecDeflate) counts.deflatedBlocks++;
     for (let i = 0; i < columns.n; i++) {
-      const key = copyKey(columns, i);
+      const key = columns.key(i);
       if (i === 0 && compare(key, this.#metadata.index.key(block)) !== 0) {
         throw this.#reader.corruptionError(block, "the block's first key does not match the index");
       }
@@ -130,7 +95,7 @@ class BlockVerifier {
   }
 
   #countEntry(columns: BlockColumns, i: number, keyLength: number): void {
-    const counts = this.#counts;
+    const { counts } = this;
     const kind = columns.kind[i]!;
     const expiry = columns.expiry[i]!;
     counts.entries++;
@@ -141,13 +106,4 @@ class BlockVerifier {
       counts.firstExpiry = expiry;
     }
   }
-}
-
-function copyKey(columns: BlockColumns, i: number): Uint8Array {
-  const { bytes, prefixAt, prefixLength } = columns;
-  const key = new Uint8Array(prefixLength + columns.suffixLength[i]!);
-  const at = columns.suffixAt[i]!;
-  for (let j = 0; j < prefixLength; j++) key[j] = bytes[prefixAt + j]!;
-  for (let j = prefixLength; j < key.length; j++) key[j] = bytes[at + j - prefixLength]!;
-  return key;
 }

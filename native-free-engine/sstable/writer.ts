@@ -5,10 +5,10 @@
 import type { Codec } from "../api.ts";
 import { assert } from "../base/assert.ts";
 import { readVarint } from "../base/bytes.ts";
-import { type Cursor, kindExpiring, kindTombstone } from "../base/cursor.ts";
+import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { keyBytesMax, valueBytesMax } from "../base/limits.ts";
-import { type Disk, type DiskFile, writeFullySync } from "../env/disk.ts";
+import { type Disk, type DiskFile, tryRemove, writeFullySync } from "../env/disk.ts";
 import { kindBits, packedBit } from "./block.ts";
 import { BlockBuilder } from "./block-builder.ts";
 import { buildFilter } from "./bloom-filter.ts";
@@ -22,7 +22,7 @@ import {
   writeBlockTrailer,
 } from "./format.ts";
 import { type BuiltTable, decodeMetadata, encodeMetadata } from "./metadata.ts";
-import { type TableProperties, toTableInfo } from "./properties.ts";
+import { emptyTableCounts, type TableProperties, toTableInfo } from "./properties.ts";
 
 export interface TableFormat {
   readonly hashSeed: number;
@@ -37,20 +37,6 @@ const writeBufferBytes = 256 << 10;
 /** Estimate: 10 Bloom filter bits per key, plus a share of the index. */
 const metadataBytesPerKey = 2;
 
-export type WriterEntry = Pick<
-  Cursor,
-  | "bytes"
-  | "prefixAt"
-  | "prefixLength"
-  | "suffixAt"
-  | "suffixLength"
-  | "valueAt"
-  | "valueLength"
-  | "kind"
-  | "sequence"
-  | "expiry"
->;
-
 export class TableWriter {
   readonly #disk: Disk;
   readonly #path: string;
@@ -58,7 +44,6 @@ export class TableWriter {
   readonly #format: TableFormat;
   readonly #file: DiskFile;
   readonly #builder: BlockBuilder;
-  readonly #key = new Uint8Array(keyBytesMax);
   #buffer = new Uint8Array(writeBufferBytes);
   #bufferEnd = 0;
   /** Bytes written to the file, excluding those still in `#buffer`. */
@@ -66,14 +51,7 @@ export class TableWriter {
   #hashes = new Int32Array(1024);
   readonly #offsets: number[] = [];
   readonly #firstKeys: Uint8Array[] = [];
-  #keys = 0;
-  #entries = 0;
-  #tombstones = 0;
-  #keyBytes = 0;
-  #valueBytes = 0;
-  #firstExpiry = 0;
-  #deflatedBlocks = 0;
-  #rawBytes = 0;
+  readonly #counts = emptyTableCounts();
   /** Whether the current block has values that compaction copied without decompressing. */
   #hasPacked = false;
   #lastHash = 0;
@@ -96,7 +74,7 @@ export class TableWriter {
   /** Estimated file size if the table were finished now. */
   get bytes(): number {
     const data = this.#written + this.#bufferEnd + this.#builder.sizeBound;
-    return data + metadataBytesPerKey * this.#keys + footerBytes;
+    return data + metadataBytesPerKey * this.#counts.keys + footerBytes;
   }
 
   get blocks(): number {
@@ -104,7 +82,7 @@ export class TableWriter {
   }
 
   get entries(): number {
-    return this.#entries;
+    return this.#counts.entries;
   }
 
   /**
@@ -112,17 +90,7 @@ export class TableWriter {
    * value must not change until its block is written. A block omits sequence numbers if all are 0,
    * meaning visible to every snapshot.
    */
-  add(entry: WriterEntry): void {
-    const { bytes, prefixAt, prefixLength, suffixAt, suffixLength } = entry;
-    const { valueAt, valueLength, kind, sequence, expiry } = entry;
-    const key = this.#key;
-    for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
-    for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;
-    const length = prefixLength + suffixLength;
-    this.addFields(key, 0, length, bytes, valueAt, valueLength, kind, sequence, expiry);
-  }
-
-  addFields(
+  add(
     key: Uint8Array,
     keyAt: number,
     keyLength: number,
@@ -133,13 +101,11 @@ export class TableWriter {
     sequence: number,
     expiry: number,
   ): void {
-    assert(
-      keyLength <= keyBytesMax && valueLength <= valueBytesMax,
-      "key or value exceeds its size limit",
-    );
+    assert(keyLength <= keyBytesMax && valueLength <= valueBytesMax, "key or value is too large");
     const builder = this.#builder;
-    const shared = this.#entries === 0 ? 0 : builder.sharedWithLast(key, keyAt, keyLength);
-    const order = this.#entries === 0 ? -1 : builder.compareLast(key, keyAt, keyLength, shared);
+    const counts = this.#counts;
+    const shared = counts.entries === 0 ? 0 : builder.sharedWithLast(key, keyAt, keyLength);
+    const order = counts.entries === 0 ? -1 : builder.compareLast(key, keyAt, keyLength, shared);
     if (order < 0) {
       this.#lastHash = hash32(key, keyAt, keyLength, this.#format.hashSeed);
       this.#addKeyHash(this.#lastHash);
@@ -163,69 +129,49 @@ export class TableWriter {
       expiry,
       tag,
     );
-    this.#entries++;
-    this.#keyBytes += keyLength;
+    counts.entries++;
+    counts.keyBytes += keyLength;
     if (kind >= packedBit) this.#hasPacked = true;
-    this.#valueBytes += kind < packedBit ? valueLength : readVarint(value, valueAt);
-    if (kind === kindTombstone) this.#tombstones++;
-    if (
-      (kind & kindBits) === kindExpiring &&
-      (this.#firstExpiry === 0 || expiry < this.#firstExpiry)
-    ) {
-      this.#firstExpiry = expiry;
-    }
+    counts.valueBytes += kind < packedBit ? valueLength : readVarint(value, valueAt);
+    if (kind === kindTombstone) counts.tombstones++;
+    if ((kind & kindBits) !== kindExpiring) return;
+    if (counts.firstExpiry === 0 || expiry < counts.firstExpiry) counts.firstExpiry = expiry;
   }
 
   /** Writes the metadata, syncs and closes. `sequences` is the entries' original sequence range. */
   finish(sequences: { readonly min: number; readonly max: number }): BuiltTable {
-    assert(this.#entries > 0, "cannot finish an empty table");
+    assert(this.#counts.entries > 0, "cannot finish an empty table");
     this.#finishBlock();
     const metadataAt = this.#written + this.#bufferEnd;
-    const properties = this.#properties(sequences);
+    const properties: TableProperties = {
+      level: this.#format.level ?? 0,
+      minSequence: sequences.min,
+      maxSequence: sequences.max,
+      smallest: this.#firstKeys[0]!,
+      largest: this.#builder.lastKey(),
+      ...this.#counts,
+    };
     const encoded = encodeMetadata(metadataAt, {
       number: this.#number,
       hashSeed: this.#format.hashSeed,
       offsets: this.#offsets,
       firstKeys: this.#firstKeys,
-      filter: buildFilter(this.#hashes, this.#keys, this.#format.hashSeed),
+      filter: buildFilter(this.#hashes, this.#counts.keys, this.#format.hashSeed),
       properties,
     });
     this.#flush();
     writeFullySync(this.#file, encoded, 0, encoded.length, metadataAt);
     this.#file.syncSync();
     this.#file.closeSync();
-    const file = { number: this.#number, bytes: metadataAt + encoded.length };
-    const { index, ...rest } = decodeMetadata(encoded, metadataAt, { number: this.#number });
-    return { info: toTableInfo(properties, file), metadata: { ...rest, index: index.data } };
+    const info = toTableInfo(properties, this.#number, metadataAt + encoded.length);
+    const { index, ...rest } = decodeMetadata(encoded, metadataAt, this.#number);
+    return { info, metadata: { ...rest, index: index.data } };
   }
 
   /** Closes and deletes the file. Never throws. */
   abandon(): void {
-    try {
-      this.#file.closeSync();
-      this.#disk.removeSync(this.#path);
-    } catch {
-      // The file is not in the manifest, so the next open deletes it.
-    }
-  }
-
-  #properties(sequences: { readonly min: number; readonly max: number }): TableProperties {
-    return {
-      level: this.#format.level ?? 0,
-      entries: this.#entries,
-      tombstones: this.#tombstones,
-      keys: this.#keys,
-      keyBytes: this.#keyBytes,
-      valueBytes: this.#valueBytes,
-      minSequence: sequences.min,
-      maxSequence: sequences.max,
-      firstExpiry: this.#firstExpiry,
-      smallest: this.#firstKeys[0]!,
-      largest: this.#builder.lastKey(),
-      blocks: this.#offsets.length,
-      deflatedBlocks: this.#deflatedBlocks,
-      rawBytes: this.#rawBytes,
-    };
+    this.#file.closeSync();
+    tryRemove(this.#disk, this.#path);
   }
 
   #finishBlock(): void {
@@ -236,25 +182,19 @@ export class TableWriter {
     const at = this.#bufferEnd;
     const offset = this.#written + at;
     this.#offsets.push(offset);
+    this.#counts.blocks++;
     this.#firstKeys.push(builder.firstKey());
     const length = builder.encode(this.#buffer, at) - at;
     const { compression } = this.#format;
     const { codec, storedBytes, rawBytes } = compress(this.#buffer, at, length, compression);
-    this.#rawBytes += rawBytes;
+    this.#counts.rawBytes += rawBytes;
     // Readers only decompress values in blocks that use the `values` codec.
     assert(!this.#hasPacked || codec === codecValues, "packed values require a packed block");
     this.#hasPacked = false;
-    if (codec === codecDeflate) this.#deflatedBlocks++;
-    this.#bufferEnd += writeBlockTrailer(this.#buffer, at, storedBytes, {
-      codec,
-      rawBytes,
-      number: this.#number,
-      offset,
-    });
-    assert(
-      this.#written + this.#bufferEnd <= dataBytesMax,
-      "table data must be smaller than 4 GiB",
-    );
+    if (codec === codecDeflate) this.#counts.deflatedBlocks++;
+    const trailer = { codec, rawBytes, number: this.#number, offset };
+    this.#bufferEnd += writeBlockTrailer(this.#buffer, at, storedBytes, trailer);
+    assert(this.#written + this.#bufferEnd <= dataBytesMax, "table data must be under 4 GiB");
   }
 
   #flush(): void {
@@ -264,11 +204,11 @@ export class TableWriter {
   }
 
   #addKeyHash(hash: number): void {
-    if (this.#keys === this.#hashes.length) {
+    if (this.#counts.keys === this.#hashes.length) {
       const grown = new Int32Array(2 * this.#hashes.length);
       grown.set(this.#hashes);
       this.#hashes = grown;
     }
-    this.#hashes[this.#keys++] = hash;
+    this.#hashes[this.#counts.keys++] = hash;
   }
 }

@@ -133,15 +133,12 @@ export function readRecord(
     return { kind: "end" };
   }
   if (next > length || payloadBytes % 8 !== 0) {
-    return {
-      kind: "unreadable",
-      what: `record has an invalid payload length of ${payloadBytes} bytes`,
-    };
+    const what = `record has an invalid payload length of ${payloadBytes} bytes`;
+    return { kind: "unreadable", what };
   }
   const checksummedBytes = recordHeaderBytes - 4 + payloadBytes;
-  if (
-    readU32(bytes, at) !== checksum(bytes, at + 4, checksummedBytes, locationSeed(fileNumber, at))
-  ) {
+  const seed = locationSeed(fileNumber, at);
+  if (readU32(bytes, at) !== checksum(bytes, at + 4, checksummedBytes, seed)) {
     return { kind: "unreadable", what: "record checksum does not match" };
   }
   if (bytes[at + 9] !== 0 || readU16(bytes, at + 10) !== 0) {

@@ -4,12 +4,14 @@
  * CORRUPTION instead. Sequence numbers continue across files, so the rule spans all WALs.
  */
 import { assert } from "../base/assert.ts";
+import { trimTrailingZeros } from "../base/bytes.ts";
 import { logName } from "../base/file-names.ts";
 import { type Disk, readFullySync } from "../env/disk.ts";
 import { corruptionError, EngineError } from "../errors.ts";
 import { isValidPayload } from "./operation.ts";
 import {
   fileHeaderBytes,
+  type HeaderReadResult,
   logMagic,
   readFileHeader,
   readRecord,
@@ -48,6 +50,7 @@ interface LoadedLog {
   readonly file: string;
   readonly arena: Uint8Array;
   readonly bytes: number;
+  readonly header: HeaderReadResult;
 }
 
 /** Describes the valid prefix of one WAL file. */
@@ -77,7 +80,11 @@ export function replayLogs(options: {
   readonly nextSequence: number;
 }): ReplayResult {
   const loaded = options.numbers.map((number) => loadLog(options.disk, options.directory, number));
-  checkSealedLogsExist(options.oldestNeeded, options.sealed, loaded);
+  for (const { number } of options.sealed) {
+    if (number < options.oldestNeeded || options.numbers.includes(number)) continue;
+    const file = logName(number);
+    throw corruptionError({ file }, "the file is listed in the manifest but is missing");
+  }
   const missingPredecessor = describeMissingPredecessor(options.oldestNeeded, loaded[0]);
   const logs: ReplayedLog[] = [];
   let nextSequence = options.nextSequence;
@@ -87,22 +94,15 @@ export function replayLogs(options: {
     const laterLogs = loaded.slice(position + 1);
     const sealedEnd = options.sealed.find((other) => other.number === log.number)?.end;
     const gap = position === 0 ? missingPredecessor : describeGap(parsed, previous);
-    if (gap !== undefined) {
-      return stopReplay(logs, log, {
-        at: 0,
-        sequence: nextSequence,
-        what: gap,
-        sealedEnd,
-        laterLogs,
-      });
-    }
+    const stop = (at: number, sequence: number, what: string) =>
+      stopReplay(logs, log, { at, sequence, what, sealedEnd, laterLogs });
+    if (gap !== undefined) return stop(0, nextSequence, gap);
     if (parsed.records > 0) logs.push({ ...log, ...parsed });
     const isTruncated = sealedEnd !== undefined && parsed.end < sealedEnd;
     const isComplete = laterLogs.length === 0 || hasExpectedLength(parsed, log, laterLogs[0]!);
     if (parsed.problem !== undefined || isTruncated || !isComplete) {
       const what = parsed.problem ?? `log ends before byte ${sealedEnd ?? log.bytes}`;
-      const sequence = parsed.firstSequence + parsed.end;
-      return stopReplay(logs, log, { at: parsed.end, sequence, what, sealedEnd, laterLogs });
+      return stop(parsed.end, parsed.firstSequence + parsed.end, what);
     }
     nextSequence = parsed.firstSequence + parsed.end;
     previous = { number: log.number, end: parsed.end };
@@ -117,14 +117,15 @@ export function loadLog(disk: Disk, directory: string, number: number): LoadedLo
     const size = handle.bytesSync();
     const arena = new Uint8Array(new SharedArrayBuffer((size + 7) & ~7));
     const bytes = readFullySync(handle, arena, 0, size, 0);
-    return { number, file, arena, bytes };
+    const header = readFileHeader(arena, bytes, { magic: logMagic, number });
+    return { number, file, arena, bytes, header };
   } finally {
     handle.closeSync();
   }
 }
 
 function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
-  const result = readFileHeader(log.arena, log.bytes, { magic: logMagic, number: log.number });
+  const result = log.header;
   const empty = { previousNumber: 0, previousEnd: 0, records: 0, operations: 0, sealed: false };
   switch (result.kind) {
     case "tooNew":
@@ -135,8 +136,6 @@ function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
       );
     case "damaged":
       return { ...empty, firstSequence: nextSequence, end: 0, problem: result.what };
-    case "header":
-      break;
   }
   const { firstSequence, previousNumber, previousEnd } = result.header;
   if (firstSequence < nextSequence) {
@@ -160,10 +159,8 @@ function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
     }
     if (sealed) return { ...base, end: at, problem: "unexpected record after the log's seal" };
     const { payloadAt, next, operations: count, type } = record;
-    if (
-      (type === recordTypeSeal && count > 0) ||
-      !isValidPayload(log.arena, payloadAt, next, count)
-    ) {
+    const isBadSeal = type === recordTypeSeal && count > 0;
+    if (isBadSeal || !isValidPayload(log.arena, payloadAt, next, count)) {
       return { ...base, end: at, problem: `record does not hold ${count} valid operations` };
     }
     sealed = record.type === recordTypeSeal;
@@ -173,45 +170,18 @@ function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
   }
 }
 
-/** Throws CORRUPTION if an unflushed WAL that the manifest lists as sealed is missing. */
-function checkSealedLogsExist(
-  oldestNeeded: number,
-  sealed: readonly SealedLog[],
-  loaded: readonly LoadedLog[],
-): void {
-  const missing = sealed.find(
-    ({ number }) => number >= oldestNeeded && !loaded.some((log) => log.number === number),
-  );
-  if (missing !== undefined) {
-    throw corruptionError(
-      { file: logName(missing.number) },
-      "the file is listed in the manifest but is missing",
-    );
-  }
-}
-
 /**
  * Returns a message if the first WAL's predecessor is needed but missing. A crash can lose an
  * unsynced WAL file and keep a later one, which must then be dropped too.
  */
-function describeMissingPredecessor(
-  oldestNeeded: number,
-  first: LoadedLog | undefined,
-): string | undefined {
-  if (first === undefined) return undefined;
-  const result = readFileHeader(first.arena, first.bytes, {
-    magic: logMagic,
-    number: first.number,
-  });
-  if (result.kind !== "header" || result.header.previousNumber < oldestNeeded) return undefined;
+function describeMissingPredecessor(oldestNeeded: number, first?: LoadedLog): string | undefined {
+  const result = first?.header;
+  if (result?.kind !== "header" || result.header.previousNumber < oldestNeeded) return undefined;
   return `log continues ${logName(result.header.previousNumber)}, which is missing`;
 }
 
 /** Returns a message if this WAL does not start where the previous one ends. */
-function describeGap(
-  parsed: ParsedLog,
-  previous: { readonly number: number; readonly end: number } | undefined,
-): string | undefined {
+function describeGap(parsed: ParsedLog, previous: SealedLog | undefined): string | undefined {
   if (previous === undefined || parsed.end === 0) return undefined;
   if (parsed.previousNumber === previous.number && parsed.previousEnd === previous.end) {
     return undefined;
@@ -222,10 +192,7 @@ function describeGap(
 
 /** Checks that the WAL is at least as long as its successor's header states. */
 function hasExpectedLength(parsed: ParsedLog, log: LoadedLog, successor: LoadedLog): boolean {
-  const result = readFileHeader(successor.arena, successor.bytes, {
-    magic: logMagic,
-    number: successor.number,
-  });
+  const result = successor.header;
   if (result.kind !== "header" || result.header.previousNumber !== log.number) return true;
   return parsed.end >= result.header.previousEnd;
 }
@@ -260,7 +227,9 @@ function stopReplay(
       end = Math.max(end, record.endSequence);
     }
   }
-  const dropped = laterLogs.reduce((sum, other) => sum + other.bytes, dataLength(log) - at);
+  // Trailing zeros are preallocated space, not lost data.
+  const dataEnd = trimTrailingZeros(log.arena, 0, log.bytes);
+  const dropped = laterLogs.reduce((sum, other) => sum + other.bytes, dataEnd - at);
   return {
     logs,
     nextSequence: Math.max(end, sequence + log.bytes),
@@ -274,28 +243,18 @@ function* readableRecords(
   log: LoadedLog,
   from: number,
 ): Generator<{ at: number; durableSequence: number; endSequence: number }> {
-  const result = readFileHeader(log.arena, log.bytes, { magic: logMagic, number: log.number });
+  const result = log.header;
   const base = result.kind === "header" ? result.header.firstSequence : 0;
   assert(from % 8 === 0, "a record offset must be a multiple of 8");
   for (let at = Math.max(from, fileHeaderBytes); at < log.bytes; ) {
     const type = log.arena[at + 8];
-    if (type !== recordTypeGroup && type !== recordTypeSeal) {
-      at += 8;
-      continue;
-    }
-    const record = readRecord(log.arena, at, log.bytes, log.number);
-    if (record.kind !== "record") {
+    const isKnownType = type === recordTypeGroup || type === recordTypeSeal;
+    const record = isKnownType ? readRecord(log.arena, at, log.bytes, log.number) : undefined;
+    if (record?.kind !== "record") {
       at += 8;
       continue;
     }
     yield { at, durableSequence: record.durableSequence, endSequence: base + record.next };
     at = record.next;
   }
-}
-
-/** Excludes trailing zeros, which are preallocated space and not lost data. */
-function dataLength(log: LoadedLog): number {
-  let end = log.bytes;
-  while (end > 0 && log.arena[end - 1] === 0) end -= 1;
-  return end;
 }

@@ -4,17 +4,11 @@
  */
 import { assert } from "../base/assert.ts";
 import { type Disk, type DiskFile, writeFullySync } from "../env/disk.ts";
-import { EngineError, isShortage } from "../errors.ts";
+import { EngineError, errorMessage, isShortage } from "../errors.ts";
 
 /** Zeros written ahead of synced writes, so that most fdatasync calls update no metadata. */
 const preallocateBytes = 256 << 10;
 const zeros = new Uint8Array(64 << 10);
-
-export interface WalWriterOptions {
-  readonly disk: Disk;
-  readonly directory: string;
-  readonly name: string;
-}
 
 export class WalWriter {
   readonly name: string;
@@ -29,10 +23,10 @@ export class WalWriter {
   #pendingCalls = 0;
   #closed = false;
 
-  constructor(options: WalWriterOptions) {
-    this.#disk = options.disk;
-    this.#directory = options.directory;
-    this.name = options.name;
+  constructor(disk: Disk, directory: string, name: string) {
+    this.#disk = disk;
+    this.#directory = directory;
+    this.name = name;
   }
 
   /** Bytes written to the file, including those not yet synced. */
@@ -47,10 +41,6 @@ export class WalWriter {
 
   get exists(): boolean {
     return this.#file !== undefined;
-  }
-
-  get failure(): EngineError | undefined {
-    return this.#failure;
   }
 
   /**
@@ -152,10 +142,9 @@ export class WalWriter {
   }
 
   #poison(operation: string, cause: unknown): EngineError {
-    const reason = cause instanceof Error ? cause.message : String(cause);
     this.#failure ??= new EngineError(
       "LOG_FAILED",
-      `${operation} of WAL file ${this.name} failed: ${reason}; ` +
+      `${operation} of WAL file ${this.name} failed: ${errorMessage(cause)}; ` +
         "writes are rejected until the database is reopened",
       { cause, place: { file: this.name, offset: this.#writtenBytes } },
     );

@@ -1,7 +1,7 @@
 /** Validates puts, deletes and TTLs, and converts batch operations to their internal form. */
 
 import { types } from "node:util";
-import type { BatchOperation } from "../api.ts";
+import type { BatchOperation, BytesInput } from "../api.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
 import { keyTooLargeError } from "../base/key-buffer.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
@@ -11,8 +11,8 @@ import { operationBytes } from "../wal/operation.ts";
 
 export interface WriteEntry {
   readonly kind: number;
-  readonly key: string | Uint8Array;
-  readonly value: string | Uint8Array;
+  readonly key: BytesInput;
+  readonly value: BytesInput;
   /** Expiry time in Unix milliseconds, or 0 for none. */
   readonly expiry: number;
 }
@@ -43,16 +43,12 @@ export function copyWriteEntry(write: WriteEntry): WriteEntry {
   return { ...write, key: copyBytes(write.key), value: copyBytes(write.value) };
 }
 
-function copyBytes(input: string | Uint8Array): string | Uint8Array {
+function copyBytes(input: BytesInput): BytesInput {
   return typeof input === "string" ? input : new Uint8Array(input);
 }
 
 /** Checks the types and sizes of the key and value, and returns the operation's encoded size. */
-export function checkedOperationBytes(
-  kind: number,
-  key: string | Uint8Array,
-  value: string | Uint8Array,
-): number {
+export function checkedOperationBytes(kind: number, key: BytesInput, value: BytesInput): number {
   const keyBytes = byteLength(key, "key");
   if (keyBytes > keyBytesMax) throw keyTooLargeError(keyBytes);
   const valueBytes = byteLength(value, "value");
@@ -73,7 +69,7 @@ export function checkBatchSize(bytes: number): void {
   );
 }
 
-function byteLength(input: string | Uint8Array, name: string): number {
+function byteLength(input: BytesInput, name: string): number {
   if (typeof input === "string") return utf8Bytes(input);
   if (input instanceof Uint8Array || types.isUint8Array(input)) return input.length;
   throw new TypeError(`${name} must be a string or a Uint8Array, got ${describeType(input)}`);

@@ -7,13 +7,13 @@
  * flush and compaction backlog, and writes queue in order while no memtable has space.
  */
 
-import type { BatchOperation } from "../api.ts";
+import type { BatchOperation, BytesInput } from "../api.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
 import { type EngineError, shortageError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
-import { recordTypeGroup, recordTypeSeal, writeRecordHeader } from "../wal/record.ts";
+import { recordTypeGroup, recordTypeSeal } from "../wal/record.ts";
 import {
   checkBatchSize,
   checkedOperationBytes,
@@ -121,8 +121,8 @@ export class GroupCommit {
   /** Adds a put or delete to the current group. Throws synchronously on invalid input. */
   write(
     kind: number,
-    key: string | Uint8Array,
-    value: string | Uint8Array,
+    key: BytesInput,
+    value: BytesInput,
     expiry: number,
     sync: boolean,
   ): Promise<void> {
@@ -217,13 +217,7 @@ export class GroupCommit {
   /** Appends a seal record, which marks the segment's WAL as complete. */
   seal(segment: Segment): void {
     const { memtable, log } = segment;
-    const at = memtable.beginRecord();
-    writeRecordHeader(memtable.arena, at, memtable.logNumber, {
-      type: recordTypeSeal,
-      payloadBytes: memtable.endRecord(at),
-      operations: 0,
-      durableSequence: this.#host.durableSequence(),
-    });
+    memtable.finishRecord(memtable.beginRecord(), recordTypeSeal, 0, this.#host.durableSequence());
     try {
       log.writeSync(memtable.arena, memtable.end, false);
       // Sync the seal too: recovery drops the next WAL unless this one has its full length.
@@ -279,9 +273,7 @@ export class GroupCommit {
   }
 
   #makeRoom(bytes: number): boolean {
-    return (
-      this.#ensureMemtableSpace(bytes) && (this.#host.active().log.exists || this.#createLog())
-    );
+    return this.#ensureCapacity(bytes) && (this.#host.active().log.exists || this.#createLog());
   }
 
   /** A write cannot be removed from the memtable, so its log must be open before it is added. */
@@ -301,7 +293,7 @@ export class GroupCommit {
     }
   }
 
-  #ensureMemtableSpace(bytes: number): boolean {
+  #ensureCapacity(bytes: number): boolean {
     if (this.#host.active().memtable.ensureCapacity(bytes)) return true;
     if (!this.flushGroup() || this.#failure !== undefined) return false;
     // A new memtable may start small, so grow it to fit.
@@ -331,13 +323,9 @@ export class GroupCommit {
     if (group === undefined) return;
     this.#group = undefined;
     const { memtable, log } = group.segment;
-    const payloadBytes = memtable.endRecord(group.at);
-    writeRecordHeader(memtable.arena, group.at, memtable.logNumber, {
-      type: recordTypeGroup,
-      payloadBytes,
-      operations: group.operations,
-      durableSequence: this.#host.durableSequence(),
-    });
+    const { at, operations } = group;
+    const durable = this.#host.durableSequence();
+    const payloadBytes = memtable.finishRecord(at, recordTypeGroup, operations, durable);
     const end = memtable.end;
     if (payloadBytes > blockingWriteBytesMax) {
       this.#writing = log.write(memtable.arena, end).then(

@@ -34,7 +34,7 @@ export interface SegmentManagerDeps {
 export class SegmentManager implements GroupCommitHost {
   readonly #deps: SegmentManagerDeps;
   #durableSequence: number;
-  #stallMs = 0;
+  stallMs = 0;
   #logBytes = 0;
   #flushPrepared = false;
 
@@ -42,10 +42,6 @@ export class SegmentManager implements GroupCommitHost {
     this.#deps = deps;
     this.#durableSequence =
       deps.tree.active.memtable.firstSequence + deps.tree.active.log.syncedBytes;
-  }
-
-  get stallMs(): number {
-    return this.#stallMs;
   }
 
   /** Bytes written to logs since opening. */
@@ -112,7 +108,7 @@ export class SegmentManager implements GroupCommitHost {
   }
 
   recordStall(ms: number): void {
-    this.#stallMs += ms;
+    this.stallMs += ms;
   }
 
   /** Releases the oldest sealed segment and deletes its WAL, once its table is in the manifest. */
@@ -148,6 +144,6 @@ export class SegmentManager implements GroupCommitHost {
       full,
       buffers: full ? spare.take() : undefined,
     });
-    return { memtable: next, log: new WalWriter({ disk, directory, name: logName(logNumber) }) };
+    return { memtable: next, log: new WalWriter(disk, directory, logName(logNumber)) };
   }
 }

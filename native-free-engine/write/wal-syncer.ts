@@ -14,30 +14,24 @@ export interface WalSyncerHost {
   durableSequence(): number;
 }
 
+interface WalSyncerDeps {
+  readonly host: WalSyncerHost;
+  readonly clock: Clock;
+  readonly budget: EventLoopBudget;
+  readonly syncLatency: SyncLatencyMonitor;
+  readonly onFailure: (error: EngineError) => void;
+}
+
 export class WalSyncer {
-  readonly #host: WalSyncerHost;
-  readonly #clock: Clock;
-  readonly #budget: EventLoopBudget;
-  readonly #syncLatency: SyncLatencyMonitor;
-  readonly #onFailure: (error: EngineError) => void;
+  readonly #deps: WalSyncerDeps;
   /** Oldest first. */
   #unsynced: Segment[] = [];
   #waiters: { readonly sequence: number; readonly deferred: Deferred }[] = [];
   #syncing: Promise<void> | undefined;
   #failure: EngineError | undefined;
 
-  constructor(deps: {
-    readonly host: WalSyncerHost;
-    readonly clock: Clock;
-    readonly budget: EventLoopBudget;
-    readonly syncLatency: SyncLatencyMonitor;
-    readonly onFailure: (error: EngineError) => void;
-  }) {
-    this.#host = deps.host;
-    this.#clock = deps.clock;
-    this.#budget = deps.budget;
-    this.#syncLatency = deps.syncLatency;
-    this.#onFailure = deps.onFailure;
+  constructor(deps: WalSyncerDeps) {
+    this.#deps = deps;
   }
 
   markUnsynced(segment: Segment): void {
@@ -62,7 +56,7 @@ export class WalSyncer {
   /** The sequence number at the end of the written WAL data. */
   get writtenSequence(): number {
     const segment = this.#unsynced.at(-1);
-    if (segment === undefined) return this.#host.durableSequence();
+    if (segment === undefined) return this.#deps.host.durableSequence();
     return segment.memtable.firstSequence + segment.log.writtenBytes;
   }
 
@@ -94,7 +88,7 @@ export class WalSyncer {
 
   #startSync(): void {
     if (this.#syncing !== undefined || this.#failure !== undefined) return;
-    if (this.#syncLatency.isFast() && this.#unsynced.length === 1) {
+    if (this.#deps.syncLatency.isFast() && this.#unsynced.length === 1) {
       this.#syncBlocking(this.#unsynced[0]!);
       return;
     }
@@ -106,16 +100,16 @@ export class WalSyncer {
 
   #syncBlocking(segment: Segment): void {
     const upTo = this.writtenSequence;
-    const startedAt = this.#clock.elapsed();
+    const startedAt = this.#deps.clock.elapsed();
     try {
       segment.log.syncSync();
     } catch (error) {
-      this.#onFailure(error as EngineError);
+      this.#deps.onFailure(error as EngineError);
       return;
     }
-    this.#syncLatency.record(this.#clock.elapsed() - startedAt);
+    this.#deps.syncLatency.record(this.#deps.clock.elapsed() - startedAt);
     this.#unsynced = [];
-    this.#host.markDurable(upTo);
+    this.#deps.host.markDurable(upTo);
     this.#resolveDurable();
   }
 
@@ -123,7 +117,7 @@ export class WalSyncer {
   async #syncInThreadPool(): Promise<void> {
     for (const segment of [...this.#unsynced]) {
       if (!this.#unsynced.includes(segment)) continue;
-      const startedAt = this.#clock.elapsed();
+      const startedAt = this.#deps.clock.elapsed();
       // Read the size just before the sync, so that it includes writes made while older WALs were
       // syncing. The segment may leave `#unsynced` afterwards, so they must be marked now.
       const size = segment.log.writtenBytes;
@@ -132,26 +126,26 @@ export class WalSyncer {
       } catch (error) {
         // A flush may have closed the log meanwhile; then its operations are durable in a table.
         if (!this.#unsynced.includes(segment)) continue;
-        this.#onFailure(error as EngineError);
+        this.#deps.onFailure(error as EngineError);
         return;
       }
-      this.#syncLatency.record(this.#clock.elapsed() - startedAt);
+      this.#deps.syncLatency.record(this.#deps.clock.elapsed() - startedAt);
       if (segment.log.writtenBytes === size) {
         this.#unsynced = this.#unsynced.filter((other) => other !== segment);
       }
       // All older WALs are sealed and already synced.
-      this.#host.markDurable(segment.memtable.firstSequence + size);
+      this.#deps.host.markDurable(segment.memtable.firstSequence + size);
       this.#resolveDurable();
     }
   }
 
   #resolveDurable(): void {
-    const durable = this.#host.durableSequence();
+    const durable = this.#deps.host.durableSequence();
     const waiting = this.#waiters;
     this.#waiters = waiting.filter((waiter) => waiter.sequence > durable);
     for (const { sequence, deferred } of waiting) {
       if (sequence > durable) continue;
-      if (this.#budget.shouldYield(4)) this.#budget.onNextTurn(deferred.resolve);
+      if (this.#deps.budget.shouldYield(4)) this.#deps.budget.onNextTurn(deferred.resolve);
       else deferred.resolve();
     }
   }

@@ -57,11 +57,11 @@ export async function newManifestDisk(): Promise<MemoryDisk> {
 }
 
 export function createTestManifest(disk: MemoryDisk): Promise<ManifestWriter> {
-  return ManifestWriter.create({ disk, directory, number, state: initialManifestState });
+  return ManifestWriter.create(disk, directory, number, initialManifestState);
 }
 
 export function readTestManifest(disk: MemoryDisk) {
-  return readManifest({ disk, directory, number });
+  return readManifest(disk, directory, number);
 }
 
 /** Encodes arbitrary payloads as a manifest with valid checksums and seals. */

@@ -51,7 +51,7 @@ export function buildTable(
 ): TestTable {
   const writer = new TableWriter({ disk, path, number, format: { ...format, ...overrides } });
   for (const { key, value, kind, sequence, expiry } of entries) {
-    writer.addFields(key, 0, key.length, value, 0, value.length, kind, sequence, expiry);
+    writer.add(key, 0, key.length, value, 0, value.length, kind, sequence, expiry);
   }
   const { info, metadata } = writer.finish({ min: 3, max: 900 });
   return { ...info, metadata };

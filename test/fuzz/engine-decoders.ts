@@ -127,13 +127,13 @@ function checkLog(bytes: Uint8Array, { number }: SampleFile): void {
 
 function checkManifest(bytes: Uint8Array, { file, number }: SampleFile): void {
   describeRecords(bytes, { kind: "manifest", name: file, number }, 100);
-  const found = readManifest({ disk: diskWith(file, bytes), directory, number });
+  const found = readManifest(diskWith(file, bytes), directory, number);
   if (found.kind === "damaged") throw corruptionError(found.place, found.what);
 }
 
 function checkTable(bytes: Uint8Array, { file, number }: SampleFile): void {
   describeTableFile(bytes, { name: file, number }, 100);
-  const { index, offsets } = decodeMetadataFromFile(bytes, { number });
+  const { index, offsets } = decodeMetadataFromFile(bytes, number);
   for (let block = 0; block < index.count; block++) {
     const key = index.key(block);
     const found = index.floor(key, 0, key.length);
@@ -305,7 +305,7 @@ function diskWith(file: string, bytes: Uint8Array): MemoryDisk {
 }
 
 function blockBodiesOf({ bytes, number }: SampleFile): Uint8Array[] {
-  const { offsets } = decodeMetadataFromFile(bytes, { number });
+  const { offsets } = decodeMetadataFromFile(bytes, number);
   return [...offsets.slice(0, -1)].flatMap((from, i) => {
     const end = (offsets[i + 1] ?? 0) - trailerBytes;
     return bytes[end] !== codecDeflate ? [bytes.slice(from, end)] : [];

@@ -16,9 +16,9 @@ import { LoserTreeMerge, type MergeSource } from "../../../native-free-engine/co
 import {
   ForwardMergingIterator,
   type MergingIterator,
-  type ReadPoint,
   ReverseMergingIterator,
 } from "../../../native-free-engine/iterator/merging-iterator.ts";
+import type { SnapshotMark } from "../../../native-free-engine/iterator/visibility.ts";
 import { isHidden } from "../../../native-free-engine/iterator/visibility.ts";
 import { BlockBuilder } from "../../../native-free-engine/sstable/block-builder.ts";
 import { BlockColumns } from "../../../native-free-engine/sstable/block-columns.ts";
@@ -64,7 +64,7 @@ function withoutSequences(source: readonly Entry[]): Entry[] {
 }
 
 /** Reference scan: returns the entries visible at a read point, in key order. */
-function referenceScan(readPoint: ReadPoint, sources: readonly (readonly Entry[])[]): Entry[] {
+function referenceScan(readPoint: SnapshotMark, sources: readonly (readonly Entry[])[]): Entry[] {
   const keys = new Map(sources.flat().map(({ key }) => [Buffer.from(key).toString("hex"), key]));
   const visible: Entry[] = [];
   for (const key of [...keys.values()].sort(compare)) {

@@ -40,7 +40,7 @@ const edit: VersionEdit = {
 
 test("the writer produces the documented manifest", async () => {
   const disk = await newManifestDisk();
-  const writer = await ManifestWriter.create({ disk, directory, number, state });
+  const writer = await ManifestWriter.create(disk, directory, number, state);
   await writer.append(edit);
   await writer.finish();
   expect(hex(bytesInPage("manifest-12"))).toBe(hex(disk.bytesOf(path)));
@@ -52,7 +52,7 @@ test("the reader decodes the documented manifest", async () => {
   const { nextFile = 0, logNumber = 0, lastSequence = 0 } = edit;
   const version = applyEdit(state.version, edit);
   const after = { ...state, version, nextFile, logNumber, lastSequence };
-  expect(readManifest({ disk, directory, number })).toEqual({
+  expect(readManifest(disk, directory, number)).toEqual({
     kind: "ok",
     state: after,
     tornBytes: 0,

@@ -230,7 +230,7 @@ describe("corruption", () => {
   test("by renaming another manifest is detected", async () => {
     const disk = await writeManifest(true);
     disk.replace("/db/MANIFEST-000013", disk.bytesOf(path));
-    const found = readManifest({ disk, directory, number: 13 });
+    const found = readManifest(disk, directory, 13);
     expect(found).toMatchObject({ kind: "damaged", place: { file: "MANIFEST-000013", offset: 0 } });
   });
 

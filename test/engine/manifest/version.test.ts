@@ -124,7 +124,7 @@ describe("ranges", () => {
       const largest = pick(random, 8) === 0 ? undefined : key(digits(from + pick(random, 200)));
       const bounds = { smallest, largest };
       const expected = tables.filter((table) => overlaps(table, bounds));
-      const found = overlappingTables(tables, smallest, largest);
+      const found = overlappingTables(tables, { smallest, largest });
       expect(fileNumbers(found), `seed ${seed}, round ${round}`).toEqual(fileNumbers(expected));
     }
   });
@@ -140,7 +140,7 @@ describe("ranges", () => {
 
   test("with reversed bounds select no tables", () => {
     const tables = [fakeTable(1, "a", "b"), fakeTable(2, "x", "y")];
-    expect(overlappingTables(tables, key("m"), key("c"))).toEqual([]);
+    expect(overlappingTables(tables, { smallest: key("m"), largest: key("c") })).toEqual([]);
   });
 });
 

@@ -5,8 +5,8 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { compare, keyHead } from "../../../native-free-engine/base/bytes.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../../../native-free-engine/base/cursor.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
+import { newLookupResult } from "../../../native-free-engine/base/lookup-result.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
-import { emptyFound } from "../../../native-free-engine/sstable/table.ts";
 import {
   buildTable,
   dataBytesOf,
@@ -149,7 +149,7 @@ describe("readahead", () => {
     const key = text("0000000000");
     const hash = hash32(key, 0, key.length, format.hashSeed);
     const find = (mayRead: boolean) =>
-      table.find(key, 0, key.length, hash, latestSequence, emptyFound(), mayRead);
+      table.find(key, 0, key.length, hash, latestSequence, newLookupResult(), mayRead);
     expect(find(true)).toBe(1);
     for (cursor.first(); cursor.state === atEntry; cursor.next());
     cursor.close();

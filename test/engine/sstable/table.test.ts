@@ -2,18 +2,18 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
+import {
+  absent,
+  needsDisk,
+  newLookupResult,
+  present,
+} from "../../../native-free-engine/base/lookup-result.ts";
 import { isEngineError } from "../../../native-free-engine/errors.ts";
 import { BlockCache } from "../../../native-free-engine/sstable/block-cache.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import { footerBytes, writeFooter } from "../../../native-free-engine/sstable/format.ts";
 import { describeTable, readMetadata } from "../../../native-free-engine/sstable/metadata.ts";
-import {
-  absent,
-  emptyFound,
-  needsDisk,
-  present,
-  Table,
-} from "../../../native-free-engine/sstable/table.ts";
+import { Table } from "../../../native-free-engine/sstable/table.ts";
 import { TableWriter } from "../../../native-free-engine/sstable/writer.ts";
 import {
   buildTable,
@@ -41,7 +41,7 @@ beforeAll(async () => {
 });
 
 function lookup(table: Table, key: Uint8Array, sequence = latestSequence) {
-  const found = emptyFound();
+  const found = newLookupResult();
   const hash = hash32(key, 0, key.length, format.hashSeed);
   const answer = table.find(key, 0, key.length, hash, sequence, found, true);
   if (answer === absent) return undefined;
@@ -90,7 +90,7 @@ describe("a lookup", () => {
   test("compares the full key even if the hash and suffix match", () => {
     const disk = newDisk();
     const table = open(disk, buildTable(disk, [entry("same/a"), entry("same/b"), entry("same/c")]));
-    const found = emptyFound();
+    const found = newLookupResult();
     const hash = hash32(text("same/b"), 0, 6, format.hashSeed);
     for (const [key, answer] of [
       ["same/b", present],
@@ -110,7 +110,7 @@ describe("a lookup", () => {
     const table = open(disk, buildTable(disk, [entry("a", "1"), entry("b", "2")]));
     const key = text("b");
     const hash = hash32(key, 0, 1, format.hashSeed);
-    const found = emptyFound();
+    const found = newLookupResult();
     expect(table.find(key, 0, 1, hash, latestSequence, found, false)).toBe(needsDisk);
     expect(await table.findAsync(key, 0, 1, hash, latestSequence, found)).toBe(present);
     expect(Buffer.from(found.bytes.slice(found.at, found.at + found.length)).toString()).toBe("2");
@@ -188,11 +188,11 @@ describe("a table that was just built", () => {
     disk.heal();
     for (const expected of entries)
       expect(lookup(table, expected.key, expected.sequence)).toEqual(expected);
-    const described = describeTable({ disk, path, number });
+    const described = describeTable(disk, path, number);
     const { metadata, ...info } = built;
     expect(described.info).toEqual(info);
     expect(metadata.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
-    const { index, ...rest } = readMetadata(disk.openSync(path, "read"), { number });
+    const { index, ...rest } = readMetadata(disk.openSync(path, "read"), number);
     expect(metadata).toEqual({ ...rest, index: index.data });
     table.release();
   });
@@ -203,7 +203,7 @@ describe("a table that was just built", () => {
     const value = new Uint8Array(100);
     for (let i = 0; i < 5000; i++) {
       const key = text(String(i).padStart(16, "0"));
-      writer.addFields(key, 0, 16, value, 0, 100, 1, 0, 0);
+      writer.add(key, 0, 16, value, 0, 100, 1, 0, 0);
     }
     const estimate = writer.bytes;
     const built = writer.finish({ min: 1, max: 1 }).info;
@@ -214,7 +214,7 @@ describe("a table that was just built", () => {
   test("leaves no file behind when it is abandoned", () => {
     const disk = newDisk();
     const writer = new TableWriter({ disk, path, number, format });
-    writer.addFields(text("k"), 0, 1, text("v"), 0, 1, 1, 0, 0);
+    writer.add(text("k"), 0, 1, text("v"), 0, 1, 1, 0, 0);
     writer.abandon();
     writer.abandon();
     expect(disk.files()).toEqual([]);
@@ -309,7 +309,7 @@ describe("corruption", () => {
     const code = { code: "IO", cause: expect.objectContaining({ code: "EIO" }) };
     expect(() => lookup(table, text("a"))).toThrow(expect.objectContaining(code));
     disk.failReadAt(disk.reads + 1, "EIO");
-    const slow = table.findAsync(text("a"), 0, 1, hash, latestSequence, emptyFound());
+    const slow = table.findAsync(text("a"), 0, 1, hash, latestSequence, newLookupResult());
     await expect(slow).rejects.toMatchObject({ code: "IO" });
     table.release();
   });

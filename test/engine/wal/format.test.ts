@@ -43,7 +43,7 @@ test("the writer produces the documented WAL", () => {
     operations: 0,
     durable: 4096 + 0x80,
   });
-  const log = new WalWriter({ disk, directory: "/db", name: "000034.log" });
+  const log = new WalWriter(disk, "/db", "000034.log");
   log.writeSync(memtable.arena, memtable.end, false);
   expect(hex(bytesInPage("log-34"))).toBe(hex(disk.bytesOf(path)));
 });
