@@ -5,7 +5,7 @@ import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { chooseDataCentre } from "../../src/client/routing.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { ringOf, until } from "../server/helpers.ts";
+import { ringOf, until } from "../server/network-fixture.ts";
 import { closedAddress } from "../support/closed-address.ts";
 import { WanProxy } from "../support/wan-proxy.ts";
 import { FakeNode, refusal } from "./fake-node.ts";

@@ -6,7 +6,7 @@ import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Refusal } from "../../src/transport/refusal.ts";
 import type { Socket } from "../../src/transport/sockets.ts";
-import { openPort, ringOf } from "../server/helpers.ts";
+import { openPort, ringOf } from "../server/network-fixture.ts";
 
 type RequestMessage = Message & { readonly kind: "request" };
 type ScriptedReply = Result | "silence" | "cut";

@@ -7,7 +7,7 @@ import { partitionOf } from "../../src/core/base/key.ts";
 import type { Command } from "../../src/core/commands.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { clientLimits } from "../../src/server/connections/client-connection.ts";
-import { ringOf, until } from "../server/helpers.ts";
+import { ringOf, until } from "../server/network-fixture.ts";
 import { closedAddress } from "../support/closed-address.ts";
 import { FakeNode, found, stored, text } from "./fake-node.ts";
 
@@ -370,7 +370,7 @@ describe("a connection", () => {
 });
 
 test("the connect error includes the node's reason for rejecting the handshake", async () => {
-  const { openPort } = await import("../server/helpers.ts");
+  const { openPort } = await import("../server/network-fixture.ts");
   const port = await openPort();
   closers.push(() => port.listener.close());
   const addresses = [port.address, unreachable];

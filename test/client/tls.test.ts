@@ -5,7 +5,7 @@ import { createServer } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import { ringOf, until } from "../server/helpers.ts";
+import { ringOf, until } from "../server/network-fixture.ts";
 import { closedAddress } from "../support/closed-address.ts";
 import {
   authority,

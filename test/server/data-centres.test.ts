@@ -8,7 +8,7 @@ import { connect } from "../../src/client/client.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 import { text } from "../client/fake-node.ts";
 import { WanProxy } from "../support/wan-proxy.ts";
-import { openPort } from "./helpers.ts";
+import { openPort } from "./network-fixture.ts";
 
 const oneWayMs = 40;
 const dcByNode = ["west", "west", "west", "east", "east", "east"] as const;

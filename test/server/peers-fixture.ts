@@ -8,7 +8,7 @@ import type { ForeignClaim } from "../../src/server/membership/duplicate-cluster
 import { encodeHello } from "../../src/transport/handshake.ts";
 import { KeepAlive } from "../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../src/transport/outbox.ts";
-import { allowAllAuth, clusterId, openPort, ringOf } from "./helpers.ts";
+import { allowAllAuth, clusterId, openPort, ringOf } from "./network-fixture.ts";
 
 /** Cleanup functions, run after each test. */
 export const closers: (() => unknown)[] = [];

@@ -8,7 +8,7 @@ import { sendSeedRequest } from "../../src/server/membership/seed-request.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
 import { closedAddress } from "../support/closed-address.ts";
-import { until } from "./helpers.ts";
+import { until } from "./network-fixture.ts";
 import { NodeFixture } from "./node-fixture.ts";
 
 const unreachable = await closedAddress();

@@ -8,7 +8,7 @@ import { releaseVersion } from "../../../src/core/base/protocol-version.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
-import { ringOf } from "../../server/helpers.ts";
+import { ringOf } from "../../server/network-fixture.ts";
 import { anyMessageOf, everyKind } from "../any-message.ts";
 
 const oldRing = ringOf(["127.0.0.1:1", "127.0.0.1:2"]);

@@ -7,7 +7,7 @@ import type { MacKeys } from "../../../src/server/auth/context-keys.ts";
 import { ContextKeys } from "../../../src/server/auth/context-keys.ts";
 import { newMacKey } from "../../../src/server/membership/identity.ts";
 import { AuthFixture } from "../auth-fixture.ts";
-import { clusterId } from "../helpers.ts";
+import { clusterId } from "../network-fixture.ts";
 
 const key = keyOf("", Uint8Array.of(107));
 const context = { ...emptyContext, vector: [{ actor: "0".repeat(16), counter: 3, time: 0 }] };

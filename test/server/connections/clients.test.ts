@@ -15,7 +15,7 @@ import { Clients } from "../../../src/server/connections/clients.ts";
 import { type Log, silentLog } from "../../../src/server/logging/log.ts";
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../../src/transport/outbox.ts";
-import { allowAllAuth, openPort, ringOf, until } from "../helpers.ts";
+import { allowAllAuth, openPort, ringOf, until } from "../network-fixture.ts";
 
 const closers: (() => unknown)[] = [];
 

@@ -9,7 +9,7 @@ import {
   prove,
 } from "../../../src/server/auth/peer-proof.ts";
 import type { PeerAuthenticator } from "../../../src/server/connections/peers.ts";
-import { allowAllAuth, clusterId, openPort, ringOf, until } from "../helpers.ts";
+import { allowAllAuth, clusterId, openPort, ringOf, until } from "../network-fixture.ts";
 import {
   bulkMessage,
   closeAll,

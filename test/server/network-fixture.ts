@@ -1,4 +1,4 @@
-/** Shared helpers of the server tests: a ring, a listener on a free port, and polling. */
+/** Fixtures for connection tests: a ring, a loopback listener, allow-all auth and polling. */
 import { expect } from "vitest";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { noOutboundAuth } from "../../src/server/auth/authenticator.ts";
