@@ -259,6 +259,14 @@ describe("admin commands", () => {
     expect((await run("get", "one")).stdout).toBe("v2");
   });
 
+  test("trace put reads the causal context with --r", async () => {
+    const { run } = cluster;
+    const refused = await run("trace", "put", "one", "v3", "--r", "4", "--json");
+    expect(refused.code).toBe(2);
+    expect(JSON.parse(refused.stderr).error.code).toBe("QUORUM_INVALID");
+    expect((await run("trace", "put", "one", "v2", "--r", "3")).code).toBe(0);
+  });
+
   test.each([
     ["", [], "KEY_EMPTY"],
     ["k".repeat(1025), [], "KEY_TOO_LARGE"],
