@@ -47,6 +47,24 @@ async function pollUntil(isTrue: () => Promise<boolean>): Promise<void> {
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
 
 describe("one node", () => {
+  test.each(["r", "w"])("a restart without n checks %s against the stored n", async (quorum) => {
+    await (await start("a", { n: 5 })).close();
+    await expect(start("a", { [quorum]: 6 })).rejects.toMatchObject({
+      code: "CONFIG_INVALID",
+      message: `${quorum} must be from 1 to n, got 6 with n 5`,
+    });
+    expect((await start("a", { [quorum]: 5 })).state).toBe("member");
+  });
+
+  test.each(["r", "w"])("a new cluster checks %s against the default n", async (quorum) => {
+    await expect(start("a", { [quorum]: 4 })).rejects.toMatchObject({
+      code: "CONFIG_INVALID",
+      message: `${quorum} must be from 1 to n, got 4 with n 3`,
+    });
+    // The failed start must not have stored n = 3.
+    expect((await start("a", { n: 5, [quorum]: 4 })).state).toBe("member");
+  });
+
   test("creates a cluster and keeps its identity and data across a restart", async () => {
     const node = await start("a");
     const client = await connect(node);

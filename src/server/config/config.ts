@@ -2,7 +2,7 @@
  * Node settings. Flags override environment variables, which override the configuration file.
  * Validation reports all problems together. zod is loaded only when a node starts.
  */
-import { deadlineMsMax, nDefault, nMax } from "../../core/base/limits.ts";
+import { deadlineMsMax, nMax } from "../../core/base/limits.ts";
 import { ClusterError } from "../../errors.ts";
 import { isWildcard, parseAddress } from "../../transport/address.ts";
 import type { LogLevel } from "../logging/log.ts";
@@ -297,7 +297,8 @@ function describeIssues(issues: readonly Issue[], input: unknown): readonly stri
 }
 
 function findConflicts(settings: Settings): readonly string[] {
-  const { n = nDefault, r = 1, w = 1, listen = listenDefault, advertise, join } = settings;
+  // If n is not set, membership/startup.ts checks r and w once the cluster's n is known.
+  const { n = nMax, r = 1, w = 1, listen = listenDefault, advertise, join } = settings;
   const { tlsCert, tlsKey, tlsCa } = settings;
   const problems: string[] = [];
   if (settings.stage && join.length === 0) {

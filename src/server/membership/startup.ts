@@ -56,6 +56,7 @@ export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {
   const { settings, log } = deps;
   const clusterId = newClusterId();
   const { n = nDefault, partitions = partitionsDefault } = settings;
+  checkFixedSettings(settings, { n, partitions });
   const member = { id: firstNodeId, ...candidateOf(deps), state: "member" } as const;
   const ring = createInitialRing({ clusterId, member, n, partitions });
   log.info("cluster.founded", { clusterId, n, partitions });
