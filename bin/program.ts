@@ -43,13 +43,7 @@ import { verifyCommand } from "./commands/verify.ts";
 import { versionsCommand } from "./commands/versions.ts";
 import { weightCommand } from "./commands/weight.ts";
 import { rejectInvalidUtf8 } from "./lib/arguments.ts";
-import {
-  type CommandSpec,
-  globalOptions,
-  type Invocation,
-  type ValueSyntax,
-  withQuorumHint,
-} from "./lib/command.ts";
+import { type CommandSpec, globalOptions, type Invocation, withQuorumHint } from "./lib/command.ts";
 import {
   hasOption,
   normalizedArguments,
@@ -115,31 +109,30 @@ export async function runProgram(argv: readonly string[], streams: Streams): Pro
   const line = tokenize(argv, commands);
   // Detect --json before commander runs, because parse errors must also be printed as JSON.
   const output = createOutput({ json: hasOption(line, "--json"), streams });
-  const end = { code: exitCodes.ok as number };
   try {
+    if (startsWithVersion(line)) return await printVersion(output);
     const selfParsing = matchSelfParsingCommand(argv);
-    if (startsWithVersion(line)) await printVersion(output);
-    else if (selfParsing !== undefined)
-      end.code = await run(selfParsing.spec, { ...selfParsing, output });
-    else {
-      rejectAmbiguousOptions(line);
-      const program = makeProgram({ output, end, valueSyntax: valueSyntaxOf(line) });
-      await program.parseAsync(normalizedArguments(line), { from: "user" });
+    if (selfParsing !== undefined) return await run(selfParsing.spec, { ...selfParsing, output });
+    rejectAmbiguousOptions(line);
+    const program = makeProgram(output);
+    let exitCode: number = exitCodes.ok;
+    for (const spec of commands) {
+      const command = addCommand(program, spec);
+      command.action(async () => {
+        const { db: _, endpoints: __, ...options } = command.optsWithGlobals();
+        const request = { options, args: command.args, valueSyntax: valueSyntaxOf(line), output };
+        if (options["version"] === true) await printVersion(output);
+        else exitCode = await run(spec, { ...resolveTarget(program), ...request });
+      });
     }
-    return end.code;
+    await program.parseAsync(normalizedArguments(line), { from: "user" });
+    return exitCode;
   } catch (error) {
     return await reportFailure(error, output, line.spec);
   }
 }
 
-interface ProgramContext {
-  readonly output: Output;
-  readonly end: { code: number };
-  readonly valueSyntax: ValueSyntax;
-}
-
-function makeProgram(context: ProgramContext): Commander.Command {
-  const { output } = context;
+function makeProgram(output: Output): Commander.Command {
   const program = new Command("kvctl")
     .description("Command-line tool for Everwrite embedded databases and clusters")
     .usage("(--db DIR | -e HOST:PORT,…) <command> [arguments]")
@@ -159,52 +152,31 @@ function makeProgram(context: ProgramContext): Commander.Command {
     if (option.long === "--endpoints") option.env("KVCTL_ENDPOINTS");
     program.addOption(option);
   }
-  for (const spec of commands) addCommand(program, spec, context);
   return program;
 }
 
-function addCommand(
-  program: Commander.Command,
-  spec: CommandSpec,
-  { output, end, valueSyntax }: ProgramContext,
-): void {
-  const command = program
-    .command(spec.name)
-    .description(spec.summary)
-    .copyInheritedSettings(program);
+function addCommand(program: Commander.Command, spec: CommandSpec): Commander.Command {
+  const command = program.command(spec.name).description(spec.summary);
   for (const [form, description] of spec.arguments ?? []) command.argument(form, description);
   for (const [flags, description] of spec.options ?? []) command.option(flags, description);
-  command.addHelpText(
-    "after",
-    `\nExamples:\n${spec.examples.map((line) => `  ${line}\n`).join("")}`,
-  );
-  command.action(async () => {
-    const { db: _, endpoints: __, ...options } = command.optsWithGlobals();
-    if (options["version"] === true) return printVersion(output);
-    const target = resolveTarget(program);
-    end.code = await run(spec, { ...target, options, args: command.args, valueSyntax, output });
-  });
+  const examples = spec.examples.map((line) => `  ${line}\n`).join("");
+  return command.addHelpText("after", `\nExamples:\n${examples}`);
 }
 
 /** A flag overrides both environment variables: --db also overrides KVCTL_ENDPOINTS. */
 function resolveTarget(program: Commander.Command): Pick<Request, "db" | "endpoints"> {
   const { db, endpoints } = program.opts();
-  const [dbSource, endpointsSource] = ["db", "endpoints"].map((name) =>
-    program.getOptionValueSource(name),
-  );
+  const dbSource = program.getOptionValueSource("db");
+  const endpointsSource = program.getOptionValueSource("endpoints");
   if (dbSource === "cli" && endpointsSource === "env") return { db, endpoints: undefined };
   if (dbSource === "env" && endpointsSource === "cli") return { db: undefined, endpoints };
   return { db, endpoints };
 }
 
 /** Matches a `parsesOwnArguments` command as the first argument, or directly after -e NODES. */
-function matchSelfParsingCommand(
-  argv: readonly string[],
-): ({ readonly spec: CommandSpec } & Omit<Request, "output">) | undefined {
+function matchSelfParsingCommand(argv: readonly string[]) {
   const at = argv[0] === "-e" || argv[0] === "--endpoints" ? 2 : 0;
-  const spec = commands.find(
-    ({ name, parsesOwnArguments }) => parsesOwnArguments && name === argv[at],
-  );
+  const spec = commands.find((command) => command.parsesOwnArguments && command.name === argv[at]);
   if (spec === undefined) return undefined;
   const endpoints = at === 2 ? argv[1] : undefined;
   return { spec, db: undefined, endpoints, options: {}, args: argv.slice(at + 1) };
@@ -227,17 +199,13 @@ async function run(spec: CommandSpec, request: Request): Promise<number> {
   };
   process.on("SIGINT", interrupt);
   try {
-    return await spec.run(invocation);
+    return (await spec.run(invocation)) ?? exitCodes.ok;
   } finally {
     process.off("SIGINT", interrupt);
   }
 }
 
-async function reportFailure(
-  error: unknown,
-  output: Output,
-  spec: CommandSpec | undefined,
-): Promise<number> {
+async function reportFailure(error: unknown, output: Output, spec?: CommandSpec): Promise<number> {
   // Commander throws after printing the help for --help.
   if (error instanceof CommanderError && error.exitCode === 0) return exitCodes.ok;
   // No command was given, and commander has printed the help to stderr.
@@ -249,9 +217,7 @@ async function reportFailure(
 }
 
 /** Returns the code registry for the error's type. The engine is loaded only if needed. */
-async function codeRegistryFor(
-  error: unknown,
-): Promise<Readonly<Record<string, { exit: number }>>> {
+async function codeRegistryFor(error: unknown): Promise<Record<string, { exit: number }>> {
   const name = error instanceof Error ? error.name : "";
   if (name === "EngineError") return (await import("../native-free-engine/index.ts")).engineCodes;
   if (name === "ClusterError") return clusterCodes;
@@ -267,10 +233,11 @@ function fromCommander(error: unknown): unknown {
   return usageError(message, mayBeData ? `${hint}; ${separatorHint}` : hint);
 }
 
-async function printVersion(output: Output): Promise<void> {
+async function printVersion(output: Output): Promise<number> {
   const path = new URL("../../package.json", import.meta.url);
   const { version } = JSON.parse(await readText(path)) as { version: string };
   await output.result({ version }, `${version}\n`);
+  return exitCodes.ok;
 }
 
 const exitCodesText = `

@@ -7,149 +7,99 @@
 /** Whether a failed operation took effect. After "maybe", a later read may or may not see it. */
 export type Applied = "no" | "maybe" | "yes";
 
-interface CodeInfo {
-  readonly exit: number;
-  readonly applied: Applied;
-  readonly meaning: string;
+function info<E extends number, A extends Applied>(exit: E, applied: A, meaning: string) {
+  return { exit, applied, meaning } as const;
 }
-
-/** Invalid or conflicting requests, rejected before replication. */
-const requestCodes = {
-  KEY_EMPTY: { exit: 2, applied: "no", meaning: "the key is empty" },
-  KEY_TOO_LARGE: { exit: 2, applied: "no", meaning: "the key exceeds keyBytesMax" },
-  KEY_ENCODING: { exit: 2, applied: "no", meaning: "the text cannot be encoded as UTF-8" },
-  INVALID_ARGUMENT: { exit: 2, applied: "no", meaning: "an argument has an invalid type or value" },
-  VALUE_TOO_LARGE: { exit: 2, applied: "no", meaning: "the value exceeds valueBytesMax" },
-  QUORUM_INVALID: { exit: 2, applied: "no", meaning: "r or w is not between 1 and n" },
-  DEADLINE_INVALID: { exit: 2, applied: "no", meaning: "the timeout is out of range" },
-  RANGE_INVALID: { exit: 2, applied: "no", meaning: "the scan start is out of range" },
-  TTL_INVALID: { exit: 2, applied: "no", meaning: "the TTL or expiry time is out of range" },
-  CONTEXT_INVALID: {
-    exit: 2,
-    applied: "no",
-    meaning: "the causal context is malformed or its signature does not match",
-  },
-  CONTEXT_WRONG_KEY: { exit: 2, applied: "no", meaning: "the context is for a different key" },
-  CONTEXT_WRONG_CLUSTER: { exit: 2, applied: "no", meaning: "the context is from another cluster" },
-  CONTEXT_TOO_LARGE: { exit: 2, applied: "no", meaning: "the context exceeds contextBytesMax" },
-  TOO_MANY_SIBLINGS: { exit: 4, applied: "no", meaning: "the write exceeds the sibling limit" },
-  NOTHING_STAGED: { exit: 4, applied: "no", meaning: "no membership change to commit or abort" },
-  PLAN_CHANGED: {
-    exit: 4,
-    applied: "no",
-    meaning: "the membership plan changed after it was reviewed",
-  },
-  MAJORITY_LIVE: {
-    exit: 4,
-    applied: "no",
-    meaning: "ring force was refused because a majority of members is live",
-  },
-  CONFLICT: { exit: 4, applied: "no", meaning: "the key has unresolved siblings" },
-  BUCKET_EXISTS: { exit: 4, applied: "no", meaning: "the bucket exists with different settings" },
-  BUCKET_UNKNOWN: { exit: 3, applied: "no", meaning: "the bucket has not been created" },
-  CHECKPOINT_EXISTS: { exit: 4, applied: "no", meaning: "the checkpoint name is already in use" },
-} as const satisfies Record<string, CodeInfo>;
-
-/** The cluster is unavailable, or the outcome of the request is unknown. */
-const availabilityCodes = {
-  QUORUM_UNAVAILABLE: { exit: 6, applied: "no", meaning: "too few replicas are reachable" },
-  SESSION_NOT_SATISFIED: {
-    exit: 6,
-    applied: "no",
-    meaning: "the reachable replicas lack writes that the session has seen",
-  },
-  OVERLOADED: { exit: 6, applied: "no", meaning: "too many concurrent requests" },
-  NOT_READY: { exit: 6, applied: "no", meaning: "the node is starting, or not yet a member" },
-  HINTS_FULL: { exit: 6, applied: "no", meaning: "no space for hints for an unreachable owner" },
-  DISK_FULL: { exit: 6, applied: "no", meaning: "too little free space to accept writes safely" },
-  WRITE_TIMEOUT: { exit: 7, applied: "maybe", meaning: "too few replicas acknowledged in time" },
-  READ_TIMEOUT: { exit: 7, applied: "no", meaning: "too few replicas answered in time" },
-  CONNECTION_LOST: { exit: 7, applied: "maybe", meaning: "the connection closed before the reply" },
-  NO_ENDPOINT: { exit: 5, applied: "no", meaning: "no node could be reached" },
-  CLOSED: { exit: 1, applied: "no", meaning: "the client or node was closed" },
-  ABORTED: { exit: 130, applied: "maybe", meaning: "the caller aborted the request" },
-} as const satisfies Record<string, CodeInfo>;
-
-/** Protocol, authentication and admission failures. */
-const connectionCodes = {
-  PROTOCOL_UNSUPPORTED: {
-    exit: 2,
-    applied: "no",
-    meaning: "the remote side does not support the required protocol version",
-  },
-  FRAME_INVALID: { exit: 1, applied: "no", meaning: "a protocol frame is malformed" },
-  ORIGIN_REFUSED: { exit: 8, applied: "no", meaning: "connections from web pages are refused" },
-  TLS_FAILED: { exit: 8, applied: "no", meaning: "TLS handshake or certificate check failed" },
-  AUTH_REQUIRED: { exit: 8, applied: "no", meaning: "the node requires a token or certificate" },
-  AUTH_FAILED: {
-    exit: 8,
-    applied: "no",
-    meaning: "the token or certificate is invalid or expired",
-  },
-  FORBIDDEN: { exit: 8, applied: "no", meaning: "the client's role or key prefixes deny access" },
-  PEER_AUTH_FAILED: { exit: 8, applied: "no", meaning: "a peer failed to authenticate" },
-  CLUSTER_MISMATCH: { exit: 2, applied: "no", meaning: "the node belongs to a different cluster" },
-  NODE_UNKNOWN: { exit: 2, applied: "no", meaning: "the node is not a cluster member" },
-  NODE_ID_IN_USE: {
-    exit: 2,
-    applied: "no",
-    meaning: "another live node has this ID or address",
-  },
-  JOIN_ABORTED: { exit: 2, applied: "no", meaning: "this node's join was aborted" },
-  CLOCK_SKEW: { exit: 2, applied: "no", meaning: "node clocks differ by more than a minute" },
-} as const satisfies Record<string, CodeInfo>;
-
-/** Failures to start or restore a node. */
-const startupCodes = {
-  CONFIG_INVALID: { exit: 2, applied: "no", meaning: "one or more settings are invalid" },
-  INSECURE_PERMISSIONS: {
-    exit: 2,
-    applied: "no",
-    meaning: "a secret file or data directory is accessible to other users",
-  },
-  INSECURE_BIND: {
-    exit: 2,
-    applied: "no",
-    meaning: "a non-loopback address requires TLS and authentication",
-  },
-  ADDRESS_UNAVAILABLE: { exit: 2, applied: "no", meaning: "cannot listen on the address" },
-  DATA_DIR_INVALID: { exit: 2, applied: "no", meaning: "the path is not a usable data directory" },
-  DATA_DIR_NOT_EMPTY: { exit: 2, applied: "no", meaning: "the target directory is not empty" },
-  CHECKPOINT_INVALID: {
-    exit: 1,
-    applied: "no",
-    meaning: "the path is not a node checkpoint, or the checkpoint is corrupt",
-  },
-  DATA_DIR_LOCKED: { exit: 2, applied: "no", meaning: "another process locked the data directory" },
-  IDENTITY_MISMATCH: {
-    exit: 2,
-    applied: "no",
-    meaning: "the data directory belongs to a different node or cluster",
-  },
-  FORMAT_TOO_NEW: {
-    exit: 2,
-    applied: "no",
-    meaning: "the data requires a newer Everwrite version",
-  },
-  RESOURCE_EXHAUSTED: { exit: 2, applied: "no", meaning: "an operating system limit is too low" },
-  SEED_UNREACHABLE: { exit: 5, applied: "no", meaning: "no seed node responded" },
-} as const satisfies Record<string, CodeInfo>;
-
-/** Storage failures and bugs on a node. */
-const nodeFailureCodes = {
-  CORRUPTION: { exit: 1, applied: "no", meaning: "data on disk is corrupt" },
-  IO: { exit: 1, applied: "maybe", meaning: "a file operation failed" },
-  LOG_FAILED: { exit: 1, applied: "maybe", meaning: "a WAL write failed; the node must restart" },
-  INTERNAL: { exit: 1, applied: "maybe", meaning: "internal error; this is a bug in Everwrite" },
-} as const satisfies Record<string, CodeInfo>;
 
 /** Maps each error code to kvctl's exit code, the default `applied` value and a description. */
 export const clusterCodes = {
-  ...requestCodes,
-  ...availabilityCodes,
-  ...connectionCodes,
-  ...startupCodes,
-  ...nodeFailureCodes,
+  // Invalid or conflicting requests, rejected before replication.
+  KEY_EMPTY: info(2, "no", "the key is empty"),
+  KEY_TOO_LARGE: info(2, "no", "the key exceeds keyBytesMax"),
+  KEY_ENCODING: info(2, "no", "the text cannot be encoded as UTF-8"),
+  INVALID_ARGUMENT: info(2, "no", "an argument has an invalid type or value"),
+  VALUE_TOO_LARGE: info(2, "no", "the value exceeds valueBytesMax"),
+  QUORUM_INVALID: info(2, "no", "r or w is not between 1 and n"),
+  DEADLINE_INVALID: info(2, "no", "the timeout is out of range"),
+  RANGE_INVALID: info(2, "no", "the scan start is out of range"),
+  TTL_INVALID: info(2, "no", "the TTL or expiry time is out of range"),
+  CONTEXT_INVALID: info(2, "no", "the causal context is malformed or its signature does not match"),
+  CONTEXT_WRONG_KEY: info(2, "no", "the context is for a different key"),
+  CONTEXT_WRONG_CLUSTER: info(2, "no", "the context is from another cluster"),
+  CONTEXT_TOO_LARGE: info(2, "no", "the context exceeds contextBytesMax"),
+  TOO_MANY_SIBLINGS: info(4, "no", "the write exceeds the sibling limit"),
+  NOTHING_STAGED: info(4, "no", "no membership change to commit or abort"),
+  PLAN_CHANGED: info(4, "no", "the membership plan changed after it was reviewed"),
+  MAJORITY_LIVE: info(4, "no", "ring force was refused because a majority of members is live"),
+  CONFLICT: info(4, "no", "the key has unresolved siblings"),
+  BUCKET_EXISTS: info(4, "no", "the bucket exists with different settings"),
+  BUCKET_UNKNOWN: info(3, "no", "the bucket has not been created"),
+  CHECKPOINT_EXISTS: info(4, "no", "the checkpoint name is already in use"),
+
+  // The cluster is unavailable, or the outcome of the request is unknown.
+  QUORUM_UNAVAILABLE: info(6, "no", "too few replicas are reachable"),
+  SESSION_NOT_SATISFIED: info(
+    6,
+    "no",
+    "the reachable replicas lack writes that the session has seen",
+  ),
+  OVERLOADED: info(6, "no", "too many concurrent requests"),
+  NOT_READY: info(6, "no", "the node is starting, or not yet a member"),
+  HINTS_FULL: info(6, "no", "no space for hints for an unreachable owner"),
+  DISK_FULL: info(6, "no", "too little free space to accept writes safely"),
+  WRITE_TIMEOUT: info(7, "maybe", "too few replicas acknowledged in time"),
+  READ_TIMEOUT: info(7, "no", "too few replicas answered in time"),
+  CONNECTION_LOST: info(7, "maybe", "the connection closed before the reply"),
+  NO_ENDPOINT: info(5, "no", "no node could be reached"),
+  CLOSED: info(1, "no", "the client or node was closed"),
+  ABORTED: info(130, "maybe", "the caller aborted the request"),
+
+  // Protocol, authentication and admission failures.
+  PROTOCOL_UNSUPPORTED: info(
+    2,
+    "no",
+    "the remote side does not support the required protocol version",
+  ),
+  FRAME_INVALID: info(1, "no", "a protocol frame is malformed"),
+  ORIGIN_REFUSED: info(8, "no", "connections from web pages are refused"),
+  TLS_FAILED: info(8, "no", "TLS handshake or certificate check failed"),
+  AUTH_REQUIRED: info(8, "no", "the node requires a token or certificate"),
+  AUTH_FAILED: info(8, "no", "the token or certificate is invalid or expired"),
+  FORBIDDEN: info(8, "no", "the client's role or key prefixes deny access"),
+  PEER_AUTH_FAILED: info(8, "no", "a peer failed to authenticate"),
+  CLUSTER_MISMATCH: info(2, "no", "the node belongs to a different cluster"),
+  NODE_UNKNOWN: info(2, "no", "the node is not a cluster member"),
+  NODE_ID_IN_USE: info(2, "no", "another live node has this ID or address"),
+  JOIN_ABORTED: info(2, "no", "this node's join was aborted"),
+  CLOCK_SKEW: info(2, "no", "node clocks differ by more than a minute"),
+
+  // Failures to start or restore a node.
+  CONFIG_INVALID: info(2, "no", "one or more settings are invalid"),
+  INSECURE_PERMISSIONS: info(
+    2,
+    "no",
+    "a secret file or data directory is accessible to other users",
+  ),
+  INSECURE_BIND: info(2, "no", "a non-loopback address requires TLS and authentication"),
+  ADDRESS_UNAVAILABLE: info(2, "no", "cannot listen on the address"),
+  DATA_DIR_INVALID: info(2, "no", "the path is not a usable data directory"),
+  DATA_DIR_NOT_EMPTY: info(2, "no", "the target directory is not empty"),
+  CHECKPOINT_INVALID: info(
+    1,
+    "no",
+    "the path is not a node checkpoint, or the checkpoint is corrupt",
+  ),
+  DATA_DIR_LOCKED: info(2, "no", "another process locked the data directory"),
+  IDENTITY_MISMATCH: info(2, "no", "the data directory belongs to a different node or cluster"),
+  FORMAT_TOO_NEW: info(2, "no", "the data requires a newer Everwrite version"),
+  RESOURCE_EXHAUSTED: info(2, "no", "an operating system limit is too low"),
+  SEED_UNREACHABLE: info(5, "no", "no seed node responded"),
+
+  // Storage failures and bugs on a node.
+  CORRUPTION: info(1, "no", "data on disk is corrupt"),
+  IO: info(1, "maybe", "a file operation failed"),
+  LOG_FAILED: info(1, "maybe", "a WAL write failed; the node must restart"),
+  INTERNAL: info(1, "maybe", "internal error; this is a bug in Everwrite"),
 } as const;
 
 export type ClusterCode = keyof typeof clusterCodes;

@@ -21,13 +21,7 @@ export {
   engineCodes,
   isEngineError,
 } from "../native-free-engine/errors.ts";
-export type {
-  Engine,
-  EngineOptions,
-  EngineStats,
-  SalvageReport,
-  VerifyReport,
-} from "../native-free-engine/index.ts";
+export type { EngineStats } from "../native-free-engine/index.ts";
 export type {
   Bucket,
   BucketProperties,
@@ -68,9 +62,16 @@ export {
   clusterCodes,
   isClusterError,
 } from "./errors.ts";
-export type { NodeConfig } from "./server/config/config.ts";
-export type { Restored, RestoreOptions } from "./server/operations/restore.ts";
-export type { RunningNode } from "./server/server.ts";
+export type {
+  Engine,
+  EngineOptions,
+  NodeConfig,
+  Restored,
+  RestoreOptions,
+  RunningNode,
+  SalvageReport,
+  VerifyReport,
+};
 
 /**
  * Starts a node. With an empty data directory, the node joins the cluster given by `config.join`,
@@ -82,8 +83,7 @@ export type { RunningNode } from "./server/server.ts";
  */
 export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const resolved = withAbsolutePaths(config, pathSettings);
-  const { startNode: start } = await import("./server/server.ts");
-  return start(resolved);
+  return (await import("./server/server.ts")).startNode(resolved);
 }
 
 /**
@@ -94,8 +94,7 @@ export async function connect(
   endpoints: string | readonly string[],
   options?: ConnectOptions,
 ): Promise<Client> {
-  const { connect: open } = await import("./client/client.ts");
-  return open(endpoints, options);
+  return (await import("./client/client.ts")).connect(endpoints, options);
 }
 
 /**
@@ -105,34 +104,29 @@ export async function connect(
  */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   const resolved = withAbsolutePaths(options, ["checkpoint", "data"]);
-  const { restoreNode: restore } = await import("./server/operations/restore.ts");
-  return restore(resolved);
+  return (await import("./server/operations/restore.ts")).restoreNode(resolved);
 }
 
 /** Opens the embedded database in directory `location`. Same as in "everwrite/engine". */
 export async function openEngine(location: string, options?: EngineOptions): Promise<Engine> {
   const directory = absolutePath(location);
-  const { openEngine: open } = await import("../native-free-engine/index.ts");
-  return open(directory, options);
+  return (await import("../native-free-engine/index.ts")).openEngine(directory, options);
 }
 
 /** Reads and verifies the entire database in directory `location` without modifying it. */
 export async function verifyEngine(location: string): Promise<VerifyReport> {
   const directory = absolutePath(location);
-  const { verifyEngine: verify } = await import("../native-free-engine/index.ts");
-  return verify(directory);
+  return (await import("../native-free-engine/index.ts")).verifyEngine(directory);
 }
 
 /** Rebuilds the damaged database in directory `location` from the data that is still readable. */
 export async function salvageEngine(location: string): Promise<SalvageReport> {
   const directory = absolutePath(location);
-  const { salvageEngine: salvage } = await import("../native-free-engine/index.ts");
-  return salvage(directory);
+  return (await import("../native-free-engine/index.ts")).salvageEngine(directory);
 }
 
 /** Deletes the database files in directory `location`, and the directory if it is then empty. */
 export async function destroyEngine(location: string): Promise<void> {
   const directory = absolutePath(location);
-  const { destroyEngine: destroy } = await import("../native-free-engine/index.ts");
-  return destroy(directory);
+  return (await import("../native-free-engine/index.ts")).destroyEngine(directory);
 }

@@ -53,20 +53,14 @@ async function bench(invocation: Invocation): Promise<number> {
   const print = (line: string): void => {
     written = written.then(() => output.write(`${line}\n`));
   };
-  const code = await runBench(
-    rest,
-    { command: "kvctl bench", print, note: output.note },
-    credentials,
-  );
+  const terminal = { command: "kvctl bench", print, note: output.note };
+  const code = await runBench(rest, terminal, credentials);
   await written;
   return code;
 }
 
 /** Separates the credential flags from the benchmark's arguments. */
-function extractCredentialFlags(args: readonly string[]): {
-  readonly flags: Readonly<Record<string, unknown>>;
-  readonly rest: readonly string[];
-} {
+function extractCredentialFlags(args: readonly string[]) {
   const { tokens } = parseArgs({
     args: [...args],
     options: { ...credentialFlags, ...endpointsFlag },

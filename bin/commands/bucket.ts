@@ -4,7 +4,7 @@ import type { BucketProperties, Client } from "../../src/client/api.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { timeoutOption, withClient } from "../lib/connection.ts";
-import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { CommandError, usageError } from "../lib/exit.ts";
 import { formatTable } from "../lib/table.ts";
 import { parseDuration } from "../lib/units.ts";
 
@@ -33,26 +33,13 @@ export const bucketCommand: CommandSpec = {
 
 const resolvers: readonly BucketRecord["resolver"][] = ["siblings", "lww", "union", "counter"];
 
-async function bucket(invocation: Invocation): Promise<number> {
+async function bucket(invocation: Invocation): Promise<void> {
   const [verb = "", name] = invocation.args;
-  switch (verb) {
-    case "list":
-      if (name !== undefined) throw usageError("bucket list takes no name");
-      return list(invocation);
-    case "create":
-    case "set":
-      if (name === undefined) throw usageError(`missing bucket name; use bucket ${verb} NAME`);
-      return createOrUpdate(invocation, verb, name);
-    default:
-      throw usageError(`unknown bucket action "${verb}"; use create, set or list`);
+  if (verb === "list") return list(invocation);
+  if (verb !== "create" && verb !== "set") {
+    throw usageError(`unknown bucket action "${verb}"; use create, set or list`);
   }
-}
-
-async function createOrUpdate(
-  invocation: Invocation,
-  verb: "create" | "set",
-  name: string,
-): Promise<number> {
+  if (name === undefined) throw usageError(`missing bucket name; use bucket ${verb} NAME`);
   const properties = parseProperties(invocation);
   if (verb === "set" && Object.values(properties).every((value) => value === undefined)) {
     throw usageError("bucket set requires --r, --w, --resolver or --ttl");
@@ -64,23 +51,21 @@ async function createOrUpdate(
     return (await client.buckets(options)).filter((one) => one.name === name);
   });
   await invocation.output.result(records[0], bucketTable(records));
-  return exitCodes.ok;
 }
 
-async function list(invocation: Invocation): Promise<number> {
+async function list(invocation: Invocation): Promise<void> {
+  if (invocation.args[1] !== undefined) throw usageError("bucket list takes no name");
   const timeoutMs = timeoutOption(invocation);
   const buckets = await withClient(invocation, (client: Client) => client.buckets({ timeoutMs }));
   await invocation.output.result({ buckets }, bucketTable(buckets));
-  return exitCodes.ok;
 }
 
 function parseProperties({ options }: Invocation): BucketProperties {
-  const { resolver } = options;
+  const { resolver, ttl } = options;
   const known = resolvers.find((one) => one === resolver);
   if (resolver !== undefined && known === undefined) {
     throw usageError(`--resolver must be one of ${resolvers.join(", ")}, got ${String(resolver)}`);
   }
-  const { ttl } = options;
   const ttlMs = typeof ttl !== "string" ? undefined : ttl === "never" ? 0 : parseDuration(ttl);
   return {
     r: parseBucketQuorum(options["r"], "--r"),
@@ -100,25 +85,17 @@ function parseBucketQuorum(text: unknown, name: string): number | undefined {
 
 function bucketTable(buckets: readonly BucketRecord[]): string {
   if (buckets.length === 0) return "no buckets have been created\n";
-  const quorumText = (quorum: number): string => (quorum === 0 ? "default" : String(quorum));
-  const rows = buckets.map(({ name, r, w, resolver, ttlMs }) => [
-    name,
-    quorumText(r),
-    quorumText(w),
-    resolver,
-    ttlMs === 0 ? "never" : formatTtl(ttlMs),
-  ]);
-  return formatTable(["bucket", "r", "w", "resolver", "ttl"], rows);
+  return formatTable(buckets, {
+    bucket: ({ name }) => name,
+    r: ({ r }) => r || "default",
+    w: ({ w }) => w || "default",
+    resolver: ({ resolver }) => resolver,
+    ttl: ({ ttlMs }) => (ttlMs === 0 ? "never" : formatTtl(ttlMs)),
+  });
 }
 
 /** Formats a TTL in --ttl syntax, using the largest unit that divides it exactly. */
 function formatTtl(ms: number): string {
-  const units: readonly (readonly [string, number])[] = [
-    ["d", 86_400_000],
-    ["h", 3_600_000],
-    ["m", 60_000],
-    ["s", 1000],
-  ];
-  const [unit, size] = units.find(([, each]) => ms % each === 0) ?? ["ms", 1];
-  return `${ms / size}${unit}`;
+  const unit = ["d", "h", "m", "s"].find((name) => ms % parseDuration(`1${name}`) === 0) ?? "ms";
+  return `${ms / parseDuration(`1${unit}`)}${unit}`;
 }

@@ -8,8 +8,9 @@ import { decodePem } from "../../src/settings-text.ts";
 import type { CertificateIdentity, CertificateRole } from "../lib/certificates/authority.ts";
 import type { CertificatePair } from "../lib/certificates/certificate.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { CommandError, usageError } from "../lib/exit.ts";
 import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../lib/files.ts";
+import { accessByRole } from "./token.ts";
 
 export const certCommand: CommandSpec = {
   name: "cert",
@@ -37,7 +38,7 @@ const defaultLeafDays = 825;
 const daysMax = 36_500;
 const roles: readonly CertificateRole[] = ["admin", "write", "read"];
 
-async function cert(invocation: Invocation): Promise<number> {
+async function cert(invocation: Invocation): Promise<void> {
   const [action] = invocation.args;
   if (action === "create-ca") return createCa(invocation);
   if (action === "create-node") return createNode(invocation);
@@ -48,14 +49,14 @@ async function cert(invocation: Invocation): Promise<number> {
   );
 }
 
-async function createCa(invocation: Invocation): Promise<number> {
+async function createCa(invocation: Invocation): Promise<void> {
   refuseOptions(invocation, ["role", "name"]);
   if (invocation.args[1] !== undefined) throw usageError("create-ca takes no name");
   const days = parseDays(invocation, defaultCaDays);
   const directory = directoryOf(invocation);
   await makePrivateDirectory(directory);
   const files = pairPaths(directory, "ca");
-  await refuseExisting(files);
+  refuseExisting(files);
   const { createAuthority, validFor } = await import("../lib/certificates/authority.ts");
   const pair = createAuthority(validFor(days));
   await writePair(files, pair);
@@ -66,7 +67,7 @@ async function createCa(invocation: Invocation): Promise<number> {
   ]);
 }
 
-async function createNode(invocation: Invocation): Promise<number> {
+async function createNode(invocation: Invocation): Promise<void> {
   refuseOptions(invocation, ["role"]);
   const [, list] = invocation.args;
   if (list === undefined) {
@@ -87,7 +88,7 @@ async function createNode(invocation: Invocation): Promise<number> {
   ]);
 }
 
-async function createClient(invocation: Invocation): Promise<number> {
+async function createClient(invocation: Invocation): Promise<void> {
   refuseOptions(invocation, ["name"]);
   const [, given] = invocation.args;
   if (given === undefined)
@@ -105,12 +106,6 @@ async function createClient(invocation: Invocation): Promise<number> {
   ]);
 }
 
-const accessByRole: Readonly<Record<CertificateRole, string>> = {
-  read: "read",
-  write: "read and write",
-  admin: "read, write and admin",
-};
-
 function tlsFlags(directory: string, { certificate, key }: CertificatePair): string {
   return `--tls-ca ${join(directory, "ca.crt")} --tls-cert ${certificate} --tls-key ${key}`;
 }
@@ -125,16 +120,11 @@ async function issueAndWrite(invocation: Invocation, stem: string, identity: Cer
       hint: `create one with kvctl cert create-ca --dir ${directory}`,
     });
   }
-  await refuseExisting(files);
+  refuseExisting(files);
   const { issueCertificate, validFor } = await import("../lib/certificates/authority.ts");
-  const pair = issueCertificate(
-    {
-      certificate: await readText(authority.certificate, decodePem),
-      key: await readText(authority.key, decodePem),
-    },
-    identity,
-    validFor(days),
-  );
+  const certificate = await readText(authority.certificate, decodePem);
+  const key = await readText(authority.key, decodePem);
+  const pair = issueCertificate({ certificate, key }, identity, validFor(days));
   await writePair(files, pair);
   return { files, pair };
 }
@@ -143,7 +133,7 @@ function pairPaths(directory: string, stem: string): CertificatePair {
   return { certificate: join(directory, `${stem}.crt`), key: join(directory, `${stem}.key`) };
 }
 
-async function refuseExisting({ certificate, key }: CertificatePair): Promise<void> {
+function refuseExisting({ certificate, key }: CertificatePair): void {
   const existing = [certificate, key].find(exists);
   if (existing !== undefined) {
     throw new CommandError("FILE_EXISTS", `${existing} already exists and will not be overwritten`);
@@ -152,9 +142,9 @@ async function refuseExisting({ certificate, key }: CertificatePair): Promise<vo
 
 /** Writes both files or neither, because a leftover file would block a retry. */
 async function writePair(files: CertificatePair, pair: CertificatePair): Promise<void> {
-  await writeNewFile(files.key, pair.key, { mode: 0o600 });
+  await writeNewFile(files.key, pair.key, 0o600);
   try {
-    await writeNewFile(files.certificate, pair.certificate, { mode: 0o644 });
+    await writeNewFile(files.certificate, pair.certificate, 0o644);
   } catch (error) {
     await removeFile(files.key);
     throw error;
@@ -165,24 +155,15 @@ async function printCreated(
   { output }: Invocation,
   { files, pair }: { readonly files: CertificatePair; readonly pair: CertificatePair },
   lines: readonly string[],
-): Promise<number> {
+): Promise<void> {
   const { X509Certificate } = await import("node:crypto");
-  const { subject, subjectAltName, validTo, fingerprint256 } = new X509Certificate(
-    pair.certificate,
-  );
-  const until = new Date(validTo).toISOString();
-  const result = {
-    certificate: files.certificate,
-    key: files.key,
-    until,
-    subject: subject.replaceAll("\n", ", "),
-    names: subjectAltName,
-    fingerprint256,
-  };
+  const parsed = new X509Certificate(pair.certificate);
+  const until = new Date(parsed.validTo).toISOString();
+  const subject = parsed.subject.replaceAll("\n", ", ");
+  const { subjectAltName: names, fingerprint256 } = parsed;
   const head = `wrote ${files.certificate} and ${files.key}, valid until ${until.slice(0, 10)}\n`;
-  await output.result(result, head);
+  await output.result({ ...files, until, subject, names, fingerprint256 }, head);
   if (!output.json) for (const line of lines) output.note(line);
-  return exitCodes.ok;
 }
 
 function directoryOf({ options }: Invocation): string {

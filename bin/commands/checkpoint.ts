@@ -67,15 +67,14 @@ function parseNodeId(text: unknown): number | undefined {
 }
 
 function checkpointText({ nodes, missing }: CheckpointReply): string {
-  const rows = nodes.map(({ node, path, bytes, keys }) => [
-    String(node),
-    count(keys),
-    size(bytes),
-    path,
-  ]);
-  const lines = missing.map(({ node, code, message }) => {
-    return `! checkpoint failed on node ${node}: ${message} (${code})\n`;
+  const table = formatTable(nodes, {
+    node: (row) => row.node,
+    keys: (row) => count(row.keys),
+    bytes: (row) => size(row.bytes),
+    "path on node": (row) => row.path,
   });
-  const done = `${plural(nodes.length, "checkpoint")} created\n`;
-  return `${formatTable(["node", "keys", "bytes", "path on node"], rows)}${lines.join("")}${done}`;
+  const failures = missing.map(
+    ({ node, code, message }) => `! checkpoint failed on node ${node}: ${message} (${code})\n`,
+  );
+  return `${table}${failures.join("")}${plural(nodes.length, "checkpoint")} created\n`;
 }

@@ -25,21 +25,12 @@ interface CleanupReply {
 }
 
 function cleanupText(reply: CleanupReply): string {
-  const rows = reply.nodes.map(({ node, reapable, tombstones, rounds, running, lastFailure }) => [
-    String(node),
-    count(reapable),
-    count(tombstones),
-    count(rounds),
-    count(running),
-    lastFailure === "" ? "-" : lastFailure,
-  ]);
-  const headers = [
-    "node",
-    "keys awaiting GC",
-    "tombstones",
-    "rounds led",
-    "running",
-    "last failure",
-  ];
-  return formatTable(headers, rows);
+  return formatTable(reply.nodes, {
+    node: (row) => row.node,
+    "keys awaiting GC": (row) => count(row.reapable),
+    tombstones: (row) => count(row.tombstones),
+    "rounds led": (row) => count(row.rounds),
+    running: (row) => count(row.running),
+    "last failure": (row) => row.lastFailure || "-",
+  });
 }

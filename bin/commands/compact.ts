@@ -3,7 +3,6 @@
 import { parseRange } from "../lib/arguments.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { diskBytes, withDatabase } from "../lib/database.ts";
-import { exitCodes } from "../lib/exit.ts";
 import { size } from "../lib/units.ts";
 
 export const compactCommand: CommandSpec = {
@@ -14,7 +13,7 @@ export const compactCommand: CommandSpec = {
   run: compact,
 };
 
-async function compact(invocation: Invocation): Promise<number> {
+async function compact(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const { gte, lt } = parseRange(options);
   const [before, after] = await withDatabase(invocation, "write", async (engine) => {
@@ -22,9 +21,6 @@ async function compact(invocation: Invocation): Promise<number> {
     await engine.compact({ gte, lt });
     return [diskBytes(first), diskBytes(engine.stats())] as const;
   });
-  await output.result(
-    { bytesBefore: before, bytesAfter: after },
-    `compacted: ${size(before)} before, ${size(after)} after\n`,
-  );
-  return exitCodes.ok;
+  const text = `compacted: ${size(before)} before, ${size(after)} after\n`;
+  await output.result({ bytesBefore: before, bytesAfter: after }, text);
 }

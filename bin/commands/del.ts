@@ -11,7 +11,6 @@ import {
   withClient,
 } from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
-import { exitCodes } from "../lib/exit.ts";
 
 export const delCommand: CommandSpec = {
   name: "del",
@@ -31,7 +30,7 @@ export const delCommand: CommandSpec = {
   run: del,
 };
 
-async function del(invocation: Invocation): Promise<number> {
+async function del(invocation: Invocation): Promise<void> {
   if (isForCluster(invocation)) return delOnCluster(invocation);
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
@@ -39,10 +38,9 @@ async function del(invocation: Invocation): Promise<number> {
   const write = (engine: Engine) => engine.delete(key, { sync });
   await writeDirectory(invocation, "write", write, { workers: false });
   await output.result({ deleted: true, keyBytes: key.length }, "");
-  return exitCodes.ok;
 }
 
-async function delOnCluster(invocation: Invocation): Promise<number> {
+async function delOnCluster(invocation: Invocation): Promise<void> {
   const key = parseKeyArgument(invocation);
   const { r, w, strict } = parseQuorumOptions(invocation);
   const explicitContext = await parseContextOption(invocation);
@@ -54,5 +52,4 @@ async function delOnCluster(invocation: Invocation): Promise<number> {
     return bucket.delete(key, { context, w, strict });
   });
   await printWriteResult(invocation.output, { deleted: true, keyBytes: key.length }, stored);
-  return exitCodes.ok;
 }

@@ -22,10 +22,8 @@ export const demoCommand: CommandSpec = {
 };
 
 async function demo(invocation: Invocation): Promise<number> {
-  if (invocation.options["embedded"] === true) {
-    return (await import("../demo/embedded.ts")).embeddedDemo(invocation);
-  }
-  if (invocation.options["cart"] === true)
-    return (await import("../demo/cart.ts")).cartDemo(invocation);
+  const { embedded, cart } = invocation.options;
+  if (embedded) return (await import("../demo/embedded.ts")).embeddedDemo(invocation);
+  if (cart) return (await import("../demo/cart.ts")).cartDemo(invocation);
   return (await import("../demo/cluster/cluster-demo.ts")).clusterDemo(invocation);
 }

@@ -43,7 +43,6 @@ function resolvePath({ args, db }: Invocation): string {
 }
 
 /** Formats a plain object as indented text, with one line per field or list item. */
-
 function formatObject(value: object, indent = ""): string {
   return Object.entries(value)
     .filter(([, field]) => field !== undefined)

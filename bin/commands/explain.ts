@@ -3,7 +3,7 @@
 import { clusterCodes } from "../../src/errors.ts";
 import { advice } from "../lib/advice.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { commandCodes, exitCodes, usageError } from "../lib/exit.ts";
+import { commandCodes, usageError } from "../lib/exit.ts";
 import { formatTable } from "../lib/table.ts";
 
 export const explainCommand: CommandSpec = {
@@ -23,18 +23,17 @@ interface Explanation {
   readonly advice: string | undefined;
 }
 
-async function explain({ args, output }: Invocation): Promise<number> {
+async function explain({ args, output }: Invocation): Promise<void> {
   const known = await loadExplanations();
   const [given] = args;
   if (given === undefined) {
-    const rows = known.map(({ code, exit, applied, meaning }) => [
-      code,
-      String(exit),
-      applied,
-      meaning,
-    ]);
-    await output.result(known, formatTable(["code", "exit", "applied", "meaning"], rows));
-    return exitCodes.ok;
+    const table = formatTable(known, {
+      code: (row) => row.code,
+      exit: (row) => row.exit,
+      applied: (row) => row.applied,
+      meaning: (row) => row.meaning,
+    });
+    return output.result(known, table);
   }
   const found = known.find(({ code }) => code === given.toUpperCase());
   if (found === undefined) {
@@ -44,7 +43,6 @@ async function explain({ args, output }: Invocation): Promise<number> {
     );
   }
   await output.result(found, explanationText(found));
-  return exitCodes.ok;
 }
 
 /** If the engine and the cluster share a code, the cluster's broader description is used. */
@@ -52,9 +50,7 @@ async function loadExplanations(): Promise<readonly Explanation[]> {
   const { engineCodes } = await import("../../src/index.ts");
   const registry = { ...commandCodes, ...engineCodes, ...clusterCodes };
   return Object.entries(registry)
-    .map(([code, { exit, applied, meaning }]) => {
-      return { code, exit, applied, meaning, advice: advice[code] };
-    })
+    .map(([code, info]) => ({ code, ...info, advice: advice[code] }))
     .sort((a, b) => (a.code < b.code ? -1 : 1));
 }
 

@@ -17,7 +17,6 @@ import {
   withClient,
 } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
-import { exitCodes } from "../lib/exit.ts";
 import { ExportFormatter, settingsLine } from "../lib/export-formatter.ts";
 import { scanNodeEntries, toExportEntry } from "../lib/node-directory.ts";
 import { printLines, warn } from "../lib/output.ts";
@@ -46,7 +45,7 @@ export const exportCommand: CommandSpec = {
 
 const progressIntervalEntries = 1000;
 
-async function exportEntries(invocation: Invocation): Promise<number> {
+async function exportEntries(invocation: Invocation): Promise<void> {
   if (isForCluster(invocation)) return exportCluster(invocation);
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);
@@ -73,14 +72,13 @@ async function exportEntries(invocation: Invocation): Promise<number> {
   };
   await readDirectory(invocation, exportEngine, exportNode);
   formatter.warnOfLosses();
-  return exitCodes.ok;
 }
 
 function progressLine(done: number, started: number): string {
   return `exported ${plural(done, "entry", "entries")}, ${rate(done, performance.now() - started)}`;
 }
 
-async function exportCluster(invocation: Invocation): Promise<number> {
+async function exportCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);
   const range = parseClusterScanOptions(invocation);
@@ -114,7 +112,6 @@ async function exportCluster(invocation: Invocation): Promise<number> {
   };
   // With "any" the named nodes coordinate, so one upgraded node is enough for --all-buckets.
   await withClient(invocation, run, allBuckets ? "any" : "aware");
-  return exitCodes.ok;
 }
 
 /** The remedy for a missed quorum. export has no --r, so it suggests lowering the bucket's r. */
@@ -125,9 +122,8 @@ async function quorumHint(
 ): Promise<string> {
   const restart = "start the nodes that kvctl status shows as down";
   // If the cluster's r is unavailable, name every bucket that needs more than one replica.
-  const cluster = await sendAdminRequest<Status>(invocation, client, "status").catch(() => ({
-    r: 1,
-  }));
+  const status = sendAdminRequest<Status>(invocation, client, "status");
+  const cluster = await status.catch(() => ({ r: 1 }));
   const stricter = exported.filter(({ r }) => r > cluster.r);
   if (stricter.length === 0) return restart;
   const list = stricter.map(({ name, r }) => `bucket ${quote(name)} has r=${r}`).join(", ");

@@ -40,36 +40,22 @@ export const getCommand: CommandSpec = {
 async function get(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) return getFromCluster(invocation);
   const key = parseKeyArgument(invocation);
-  return readDirectory(
-    invocation,
-    (engine) => getFromEngine(invocation, engine, key),
-    (directory) => getFromNode(invocation, directory, key),
-  );
+  const readEngine = (engine: Engine) => getFromEngine(invocation, engine, key);
+  return readDirectory(invocation, readEngine, (node) => getFromNode(invocation, node, key));
 }
 
-async function getFromEngine(
-  { options, output }: Invocation,
-  engine: Engine,
-  key: Uint8Array,
-): Promise<number> {
+async function getFromEngine({ options, output }: Invocation, engine: Engine, key: Uint8Array) {
   const value = await engine.get(key);
-  if (value === undefined) throw new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
+  if (value === undefined) throw notFoundError(key);
   if (!output.json) return printValue(output, value);
   await output.result(entryObject(key, value, parseEncoding(options)), "");
   return exitCodes.ok;
 }
 
-async function getFromNode(
-  invocation: Invocation,
-  directory: NodeDirectory,
-  key: Uint8Array,
-): Promise<number> {
-  const { options, output } = invocation;
-  const entry = await directory.get("", key);
+async function getFromNode({ options, output }: Invocation, node: NodeDirectory, key: Uint8Array) {
+  const entry = await node.get("", key);
   const [only] = entry?.values ?? [];
-  if (entry === undefined || only === undefined) {
-    throw new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
-  }
+  if (entry === undefined || only === undefined) throw notFoundError(key);
   if (output.json) {
     await output.result(JSON.parse(nodeEntryLine(entry, options)), "");
     return entry.values.length > 1 ? exitCodes.conflict : exitCodes.ok;
@@ -103,19 +89,18 @@ async function getFromCluster(invocation: Invocation): Promise<number> {
 
 /** `values` holds the siblings that remain after resolution. */
 async function printResult(
-  invocation: Invocation,
+  { output, options }: Invocation,
   key: Uint8Array,
   found: Found,
   values: readonly Uint8Array[],
 ): Promise<number> {
-  const { output, options } = invocation;
   const encoding = parseEncoding(options);
   const showSiblings = options["siblings"] === true;
   if (found.degraded === true) {
     output.note("degraded read: too few complete replicas replied, so a value may be missing");
   }
   const [only] = values;
-  if (only === undefined) throw new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
+  if (only === undefined) throw notFoundError(key);
   if (output.json) {
     const entry = entryObject(key, values.length > 1 ? undefined : only, encoding);
     const siblings = found.values.map((value, i) => {
@@ -126,21 +111,16 @@ async function printResult(
     await output.result({ ...entry, siblings, context, degraded: degraded === true }, "");
     return values.length > 1 && !showSiblings ? exitCodes.conflict : exitCodes.ok;
   }
-  if (values.length > 1 && (showSiblings || output.isTerminal)) {
-    await output.write(siblingTable(found, output.isTerminal));
-  }
-  if (values.length > 1) {
-    if (showSiblings) return exitCodes.ok;
-    throw conflictError(key, values.length);
-  }
-  return printValue(output, only);
+  if (values.length === 1) return printValue(output, only);
+  if (showSiblings || output.isTerminal) await output.write(siblingTable(found, output.isTerminal));
+  if (showSiblings) return exitCodes.ok;
+  const subject = `${plural(values.length, "sibling")} for ${escapeBytes(key)}`;
+  const message = `${subject}, caused by concurrent writes`;
+  throw new CommandError("CONFLICT", message, { exit: exitCodes.conflict });
 }
 
-function conflictError(key: Uint8Array, siblings: number): CommandError {
-  const subject = `${plural(siblings, "sibling")} for ${escapeBytes(key)}`;
-  return new CommandError("CONFLICT", `${subject}, caused by concurrent writes`, {
-    exit: exitCodes.conflict,
-  });
+function notFoundError(key: Uint8Array): CommandError {
+  return new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
 }
 
 /** Adds a newline only on a terminal, so that redirected output is exactly the value. */
@@ -150,21 +130,13 @@ async function printValue(output: Output, value: Uint8Array): Promise<number> {
   return exitCodes.ok;
 }
 
-const resolverNames: readonly ResolverName[] = ["lww", "union", "counter"];
-
 function parseResolverName(text: unknown): ResolverName | undefined {
-  if (text === undefined) return undefined;
-  const name = resolverNames.find((known) => known === text);
-  if (name === undefined)
-    throw usageError(`--resolve must be lww, union or counter, got ${String(text)}`);
-  return name;
+  if (text === undefined || text === "lww" || text === "union" || text === "counter") return text;
+  throw usageError(`--resolve must be lww, union or counter, got ${String(text)}`);
 }
 
 /** Returns the siblings unmerged if the resolver cannot parse one of them. */
-async function resolvedValues(
-  found: Found,
-  name: ResolverName | undefined,
-): Promise<readonly Uint8Array[]> {
+async function resolvedValues(found: Found, name?: ResolverName): Promise<readonly Uint8Array[]> {
   const { mergedValues, writtenValues } = await import("../../src/client/results.ts");
   if (name === undefined || found.values.length < 2) return mergedValues(found);
   const { resolvers } = await import("../../src/client/resolvers.ts");
@@ -177,11 +149,12 @@ const previewLengthMax = 60;
 /** Returns a table for a terminal, otherwise one escaped value per line. */
 function siblingTable({ values, written }: Found, isTerminal: boolean): string {
   if (!isTerminal) return values.map((value) => `${escapeBytes(value)}\n`).join("");
-  const rows = values.map((value, i) => {
-    const { time, actor } = written[i] ?? { time: 0, actor: "" };
-    const text = escapeBytes(value);
-    const short = text.length > previewLengthMax ? `${text.slice(0, previewLengthMax)}…` : text;
-    return [String(i), new Date(time).toISOString(), actor, String(value.length), short];
+  return formatTable(values.map(escapeBytes), {
+    "#": (_, i) => i,
+    written: (_, i) => new Date(written[i]?.time ?? 0).toISOString(),
+    by: (_, i) => written[i]?.actor ?? "",
+    bytes: (_, i) => values[i]!.length,
+    value: (text) =>
+      text.length > previewLengthMax ? `${text.slice(0, previewLengthMax)}…` : text,
   });
-  return formatTable(["#", "written", "by", "bytes", "value"], rows);
 }

@@ -18,10 +18,10 @@ interface HintsReply {
 }
 
 function hintsText(reply: HintsReply): string {
-  const rows = reply.hints.map(({ holder, target, keys }) => [
-    String(holder),
-    String(target),
-    count(keys),
-  ]);
-  return rows.length === 0 ? "no hints\n" : formatTable(["held by", "for node", "keys"], rows);
+  if (reply.hints.length === 0) return "no hints\n";
+  return formatTable(reply.hints, {
+    "held by": (row) => row.holder,
+    "for node": (row) => row.target,
+    keys: (row) => count(row.keys),
+  });
 }

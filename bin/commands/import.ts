@@ -5,6 +5,7 @@
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
+import type { Client } from "../../src/client/api.ts";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
 import { parseFormat } from "../lib/arguments.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
@@ -52,16 +53,16 @@ export const importCommand: CommandSpec = {
 
 const reportedBadLinesMax = 10;
 
-interface ImportProgress {
-  lines: number;
-  imported: number;
-  skipped: number;
+class ImportProgress {
+  lines = 0;
+  imported = 0;
+  skipped = 0;
   /** Imported entries with only expired values. Their keys end up absent. */
-  expired: number;
+  expired = 0;
   /** Entries from a node's directory that were written outside the bucket they name. */
-  redirected: number;
-  bytes: number;
-  interrupted: boolean;
+  redirected = 0;
+  bytes = 0;
+  interrupted = false;
 }
 
 async function importEntries(invocation: Invocation): Promise<number> {
@@ -73,15 +74,7 @@ async function importEntries(invocation: Invocation): Promise<number> {
   const form = { format: parseFormat(options), encoding: parseEncoding(options) };
   const limits = await limitsFor(invocation);
   const input = await openInput(args[0] ?? "-");
-  const progress: ImportProgress = {
-    lines: 0,
-    imported: 0,
-    skipped: 0,
-    expired: 0,
-    redirected: 0,
-    bytes: 0,
-    interrupted: false,
-  };
+  const progress = new ImportProgress();
   invocation.onInterrupt(() => {
     progress.interrupted = true;
     input.stop();
@@ -91,12 +84,10 @@ async function importEntries(invocation: Invocation): Promise<number> {
   try {
     await withWriter(invocation, progress, (writer) => copyLines(writer, job, progress, output));
   } catch (error) {
+    const entries = plural(progress.imported, "entry", "entries");
     // With --json, stderr must contain only JSON.
-    if (progress.imported > 0 && !output.json) {
-      output.note(
-        `kept ${plural(progress.imported, "entry", "entries")} imported before the error`,
-      );
-    }
+    if (progress.imported > 0 && !output.json)
+      output.note(`kept ${entries} imported before the error`);
     throw error;
   } finally {
     input.stop();
@@ -131,11 +122,8 @@ async function withWriter(
   const { bucket } = invocation.options;
   const onlyBucket = typeof bucket === "string" ? bucket : undefined;
   const options = { isBlind, onlyBucket, ...parseQuorumOptions(invocation) };
-  return withClient(
-    invocation,
-    (client) => use(new ClusterWriter(client, progress, options)),
-    "aware",
-  );
+  const write = (client: Client) => use(new ClusterWriter(client, progress, options));
+  return withClient(invocation, write, "aware");
 }
 
 function engineWriter(engine: Engine, progress: ImportProgress): ImportWriter {
@@ -213,8 +201,8 @@ async function copyLines(
         let bad = "problem" in entry ? entry : checkTargetBucket(entry, writer, progress);
         if (bad === undefined && "settings" in entry) bad = await writer.createBucket?.(entry);
         if (bad !== undefined) {
-          if (!job.skipsBadLines) throw badLineError(progress.lines, bad.problem);
-          noteSkipped(progress, bad.problem, output);
+          if (job.skipsBadLines) noteSkipped(progress, bad.problem, output);
+          else throw new CommandError("BAD_LINE", `line ${progress.lines}: ${bad.problem}`);
         } else if ("key" in entry && writer.add(entry)) await writer.waitForCapacity();
       }
       indicator.update(() => progressLine(progress, job.input.bytes, performance.now() - started));
@@ -227,12 +215,6 @@ async function copyLines(
     indicator.finish();
     await writer.finish();
   }
-}
-
-function badLineError(line: number, problem: string): CommandError {
-  return new CommandError("BAD_LINE", `line ${line}: ${problem}`, {
-    hint: "use --on-error skip to ignore invalid lines",
-  });
 }
 
 function noteSkipped(progress: ImportProgress, problem: string, output: Output): void {
@@ -273,8 +255,7 @@ async function printSummary(progress: ImportProgress, ms: number, output: Output
   }
   if (output.json) {
     const result = { imported, skipped, lines, bytes, ms: Math.round(ms), interrupted };
-    await output.result(expired === 0 ? result : { ...result, expired }, "");
-    return;
+    return output.result(expired === 0 ? result : { ...result, expired }, "");
   }
   const skips = skipped === 0 ? "" : `, skipped ${plural(skipped, "line")}`;
   const expiries = expired === 0 ? "" : ` (${count(expired)} already expired)`;

@@ -12,7 +12,7 @@ import {
   withClient,
 } from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
-import { exitCodes, usageError } from "../lib/exit.ts";
+import { usageError } from "../lib/exit.ts";
 import { parseDuration } from "../lib/units.ts";
 
 export const putCommand: CommandSpec = {
@@ -46,44 +46,41 @@ export const putCommand: CommandSpec = {
   run: put,
 };
 
-async function put(invocation: Invocation): Promise<number> {
+async function put(invocation: Invocation): Promise<void> {
   if (isForCluster(invocation)) return putOnCluster(invocation);
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
-  const ttlMs = typeof options["ttl"] === "string" ? parseDuration(options["ttl"]) : undefined;
+  const ttlMs = parseTtl(options["ttl"]);
   const limits = await import("../../native-free-engine/index.ts");
   const value = await readValue(invocation, limits.valueBytesMax);
   const sync = options["sync"] === true ? true : undefined;
   const write = (engine: Engine) => engine.put(key, value, { ttlMs, sync });
   await writeDirectory(invocation, "create", write, { workers: false });
   await output.result({ put: true, keyBytes: key.length, valueBytes: value.length }, "");
-  return exitCodes.ok;
 }
 
-async function putOnCluster(invocation: Invocation): Promise<number> {
+async function putOnCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
-  const ttlMs = parseTtlOption(options["ttl"]);
+  // `never` overrides the bucket's default TTL.
+  const ttlMs = options["ttl"] === "never" ? Number.POSITIVE_INFINITY : parseTtl(options["ttl"]);
   const value = await readValue(invocation, valueBytesMax);
   const { r, w, strict } = parseQuorumOptions(invocation);
   const explicitContext = await parseContextOption(invocation);
-  if (explicitContext !== undefined && options["blind"] === true) {
+  const isBlind = options["blind"] === true;
+  if (explicitContext !== undefined && isBlind) {
     throw usageError("--context and --blind are mutually exclusive");
   }
   const stored = await withClient(invocation, async (client) => {
     const bucket = selectBucket(client, invocation);
-    const isBlind = options["blind"] === true;
     const context =
       explicitContext ?? (isBlind ? undefined : (await bucket.get(key, { r, strict })).context);
     return bucket.put(key, value, { context, w, strict, ttlMs });
   });
   const lengths = { keyBytes: key.length, valueBytes: value.length };
   await printWriteResult(output, { put: true, ...lengths }, stored);
-  return exitCodes.ok;
 }
 
-/** `never` overrides the bucket's default TTL. */
-function parseTtlOption(text: unknown): number | undefined {
-  if (typeof text !== "string") return undefined;
-  return text === "never" ? Number.POSITIVE_INFINITY : parseDuration(text);
+function parseTtl(text: unknown): number | undefined {
+  return typeof text === "string" ? parseDuration(text) : undefined;
 }

@@ -11,25 +11,21 @@ export const repairCommand: CommandSpec = {
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 repair"],
   run: (invocation) => {
-    const options = { timeout: `${defaultTimeoutMs}ms`, ...invocation.options };
+    // Default to the largest allowed timeout, because a repair compares all partitions.
+    const options = { timeout: "60s", ...invocation.options };
     return printAdminReply({ ...invocation, options }, "repair", repairText);
   },
 };
-
-/** The largest allowed timeout, because a repair compares all partitions. */
-const defaultTimeoutMs = 60_000;
 
 interface RepairReply {
   readonly nodes: readonly { node: number; partitions: number; sent: number; received: number }[];
 }
 
 function repairText(reply: RepairReply): string {
-  const rows = reply.nodes.map(({ node, partitions, sent, received }) => [
-    String(node),
-    count(partitions),
-    count(sent),
-    count(received),
-  ]);
-  const headers = ["node", "partitions compared", "keys sent", "keys received"];
-  return formatTable(headers, rows);
+  return formatTable(reply.nodes, {
+    node: (row) => row.node,
+    "partitions compared": (row) => count(row.partitions),
+    "keys sent": (row) => count(row.sent),
+    "keys received": (row) => count(row.received),
+  });
 }

@@ -1,7 +1,7 @@
 /** restore: creates a data directory from a checkpoint, for the original cluster or a new one. */
 
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { exitCodes, usageError } from "../lib/exit.ts";
+import { usageError } from "../lib/exit.ts";
 
 export const restoreCommand: CommandSpec = {
   name: "restore",
@@ -20,14 +20,12 @@ export const restoreCommand: CommandSpec = {
   run: restore,
 };
 
-const labelCharactersMax = 64;
-
-async function restore(invocation: Invocation): Promise<number> {
+async function restore(invocation: Invocation): Promise<void> {
   const { args, options, output } = invocation;
   const { data, whole } = options;
   if (typeof data !== "string") throw usageError("missing destination directory; use --data DIR");
-  if (whole !== undefined && !isLabel(whole)) {
-    throw usageError(`--whole must be 1 to ${labelCharactersMax} letters, digits, '-', '_' or '.'`);
+  if (whole !== undefined && !/^[A-Za-z0-9._-]{1,64}$/.test(String(whole))) {
+    throw usageError("--whole must be 1 to 64 letters, digits, '-', '_' or '.'");
   }
   const addresses = parseAddresses(options["addresses"]);
   if (addresses !== undefined && whole === undefined) {
@@ -41,11 +39,6 @@ async function restore(invocation: Invocation): Promise<number> {
     `restored node ${id} of cluster ${clusterId.slice(0, 8)} to ${data}\n` +
     `start it with kvctl serve --data ${data} --listen ${address}\n`;
   await output.result(restored, text);
-  return exitCodes.ok;
-}
-
-function isLabel(text: unknown): boolean {
-  return typeof text === "string" && /^[A-Za-z0-9._-]{1,64}$/.test(text);
 }
 
 function parseAddresses(text: unknown): ReadonlyMap<number, string> | undefined {

@@ -3,8 +3,8 @@
 import type { Plan, RingState } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { sendAdminRequest, withClient } from "../lib/connection.ts";
-import { exitCodes, usageError } from "../lib/exit.ts";
-import { type MembershipChangeReply, planText } from "../lib/membership.ts";
+import { usageError } from "../lib/exit.ts";
+import { type ChangeReply, planText } from "../lib/membership.ts";
 import { memberSymbol, renderRing } from "../lib/ring-diagram.ts";
 import { formatTable } from "../lib/table.ts";
 import { size } from "../lib/units.ts";
@@ -26,50 +26,33 @@ interface SizesReply {
   readonly nodes: readonly { readonly node: number; readonly bytes: number }[];
 }
 
-async function ring(invocation: Invocation): Promise<number> {
+async function ring(invocation: Invocation): Promise<void> {
   const [verb] = invocation.args;
   if (verb === "force") return force(invocation);
   if (verb !== undefined) throw usageError(`unknown ring action "${verb}"; use ring or ring force`);
   return withClient(invocation, async (client) => {
     const state = await sendAdminRequest<RingState>(invocation, client, "ring");
     const { nodes } = await sendAdminRequest<SizesReply>(invocation, client, "sizes");
-    const bytes = new Map(nodes.map((one) => [one.node, one.bytes]));
-    await invocation.output.result({ ...state, sizes: nodes }, ringText(state, bytes));
-    return exitCodes.ok;
+    const sizes = new Map(nodes.map((one) => [one.node, size(one.bytes)]));
+    await invocation.output.result({ ...state, sizes: nodes }, ringText(state, sizes));
   });
 }
 
-function ringText(state: RingState, bytes: ReadonlyMap<number, number>): string {
+function ringText(state: RingState, sizes: ReadonlyMap<number, string>): string {
   const present = state.members.filter((member) => member.state !== "left");
   const picture = renderRing(state).map((line) => `${line.trimEnd()}\n`);
-  const rows = present.map(({ id, address, dc, weight }) => {
-    const owned = state.owners.filter((owners) => owners.includes(id)).length;
-    const first = state.owners.filter((owners) => owners[0] === id).length;
-    const mark = memberSymbol(state.members.findIndex((member) => member.id === id));
-    const storedBytes = bytes.get(id);
-    return [
-      mark,
-      String(id),
-      address,
-      dc,
-      String(weight),
-      String(owned),
-      String(first),
-      storedBytes === undefined ? "-" : size(storedBytes),
-    ];
+  const table = formatTable(present, {
+    mark: (member) => memberSymbol(state.members.indexOf(member)),
+    id: ({ id }) => id,
+    address: ({ address }) => address,
+    dc: ({ dc }) => dc,
+    weight: ({ weight }) => weight,
+    partitions: ({ id }) => state.owners.filter((owners) => owners.includes(id)).length,
+    "first owner of": ({ id }) => state.owners.filter((owners) => owners[0] === id).length,
+    bytes: ({ id }) => sizes.get(id) ?? "-",
   });
-  const headers = [
-    "mark",
-    "id",
-    "address",
-    "dc",
-    "weight",
-    "partitions",
-    "first owner of",
-    "bytes",
-  ];
   const title = `${state.owners.length} partitions, ${state.n} replicas, epoch ${state.epoch}\n`;
-  return `${title}${picture.join("")}${formatTable(headers, rows)}${balanceText(state)}`;
+  return `${title}${picture.join("")}${table}${balanceText(state)}`;
 }
 
 /** For each data centre, the lowest and highest ownership relative to a node's weighted share. */
@@ -104,7 +87,7 @@ const voteResetWarning = [
 ] as const;
 
 /** Requires --yes even in scripts, because data stored only on the lost nodes is abandoned. */
-async function force(invocation: Invocation): Promise<number> {
+async function force(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const text = typeof options["lost"] === "string" ? options["lost"] : "";
   const lost = text.split(",").flatMap((name) => (name.trim() === "" ? [] : [name.trim()]));
@@ -116,15 +99,8 @@ async function force(invocation: Invocation): Promise<number> {
       const [message, hint] = lost.length === 0 ? voteResetWarning : dataLossWarning;
       throw usageError(message, hint);
     }
-    const changed = await sendAdminRequest<MembershipChangeReply>(
-      invocation,
-      client,
-      "ring-force",
-      { lost },
-    );
-    const { epoch, generation } = changed;
-    const done = `generation ${generation} is active from epoch ${epoch}\n`;
-    await output.result(changed, done);
-    return exitCodes.ok;
+    const reply = await sendAdminRequest<ChangeReply>(invocation, client, "ring-force", { lost });
+    const { epoch, generation } = reply;
+    await output.result(reply, `generation ${generation} is active from epoch ${epoch}\n`);
   });
 }

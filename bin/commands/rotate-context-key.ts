@@ -1,8 +1,7 @@
 /** rotate-context-key: replaces the key that signs causal contexts. */
 
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { sendAdminRequest, withClient } from "../lib/connection.ts";
-import { exitCodes } from "../lib/exit.ts";
+import { printAdminReply } from "../lib/connection.ts";
 
 export const rotateContextKeyCommand: CommandSpec = {
   name: "rotate-context-key",
@@ -12,15 +11,9 @@ export const rotateContextKeyCommand: CommandSpec = {
   run: rotateContextKey,
 };
 
-async function rotateContextKey(invocation: Invocation): Promise<number> {
-  const rotated = await withClient(invocation, (client) =>
-    sendAdminRequest<{ readonly number: number }>(invocation, client, "rotate-context-key"),
-  );
-  await invocation.output.result(rotated, `contexts are now signed with key ${rotated.number}\n`);
-  if (!invocation.output.json) {
-    invocation.output.note(
-      "contexts signed with the previous key stay valid until the next rotation",
-    );
-  }
-  return exitCodes.ok;
+async function rotateContextKey(invocation: Invocation): Promise<void> {
+  const format = (key: { number: number }) => `contexts are now signed with key ${key.number}\n`;
+  await printAdminReply(invocation, "rotate-context-key", format);
+  const note = "contexts signed with the previous key stay valid until the next rotation";
+  if (!invocation.output.json) invocation.output.note(note);
 }

@@ -9,7 +9,6 @@ import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/c
 import { parseClusterScanOptions, selectBucket, withClient } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
 import { entryLine } from "../lib/entry-lines.ts";
-import { exitCodes } from "../lib/exit.ts";
 import { nodeEntryLine, scanNodeEntries } from "../lib/node-directory.ts";
 import { type Output, printLines } from "../lib/output.ts";
 
@@ -36,19 +35,16 @@ export const scanCommand: CommandSpec = {
 
 const countBatchSize = 1000;
 
-async function scan(invocation: Invocation): Promise<number> {
+async function scan(invocation: Invocation): Promise<void> {
   const { options } = invocation;
-  if (isForCluster(invocation)) await scanCluster(invocation);
-  else {
-    const format = entryFormatter(invocation);
-    const range = { ...parseRange(options), values: !options["keysOnly"] && !options["count"] };
-    const scanEngine = (engine: Engine) =>
-      options["count"] === true
-        ? printCount(invocation.output, engine, range)
-        : printLines(invocation.output, engine.scan(range), (pair) => format(pair[0], [pair[1]]));
-    await readDirectory(invocation, scanEngine, (directory) => scanNode(invocation, directory));
-  }
-  return exitCodes.ok;
+  if (isForCluster(invocation)) return scanCluster(invocation);
+  const format = entryFormatter(invocation);
+  const range = { ...parseRange(options), values: !options["keysOnly"] && !options["count"] };
+  const scanEngine = (engine: Engine) =>
+    options["count"] === true
+      ? printCount(invocation.output, engine, range)
+      : printLines(invocation.output, engine.scan(range), (pair) => format(pair[0], [pair[1]]));
+  await readDirectory(invocation, scanEngine, (directory) => scanNode(invocation, directory));
 }
 
 async function printCount(output: Output, engine: Engine, range: ScanOptions): Promise<void> {
@@ -69,8 +65,7 @@ async function scanNode(invocation: Invocation, directory: NodeDirectory): Promi
   if (options["count"] === true) {
     let count = 0;
     for await (const _ of scanNodeEntries(invocation, directory)) count += 1;
-    await output.result({ count }, `${count}\n`);
-    return;
+    return output.result({ count }, `${count}\n`);
   }
   const format = entryFormatter(invocation);
   await printLines(output, scanNodeEntries(invocation, directory), (entry) => {

@@ -45,14 +45,15 @@ async function serve(invocation: Invocation): Promise<number> {
   output.redirect(logSink);
   const { config, json: _, ...flags } = options;
   const file = typeof config === "string" ? config : undefined;
-  const node = await serveNode({ file, environment: process.env, flags });
+  const node = await serveNode(file, process.env, flags);
   const { address, id } = node;
   // The node polls certificates, secrets and tokens for changes. SIGHUP reloads them immediately.
   process.on("SIGHUP", () => node.reload());
   const stopped = waitForStopSignal(invocation);
   if (node.state === "joining") {
     await output.result({ ready: false, address, id }, `node ${id} waits at ${address}\n`);
-    output.note(stagedJoinText(options));
+    const plan = `kvctl -e ${options["join"] ?? "NODE"} plan`;
+    output.note(`the join is staged: review it with ${plan}, then run kvctl commit or kvctl abort`);
   }
   void node.joined.then(() =>
     output.result({ ready: true, address, id }, `node ${id} is ready at ${address}\n`),
@@ -69,14 +70,6 @@ async function serve(invocation: Invocation): Promise<number> {
   if (output.canRedraw) output.note(`${signal}: shutting down; repeat to exit immediately`);
   await node.close();
   return signal === "SIGINT" ? exitCodes.interrupted : exitCodes.ok;
-}
-
-function stagedJoinText({ join }: Readonly<Record<string, unknown>>): string {
-  const endpoints = typeof join === "string" ? join : "NODE";
-  return (
-    `the join is staged: review it with kvctl -e ${endpoints} plan, ` +
-    "then run kvctl commit or kvctl abort"
-  );
 }
 
 /** A second signal exits immediately, which is safe because recovery handles a torn WAL. */

@@ -3,7 +3,6 @@
 import type { EngineStats } from "../../native-free-engine/index.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
 import { diskBytes, withDatabase } from "../lib/database.ts";
-import { exitCodes } from "../lib/exit.ts";
 import { formatTable } from "../lib/table.ts";
 import { count, plural, size } from "../lib/units.ts";
 
@@ -14,31 +13,27 @@ export const statsCommand: CommandSpec = {
   run: stats,
 };
 
-async function stats(invocation: Invocation): Promise<number> {
+async function stats(invocation: Invocation): Promise<void> {
   const { output } = invocation;
   const engineStats = await withDatabase(invocation, "read", async (engine) => engine.stats());
   const problem = engineStats.backgroundError?.message;
   await output.result({ ...engineStats, backgroundError: problem }, statsText(engineStats));
-  return exitCodes.ok;
 }
 
 function statsText(stats: EngineStats): string {
   const levels = stats.levels.filter(({ tables }) => tables > 0);
-  const rows = levels.map((level) => [
-    `${level.level}`,
-    count(level.tables),
-    size(level.bytes),
-    count(level.entries),
-    count(level.tombstones),
-  ]);
-  const { cacheHits, cacheMisses, recovery } = stats;
+  const table = formatTable(levels, {
+    level: (row) => row.level,
+    tables: (row) => count(row.tables),
+    bytes: (row) => size(row.bytes),
+    entries: (row) => count(row.entries),
+    tombstones: (row) => count(row.tombstones),
+  });
+  const { cacheHits, cacheMisses, recovery, memtableBytes, flushQueueBytes } = stats;
   const reads = cacheHits + cacheMisses;
   const metrics: readonly (readonly [string, string])[] = [
     ["on disk", size(diskBytes(stats))],
-    [
-      "memtable",
-      `${size(stats.memtableBytes)}, ${size(stats.flushQueueBytes)} waiting for a flush`,
-    ],
+    ["memtable", `${size(memtableBytes)}, ${size(flushQueueBytes)} waiting for a flush`],
     ["WAL", size(stats.logBytes)],
     ["write amplification", stats.userBytes === 0 ? "-" : stats.writeAmplification.toFixed(2)],
     ["cache", `${size(stats.cacheBytes)} of ${size(stats.cacheBytesMax)}`],
@@ -47,7 +42,6 @@ function statsText(stats: EngineStats): string {
     ["dropped on open", `${size(recovery.droppedBytes)} of an unfinished write`],
   ];
   const shown = metrics.filter(([name]) => name !== "dropped on open" || recovery.droppedBytes > 0);
-  const heading = ["level", "tables", "bytes", "entries", "tombstones"];
-  const levelText = rows.length === 0 ? "no tables yet\n" : formatTable(heading, rows);
+  const levelText = levels.length === 0 ? "no tables yet\n" : table;
   return `${levelText}\n${shown.map(([name, value]) => `${name.padEnd(20)}${value}\n`).join("")}`;
 }

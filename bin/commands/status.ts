@@ -49,12 +49,12 @@ async function status(invocation: Invocation): Promise<number> {
 async function fetchStatus(
   invocation: Invocation,
   deadline: number,
-  pollArgs: object,
+  args: object,
 ): Promise<Status> {
   for (;;) {
     try {
       return await withClient(invocation, (client) =>
-        sendAdminRequest<Status>(invocation, client, "status", pollArgs),
+        sendAdminRequest<Status>(invocation, client, "status", args),
       );
     } catch (error) {
       const isTransient =
@@ -79,32 +79,19 @@ export function statusText(cluster: Status): string {
     `cluster ${clusterId.slice(0, 8)}  epoch ${epoch}  n=${n} r=${r} w=${w}  ` +
     `${live} of ${plural(nodes.length, "node")} live\n`;
   const owned = nodes.reduce((total, { partitions }) => total + partitions, 0);
-  const rows = nodes.map((node) => [
-    String(node.id),
-    node.address,
-    stateLabel(node),
-    node.dc,
-    node.rack,
-    String(node.weight),
-    owned === 0 ? "-" : `${((100 * node.partitions) / owned).toFixed(1)}%`,
-    count(node.hints),
+  const table = formatTable(nodes, {
+    id: (node) => node.id,
+    address: (node) => node.address,
+    state: stateLabel,
+    dc: (node) => node.dc,
+    rack: (node) => node.rack,
+    weight: (node) => node.weight,
+    owns: (node) => (owned === 0 ? "-" : `${((100 * node.partitions) / owned).toFixed(1)}%`),
+    "pending hints": (node) => count(node.hints),
     // Nodes of release 0.1.0 answer `status` without versions.
-    node.version ?? "-",
-  ]);
-  const headers = [
-    "id",
-    "address",
-    "state",
-    "dc",
-    "rack",
-    "weight",
-    "owns",
-    "pending hints",
-    "version",
-  ];
-  return `${head}${formatTable(headers, rows)}${healthLines(cluster)
-    .map((line) => `${line}\n`)
-    .join("")}`;
+    version: (node) => node.version ?? "-",
+  });
+  return `${head}${table}${healthLines(cluster).join("\n")}\n`;
 }
 
 function stateLabel({ live, state, diskFull, hasForgottenVotes }: NodeStatus): string {
@@ -117,7 +104,7 @@ function stateLabel({ live, state, diskFull, hasForgottenVotes }: NodeStatus): s
 function healthLines(cluster: Status): string[] {
   const lines: string[] = [];
   const { underReplicated, hintsPending, rebuilding, rootsAgree, n } = cluster;
-  const { transfers, timeLeftMs, staged, nodes, membershipLock } = cluster;
+  const { transfers, timeLeftMs, staged, nodes, membershipLock, clusterProtocol } = cluster;
   const full = nodes.filter(({ diskFull }) => diskFull).map(({ id }) => id);
   if (full.length > 0) {
     const noun = full.length === 1 ? "node" : "nodes";
@@ -126,14 +113,11 @@ function healthLines(cluster: Status): string[] {
   if (underReplicated > 0) {
     lines.push(`! ${plural(underReplicated, "partition")} with fewer than ${n} live owners`);
   }
-  if (nodes.some(({ protocol }) => (protocol ?? 0) > cluster.clusterProtocol)) {
+  if (nodes.some(({ protocol }) => (protocol ?? 0) > clusterProtocol)) {
     const until = "until every member is up and upgraded";
-    lines.push(
-      `  upgrade in progress: the cluster uses protocol ${cluster.clusterProtocol} ${until}`,
-    );
+    lines.push(`  upgrade in progress: the cluster uses protocol ${clusterProtocol} ${until}`);
   }
-  if (hintsPending === 1) lines.push("! 1 hint pending delivery");
-  if (hintsPending > 1) lines.push(`! ${count(hintsPending)} hints pending delivery`);
+  if (hintsPending > 0) lines.push(`! ${plural(hintsPending, "hint")} pending delivery`);
   if (transfers > 0) lines.push(`  ${plural(transfers, "partition")} moving to new owners`);
   if (membershipLock !== null) {
     lines.push(

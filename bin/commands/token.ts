@@ -6,7 +6,7 @@
 import type { TokenEntry } from "../../src/server/auth/tokens.ts";
 import { decodeSettings } from "../../src/settings-text.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { CommandError, usageError } from "../lib/exit.ts";
 import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../lib/files.ts";
 import { formatTable } from "../lib/table.ts";
 import { parseDuration } from "../lib/units.ts";
@@ -34,7 +34,12 @@ export const tokenCommand: CommandSpec = {
   run: token,
 };
 
-const roles = ["read", "write", "admin"];
+const roles = ["read", "write", "admin"] as const;
+export const accessByRole = {
+  read: "read",
+  write: "read and write",
+  admin: "read, write and admin",
+};
 const secretBytes = 32;
 
 /** An entry of the token file. Other fields are preserved when the file is rewritten. */
@@ -42,7 +47,7 @@ interface TokenRecord extends Readonly<Record<string, unknown>> {
   readonly name: string;
 }
 
-async function token(invocation: Invocation): Promise<number> {
+async function token(invocation: Invocation): Promise<void> {
   const [action, subject] = invocation.args;
   if (action === "create") return create(invocation);
   if (action === "list") return list(invocation);
@@ -54,7 +59,7 @@ async function token(invocation: Invocation): Promise<number> {
   );
 }
 
-async function create(invocation: Invocation): Promise<number> {
+async function create(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const role = roles.find((known) => known === options["role"]);
   if (role === undefined) {
@@ -70,15 +75,10 @@ async function create(invocation: Invocation): Promise<number> {
     throw usageError(`${path} already has a token named ${String(name)}`, hint);
   }
   const expires = parseExpiry(options["expires"]);
-  const record: TokenRecord = {
-    name: String(name),
-    sha256: createHash("sha256").update(secretText).digest("hex"),
-    role,
-    ...(prefixes === undefined ? {} : { prefixes }),
-    ...(expires === undefined ? {} : { expires }),
-  };
+  const sha256 = createHash("sha256").update(secretText).digest("hex");
+  const record: TokenRecord = { name: String(name), sha256, role, prefixes, expires };
   // Write --out first, so that a token is never registered unless it was saved.
-  if (typeof out === "string") await writeNewFile(out, `${secretText}\n`, { mode: 0o600 });
+  if (typeof out === "string") await writeNewFile(out, `${secretText}\n`, 0o600);
   try {
     await writeTokenFile(path, [...records, record]);
   } catch (error) {
@@ -92,12 +92,10 @@ async function create(invocation: Invocation): Promise<number> {
     const where = out === undefined ? "printed above" : `in ${out}`;
     output.note(`token ${record.name} has ${accessByRole[role]} access; the only copy is ${where}`);
   }
-  return exitCodes.ok;
 }
 
-async function list(invocation: Invocation): Promise<number> {
-  const path = tokenFilePath(invocation);
-  if (!exists(path)) throw missingFileError(path);
+async function list(invocation: Invocation): Promise<void> {
+  const path = requireFile(tokenFilePath(invocation));
   const entries = await parse(path, await readSecret(path, decodeSettings));
   const tokens = entries.map(({ name, role, scopes, expires, certificate }) => ({
     name,
@@ -106,22 +104,19 @@ async function list(invocation: Invocation): Promise<number> {
     prefixes: scopes?.map(({ bucket, prefix }) => `${bucket}:${new TextDecoder().decode(prefix)}`),
     expires: Number.isFinite(expires) ? new Date(expires).toISOString() : undefined,
   }));
-  const rows = tokens.map((entry) => [
-    entry.name,
-    entry.role,
-    entry.prefixes?.join(" ") ?? "everything",
-    entry.expires ?? "never",
-    entry.certificate ?? "",
-  ]);
-  const head = ["name", "role", "prefixes", "expires", "certificate"];
-  await invocation.output.result({ tokens }, formatTable(head, rows));
-  return exitCodes.ok;
+  const table = formatTable(tokens, {
+    name: (entry) => entry.name,
+    role: (entry) => entry.role,
+    prefixes: (entry) => entry.prefixes?.join(" ") ?? "everything",
+    expires: (entry) => entry.expires ?? "never",
+    certificate: (entry) => entry.certificate ?? "",
+  });
+  await invocation.output.result({ tokens }, table);
 }
 
-async function revoke(invocation: Invocation, name: string | undefined): Promise<number> {
+async function revoke(invocation: Invocation, name: string | undefined): Promise<void> {
   if (name === undefined) throw usageError("missing token name", "see kvctl token list");
-  const path = tokenFilePath(invocation);
-  if (!exists(path)) throw missingFileError(path);
+  const path = requireFile(tokenFilePath(invocation));
   const records = await readTokenFile(path);
   const rest = records.filter((record) => record.name !== name);
   if (rest.length === records.length) {
@@ -131,24 +126,16 @@ async function revoke(invocation: Invocation, name: string | undefined): Promise
   }
   await writeTokenFile(path, rest);
   await invocation.output.result({ name, file: path }, `revoked token ${name}\n`);
-  return exitCodes.ok;
 }
 
-async function createPeerSecret({ output }: Invocation, path: string | undefined): Promise<number> {
+async function createPeerSecret({ output }: Invocation, path: string | undefined): Promise<void> {
   if (path === undefined) throw usageError("missing output file", "kvctl token secret peer.secret");
   const { randomBytes } = await import("node:crypto");
   const content = `${randomBytes(secretBytes).toString("base64url")}\n`;
-  await writeNewFile(path, content, { mode: 0o600 });
+  await writeNewFile(path, content, 0o600);
   await output.result({ file: path }, `wrote ${path}; copy it to every node of the cluster\n`);
   if (!output.json) output.note(`kvctl serve --peer-secret-file ${path} …`);
-  return exitCodes.ok;
 }
-
-const accessByRole: Readonly<Record<string, string>> = {
-  read: "read",
-  write: "read and write",
-  admin: "read, write and admin",
-};
 
 function tokenFilePath({ options }: Invocation): string {
   const { tokenFile } = options;
@@ -185,8 +172,9 @@ async function parse(path: string, text: string): Promise<readonly TokenEntry[]>
   return parseTokens(text, path).all;
 }
 
-function missingFileError(path: string): CommandError {
-  return new CommandError("FILE", `${path} does not exist`, {
+function requireFile(path: string): string {
+  if (exists(path)) return path;
+  throw new CommandError("FILE", `${path} does not exist`, {
     hint: "kvctl token create creates the file",
   });
 }

@@ -4,7 +4,7 @@ import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { parseKeyArgument, readValue } from "../lib/arguments.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { parseQuorumOptions, selectBucket, withClient } from "../lib/connection.ts";
-import { exitCodes, usageError } from "../lib/exit.ts";
+import { usageError } from "../lib/exit.ts";
 
 export const traceCommand: CommandSpec = {
   name: "trace",
@@ -35,7 +35,7 @@ interface TraceStep {
   readonly what: string;
 }
 
-async function trace(invocation: Invocation): Promise<number> {
+async function trace(invocation: Invocation): Promise<void> {
   const [verb, ...args] = invocation.args;
   if (verb !== "get" && verb !== "put") {
     throw usageError(`unknown trace action ${JSON.stringify(verb ?? "")}; use get or put`);
@@ -58,5 +58,4 @@ async function trace(invocation: Invocation): Promise<number> {
   const totalMs = (performance.now() - started).toFixed(2);
   const summary = `${totalMs.padStart(8)} ms  total in kvctl, including connection setup\n`;
   await invocation.output.result({ steps }, `${lines.join("")}${summary}`);
-  return exitCodes.ok;
 }

@@ -33,26 +33,22 @@ interface TransfersReply {
 const rowsMax = 20;
 
 function transfersText({ moves, timeLeftMs, transfers: all }: TransfersReply): string {
-  if (all.length === 0) {
-    return moves === 0
-      ? "no transfers in progress\n"
-      : `${plural(moves, "partition")} about to change owners\n`;
-  }
+  if (all.length === 0 && moves === 0) return "no transfers in progress\n";
+  if (all.length === 0) return `${plural(moves, "partition")} about to change owners\n`;
   const inPhase = (wanted: Transfer["phase"]) => all.filter(({ phase }) => phase === wanted);
   const active = [...inPhase("streaming"), ...inPhase("verifying")];
   const waiting = all.length - active.length;
-  const rows = active
-    .slice(0, rowsMax)
-    .map((one) => [
-      String(one.partition),
-      String(one.source ?? "-"),
-      String(one.target),
-      one.phase,
-      one.keysTotal === undefined ? count(one.keysDone) : ratio(one.keysDone, one.keysTotal),
-      size(one.bytesDone),
-      one.etaMs === undefined ? "-" : duration(one.etaMs),
-    ]);
-  const headers = ["partition", "from", "to", "phase", "keys", "bytes", "left"];
+  const rows = active.slice(0, rowsMax);
+  const table = formatTable(rows, {
+    partition: (row) => row.partition,
+    from: (row) => row.source ?? "-",
+    to: (row) => row.target,
+    phase: (row) => row.phase,
+    keys: ({ keysDone, keysTotal }) =>
+      keysTotal === undefined ? count(keysDone) : `${count(keysDone)} of ${count(keysTotal)}`,
+    bytes: (row) => size(row.bytesDone),
+    left: (row) => (row.etaMs === undefined ? "-" : duration(row.etaMs)),
+  });
   const more = active.length - rows.length;
   const bytes = all.reduce((sum, { bytesDone }) => sum + bytesDone, 0);
   const left = timeLeftMs === null ? "" : `, about ${duration(timeLeftMs)} left`;
@@ -60,9 +56,5 @@ function transfersText({ moves, timeLeftMs, transfers: all }: TransfersReply): s
     `${plural(all.length, "transfer")}, ${count(waiting)} queued; ` +
     `${size(bytes)} transferred${left}\n`;
   const tail = more > 0 ? `… and ${count(more)} more\n` : "";
-  return `${head}${rows.length === 0 ? "" : formatTable(headers, rows)}${tail}`;
-}
-
-function ratio(done: number, total: number): string {
-  return `${count(done)} of ${count(total)}`;
+  return `${head}${rows.length === 0 ? "" : table}${tail}`;
 }

@@ -32,9 +32,8 @@ function versionsText(reply: VersionsReply): string {
   for (const { node, isOwner, standing, versions } of reply.replicas) {
     if (!isOwner && versions.siblings.length === 0 && versions.vector.length === 0) continue;
     const role = isOwner ? standing : "fallback";
-    lines.push(
-      `node ${node} (${role})  vector ${formatDots(versions.vector)}${formatExtraDots(versions)}`,
-    );
+    const extraDots = versions.dots.length === 0 ? "" : `  and ${formatDots(versions.dots)}`;
+    lines.push(`node ${node} (${role})  vector ${formatDots(versions.vector)}${extraDots}`);
     if (versions.isTombstone) lines.push("  deleted");
     for (const { dot, time, bytes, head, expiresAt } of versions.siblings) {
       const until = expiresAt === 0 ? "" : `  expires ${new Date(expiresAt).toISOString()}`;
@@ -49,8 +48,4 @@ function versionsText(reply: VersionsReply): string {
 
 function formatDots(events: readonly (readonly [string, number])[]): string {
   return `[${events.map(([actor, counter]) => `${actor}:${counter}`).join(" ")}]`;
-}
-
-function formatExtraDots({ dots }: DescribedVersions): string {
-  return dots.length === 0 ? "" : `  and ${formatDots(dots)}`;
 }

@@ -18,9 +18,8 @@ export const weightCommand: CommandSpec = {
 
 function weight(invocation: Invocation): Promise<number> {
   const [, text = ""] = invocation.args;
-  const value = /^\d+(\.\d+)?$/.test(text) ? Number(text) : Number.NaN;
-  if (Number.isNaN(value)) {
+  if (!/^\d+(\.\d+)?$/.test(text)) {
     throw usageError(`weight must be a number above 0, at most 100, got ${JSON.stringify(text)}`);
   }
-  return runNodeChange(invocation, "weight", { weight: value });
+  return runNodeChange(invocation, "weight", { weight: Number(text) });
 }

@@ -6,27 +6,17 @@ import { recordKey, recordValue } from "./records.ts";
 
 export interface WriterCrashResult {
   /** Record numbers of the acknowledged puts. */
-  readonly acknowledged: readonly number[];
+  readonly acknowledged: number[];
   /** False if the writer exited by itself or timed out. */
   readonly isKilled: boolean;
 }
 
-export interface WriterCrashOptions {
-  readonly directory: string;
-  readonly firstRecord: number;
-  /** The writer is killed after at least this number of acknowledgements and `durationMs`. */
-  readonly acksMin: number;
-  readonly durationMs: number;
-}
-
+const acksMin = 200;
 const writerTimeoutMs = 20_000;
 
-export function writeAndKill({
-  directory,
-  firstRecord,
-  acksMin,
-  durationMs,
-}: WriterCrashOptions): Promise<WriterCrashResult> {
+/** Kills the writer after at least `acksMin` acknowledgements and a random 800 to 1,600 ms. */
+export function writeAndKill(directory: string, firstRecord: number): Promise<WriterCrashResult> {
+  const durationMs = 800 + Math.random() * 800;
   const script = fileURLToPath(new URL("../bin/writer.js", import.meta.url));
   const child = spawn(process.execPath, [script, directory, `${firstRecord}`], {
     stdio: ["ignore", "pipe", "inherit"],
@@ -54,10 +44,7 @@ export function writeAndKill({
 }
 
 /** Returns the numbers of acknowledged records that are missing or changed. */
-export async function findLostRecords(
-  engine: Engine,
-  numbers: readonly number[],
-): Promise<number[]> {
+export async function findLostRecords(engine: Engine, numbers: number[]): Promise<number[]> {
   const lost: number[] = [];
   for (const n of numbers) {
     const value = await engine.get(recordKey(n));

@@ -18,85 +18,59 @@ const readsMeasured = 100_000;
 const country = { name: "Iceland", code: "IS" };
 
 export async function embeddedDemo(invocation: Invocation): Promise<number> {
-  const { output } = invocation;
   const records = parseRecordCount(invocation.options);
   const scratch = makeTempDirectory();
   invocation.onInterrupt(() => {
     scratch.remove();
     process.exit(exitCodes.interrupted);
   });
-  const reporter = createDemoReporter(output);
-  const started = performance.now();
+  const reporter = createDemoReporter(invocation.output);
   try {
-    await runSteps(reporter, scratch.path, records, invocation);
-    const ms = Math.round(performance.now() - started);
-    await reporter.end(ms);
-    return reporter.failures.length === 0 ? exitCodes.ok : exitCodes.failure;
+    await reporter.info(
+      "Everwrite, an embedded database in plain TypeScript: no server, no native add-on.",
+    );
+    const cities = await loadCities(records, reporter);
+    await withEngine(scratch.path, async (engine) => {
+      await importCities(reporter, engine, cities);
+      await readCities(reporter, engine, cities);
+      await scanCountry(reporter, engine, cities);
+    });
+    await crashAndRecover(reporter, scratch.path, cities);
+    await verifyAll(reporter, scratch.path);
+    return await reporter.end();
   } finally {
     scratch.remove();
   }
 }
 
-async function runSteps(
-  reporter: DemoReporter,
-  directory: string,
-  records: number,
-  invocation: Invocation,
-): Promise<void> {
-  await reporter.info(
-    "Everwrite, an embedded database in plain TypeScript: no server, no native add-on.",
-  );
-  const { cities: all, note } = await loadCities();
-  const cities = all.slice(0, records);
-  if (note !== undefined) await reporter.info(note);
-  await withEngine(directory, async (engine) => {
-    await importCities(reporter, engine, cities, invocation);
-    await readCities(reporter, engine, cities);
-    await scanCountry(reporter, engine, cities);
-  });
+async function crashAndRecover(reporter: DemoReporter, directory: string, cities: City[]) {
   const acknowledged: number[] = [];
   for (let kill = 1; kill <= killCount; kill++) {
-    await crashOnce(reporter, directory, acknowledged, kill);
+    acknowledged.push(...(await crashOnce(reporter, directory, kill)));
   }
   await withEngine(directory, async (engine) => {
     const wrong = await countCityMismatches(engine, cities);
     const lost = await findLostRecords(engine, acknowledged);
-    await reporter.check(wrong === 0, {
-      name: "compared",
-      successText: `all ${count(cities.length)} cities match, in order and byte for byte`,
-      failureText: `${plural(wrong, "city", "cities")} missing or changed`,
+    await reporter.check(wrong === 0, "compared", {
+      pass: `all ${count(cities.length)} cities match, in order and byte for byte`,
+      fail: `${plural(wrong, "city", "cities")} missing or changed`,
     });
-    await reporter.check(lost.length === 0 && acknowledged.length > 0, {
-      name: "kept",
-      successText: `${count(acknowledged.length)} acknowledged writes survived ${killCount} kills`,
-      failureText:
-        `${plural(lost.length, "acknowledged write")} lost: ` + lost.slice(0, 5).join(", "),
+    await reporter.check(lost.length === 0 && acknowledged.length > 0, "kept", {
+      pass: `${count(acknowledged.length)} acknowledged writes survived ${killCount} kills`,
+      fail: `${plural(lost.length, "acknowledged write")} lost: ${lost.slice(0, 5).join(", ")}`,
     });
   });
-  await verifyAll(reporter, directory);
 }
 
-async function withEngine(
-  directory: string,
-  use: (engine: Engine) => Promise<void>,
-): Promise<void> {
-  const engine = await openEngine(directory);
-  try {
-    await use(engine);
-  } finally {
-    await engine.close();
-  }
+async function withEngine(directory: string, use: (engine: Engine) => Promise<void>) {
+  await using engine = await openEngine(directory);
+  await use(engine);
 }
 
-async function importCities(
-  reporter: DemoReporter,
-  engine: Engine,
-  cities: readonly City[],
-  { output }: Invocation,
-): Promise<void> {
+async function importCities(reporter: DemoReporter, engine: Engine, cities: readonly City[]) {
   const done = { imported: 0 };
   const writer = new BatchWriter(engine, done);
-  const progress = createProgress(output);
+  const progress = createProgress(reporter.output);
   const started = performance.now();
   for (const { key, value } of cities) {
     if (!writer.add({ type: "put", key, value })) continue;
@@ -107,19 +81,14 @@ async function importCities(
   await writer.finish();
   progress.finish();
   const ms = performance.now() - started;
-  await reporter.check(done.imported === cities.length, {
-    name: "imported",
-    successText: `${count(done.imported)} cities in ${duration(ms)}, ${rate(done.imported, ms)}`,
-    failureText: `only ${count(done.imported)} of ${count(cities.length)} cities`,
+  await reporter.check(done.imported === cities.length, "imported", {
+    pass: `${count(done.imported)} cities in ${duration(ms)}, ${rate(done.imported, ms)}`,
+    fail: `only ${count(done.imported)} of ${count(cities.length)} cities`,
   });
 }
 
 /** The reported rate excludes the time spent verifying values. */
-async function readCities(
-  reporter: DemoReporter,
-  engine: Engine,
-  cities: readonly City[],
-): Promise<void> {
+async function readCities(reporter: DemoReporter, engine: Engine, cities: readonly City[]) {
   let wrong = 0;
   let ms = 0;
   // A prime stride visits the cities in scattered order.
@@ -138,18 +107,13 @@ async function readCities(
         wrong += 1;
     }
   }
-  await reporter.check(wrong === 0, {
-    name: "read",
-    successText: `${count(readsMeasured)} scattered point reads, ${rate(readsMeasured, ms)}`,
-    failureText: `${count(wrong)} of ${count(readsMeasured)} reads returned a wrong value`,
+  await reporter.check(wrong === 0, "read", {
+    pass: `${count(readsMeasured)} scattered point reads, ${rate(readsMeasured, ms)}`,
+    fail: `${count(wrong)} of ${count(readsMeasured)} reads returned a wrong value`,
   });
 }
 
-async function scanCountry(
-  reporter: DemoReporter,
-  engine: Engine,
-  cities: readonly City[],
-): Promise<void> {
+async function scanCountry(reporter: DemoReporter, engine: Engine, cities: readonly City[]) {
   const prefix = `city/${country.code}/`;
   const expected = cities.filter(({ key }) => key.startsWith(prefix)).map(({ key }) => key);
   expected.sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
@@ -160,25 +124,16 @@ async function scanCountry(
   }
   const ms = performance.now() - started;
   const names = found.slice(0, 3).map((key) => key.split("/")[2]);
-  await reporter.check(found.join("\n") === expected.join("\n"), {
-    name: "scanned",
-    successText:
-      `${found.length} towns of ${country.name} in ${ms.toFixed(1)} ms: ` + `${names.join(", ")} …`,
-    failureText: `the scan of ${country.name} returned ${found.length} of ${expected.length} towns`,
+  await reporter.check(found.join("\n") === expected.join("\n"), "scanned", {
+    pass: `${found.length} towns of ${country.name} in ${ms.toFixed(1)} ms: ${names.join(", ")} …`,
+    fail: `the scan of ${country.name} returned ${found.length} of ${expected.length} towns`,
   });
 }
 
-async function crashOnce(
-  reporter: DemoReporter,
-  directory: string,
-  acknowledged: number[],
-  kill: number,
-): Promise<void> {
+/** Returns the record numbers of the acknowledged puts. */
+async function crashOnce(reporter: DemoReporter, directory: string, kill: number) {
   // Unacknowledged puts may also survive, so each writer uses a separate range of record numbers.
-  const firstRecord = kill * 1_000_000;
-  const durationMs = 800 + Math.random() * 800;
-  const crash = await writeAndKill({ directory, firstRecord, acksMin: 200, durationMs });
-  acknowledged.push(...crash.acknowledged);
+  const crash = await writeAndKill(directory, kill * 1_000_000);
   const started = performance.now();
   await withEngine(directory, async (engine) => {
     const openMs = performance.now() - started;
@@ -187,14 +142,14 @@ async function crashOnce(
     const wrong = await countCorruptRecords(engine);
     const torn = droppedBytes === 0 ? "" : `, ${size(droppedBytes)} of a torn write dropped`;
     const recoveryText = `reopened in ${duration(openMs)} (${count(entries)} replayed${torn})`;
-    await reporter.check(crash.isKilled && lost.length === 0 && wrong === 0, {
-      name: `kill -9 #${kill}`,
-      successText: `${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
-      failureText: crash.isKilled
+    await reporter.check(crash.isKilled && lost.length === 0 && wrong === 0, `kill -9 #${kill}`, {
+      pass: `${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
+      fail: crash.isKilled
         ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} wrong`
         : "the writer exited early or timed out",
     });
   });
+  return crash.acknowledged;
 }
 
 async function verifyAll(reporter: DemoReporter, directory: string): Promise<void> {
@@ -202,9 +157,8 @@ async function verifyAll(reporter: DemoReporter, directory: string): Promise<voi
   const report = await verifyEngine(directory);
   const ms = performance.now() - started;
   const files = `${plural(report.tables, "table")} and ${plural(report.logs, "log")}`;
-  await reporter.check(report.ok, {
-    name: "verified",
-    successText: `all checksums of ${files} in ${duration(ms)}`,
-    failureText: report.problems.map(({ what }) => what).join("; "),
+  await reporter.check(report.ok, "verified", {
+    pass: `all checksums of ${files} in ${duration(ms)}`,
+    fail: report.problems.map(({ what }) => what).join("; "),
   });
 }

@@ -1,23 +1,12 @@
 /** Prints the result of each demo step and a final summary. */
+import { exitCodes } from "../lib/exit.ts";
 import type { Output } from "../lib/output.ts";
 import { duration } from "../lib/units.ts";
 
-export interface DemoStep {
-  readonly name: string;
-  readonly successText: string;
-  readonly failureText: string;
-}
+export type DemoReporter = ReturnType<typeof createDemoReporter>;
 
-export interface DemoReporter {
-  info(text: string): Promise<void>;
-  check(passed: boolean, step: DemoStep): Promise<void>;
-  end(ms: number): Promise<void>;
-  /** Names of the failed steps. */
-  readonly failures: readonly string[];
-}
-
-export function createDemoReporter(output: Output): DemoReporter {
-  const failures: string[] = [];
+export function createDemoReporter(output: Output) {
+  const started = performance.now();
   const steps: { name: string; ok: boolean; said: string }[] = [];
   const colorize = (code: number, text: string): string =>
     output.hasColor ? `\u001b[${code}m${text}\u001b[0m` : text;
@@ -28,21 +17,24 @@ export function createDemoReporter(output: Output): DemoReporter {
     await output.write(`${text}\n`);
   };
   return {
-    failures,
-    info: (text) => print(`${text}\n`),
-    async check(passed, { name, successText, failureText }) {
-      const said = passed ? successText : failureText;
+    output,
+    info: (text: string) => print(`${text}\n`),
+    async check(passed: boolean, name: string, text: { pass: string; fail: string }) {
+      const said = passed ? text.pass : text.fail;
       steps.push({ name, ok: passed, said });
-      if (!passed) failures.push(name);
       const mark = passed ? colorize(32, "✓") : colorize(31, "✗");
       await print(`  ${mark} ${colorize(1, name.padEnd(10))}  ${said}`);
     },
-    async end(ms) {
+    /** Prints the summary and returns the exit code. */
+    async end(): Promise<number> {
+      const ms = Math.round(performance.now() - started);
+      const failures = steps.filter(({ ok }) => !ok).map(({ name }) => name);
       const verdict =
         failures.length === 0
           ? colorize(32, `All ${steps.length} checks passed in ${duration(ms)}.`)
           : colorize(31, `FAILED: ${failures.join(", ")}.`);
       await output.result({ ok: failures.length === 0, ms, steps }, `\n${verdict}\n`);
+      return failures.length === 0 ? exitCodes.ok : exitCodes.failure;
     },
   };
 }

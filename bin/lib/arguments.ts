@@ -2,7 +2,7 @@
 
 import type { ScanOptions } from "../../native-free-engine/index.ts";
 import { decodeArgument, parseEncoding, quote } from "./bytes.ts";
-import type { Invocation } from "./command.ts";
+import type { Invocation, Options } from "./command.ts";
 import type { LineFormat } from "./entry-lines.ts";
 import { CommandError, usageError } from "./exit.ts";
 import { readAll, stdinFileBytes } from "./files.ts";
@@ -63,7 +63,7 @@ export function rejectInvalidUtf8({ db, endpoints, args, options }: Invocation):
   }
 }
 
-export function parseFormat(options: Invocation["options"]): LineFormat {
+export function parseFormat(options: Options): LineFormat {
   const { format = "ndjson" } = options;
   if (format === "ndjson" || format === "tsv") return format;
   throw usageError(`--format must be ndjson or tsv, got ${String(format)}`);
@@ -76,29 +76,22 @@ export function parseLimit(text: unknown): number | undefined {
   throw usageError(`--limit must be a non-negative integer, got ${String(text)}`);
 }
 
-export function parseIntegerOption(
-  options: Invocation["options"],
-  name: string,
-  bounds: { readonly min: number; readonly max: number; readonly defaultValue: number },
-): number {
+export function parseIntegerOption(options: Options, name: string, min: number, max: number) {
   const text = options[name];
-  const number = text === undefined ? bounds.defaultValue : Number(text);
-  if (Number.isInteger(number) && number >= bounds.min && number <= bounds.max) return number;
-  throw usageError(`--${name} must be from ${bounds.min} to ${bounds.max}, got ${String(text)}`);
+  if (text === undefined) return undefined;
+  const number = Number(text);
+  if (Number.isInteger(number) && number >= min && number <= max) return number;
+  throw usageError(`--${name} must be from ${min} to ${max}, got ${String(text)}`);
 }
 
-export function parseKeyOption(
-  options: Invocation["options"],
-  name: string,
-): Uint8Array | undefined {
+export function parseKeyOption(options: Options, name: string): Uint8Array | undefined {
   const text = options[name];
-  return typeof text === "string"
-    ? decodeArgument(text, parseEncoding(options), `--${name}`)
-    : undefined;
+  if (typeof text !== "string") return undefined;
+  return decodeArgument(text, parseEncoding(options), `--${name}`);
 }
 
 /** Converts --prefix, --gte, --lt, --reverse and --limit to scan options. */
-export function parseRange(options: Invocation["options"]): ScanOptions {
+export function parseRange(options: Options): ScanOptions {
   const prefix = parseKeyOption(options, "prefix");
   const limits = { reverse: options["reverse"] === true, limit: parseLimit(options["limit"]) };
   const gte = parseKeyOption(options, "gte");

@@ -10,15 +10,10 @@ export type Encoding = "text" | "hex" | "base64";
 
 /** Latin-1 maps each byte to one character, so distinct byte strings give distinct keys. */
 export function toMapKey(bytes: string | Uint8Array): string {
-  return (typeof bytes === "string" ? Buffer.from(bytes, "utf8") : asBuffer(bytes)).toString(
-    "latin1",
-  );
+  return (typeof bytes === "string" ? Buffer.from(bytes) : asBuffer(bytes)).toString("latin1");
 }
 
-export function parseEncoding(options: {
-  readonly hex?: unknown;
-  readonly base64?: unknown;
-}): Encoding {
+export function parseEncoding(options: { hex?: unknown; base64?: unknown }): Encoding {
   if (options.hex && options.base64) throw usageError("--hex and --base64 are mutually exclusive");
   if (options.hex) return "hex";
   return options.base64 ? "base64" : "text";

@@ -12,8 +12,8 @@ export interface CommandSpec {
   readonly examples: readonly string[];
   /** The command parses all arguments after its name, including `-h` and `--json`. */
   readonly parsesOwnArguments?: true;
-  /** Returns the exit code. Imports the engine, client or server dynamically, to keep help fast. */
-  run(invocation: Invocation): Promise<number>;
+  /** Returns the exit code (default 0). Imports the library dynamically, to keep help fast. */
+  run(invocation: Invocation): Promise<number> | Promise<void>;
 }
 
 export type OptionSpec = readonly [flags: string, meaning: string];
@@ -68,12 +68,14 @@ export interface ValueSyntax {
   readonly ambiguousWord: string | undefined;
 }
 
+export type Options = Readonly<Record<string, unknown>>;
+
 export interface Invocation {
   readonly db: string | undefined;
   readonly endpoints: string | undefined;
   readonly args: readonly (string | undefined)[];
   readonly valueSyntax?: ValueSyntax | undefined;
-  readonly options: Readonly<Record<string, unknown>>;
+  readonly options: Options;
   readonly output: Output;
   /** Registers a graceful stop handler for the next SIGINT. A second SIGINT exits the process. */
   onInterrupt(stop: () => void): void;
@@ -95,27 +97,22 @@ const directoryOnlyOptions = ["sync", "gte", "lt", "reverse"];
 
 /** True if the target is a cluster. Throws USAGE if the options conflict with the target. */
 export function isForCluster({ db, endpoints, options }: Invocation): boolean {
-  const hasDirectory = db !== undefined && db !== "";
-  const hasNodes = endpoints !== undefined && endpoints !== "";
-  if (hasDirectory && hasNodes) {
+  if (db && endpoints) {
     throw usageError("--db and -e are mutually exclusive", "pass only one of them");
   }
-  const unsupported = hasNodes ? directoryOnlyOptions : hasDirectory ? clusterOnlyOptions : [];
+  const unsupported = endpoints ? directoryOnlyOptions : db ? clusterOnlyOptions : [];
   const misplaced = unsupported.find((name) => options[name] !== undefined);
   if (misplaced !== undefined) {
-    const reason = hasNodes
+    const reason = endpoints
       ? "requires --db; a cluster has no key order, and sets durability per node"
       : "requires a cluster (-e HOST:PORT)";
     throw usageError(`--${misplaced} ${reason}`);
   }
-  return hasNodes;
+  return Boolean(endpoints);
 }
 
 /** After a missed quorum, extends the hint with the quorum flags that the command accepts. */
-export function withQuorumHint(
-  failure: CommandFailure,
-  spec: CommandSpec | undefined,
-): CommandFailure {
+export function withQuorumHint(failure: CommandFailure, spec?: CommandSpec): CommandFailure {
   const { code, hint } = failure;
   if (code !== "QUORUM_UNAVAILABLE" && code !== "READ_TIMEOUT") return failure;
   if (!spec?.options?.includes(flags.readQuorum)) return failure;

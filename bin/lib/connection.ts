@@ -1,11 +1,11 @@
 /** Connects commands to a cluster, and parses credentials and shared request options. */
 
-import type { Bucket, Client, ConnectOptions, Stored } from "../../src/client/api.ts";
+import type { Bucket, Client, Stored } from "../../src/client/api.ts";
 import type { Context } from "../../src/client/context.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
 import { parseKeyArgument, parseKeyOption, parseLimit } from "./arguments.ts";
 import type { Invocation } from "./command.ts";
-import { CommandError, exitCodes, usageError } from "./exit.ts";
+import { CommandError, usageError } from "./exit.ts";
 import { readSecret, readText } from "./files.ts";
 import type { Output } from "./output.ts";
 import { parseTimeout } from "./units.ts";
@@ -20,22 +20,15 @@ export async function withClient<T>(
   routing: "any" | "aware" = "any",
 ): Promise<T> {
   const { db, endpoints } = invocation;
-  if (endpoints === undefined || endpoints === "") {
-    const isMisplaced = db !== undefined && db !== "";
-    throw usageError(
-      isMisplaced ? "this command requires a cluster, not --db" : "no cluster specified",
-      "use -e HOST:PORT,… or set KVCTL_ENDPOINTS",
-    );
+  if (!endpoints) {
+    const message = db ? "this command requires a cluster, not --db" : "no cluster specified";
+    throw usageError(message, "use -e HOST:PORT,… or set KVCTL_ENDPOINTS");
   }
   const credentials = await loadClientCredentials(invocation);
   const dc = invocation.options["dc"] ?? process.env["KVCTL_DC"];
   const { connect } = await import("../../src/client/client.ts");
-  const client = await connect(endpoints, {
-    routing,
-    timeoutMs: timeoutOption(invocation),
-    dc: typeof dc === "string" && dc !== "" ? dc : undefined,
-    ...credentials,
-  });
+  const options = { routing, timeoutMs: timeoutOption(invocation), dc: nonEmptyString(dc) };
+  const client = await connect(endpoints, { ...options, ...credentials });
   try {
     return await use(client);
   } finally {
@@ -59,12 +52,11 @@ export async function printAdminReply<T>(
   name: string,
   format: (reply: T) => string,
   args?: object,
-): Promise<number> {
+): Promise<void> {
   const reply = await withClient(invocation, (client) =>
     sendAdminRequest<T>(invocation, client, name, args),
   );
   await invocation.output.result(reply, format(reply));
-  return exitCodes.ok;
 }
 
 /** Validates the key locally, because the server's error would describe its hex encoding. */
@@ -78,12 +70,7 @@ export async function keyArguments(invocation: Invocation): Promise<object> {
 }
 
 /** Prints nothing unless --json is set or stdout is a terminal. */
-export async function printWriteResult(
-  output: Output,
-  fields: object,
-  stored: Stored,
-): Promise<void> {
-  const { acks, context } = stored;
+export async function printWriteResult(output: Output, fields: object, { acks, context }: Stored) {
   await output.result({ ...fields, acks, context }, "");
   if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  context=${context}`);
 }
@@ -123,22 +110,15 @@ function parseQuorum(text: unknown, name: string): number | undefined {
   if (text === undefined) return undefined;
   const number = /^\d+$/.test(String(text)) ? Number(text) : 0;
   if (number > 0) return number;
-  throw new CommandError(
-    "QUORUM_INVALID",
-    `${name} must be an integer from 1 to n, got ${JSON.stringify(text)}`,
-  );
+  const message = `${name} must be an integer from 1 to n, got ${JSON.stringify(text)}`;
+  throw new CommandError("QUORUM_INVALID", message);
 }
 
 /**
  * Loads the token and TLS settings from flags, falling back to environment variables. Flags name
  * files rather than secrets, because other local users can read process arguments.
  */
-
-export async function loadClientCredentials({
-  options,
-  endpoints,
-  output,
-}: Invocation): Promise<Pick<ConnectOptions, "token" | "tls">> {
+export async function loadClientCredentials({ options, endpoints, output }: Invocation) {
   const file = nonEmptyString(options["tokenFile"]);
   const token = file === undefined ? process.env["KVCTL_TOKEN"] : await readToken(file);
   const [ca, cert, key] = ["Ca", "Cert", "Key"].map(
@@ -156,16 +136,12 @@ export async function loadClientCredentials({
   if (nonEmptyString(token) !== undefined && !usesTls && !areAllLoopback(endpoints ?? "")) {
     output.note("sending the token unencrypted to a remote host; use --tls or --tls-ca");
   }
-  return {
-    token: nonEmptyString(token),
-    tls: usesTls
-      ? {
-          ca: ca === undefined ? undefined : await readText(ca, decodePem),
-          cert: cert === undefined ? undefined : await readText(cert, decodePem),
-          key: key === undefined ? undefined : await readSecret(key, decodePem),
-        }
-      : undefined,
+  const tls = {
+    ca: ca === undefined ? undefined : await readText(ca, decodePem),
+    cert: cert === undefined ? undefined : await readText(cert, decodePem),
+    key: key === undefined ? undefined : await readSecret(key, decodePem),
   };
+  return { token: nonEmptyString(token), tls: usesTls ? tls : undefined };
 }
 
 function areAllLoopback(endpoints: string): boolean {

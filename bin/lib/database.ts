@@ -52,11 +52,8 @@ export async function withDatabase<T>(
   const location = requireDatabasePath(invocation);
   // Imported lazily so that help, usage errors and cluster commands do not load the engine.
   const { openEngine } = await import("../../native-free-engine/index.ts");
-  const engine = await openEngine(location, {
-    readOnly: mode === "read",
-    createIfMissing: mode === "create",
-    workers,
-  });
+  const access = { readOnly: mode === "read", createIfMissing: mode === "create" };
+  const engine = await openEngine(location, { ...access, workers });
   let result: T;
   try {
     result = await use(engine);
@@ -70,8 +67,8 @@ export async function withDatabase<T>(
 }
 
 export function requireDatabasePath({ db, endpoints }: Invocation): string {
-  if (db !== undefined && db !== "") return db;
-  if (endpoints !== undefined && endpoints !== "") {
+  if (db) return db;
+  if (endpoints) {
     throw usageError("this command requires a database directory, not a cluster", "use --db DIR");
   }
   throw usageError(

@@ -19,6 +19,7 @@ import {
 } from "./bytes.ts";
 import { CommandError } from "./exit.ts";
 
+type Data = string | Uint8Array;
 export type LineFormat = "ndjson" | "tsv";
 
 export interface LineOptions {
@@ -31,9 +32,7 @@ export interface EntryLimits {
   readonly keyBytesMin?: number;
   readonly keyBytesMax: number;
   readonly valueBytesMax: number;
-  /**
-   * Limit on the total size of a key's siblings. Absent if the target does not support siblings.
-   */
+  /** Limit on the total size of a key's siblings. Absent if the target cannot store siblings. */
   readonly siblingBytesMax?: number;
 }
 
@@ -43,7 +42,7 @@ export interface LineProblem {
 
 export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
   /** The values after the first, if the key has siblings. */
-  readonly siblings?: readonly (string | Uint8Array)[];
+  readonly siblings?: readonly Data[];
   /** For each value, Unix milliseconds or null for never. Absent: the bucket's TTL applies. */
   readonly expiries?: readonly (number | null)[];
   readonly bucket?: string;
@@ -67,17 +66,10 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
   const safeKeyLength = Math.floor(limits.keyBytesMax / 3);
   const safeValueLength = Math.floor(limits.valueBytesMax / 3);
   const keyMin = limits.keyBytesMin ?? 0;
-  const read = (
-    name: "key" | "value",
-    text: string | undefined,
-    base64: string | undefined,
-  ): string | Uint8Array | LineProblem => {
+  const read = (name: "key" | "value", text?: string, base64?: string) => {
     const bytes = decodeField(name, text, base64, encoding);
-    if (isProblem(bytes)) return bytes;
-    return (
-      validateField(name, bytes, name === "key" ? limits.keyBytesMax : limits.valueBytesMax) ??
-      bytes
-    );
+    const max = name === "key" ? limits.keyBytesMax : limits.valueBytesMax;
+    return isProblem(bytes) ? bytes : (validateField(name, bytes, max) ?? bytes);
   };
   const parse: LineParser = (line) => {
     const found = fields(line);
@@ -89,7 +81,7 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
     const entry = "problem" in values ? values : withMetadata(values, found);
     return "problem" in entry ? { problem: `${entry.problem} (${describeKey(key)})` } : entry;
   };
-  const readValues = (key: string | Uint8Array, found: Fields): EntryLine | LineProblem => {
+  const readValues = (key: Data, found: Fields): EntryLine | LineProblem => {
     const value = read("value", found.value, found.valueBase64);
     if (isProblem(value)) return value;
     const others = found.siblings ?? [];
@@ -97,7 +89,7 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
     if (limits.siblingBytesMax === undefined) {
       return { problem: `found ${others.length + 1} siblings, but only a cluster can store them` };
     }
-    const siblings: (string | Uint8Array)[] = [];
+    const siblings: Data[] = [];
     for (const other of others) {
       const sibling = read("value", other.value, other.valueBase64);
       if (isProblem(sibling)) return sibling;
@@ -123,23 +115,15 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
 // biome-ignore lint/suspicious/noControlCharactersInRegex: JSON strings must not contain them.
 const plainLine = /^\{"key": ?"([^"\\\x00-\x1f]*)", ?"value": ?"([^"\\\x00-\x1f]*)"\}\r?$/;
 
-/** Formats one line, including its line feed. Pass undefined as `value` to print only the key. */
-export function formatEntry(
-  key: Uint8Array,
-  value: Uint8Array | undefined,
-  { format, encoding }: LineOptions,
-): string {
-  if (format === "tsv") return formatTsv(key, value, encoding);
-  const second = value === undefined ? "" : `,${formatJsonMember("value", value, encoding)}`;
-  return `{${formatJsonMember("key", key, encoding)}${second}}\n`;
+/** Formats one line, including its line feed. */
+export function formatEntry(key: Uint8Array, value: Uint8Array, options: LineOptions): string {
+  const { format, encoding } = options;
+  if (format === "ndjson") return entryLine(key, [value], encoding);
+  return `${formatTsvField("key", key, encoding)}\t${formatTsvField("value", value, encoding)}\n`;
 }
 
-export function entryObject(
-  key: Uint8Array,
-  value: Uint8Array | undefined,
-  encoding: Encoding,
-): Record<string, unknown> {
-  return JSON.parse(formatEntry(key, value, { format: "ndjson", encoding }));
+export function entryObject(key: Uint8Array, value: Uint8Array | undefined, encoding: Encoding) {
+  return JSON.parse(entryLine(key, value && [value], encoding)) as Record<string, unknown>;
 }
 
 interface Value {
@@ -246,7 +230,7 @@ function decodeField(
   text: string | undefined,
   base64: string | undefined,
   encoding: Encoding,
-): string | Uint8Array | LineProblem {
+): Data | LineProblem {
   if (base64 !== undefined) {
     if (text !== undefined) return { problem: `use "${name}" or "${name}Base64", not both` };
     return decode(base64, "base64") ?? { problem: `"${name}Base64" is not base64` };
@@ -256,15 +240,11 @@ function decodeField(
   return decode(text, encoding) ?? { problem: `${name} is not ${encoding}: ${quote(text)}` };
 }
 
-function isProblem(value: string | Uint8Array | LineProblem): value is LineProblem {
+function isProblem(value: Data | LineProblem): value is LineProblem {
   return typeof value === "object" && "problem" in value;
 }
 
-function validateField(
-  name: string,
-  value: string | Uint8Array,
-  max: number,
-): LineProblem | undefined {
+function validateField(name: string, value: Data, max: number): LineProblem | undefined {
   const bytes = typeof value === "string" ? Buffer.byteLength(value, "utf8") : value.length;
   if (bytes > max) return { problem: `${name} is ${bytes} bytes, limit ${max}` };
   if (typeof value !== "string" || !/[\ud800-\udfff]/.test(value)) return undefined;
@@ -273,22 +253,14 @@ function validateField(
   return { problem: `${name} contains a lone surrogate, which UTF-8 cannot encode` };
 }
 
-function formatTsv(key: Uint8Array, value: Uint8Array | undefined, encoding: Encoding): string {
-  const first = field("key", key, encoding);
-  const second = value === undefined ? "" : `\t${field("value", value, encoding)}`;
-  return `${first}${second}\n`;
-}
-
 /** TSV has no escapes, so this rejects data that would not round-trip. */
-function field(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
+function formatTsvField(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
   if (encoding !== "text") return encode(bytes, encoding);
   const text = tryDecodeUtf8(bytes);
   const forbidden = name === "key" ? /[\t\n]|^\ufeff/ : /\n|\r$/;
   if (text !== undefined && !forbidden.test(text)) return text;
   const shown = escapeBytes(bytes.subarray(0, 64));
-  throw new CommandError("NOT_TEXT", `the ${name} "${shown}" cannot be represented in TSV`, {
-    hint: "use --format ndjson, --hex or --base64",
-  });
+  throw new CommandError("NOT_TEXT", `the ${name} "${shown}" cannot be represented in TSV`);
 }
 
 function formatJsonMember(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
@@ -304,9 +276,9 @@ export function entryLine(
   values: readonly Uint8Array[] | undefined,
   encoding: Encoding,
 ): string {
-  const form = { format: "ndjson", encoding } as const;
-  if (values === undefined || values.length === 1) return formatEntry(key, values?.[0], form);
-  const head = formatEntry(key, undefined, form).replace(/\}\n$/, "");
+  const head = `{${formatJsonMember("key", key, encoding)}`;
+  if (values === undefined) return `${head}}\n`;
+  if (values.length === 1) return `${head},${formatJsonMember("value", values[0]!, encoding)}}\n`;
   const inText = encoding === "text" && values.every((value) => tryDecodeUtf8(value) !== undefined);
   const name = inText || encoding !== "text" ? "values" : "valuesBase64";
   const list = values.map((value) =>

@@ -21,7 +21,7 @@ export const exitCodes = {
 export interface CommandErrorOptions {
   readonly exit?: number;
   /** The remedy, as one sentence without a full stop. */
-  readonly hint?: string;
+  readonly hint?: string | undefined;
   readonly cause?: unknown;
 }
 
@@ -61,7 +61,7 @@ function isCommandCode(code: string): code is keyof typeof commandCodes {
 }
 
 export function usageError(message: string, hint?: string): CommandError {
-  return new CommandError("USAGE", message, hint === undefined ? {} : { hint });
+  return new CommandError("USAGE", message, { hint });
 }
 
 export interface CommandFailure {
@@ -70,9 +70,9 @@ export interface CommandFailure {
   readonly message: string;
   readonly hint: string | undefined;
   /** Whether the failed operation took effect, if the error reports it. */
-  readonly applied: string | undefined;
-  readonly file: string | undefined;
-  readonly offset: number | undefined;
+  readonly applied?: string | undefined;
+  readonly file?: string | undefined;
+  readonly offset?: number | undefined;
 }
 
 /** `exitByCode` is the engine's or the cluster's code registry, depending on the error's type. */
@@ -82,7 +82,7 @@ export function describeFailure(
 ): CommandFailure {
   if (error instanceof CommandError) {
     const { exit, code, message, hint } = error;
-    return { exit, code, message, hint, applied: undefined, file: undefined, offset: undefined };
+    return { exit, code, message, hint };
   }
   const thrown = error instanceof Error ? (error as Error & Record<string, unknown>) : undefined;
   const code = typeof thrown?.["code"] === "string" ? thrown["code"] : "INTERNAL";

@@ -1,6 +1,6 @@
 /** Formats the lines of an export from any source, and reports what TSV cannot represent. */
 
-import type { BucketRecord } from "../../src/index.ts";
+import type { BucketRecord, ExportedSibling } from "../../src/index.ts";
 import { parseFormat } from "./arguments.ts";
 import { type Encoding, escapeBytes, parseEncoding } from "./bytes.ts";
 import type { Invocation } from "./command.ts";
@@ -11,10 +11,7 @@ import { plural } from "./units.ts";
 
 interface Entry {
   readonly key: Uint8Array;
-  readonly siblings: readonly {
-    readonly value: Uint8Array;
-    readonly expiresAt: number | undefined;
-  }[];
+  readonly siblings: readonly Pick<ExportedSibling, "value" | "expiresAt">[];
   /** Written to the line unless it is the default bucket. */
   readonly bucket?: string;
   readonly hasBucketTtl?: boolean;
@@ -48,10 +45,7 @@ export class ExportFormatter {
       throw new CommandError(
         "CONFLICT",
         `${escapeBytes(key)} has siblings, which TSV cannot hold`,
-        {
-          exit: exitCodes.conflict,
-          hint: "use --format ndjson",
-        },
+        { exit: exitCodes.conflict, hint: "use --format ndjson" },
       );
     }
     if (only.expiresAt !== undefined || hasBucketTtl) this.#lostExpiries += 1;

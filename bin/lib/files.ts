@@ -4,6 +4,7 @@ import { existsSync, fstatSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { chmod, chown, open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { messageOf } from "../../src/errors.ts";
 import { CommandError } from "./exit.ts";
 
 const chunkBytes = 1 << 20;
@@ -22,11 +23,8 @@ export interface Input {
 export async function openInput(path: string): Promise<Input> {
   if (path === "-") {
     const { stdin } = process;
-    return {
-      chunks: wrapReadErrors("standard input", stdin),
-      bytes: undefined,
-      stop: () => stdin.destroy(),
-    };
+    const chunks = wrapReadErrors("standard input", stdin);
+    return { chunks, bytes: undefined, stop: () => stdin.destroy() };
   }
   const file = await open(path).catch((error: unknown) => {
     throw readError(path, error);
@@ -37,11 +35,8 @@ export async function openInput(path: string): Promise<Input> {
     throw new CommandError("FILE", `cannot read ${path}: it is a directory`);
   }
   const stream = file.createReadStream({ highWaterMark: chunkBytes });
-  return {
-    chunks: wrapReadErrors(path, stream),
-    bytes: stat.isFile() ? stat.size : undefined,
-    stop: () => stream.destroy(),
-  };
+  const bytes = stat.isFile() ? stat.size : undefined;
+  return { chunks: wrapReadErrors(path, stream), bytes, stop: () => stream.destroy() };
 }
 
 /** Reads a whole file or standard input. Throws VALUE_TOO_LARGE after `bytesMax` bytes. */
@@ -69,10 +64,7 @@ export function stdinFileBytes(): number {
 
 type Decoder = (bytes: Buffer) => string;
 
-export async function readText(
-  path: string | URL,
-  decode: Decoder = (bytes) => bytes.toString("utf8"),
-): Promise<string> {
+export async function readText(path: string | URL, decode: Decoder = String): Promise<string> {
   try {
     return decode(await readFile(path));
   } catch (cause) {
@@ -100,9 +92,7 @@ export async function readSecret(path: string, decode: Decoder): Promise<string>
   }
 }
 
-export function exists(path: string): boolean {
-  return existsSync(path);
-}
+export const exists: (path: string) => boolean = existsSync;
 
 /** Creates the directory and any missing parents, with mode 0700. */
 export async function makePrivateDirectory(path: string): Promise<void> {
@@ -115,11 +105,7 @@ export async function makePrivateDirectory(path: string): Promise<void> {
 }
 
 /** Fails if the file exists. The mode is set at creation, so a secret is never exposed. */
-export async function writeNewFile(
-  path: string,
-  content: string,
-  { mode }: { readonly mode: number },
-): Promise<void> {
+export async function writeNewFile(path: string, content: string, mode: number): Promise<void> {
   try {
     await writeFile(path, content, { mode, flag: "wx" });
   } catch (cause) {
@@ -130,7 +116,7 @@ export async function writeNewFile(
 /** Replaces the file atomically. */
 export async function writeSecret(path: string, content: string): Promise<void> {
   const tempPath = `${path}.${process.pid}.new`;
-  await writeNewFile(tempPath, content, { mode: 0o600 });
+  await writeNewFile(tempPath, content, 0o600);
   try {
     // A node that reads the file through its group would otherwise miss a token revocation.
     const old = statSync(path, { throwIfNoEntry: false });
@@ -155,10 +141,7 @@ export function makeTempDirectory(): { readonly path: string; remove(): void } {
 }
 
 /** Adds the file name to read errors. */
-async function* wrapReadErrors(
-  name: string,
-  chunks: AsyncIterable<Uint8Array>,
-): AsyncIterable<Uint8Array> {
+async function* wrapReadErrors(name: string, chunks: Input["chunks"]): Input["chunks"] {
   try {
     yield* chunks;
   } catch (error) {
@@ -167,18 +150,10 @@ async function* wrapReadErrors(
 }
 
 function readError(name: string, cause: unknown): CommandError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
-  return new CommandError("FILE", `cannot read ${name}: ${reason}`, { cause });
+  return new CommandError("FILE", `cannot read ${name}: ${messageOf(cause)}`, { cause });
 }
 
 function writeError(name: string, cause: unknown): CommandError {
-  const alreadyExists = (cause as NodeJS.ErrnoException).code === "EEXIST";
-  const reason = cause instanceof Error ? cause.message : String(cause);
-  return new CommandError(
-    alreadyExists ? "FILE_EXISTS" : "FILE",
-    `cannot write ${name}: ${reason}`,
-    {
-      cause,
-    },
-  );
+  const code = (cause as NodeJS.ErrnoException).code === "EEXIST" ? "FILE_EXISTS" : "FILE";
+  return new CommandError(code, `cannot write ${name}: ${messageOf(cause)}`, { cause });
 }

@@ -107,7 +107,6 @@ function stripBom(line: InputLine): InputLine {
  * Converts input with a UTF-16 byte order mark, as written by `>` in Windows PowerShell, to UTF-8.
  * Other input is assumed to be UTF-8.
  */
-
 export async function* transcodeToUtf8(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {

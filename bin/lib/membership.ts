@@ -8,26 +8,22 @@ import { exitCodes } from "./exit.ts";
 import { formatTable } from "./table.ts";
 import { plural, size } from "./units.ts";
 
-export interface MembershipChangeReply {
+export interface ChangeReply {
   readonly epoch: number;
   readonly generation: number;
   readonly moves: number;
   readonly staged: number;
 }
 
-export function runNodeChange(
-  invocation: Invocation,
-  kind: string,
-  extraArgs: object = {},
-): Promise<number> {
+export function runNodeChange(invocation: Invocation, kind: string, extra = {}): Promise<number> {
   const { options, args } = invocation;
   const [node] = args;
   const stage = options["stage"] === true;
   return runMembershipChange(invocation, {
     question: stage ? "stage this change?" : "apply this change?",
-    planArgs: { changes: [{ kind, node, ...extraArgs }] },
+    planArgs: { changes: [{ kind, node, ...extra }] },
     name: kind,
-    args: () => ({ node, stage, ...extraArgs }),
+    args: () => ({ node, stage, ...extra }),
     formatResult: (changed, copies) =>
       stage ? stagedText(changed) : appliedChangeText("applied", changed, copies),
   });
@@ -40,13 +36,10 @@ interface ChangeCommand {
   readonly name: string;
   args(preview: Plan | undefined): object;
   /** `copies` is the number of replica transfers in the previewed plan. */
-  formatResult(changed: MembershipChangeReply, copies: number): string;
+  formatResult(changed: ChangeReply, copies: number): string;
 }
 
-export async function runMembershipChange(
-  invocation: Invocation,
-  command: ChangeCommand,
-): Promise<number> {
+export function runMembershipChange(invocation: Invocation, command: ChangeCommand) {
   const { output } = invocation;
   const { planArgs, name } = command;
   return withClient(invocation, async (client) => {
@@ -55,24 +48,21 @@ export async function runMembershipChange(
     // An empty plan needs no preview or prompt; the server replies with NOTHING_STAGED.
     const isEmpty = preview?.changes.length === 0;
     if (preview !== undefined && !isEmpty && !output.json) output.note(planText(preview).trimEnd());
-    const answer = isEmpty ? "yes" : await confirmIfInteractive(invocation, command.question);
+    const answer = isEmpty ? "yes" : await confirm(invocation, command.question);
     if (answer === "interrupted") return exitCodes.interrupted;
     if (answer === "no") {
       output.note("nothing was changed");
       return exitCodes.ok;
     }
     const args = command.args(preview);
-    const changed = await sendAdminRequest<MembershipChangeReply>(invocation, client, name, args);
+    const changed = await sendAdminRequest<ChangeReply>(invocation, client, name, args);
     await output.result(changed, command.formatResult(changed, preview?.copies ?? 0));
     return exitCodes.ok;
   });
 }
 
 /** Prompts only if stdin is a terminal and neither --yes nor --json is set. */
-async function confirmIfInteractive(
-  { options, output }: Invocation,
-  question: string,
-): Promise<Confirmation> {
+async function confirm({ options, output }: Invocation, question: string): Promise<Confirmation> {
   const { stdin, stderr } = process;
   if (options["yes"] === true || output.json || stdin.isTTY !== true) return "yes";
   return promptYesNo(question, { input: stdin, output: stderr });
@@ -82,23 +72,18 @@ async function confirmIfInteractive(
  * Reports the plan's transfer count rather than the reply's `moves`. A removed owner is replaced
  * immediately, so its successor rebuilds without a pending move.
  */
-export function appliedChangeText(
-  verb: string,
-  { epoch }: MembershipChangeReply,
-  copies: number,
-): string {
+export function appliedChangeText(verb: string, { epoch }: ChangeReply, copies: number): string {
   if (copies === 0) return `${verb} in epoch ${epoch}; no data moves\n`;
   const count = plural(copies, "replica");
   return `${verb} in epoch ${epoch}; transferring ${count}, see kvctl transfers\n`;
 }
 
-function stagedText({ staged }: MembershipChangeReply): string {
+function stagedText({ staged }: ChangeReply): string {
   const others = staged < 2 ? "" : ` with ${plural(staged - 1, "other change")}`;
   return `staged${others}; review with kvctl plan, then run kvctl commit\n`;
 }
 
 /** Formats a plan: the changes, the required transfers and the resulting ownership. */
-
 export function planText(plan: Plan): string {
   const { id, epoch, changes, moves, copies, copiesMin, bytes, balance, warnings } = plan;
   const addresses = new Map(balance.map(({ node, address }) => [node, address]));
@@ -113,32 +98,24 @@ export function planText(plan: Plan): string {
     return `  ${nodeText(node)} ${how}`;
   });
   const sizeText = bytes === null ? "" : `, about ${size(bytes)}`;
-  const movingPartitions = moves.filter(({ from, to }) =>
-    to.some((node) => !from.includes(node)),
-  ).length;
+  const moving = moves.filter(({ from, to }) => to.some((node) => !from.includes(node)));
   const moved =
     copies === 0
       ? "no data moves"
-      : `${plural(copies, "replica")} of ${plural(movingPartitions, "partition")} to transfer` +
+      : `${plural(copies, "replica")} of ${plural(moving.length, "partition")} to transfer` +
         ` (lower bound ${copiesMin})${sizeText}`;
-  const rows = balance.map(({ node, address, dc, weight, state, before, after }) => [
-    String(node),
-    address,
-    dc,
-    String(weight),
-    state,
-    String(before),
-    String(after),
-    signed(after - before),
-  ]);
-  const headers = ["id", "address", "dc", "weight", "state", "owns", "will own", "change"];
-  return [
-    `plan ${id} at epoch ${epoch}\n`,
-    ...lines.map((line) => `${line}\n`),
-    `${moved}\n`,
-    formatTable(headers, rows),
-    ...warnings.map((warning) => `! ${warning}\n`),
-  ].join("");
+  const table = formatTable(balance, {
+    id: (row) => row.node,
+    address: (row) => row.address,
+    dc: (row) => row.dc,
+    weight: (row) => row.weight,
+    state: (row) => row.state,
+    owns: (row) => row.before,
+    "will own": (row) => row.after,
+    change: (row) => signed(row.after - row.before),
+  });
+  const warningText = warnings.map((warning) => `! ${warning}\n`).join("");
+  return [`plan ${id} at epoch ${epoch}`, ...lines, moved, table + warningText].join("\n");
 }
 
 function signed(value: number): string {

@@ -44,12 +44,7 @@ interface Stream extends NodeJS.WritableStream {
   readonly columns?: number;
 }
 
-export interface OutputOptions {
-  readonly json: boolean;
-  readonly streams: Streams;
-}
-
-export function createOutput({ json, streams }: OutputOptions): Output {
+export function createOutput({ json, streams }: { json: boolean; streams: Streams }): Output {
   const { stdout, stderr } = streams;
   const state = { isClosed: false, failure: undefined as Error | undefined, drawn: 0 };
   stdout.on("error", (error: NodeJS.ErrnoException) => {
@@ -124,10 +119,7 @@ function truncateLine(columns: number, line: string): string {
 }
 
 /** Waits until stdout drains, fails or closes. */
-function waitForDrain(
-  stdout: Stream,
-  state: { readonly failure: Error | undefined },
-): Promise<void> {
+function waitForDrain(stdout: Stream, state: { failure: Error | undefined }): Promise<void> {
   return new Promise((resolve, reject) => {
     const done = (): void => {
       stdout.off("drain", done).off("error", done).off("close", done);

@@ -5,30 +5,23 @@
 
 import type { Output } from "./output.ts";
 
-export interface Progress {
-  /** Calls `render` only when an update is due. */
-  update(render: () => string): void;
-  /** Clears the progress line. */
-  finish(): void;
-}
-
 const redrawIntervalMs = 100;
 const logIntervalMs = 10_000;
 
-export function createProgress(output: Output): Progress {
+export function createProgress(output: Output) {
   const intervalMs = output.canRedraw ? redrawIntervalMs : logIntervalMs;
   let last = performance.now();
   return {
-    update(render) {
+    /** Calls `render` only when an update is due. */
+    update(render: () => string): void {
       const now = performance.now();
       if (now - last < intervalMs) return;
       last = now;
       if (output.canRedraw) output.redraw(render());
       else output.note(render());
     },
-    finish() {
-      output.redraw("");
-    },
+    /** Clears the progress line. */
+    finish: () => output.redraw(""),
   };
 }
 

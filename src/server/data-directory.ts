@@ -32,18 +32,14 @@ export async function openNodeEngine(settings: Settings): Promise<Engine> {
     });
   } catch (error) {
     if (!isEngineError(error)) throw error;
-    throw new ClusterError(clusterCodeByEngineCode[error.code] ?? "INTERNAL", error.message, {
-      cause: error,
-    });
+    const code = clusterCodeByEngineCode[error.code] ?? "INTERNAL";
+    throw new ClusterError(code, error.message, { cause: error });
   }
 }
 
 /** Returns undefined for a new directory. Rejects if the database does not belong to a node. */
-export async function readIdentity(
-  engine: Engine,
-  directory: string,
-): Promise<Identity | undefined> {
+export async function readIdentity(engine: Engine, path: string): Promise<Identity | undefined> {
   await ensureStoreFormat(engine);
   const bytes = await engine.get(metaKey(identityRecordName));
-  return bytes === undefined ? undefined : decodeIdentity(bytes, directory);
+  return bytes === undefined ? undefined : decodeIdentity(bytes, path);
 }

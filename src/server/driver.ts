@@ -72,7 +72,7 @@ export class Driver {
   }
 
   request(id: RequestId, command: Command, by: string): void {
-    this.#deps.counters.countRequest(command.kind);
+    this.#deps.counters.requests.increment(command.kind);
     this.#ticker.markActive();
     this.#dispatch({ kind: "request", now: this.#now(), id, command, by });
   }
@@ -160,8 +160,8 @@ export class Driver {
   }
 
   #send(to: NodeId, message: Message): void {
-    this.#deps.counters.countSent(message.kind);
-    this.#ticker.onSend(message);
+    this.#deps.counters.sent.increment(message.kind);
+    if (!backgroundMessageKinds.has(message.kind)) this.#ticker.markActive();
     this.#deps.send(to, message);
   }
 
@@ -182,19 +182,17 @@ export class Driver {
   #logNotice(notice: Notice): void {
     const { kind, ...fields } = notice;
     const { log, counters } = this.#deps;
-    counters.countNotice(kind);
+    counters.notices.increment(kind);
     switch (notice.kind) {
       case "down":
       case "up":
       case "epoch":
         log.info(`node.${kind}`, fields);
         break;
+      // "forgotten": the data directory was rolled back and is being rebuilt from peers.
       case "forgotten":
-        // The data directory was rolled back to an older copy and is being rebuilt from peers.
-        log.warn("node.forgotten", fields);
-        break;
       case "moves-stuck":
-        log.warn("node.moves-stuck", fields);
+        log.warn(`node.${kind}`, fields);
         break;
       case "refused":
         this.#logRefusal({ what: notice.what, why: notice.why });
@@ -213,7 +211,6 @@ export class Driver {
 }
 
 /** Tick intervals. An idle node ticks less often, because wake-ups dominate its CPU use. */
-
 const activeTickMs = 10;
 const idleTickMs = 50;
 /** Ticks without activity before switching to `idleTickMs`. */
@@ -256,10 +253,6 @@ class Ticker {
   markActive(): void {
     this.#ticksSinceActivity = 0;
     if (this.#everyMs === idleTickMs) this.#schedule(activeTickMs);
-  }
-
-  onSend({ kind }: Message): void {
-    if (!backgroundMessageKinds.has(kind)) this.markActive();
   }
 
   #schedule(everyMs: Millis): void {

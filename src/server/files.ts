@@ -4,8 +4,7 @@ import { chmodSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { makeDirectory } from "../../native-free-engine/base/make-directory.ts";
 import { ClusterError, messageOf } from "../errors.ts";
 import { decodeSettings } from "../settings-text.ts";
-import { invalidConfig } from "./config/config.ts";
-import { parseStrictJson } from "./config/strict-json.ts";
+import { invalidConfig, parseSettingsJson } from "./config/config.ts";
 
 /** Enough for the tables of the engine and a few hundred connections. */
 const openFilesMin = 1024;
@@ -21,39 +20,17 @@ export function prepareDirectory(path: string): void {
     makeDirectory(path, 0o700);
     // Restricting an empty directory cannot take away access to existing files.
     if (readdirSync(path).length === 0) chmodSync(path, 0o700);
-  } catch (error) {
-    const detail = messageOf(error);
-    throw new ClusterError(
-      "DATA_DIR_INVALID",
-      `cannot use ${path} as a data directory: ${detail}`,
-      {
-        cause: error,
-      },
-    );
+  } catch (cause) {
+    const message = `cannot use ${path} as a data directory: ${messageOf(cause)}`;
+    throw new ClusterError("DATA_DIR_INVALID", message, { cause });
   }
-  const mode = statSync(path).mode & 0o777;
-  if (process.platform !== "win32" && (mode & groupAndWorldAccess) !== 0) {
-    const octal = mode.toString(8).padStart(4, "0");
-    throw new ClusterError(
-      "INSECURE_PERMISSIONS",
-      `${path} is mode ${octal}, but contains cluster secrets; run chmod 700 ${path}`,
-    );
-  }
+  checkPermissions(path, groupAndWorldAccess, "contains cluster secrets", "700");
 }
 
 export function readConfigFile(path: string): Readonly<Record<string, unknown>> {
-  const text = readSettingFile(path);
-  let value: unknown;
-  try {
-    value = parseStrictJson(text);
-  } catch (error) {
-    throw invalidConfig([`${path}: ${messageOf(error)}`]);
-  }
+  const value = parseSettingsJson(readSettingFile(path), path);
   // The file contains no secrets, but write access to it gives control of the node.
-  checkPermissions(path, {
-    forbiddenBits: othersWrite,
-    reason: "other users must not be able to change node settings",
-  });
+  checkPermissions(path, othersWrite, "other users must not be able to change node settings");
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as Readonly<Record<string, unknown>>;
   }
@@ -63,7 +40,7 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
 /** Throws CONFIG_INVALID if the file is unreadable, or INSECURE_PERMISSIONS. */
 export function readSecretFile(path: string, decode = decodeSettings): string {
   const text = readSettingFile(path, decode);
-  checkPermissions(path, { forbiddenBits: worldRead | othersWrite, reason: "contains secrets" });
+  checkPermissions(path, worldRead | othersWrite, "contains secrets");
   return text;
 }
 
@@ -90,14 +67,11 @@ export function fingerprintFile(path: string): string {
   }
 }
 
-function checkPermissions(
-  path: string,
-  { forbiddenBits, reason }: { readonly forbiddenBits: number; readonly reason: string },
-): void {
+function checkPermissions(path: string, forbiddenBits: number, reason: string, safeMode = "600") {
   const mode = statSync(path).mode & 0o777;
   if (process.platform === "win32" || (mode & forbiddenBits) === 0) return;
   const octal = mode.toString(8).padStart(4, "0");
-  const message = `${path} is mode ${octal}, but ${reason}; run chmod 600 ${path}`;
+  const message = `${path} is mode ${octal}, but ${reason}; run chmod ${safeMode} ${path}`;
   throw new ClusterError("INSECURE_PERMISSIONS", message);
 }
 

@@ -20,8 +20,7 @@ import type { RunningNode } from "./api.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
 import type { ContextKeys } from "./auth/context-keys.ts";
 import { type NodeClock, newActor } from "./clock.ts";
-import type { Settings } from "./config/config.ts";
-import { extractTuning } from "./config/config.ts";
+import { extractTuning, type Settings } from "./config/config.ts";
 import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
@@ -75,16 +74,13 @@ export class NodeServer implements RunningNode {
 
   static async start(deps: NodeServerDeps): Promise<NodeServer> {
     const { engine, membership, log, settings } = deps;
-    const { vectorEntriesMax } = settings;
+    const { vectorEntriesMax, backups = defaultBackupsDirectory(settings.data) } = settings;
     const store = await Store.open({
       engine,
       newActor,
       partitions: membership.ring.owners.length,
       ...(vectorEntriesMax === undefined ? {} : { vectorEntriesMax }),
-      checkpoint: createCheckpointer(engine, {
-        backups: settings.backups ?? defaultBackupsDirectory(settings.data),
-        id: membership.identity.id,
-      }),
+      checkpoint: createCheckpointer(engine, backups, membership.identity.id),
       onFatal: (error) => {
         const why = messageOf(error);
         log.error("node.died", { why });
@@ -119,7 +115,14 @@ export class NodeServer implements RunningNode {
     this.#contextKeys = createContextKeys(identity, engine, log, (keys) =>
       this.#peers.broadcast({ kind: "context-keys", keys }),
     );
-    this.#membershipStatus = this.#createMembershipStatus();
+    this.#membershipStatus = new MembershipStatus(ring, {
+      self: this.id,
+      auth,
+      now,
+      onJoinAborted: () => this.#abort(joinAbortedError(this.id)),
+      onLeft: () => log.warn("node.left", { id: this.id }),
+      onRing: (from, state) => this.#driver.message(from, { kind: "ring", state }),
+    });
     const counters = new NodeCounters();
     const local = { id: this.id, engine, counters, contextKeys: this.#contextKeys, log };
     const joinHandler = new JoinHandler({
@@ -209,21 +212,6 @@ export class NodeServer implements RunningNode {
       this.#clients.revalidate(changed.has("authority") ? "ca-changed" : undefined);
     });
     log.info("node.serving", { id: this.id, address: this.address, clusterId: this.clusterId });
-  }
-
-  #createMembershipStatus(): MembershipStatus {
-    const { membership, log, clock, auth } = this.#deps;
-    const { id } = membership.identity;
-    const deps = {
-      self: id,
-      auth,
-      now: () => clock.now(),
-      onJoinAborted: () => this.#abort(joinAbortedError(id)),
-      onLeft: () => log.warn("node.left", { id }),
-      onRing: (from: NodeId, state: RingState) =>
-        this.#driver.message(from, { kind: "ring", state }),
-    };
-    return new MembershipStatus(deps, membership.ring);
   }
 
   /** Stops this node if it has just created a cluster but another cluster lists it as a member. */

@@ -5,21 +5,15 @@ import { type RunningNode, startNode } from "./server.ts";
 
 export { logSink } from "./logging/log-sink.ts";
 
-export interface ServeSources {
-  /** Path of the JSON configuration file. */
-  readonly file: string | undefined;
-  readonly environment: Readonly<Record<string, string | undefined>>;
-  readonly flags: Readonly<Record<string, unknown>>;
-}
-
-/** Unlike an embedded node, a standalone server logs by default. */
-const defaults = { logLevel: "info" } as const;
-
-/** Rejects with the same errors as `startNode`. */
-export async function serveNode(sources: ServeSources): Promise<RunningNode> {
-  const { environment, flags } = sources;
-  const file = sources.file === undefined ? {} : readConfigFile(sources.file);
-  const config = mergeConfigSources({ file: { ...defaults, ...file }, environment, flags });
+/** `configPath` names a JSON settings file. Rejects with the same errors as `startNode`. */
+export async function serveNode(
+  configPath: string | undefined,
+  environment: Readonly<Record<string, string | undefined>>,
+  flags: Readonly<Record<string, unknown>>,
+): Promise<RunningNode> {
+  const file = configPath === undefined ? {} : readConfigFile(configPath);
+  // Unlike an embedded node, a standalone server logs by default.
+  const config = mergeConfigSources({ file: { logLevel: "info", ...file }, environment, flags });
   // The cast is safe because startNode validates the configuration before using it.
   return startNode(config as unknown as NodeConfig);
 }

@@ -28,21 +28,14 @@ export const addressHeader = "everwrite-address";
 /** Maximum clock skew at which value timestamps are still considered comparable between nodes. */
 export const skewMsMax = 60_000;
 
-const lanes: readonly Lane[] = ["control", "data", "bulk"];
+export const lanes: readonly Lane[] = ["control", "data", "bulk"];
 const unassignedNodeId = 0;
 
 /** The hello of a node that has no cluster ID or node ID yet. */
 export function joiningHello(now: number): Hello {
   const clock = Math.floor(now);
-  return {
-    clusterId: "0".repeat(32),
-    node: unassignedNodeId,
-    to: unassignedNodeId,
-    started: clock,
-    epoch: 0,
-    lane: "control",
-    clock,
-  };
+  const unassigned = { clusterId: "0".repeat(32), node: unassignedNodeId, to: unassignedNodeId };
+  return { ...unassigned, started: clock, epoch: 0, lane: "control", clock };
 }
 
 export function isJoiningHello(hello: Hello | undefined): boolean {

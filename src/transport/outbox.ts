@@ -53,11 +53,9 @@ export class Outbox {
   /** Returns false if the message was dropped: the buffer is full or the message is too large. */
   send(message: Message): boolean {
     const { frame, flusher, bytesMax } = this.#deps;
-    if (this.#buffered + frame.bufferedBytes > bytesMax && this.pendingBytes() > bytesMax) {
-      this.#dropped += 1;
-      return false;
-    }
-    if (!frame.add(message)) {
+    const isFull =
+      this.#buffered + frame.bufferedBytes > bytesMax && this.pendingBytes() > bytesMax;
+    if (isFull || !frame.add(message)) {
       this.#dropped += 1;
       return false;
     }

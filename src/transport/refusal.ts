@@ -13,6 +13,8 @@ export interface Refusal {
   readonly clock?: number | undefined;
 }
 
+export type Refused = Refusal & { readonly kind: "refused" };
+
 const refusalBytesMax = 4096;
 
 export function sendRefusal(socket: Duplex, { status, code, message, clock }: Refusal): void {
@@ -30,14 +32,8 @@ export function sendRefusal(socket: Duplex, { status, code, message, clock }: Re
   );
 }
 
-export interface ReceivedRefusal {
-  readonly message: string;
-  readonly code: string | undefined;
-  readonly clock?: number | undefined;
-}
-
 /** Accepts any response, because the remote end may be an unrelated HTTP server. */
-export async function readRefusal(response: IncomingMessage): Promise<ReceivedRefusal> {
+export async function readRefusal(response: IncomingMessage) {
   const fallback = `not an Everwrite node (responded with HTTP status ${response.statusCode})`;
   try {
     let text = "";

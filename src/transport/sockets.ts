@@ -125,10 +125,8 @@ export function dial(options: DialOptions): Socket {
   });
   let upgradeResponse: IncomingMessage | undefined;
   const explain = (error: Error): DialFailure =>
-    upgradeResponse === undefined
-      ? classifyDialError(error, { isTls: tls !== undefined })
-      : genericFailure(error);
-  const connection = new WebSocketConnection(socket, options, address, explain);
+    upgradeResponse ? genericFailure(error) : classifyDialError(error, tls !== undefined);
+  const connection = new WebSocketConnection(socket, address, options, explain);
   socket.on("upgrade", (response) => {
     upgradeResponse = response;
     connection.attachStream(response.socket, { isMasked: true });
@@ -148,12 +146,6 @@ export interface AdmittedConnection {
   /** Added to the upgrade response. */
   readonly headers: Headers;
   attach(socket: Socket): SocketEvents;
-}
-
-interface UpgradeRequest {
-  readonly request: IncomingMessage;
-  readonly socket: Duplex;
-  readonly head: Buffer;
 }
 
 /** The incoming connections of one subprotocol. */
@@ -178,26 +170,22 @@ export class UpgradeHandler {
     });
   }
 
-  accept({ request, socket, head }: UpgradeRequest, { attach, headers }: AdmittedConnection): void {
-    this.#responseHeaders.set(request, headers);
+  accept(request: IncomingMessage, socket: Duplex, head: Buffer, admitted: AdmittedConnection) {
+    this.#responseHeaders.set(request, admitted.headers);
     const { remoteAddress: address = "", remotePort } = request.socket;
     const remote = `${address}:${remotePort}`;
     this.#server.handleUpgrade(request, socket, head, (opened) => {
       let events: SocketEvents | undefined;
-      const connection = new WebSocketConnection(
-        opened,
-        {
-          onMessage: (bytes) => events?.onMessage(bytes),
-          onClose: (reason, code) => {
-            this.#open.delete(connection);
-            events?.onClose(reason, code);
-          },
+      const connection = new WebSocketConnection(opened, remote, {
+        onMessage: (bytes) => events?.onMessage(bytes),
+        onClose: (reason, code) => {
+          this.#open.delete(connection);
+          events?.onClose(reason, code);
         },
-        remote,
-      );
+      });
       connection.attachStream(socket, { isMasked: false });
       this.#open.add(connection);
-      events = attach(connection);
+      events = admitted.attach(connection);
     });
   }
 
@@ -222,8 +210,8 @@ class WebSocketConnection implements Socket {
 
   constructor(
     socket: Ws.WebSocket,
-    events: SocketEvents,
     remote: string,
+    events: SocketEvents,
     explain = genericFailure,
   ) {
     this.#socket = socket;
@@ -266,7 +254,7 @@ class WebSocketConnection implements Socket {
   send(bytes: Uint8Array): void {
     if (this.#socket.readyState !== WebSocket.OPEN) return;
     if (this.#stream === undefined || bytes.length > singleWriteBytesMax) this.#socket.send(bytes);
-    else this.#stream.write(encodeWebSocketFrame(bytes, { isMasked: this.#isMasked }));
+    else this.#stream.write(encodeWebSocketFrame(bytes, this.#isMasked));
   }
 
   pause(): void {
@@ -311,10 +299,7 @@ class WebSocketConnection implements Socket {
  * Encodes a binary frame (RFC 6455, section 5.2) of up to 65,535 bytes, with a zero mask if masked.
  * `ws` writes header and payload separately, which is slower than copying a small payload.
  */
-function encodeWebSocketFrame(
-  bytes: Uint8Array,
-  { isMasked }: { readonly isMasked: boolean },
-): Buffer {
+function encodeWebSocketFrame(bytes: Uint8Array, isMasked: boolean): Buffer {
   const { length } = bytes;
   const lengthBytes = length < 126 ? 1 : 3;
   const start = 1 + lengthBytes + (isMasked ? 4 : 0);

@@ -32,10 +32,7 @@ const handshakeErrors: readonly (readonly [RegExp, string])[] = [
 /** Corruption in transit is transient, so it is not reported as the permanent TLS_FAILED. */
 const corruptionPattern = /bad record mac/;
 
-export function classifyDialError(
-  error: NodeJS.ErrnoException,
-  { isTls }: { isTls: boolean },
-): DialFailure {
+export function classifyDialError(error: NodeJS.ErrnoException, isTls: boolean): DialFailure {
   const code = error.code ?? "";
   if (!isTls) {
     const isUnanswered = code === "ECONNRESET" && /hang up/.test(error.message);

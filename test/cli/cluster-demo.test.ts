@@ -86,8 +86,7 @@ describe("replica comparison", () => {
   const lines = ["a", "b", "c"].map((key) => `{"key":"${key}","value":"${key}1","versions":"v"}`);
   const expected = new Map([...["a", "b", "c"].map((key) => [key, `${key}1`] as const)]);
   const replica = (...of: readonly string[]): ReplicaExport => ({ digest: of.join(), lines: of });
-  const compare = (...replicas: readonly ReplicaExport[]) =>
-    compareReplicas(replicas, { copies: 3, expected });
+  const compare = (...replicas: readonly ReplicaExport[]) => compareReplicas(replicas, 3, expected);
 
   test("accepts identical replicas with the expected values", () => {
     const complete = replica(...lines);

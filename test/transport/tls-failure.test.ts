@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { classifyDialError } from "../../src/transport/tls-failure.ts";
 
 function failureOf(code: string, message: string) {
-  return classifyDialError(Object.assign(new Error(message), { code }), { isTls: true });
+  return classifyDialError(Object.assign(new Error(message), { code }), true);
 }
 
 test.each([

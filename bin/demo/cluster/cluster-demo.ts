@@ -3,27 +3,22 @@
  * compares all replicas. Exits 0 only if every check passes. On exit it kills the nodes and, unless
  * --keep is set, deletes their directories.
  */
+
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Client } from "../../../src/client/api.ts";
 import { connect } from "../../../src/client/client.ts";
 import type { RingState, Status } from "../../../src/index.ts";
 import { parseIntegerOption } from "../../lib/arguments.ts";
 import { isConverged } from "../../lib/cluster-health.ts";
 import type { Invocation } from "../../lib/command.ts";
-import { CommandError, exitCodes } from "../../lib/exit.ts";
+import { exitCodes } from "../../lib/exit.ts";
 import { makeTempDirectory } from "../../lib/files.ts";
 import { count, duration, plural, rate } from "../../lib/units.ts";
 import { type City, loadCities, parseRecordCount } from "../cities.ts";
 import { createDemoReporter, type DemoReporter } from "../reporter.ts";
 import { type DashboardState, startDashboard } from "./dashboard.ts";
-import {
-  type ExpectedValues,
-  importAll,
-  type LoadStats,
-  newLoadStats,
-  readAll,
-  runMixedLoad,
-} from "./load.ts";
+import { type ExpectedValues, type LoadStats, newLoadStats, Workload } from "./load.ts";
 import { NodeProcess } from "./node-process.ts";
 import { compareReplicas, exportReplica } from "./replicas.ts";
 
@@ -35,17 +30,13 @@ const convergenceTimeoutMs = 60_000;
 
 export async function clusterDemo(invocation: Invocation): Promise<number> {
   const { output, options } = invocation;
-  const length = parseIntegerOption(options, "nodes", {
-    min: replicaCount,
-    max: nodesMax,
-    defaultValue: replicaCount,
-  });
+  const length = parseIntegerOption(options, "nodes", replicaCount, nodesMax) ?? replicaCount;
   const records = parseRecordCount(options);
   const scratch = makeTempDirectory();
   const nodes = Array.from({ length }, (_, i) => new NodeProcess(join(scratch.path, `n${i + 1}`)));
   const keep = options["keep"] === true;
   const cleanUp = (): void => {
-    for (const node of nodes) node.killWithoutWaiting();
+    for (const node of nodes) void node.kill();
     if (!keep) scratch.remove();
   };
   // The SIGINT handler calls process.exit, which skips the finally block.
@@ -54,22 +45,18 @@ export async function clusterDemo(invocation: Invocation): Promise<number> {
   const reporter = createDemoReporter(output);
   const dashboard: DashboardState = {
     phase: "",
-    progress: undefined,
     stats: newLoadStats(),
     previousTotals: { writes: 0, reads: 0 },
-    ring: undefined,
-    status: undefined,
   };
-  const started = performance.now();
-  const screen = startDashboard(output, dashboard);
+  const stopDashboard = startDashboard(output, dashboard);
   try {
-    await new ClusterDemo({ reporter, dashboard, nodes, records }).run();
-    screen.stop();
-    await reporter.end(Math.round(performance.now() - started));
+    await new ClusterDemo(reporter, dashboard, nodes).run(records);
+    stopDashboard();
+    const exitCode = await reporter.end();
     if (keep) output.note(`kept the data directories in ${scratch.path}`);
-    return reporter.failures.length === 0 ? exitCodes.ok : exitCodes.failure;
+    return exitCode;
   } finally {
-    screen.stop();
+    stopDashboard();
     for (const node of nodes) await node.kill();
     process.off("exit", cleanUp);
     cleanUp();
@@ -80,41 +67,34 @@ class ClusterDemo {
   readonly #reporter: DemoReporter;
   readonly #dashboard: DashboardState;
   readonly #nodes: readonly NodeProcess[];
-  readonly #records: number;
   readonly #expected: ExpectedValues = new Map();
 
-  constructor(deps: {
-    readonly reporter: DemoReporter;
-    readonly dashboard: DashboardState;
-    readonly nodes: readonly NodeProcess[];
-    readonly records: number;
-  }) {
-    this.#reporter = deps.reporter;
-    this.#dashboard = deps.dashboard;
-    this.#nodes = deps.nodes;
-    this.#records = deps.records;
+  constructor(reporter: DemoReporter, dashboard: DashboardState, nodes: readonly NodeProcess[]) {
+    this.#reporter = reporter;
+    this.#dashboard = dashboard;
+    this.#nodes = nodes;
   }
 
-  async run(): Promise<void> {
+  async run(records: number): Promise<void> {
     await this.#reporter.info(
       `Everwrite cluster demo: ${this.#nodes.length} node processes, ${replicaCount} replicas ` +
         "per record, no leader.",
     );
-    const { cities: all, note } = await loadCities();
-    if (note !== undefined) await this.#reporter.info(note);
-    const cities = all.slice(0, this.#records);
+    const cities = await loadCities(records, this.#reporter);
     await this.#start();
     const [first, second] = this.#nodes as [NodeProcess, NodeProcess];
     const last = this.#nodes.at(-1) as NodeProcess;
     await using client = await connect(first.address, { routing: "any" });
-    const poller = this.#startPolling(client);
+    const stopPolling = new AbortController();
+    const polling = this.#poll(client, stopPolling.signal);
     try {
       await this.#import(client, cities);
       await this.#read(second);
       await this.#killUnderLoad(last, cities);
       await this.#restartNode(client, last);
     } finally {
-      await poller.stop();
+      stopPolling.abort();
+      await polling;
     }
     await this.#compareReplicas();
   }
@@ -123,49 +103,45 @@ class ClusterDemo {
     this.#dashboard.phase = "starting";
     const started = performance.now();
     const [first, ...others] = this.#nodes as [NodeProcess, ...NodeProcess[]];
-    await first.start(undefined);
+    await first.start();
     await Promise.all(others.map((node) => node.start(first.address)));
     await using client = await connect(first.address);
     const isReady = await this.#waitUntil(client, ({ nodes, transfers, underReplicated }) => {
       return nodes.length === this.#nodes.length && transfers === 0 && underReplicated === 0;
     });
     const ms = performance.now() - started;
-    await this.#reporter.check(isReady, {
-      name: "started",
-      successText: `${this.#nodes.length} nodes with ${this.#partitionsText()} in ${duration(ms)}`,
-      failureText: `the cluster has not formed after ${duration(ms)}`,
+    const partitions = plural(this.#dashboard.ring?.owners.length ?? 0, "partition");
+    await this.#reporter.check(isReady, "started", {
+      pass: `${this.#nodes.length} nodes with ${partitions} in ${duration(ms)}`,
+      fail: `the cluster has not formed after ${duration(ms)}`,
     });
   }
 
   async #import(client: Client, cities: readonly City[]) {
     const stats = this.#beginPhase("importing through node 1", (now) => now.writes / cities.length);
     const started = performance.now();
-    await importAll(client, cities, { expected: this.#expected, stats });
+    await new Workload(client, this.#expected, stats).importAll(cities);
     const ms = performance.now() - started;
-    await this.#reporter.check(stats.writes === cities.length, {
-      name: "imported",
-      successText:
+    const errors = stats.errorSamples.join("; ");
+    await this.#reporter.check(stats.writes === cities.length, "imported", {
+      pass:
         `${plural(stats.writes, "record")} through node 1 in ${duration(ms)}, ` +
         rate(stats.writes, ms),
-      failureText:
-        `only ${count(stats.writes)} of ${count(cities.length)}; ` + stats.errorSamples.join("; "),
+      fail: `only ${count(stats.writes)} of ${count(cities.length)}; ${errors}`,
     });
   }
 
   async #read(node: NodeProcess): Promise<void> {
     const total = this.#expected.size;
-    const stats = this.#beginPhase(
-      "reading all records through node 2",
-      (now) => now.reads / total,
-    );
+    const stats = this.#beginPhase("reading through node 2", (now) => now.reads / total);
     await using client = await connect(node.address, { routing: "any" });
     const started = performance.now();
-    await readAll(client, this.#expected, stats);
+    await new Workload(client, this.#expected, stats).readAll();
     const ms = performance.now() - started;
-    await this.#reporter.check(stats.reads === total && stats.mismatches + stats.errors === 0, {
-      name: "read",
-      successText: `and verified all records through node 2 in ${duration(ms)}, ${rate(total, ms)}`,
-      failureText:
+    const passed = stats.reads === total && stats.mismatches + stats.errors === 0;
+    await this.#reporter.check(passed, "read", {
+      pass: `and verified all records through node 2 in ${duration(ms)}, ${rate(total, ms)}`,
+      fail:
         `${count(stats.mismatches)} wrong, ${count(stats.errors)} failed; ` +
         stats.errorSamples.join("; "),
     });
@@ -177,8 +153,7 @@ class ClusterDemo {
     const stats = this.#beginPhase("writing with one node down", (now) => now.writes / total);
     await using client = await connect(this.#nodes.map(({ address }) => address));
     const started = performance.now();
-    const expected = this.#expected;
-    const load = runMixedLoad(client, cities, { expected, stats, count: total });
+    const load = new Workload(client, this.#expected, stats).runMixed(cities, total);
     while (stats.writes < total / 20 && stats.errors === 0) await sleep(1);
     const before = stats.writes;
     await node.kill();
@@ -186,12 +161,11 @@ class ClusterDemo {
     const ms = performance.now() - started;
     const passed =
       stats.errors + stats.mismatches === 0 && stats.writes === total && before < total;
-    await this.#reporter.check(passed, {
-      name: "kill -9",
-      successText:
+    await this.#reporter.check(passed, "kill -9", {
+      pass:
         `one node under load: ${count(stats.writes)} writes and ${count(stats.reads)} reads, ` +
         `no errors, in ${duration(ms)}`,
-      failureText:
+      fail:
         `${count(stats.errors)} failed, ${count(stats.mismatches)} wrong; ` +
         stats.errorSamples.join("; "),
     });
@@ -199,52 +173,42 @@ class ClusterDemo {
 
   async #restartNode(client: Client, node: NodeProcess): Promise<void> {
     const hints = (await fetchStatus(client)).hintsPending;
-    this.#beginPhase("restarting the node and delivering hints", undefined);
+    this.#beginPhase("restarting the node and delivering hints");
     const started = performance.now();
-    await node.start(undefined);
+    await node.start();
     const isReady = await this.#waitUntil(client, isConverged);
     const ms = performance.now() - started;
-    await this.#reporter.check(isReady, {
-      name: "back",
-      successText:
+    await this.#reporter.check(isReady, "back", {
+      pass:
         `node restarted: ${plural(hints, "hint")} delivered and all Merkle roots match ` +
         `after ${duration(ms)}`,
-      failureText: `not converged after ${duration(ms)}: ${JSON.stringify(this.#dashboard.status)}`,
+      fail: `not converged after ${duration(ms)}: ${JSON.stringify(this.#dashboard.status)}`,
     });
   }
 
   async #compareReplicas(): Promise<void> {
-    this.#beginPhase("stopping all nodes and comparing their data", undefined);
+    this.#beginPhase("stopping all nodes and comparing their data");
     const codes = await Promise.all(this.#nodes.map((node) => node.stop()));
-    await this.#reporter.check(
-      codes.every((code) => code === 0),
-      {
-        name: "stopped",
-        successText: "all nodes shut down cleanly with exit code 0",
-        failureText: `exit codes ${codes.join(", ")}`,
-      },
-    );
-    const replicas = await Promise.all(
-      this.#nodes.map(({ directory }) => exportReplica(directory)),
-    );
-    const { unequal, wrong, keys } = compareReplicas(replicas, {
-      copies: replicaCount,
-      expected: this.#expected,
+    const isClean = codes.every((code) => code === 0);
+    await this.#reporter.check(isClean, "stopped", {
+      pass: "all nodes shut down cleanly with exit code 0",
+      fail: `exit codes ${codes.join(", ")}`,
     });
+    const replicas = await Promise.all(this.#nodes.map((node) => exportReplica(node.directory)));
+    const { unequal, wrong, keys } = compareReplicas(replicas, replicaCount, this.#expected);
     const digests = new Set(replicas.map(({ digest }) => digest.slice(0, 16)));
     const same =
       this.#nodes.length === replicaCount
         ? `byte for byte, SHA-256 ${[...digests].join()}…`
         : `each on exactly ${replicaCount} nodes, byte for byte`;
     const isSame = this.#nodes.length > replicaCount || digests.size === 1;
-    await this.#reporter.check(isSame && unequal === 0 && wrong === 0 && keys > 0, {
-      name: "compared",
-      successText: `${count(keys)} keys have identical values and versions: ${same}`,
-      failureText: `${plural(unequal, "key")} inconsistent, ${count(wrong)} missing or wrong`,
+    await this.#reporter.check(isSame && unequal === 0 && wrong === 0 && keys > 0, "compared", {
+      pass: `${count(keys)} keys have identical values and versions: ${same}`,
+      fail: `${plural(unequal, "key")} inconsistent, ${count(wrong)} missing or wrong`,
     });
   }
 
-  #beginPhase(phase: string, progress: ((now: LoadStats) => number) | undefined): LoadStats {
+  #beginPhase(phase: string, progress?: (now: LoadStats) => number): LoadStats {
     const { stats: before, previousTotals } = this.#dashboard;
     const stats = newLoadStats();
     this.#dashboard.previousTotals = {
@@ -258,21 +222,11 @@ class ClusterDemo {
   }
 
   /** Polls the ring and cluster status for the dashboard. */
-  #startPolling(client: Client): { stop(): Promise<void> } {
-    let isStopped = false;
-    const run = async (): Promise<void> => {
-      while (!isStopped) {
-        await this.#refreshStatus(client).catch(() => {});
-        await sleep(pollMs);
-      }
-    };
-    const running = run();
-    return {
-      stop: () => {
-        isStopped = true;
-        return running;
-      },
-    };
+  async #poll(client: Client, signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      await this.#refreshStatus(client).catch(() => {});
+      await sleep(pollMs);
+    }
   }
 
   async #refreshStatus(client: Client): Promise<Status> {
@@ -286,25 +240,14 @@ class ClusterDemo {
   async #waitUntil(client: Client, predicate: (status: Status) => boolean): Promise<boolean> {
     const deadline = performance.now() + convergenceTimeoutMs;
     while (performance.now() < deadline) {
-      try {
-        if (predicate(await this.#refreshStatus(client))) return true;
-      } catch (error) {
-        if (error instanceof CommandError) throw error;
-      }
+      const status = await this.#refreshStatus(client).catch(() => undefined);
+      if (status !== undefined && predicate(status)) return true;
       await sleep(pollMs / 2);
     }
     return false;
-  }
-
-  #partitionsText(): string {
-    return plural(this.#dashboard.ring?.owners.length ?? 0, "partition");
   }
 }
 
 async function fetchStatus(client: Client): Promise<Status> {
   return (await client.admin("status")) as Status;
-}
-
-function sleep(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }

@@ -12,47 +12,38 @@ import type { LoadStats } from "./load.ts";
 export interface DashboardState {
   phase: string;
   /** Progress of the phase from 0 to 1, or undefined if its length is unknown. */
-  progress: (() => number) | undefined;
+  progress?: (() => number) | undefined;
   /** Counters of the current phase. */
   stats: LoadStats;
   previousTotals: { readonly writes: number; readonly reads: number };
-  ring: RingState | undefined;
-  status: Status | undefined;
+  ring?: RingState | undefined;
+  status?: Status | undefined;
 }
 
 const redrawMs = 100;
 const barWidth = 24;
 
-export function startDashboard(output: Output, dashboard: DashboardState): { stop(): void } {
-  if (!output.canRedraw || output.json) return { stop: () => {} };
+/** Returns a function that stops and clears the dashboard. */
+export function startDashboard(output: Output, dashboard: DashboardState): () => void {
+  if (!output.canRedraw || output.json) return () => {};
   const timer = setInterval(() => output.draw(renderDashboard(dashboard)), redrawMs);
-  return {
-    stop: () => {
-      clearInterval(timer);
-      output.draw([]);
-    },
+  return () => {
+    clearInterval(timer);
+    output.draw([]);
   };
 }
 
 export function renderDashboard(dashboard: DashboardState): readonly string[] {
   const { ring, status } = dashboard;
-  const isDown = (id: number): boolean => {
-    return status?.nodes.find((node) => node.id === id)?.live === false;
-  };
+  const isDown = (id: number) => status?.nodes.find((node) => node.id === id)?.live === false;
   const left = ring === undefined ? [] : renderRing(ring, { isDown, colorize });
   const right = renderStatusPanel(dashboard);
   const rows = Math.max(left.length, right.length);
   return Array.from({ length: rows }, (_, i) => `${left[i] ?? ""}   ${right[i] ?? ""}`);
 }
 
-function renderStatusPanel({
-  phase,
-  progress,
-  stats,
-  previousTotals,
-  ring,
-  status,
-}: DashboardState): readonly string[] {
+function renderStatusPanel(dashboard: DashboardState): readonly string[] {
+  const { phase, progress, stats, previousTotals, ring, status } = dashboard;
   const { writes, reads, errors, mismatches } = stats;
   const nodes = (status?.nodes ?? []).map((node) => {
     const memberIndex = ring?.members.findIndex(({ id }) => id === node.id) ?? 0;

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { CommandError } from "../../lib/exit.ts";
 
-const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
+export const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
 /** Characters of stderr kept for the error message if startup fails. */
 const stderrTailLength = 4096;
 const startTimeoutMs = 30_000;
@@ -21,12 +21,8 @@ export class NodeProcess {
     this.directory = directory;
   }
 
-  get isRunning(): boolean {
-    return this.#child !== undefined;
-  }
-
   /** Resolves when the node is ready. Without `join`, creates a cluster or rejoins its own. */
-  async start(join: string | undefined): Promise<void> {
+  async start(join?: string): Promise<void> {
     const listen = ["--listen", this.address === "" ? "127.0.0.1:0" : this.address];
     const joinArgs = join === undefined ? [] : ["--join", join];
     const args = ["serve", "--json", "--log-level", "warn", "--data", this.directory];
@@ -60,15 +56,7 @@ export class NodeProcess {
     const child = this.#child;
     child?.kill("SIGTERM");
     const killTimer = setTimeout(() => child?.kill("SIGKILL"), stopTimeoutMs);
-    try {
-      return await this.#exited;
-    } finally {
-      clearTimeout(killTimer);
-    }
-  }
-
-  killWithoutWaiting(): void {
-    this.#child?.kill("SIGKILL");
+    return this.#exited.finally(() => clearTimeout(killTimer));
   }
 
   #waitForReadyLine(child: ChildProcess): Promise<string> {

@@ -2,12 +2,13 @@
  * Compares the data directories of stopped nodes by running `kvctl export` on each. The lines
  * include versions and are canonical, so equal replicas produce identical bytes.
  */
+
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
-import { fileURLToPath } from "node:url";
+import { once } from "node:events";
+import { buffer } from "node:stream/consumers";
 import type { ExpectedValues } from "./load.ts";
-
-const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
+import { kvctlPath } from "./node-process.ts";
 
 export interface ReplicaExport {
   readonly digest: string;
@@ -18,17 +19,9 @@ export async function exportReplica(directory: string): Promise<ReplicaExport> {
   const child = spawn(process.execPath, [kvctlPath, "--db", directory, "export"], {
     stdio: ["ignore", "pipe", "inherit"],
   });
-  const hash = createHash("sha256");
-  const chunks: Buffer[] = [];
-  child.stdout.on("data", (chunk: Buffer) => {
-    hash.update(chunk);
-    chunks.push(chunk);
-  });
-  const code = await new Promise<number | null>((resolve, reject) => {
-    child.on("error", reject);
-    child.on("close", resolve);
-  });
-  const lines = Buffer.concat(chunks).toString("utf8").split("\n").slice(0, -1);
+  const [bytes, [code]] = await Promise.all([buffer(child.stdout), once(child, "close")]);
+  const hash = createHash("sha256").update(bytes);
+  const lines = bytes.toString("utf8").split("\n").slice(0, -1);
   // A failed export counts as an empty replica, so the comparison fails.
   return code === 0 ? { digest: hash.digest("hex"), lines } : { digest: "unreadable", lines: [] };
 }
@@ -44,7 +37,8 @@ export interface ReplicaComparison {
 /** Checks that each key has `copies` identical replicas with the expected value. */
 export function compareReplicas(
   replicas: readonly ReplicaExport[],
-  { copies, expected }: { readonly copies: number; readonly expected: ExpectedValues },
+  copies: number,
+  expected: ExpectedValues,
 ): ReplicaComparison {
   const counts = new Map<string, number>();
   for (const { lines } of replicas) {

@@ -8,6 +8,7 @@ import {
   createPrivateKey,
   createPublicKey,
   generateKeyPairSync,
+  type KeyObject,
   randomBytes,
   X509Certificate,
 } from "node:crypto";
@@ -19,7 +20,6 @@ import {
   encodeDistinguishedName,
   makeCertificate,
   readSubject,
-  type Signer,
 } from "./certificate.ts";
 
 export type CertificateRole = "admin" | "write" | "read";
@@ -48,10 +48,7 @@ export function createAuthority(validity: Validity): CertificatePair {
   const { publicKey, privateKey } = newKeys();
   const signer = { name: encodeDistinguishedName({ commonName }), publicKey, privateKey };
   const template: CertificateTemplate = { commonName, use: "authority", ...validity };
-  return {
-    certificate: makeCertificate(template, { publicKey, signer }),
-    key: privateKey.export({ type: "pkcs8", format: "pem" }).toString(),
-  };
+  return { certificate: makeCertificate(template, { publicKey, signer }), key: toPem(privateKey) };
 }
 
 /** Issues a certificate that expires no later than the CA certificate. */
@@ -60,7 +57,14 @@ export function issueCertificate(
   identity: CertificateIdentity,
   validity: Validity,
 ): CertificatePair {
-  const { end, ...signer } = loadAuthority(authority);
+  const signer = tryParseAuthority(authority);
+  if (signer === undefined) {
+    throw usageError(
+      "ca.crt and ca.key are not a matching P-256 CA certificate and key",
+      "create both with kvctl cert create-ca in an empty directory",
+    );
+  }
+  const { end } = signer;
   if (end <= validity.from) {
     throw usageError(`the CA certificate expired at ${end.toISOString()}`, renewalHint);
   }
@@ -74,10 +78,7 @@ export function issueCertificate(
     from: validity.from,
     until: end < validity.until ? end : validity.until,
   };
-  return {
-    certificate: makeCertificate(template, { publicKey, signer }),
-    key: privateKey.export({ type: "pkcs8", format: "pem" }).toString(),
-  };
+  return { certificate: makeCertificate(template, { publicKey, signer }), key: toPem(privateKey) };
 }
 
 export function validateCertificateName(name: string): string {
@@ -110,23 +111,12 @@ function newKeys() {
   return generateKeyPairSync("ec", { namedCurve: "P-256" });
 }
 
-interface Authority extends Signer {
-  readonly end: Date;
-}
-
-function loadAuthority(pair: CertificatePair): Authority {
-  const authority = tryParseAuthority(pair);
-  if (authority === undefined) {
-    throw usageError(
-      "ca.crt and ca.key are not a matching P-256 CA certificate and key",
-      "create both with kvctl cert create-ca in an empty directory",
-    );
-  }
-  return authority;
+function toPem(privateKey: KeyObject): string {
+  return privateKey.export({ type: "pkcs8", format: "pem" }).toString();
 }
 
 /** Returns undefined unless the pair is a P-256 CA certificate and its private key. */
-function tryParseAuthority({ certificate, key }: CertificatePair): Authority | undefined {
+function tryParseAuthority({ certificate, key }: CertificatePair) {
   try {
     const parsed = new X509Certificate(certificate);
     const privateKey = createPrivateKey(key);

@@ -5,19 +5,7 @@
  */
 import { createHash, type KeyObject, randomBytes, sign } from "node:crypto";
 import { isIPv4, isIPv6 } from "node:net";
-import {
-  bitString,
-  booleanTrue,
-  childElements,
-  contextTag,
-  integer,
-  objectIdentifier,
-  octetString,
-  sequence,
-  set,
-  time,
-  utf8String,
-} from "./der.ts";
+import * as der from "./der.ts";
 
 /** A certificate and its private key, as PEM text or file paths. */
 export interface CertificatePair {
@@ -25,9 +13,12 @@ export interface CertificatePair {
   readonly key: string;
 }
 
-export interface CertificateTemplate {
+interface DistinguishedName {
   readonly commonName: string;
   readonly organization?: string | undefined;
+}
+
+export interface CertificateTemplate extends DistinguishedName {
   readonly uri?: string | undefined;
   /** Host names and IP addresses for the subject alternative names. */
   readonly hosts?: readonly string[];
@@ -54,8 +45,8 @@ const oids = {
   basicConstraints: "2.5.29.19",
   authorityKey: "2.5.29.35",
   extendedKeyUsage: "2.5.29.37",
-  serverAuthentication: "1.3.6.1.5.5.7.3.1",
-  clientAuthentication: "1.3.6.1.5.5.7.3.2",
+  serverAuth: "1.3.6.1.5.5.7.3.1",
+  clientAuth: "1.3.6.1.5.5.7.3.2",
 } as const;
 
 /** Returns the signed certificate in PEM format. */
@@ -63,28 +54,30 @@ export function makeCertificate(
   template: CertificateTemplate,
   { publicKey, signer }: { readonly publicKey: KeyObject; readonly signer: Signer },
 ): string {
-  const algorithm = sequence(objectIdentifier(oids.ecdsaWithSha256));
-  const content = sequence(
-    contextTag(0, integer(Uint8Array.of(2)), "explicit"),
-    integer(randomSerialNumber()),
+  const algorithm = der.sequence(der.objectIdentifier(oids.ecdsaWithSha256));
+  const extensions = encodeExtensions(template, publicKey, signer.publicKey);
+  const content = der.sequence(
+    der.contextTag(0, der.integer(Uint8Array.of(2)), "explicit"),
+    der.integer(randomSerialNumber()),
     algorithm,
     signer.name,
-    sequence(time(template.from), time(template.until)),
+    der.sequence(der.time(template.from), der.time(template.until)),
     encodeDistinguishedName(template),
     publicKey.export({ type: "spki", format: "der" }),
-    contextTag(3, sequence(...encodeExtensions(template, publicKey, signer.publicKey)), "explicit"),
+    der.contextTag(3, der.sequence(...extensions), "explicit"),
   );
   const signature = sign("sha256", content, signer.privateKey);
-  return pem("CERTIFICATE", sequence(content, algorithm, bitString(signature)));
+  const signed = der.sequence(content, algorithm, der.bitString(signature));
+  const base64 = Buffer.from(signed).toString("base64");
+  const lines = base64.match(/.{1,64}/g) ?? [];
+  return `-----BEGIN CERTIFICATE-----\n${lines.join("\n")}\n-----END CERTIFICATE-----\n`;
 }
 
-export function encodeDistinguishedName({
-  commonName,
-  organization,
-}: Pick<CertificateTemplate, "commonName" | "organization">): Uint8Array {
+export function encodeDistinguishedName(name: DistinguishedName): Uint8Array {
+  const { commonName, organization } = name;
   const field = (id: string, value: string) =>
-    set(sequence(objectIdentifier(id), utf8String(value)));
-  return sequence(
+    der.set(der.sequence(der.objectIdentifier(id), der.utf8String(value)));
+  return der.sequence(
     ...(organization === undefined ? [] : [field(oids.organization, organization)]),
     field(oids.commonName, commonName),
   );
@@ -92,8 +85,8 @@ export function encodeDistinguishedName({
 
 /** Returns the DER-encoded subject, which is the sixth field of TBSCertificate. */
 export function readSubject(certificate: Uint8Array): Uint8Array | undefined {
-  const [content] = childElements(certificate);
-  return content === undefined ? undefined : childElements(content)[5];
+  const [content] = der.childElements(certificate);
+  return content === undefined ? undefined : der.childElements(content)[5];
 }
 
 /** Returns a positive 16-byte serial number with 126 random bits. */
@@ -109,42 +102,29 @@ function encodeExtensions(
   signerKey: KeyObject,
 ): readonly Uint8Array[] {
   const isAuthority = use === "authority";
-  const uses = [
-    ...(use === "node" ? [oids.serverAuthentication] : []),
-    ...(isAuthority ? [] : [oids.clientAuthentication]),
-  ];
-  const names = [
-    ...(uri === undefined ? [] : [contextTag(6, ascii(uri), "implicit")]),
-    ...hosts.map(encodeHostAltName),
-  ];
+  const uses = [...(use === "node" ? [oids.serverAuth] : []), oids.clientAuth].map(
+    der.objectIdentifier,
+  );
+  const names = hosts.map(encodeHostAltName);
+  if (uri !== undefined) names.unshift(der.contextTag(6, Buffer.from(uri, "ascii"), "implicit"));
+  // Path length 0 forbids intermediate CAs.
+  const constraints = isAuthority ? [der.booleanTrue(), der.integer(Uint8Array.of(0))] : [];
+  // Bit 0 is digitalSignature; bits 5 and 6 are keyCertSign and cRLSign.
+  const [usageBits, unusedBits] = isAuthority ? [0x06, 1] : [0x80, 7];
+  const signerId = der.contextTag(0, keyIdentifier(signerKey), "implicit");
   return [
-    // Path length 0 forbids intermediate CAs.
-    extension(
-      oids.basicConstraints,
-      isAuthority ? sequence(booleanTrue(), integer(Uint8Array.of(0))) : sequence(),
-      "critical",
-    ),
-    // Bit 0 is digitalSignature; bits 5 and 6 are keyCertSign and cRLSign.
-    extension(
-      oids.keyUsage,
-      isAuthority ? bitString(Uint8Array.of(0x06), 1) : bitString(Uint8Array.of(0x80), 7),
-      "critical",
-    ),
-    ...(uses.length > 0
-      ? [extension(oids.extendedKeyUsage, sequence(...uses.map(objectIdentifier)))]
-      : []),
-    ...(names.length > 0 ? [extension(oids.alternativeNames, sequence(...names))] : []),
-    extension(oids.subjectKey, octetString(keyIdentifier(publicKey))),
-    extension(oids.authorityKey, sequence(contextTag(0, keyIdentifier(signerKey), "implicit"))),
+    extension(oids.basicConstraints, der.sequence(...constraints), "critical"),
+    extension(oids.keyUsage, der.bitString(Uint8Array.of(usageBits), unusedBits), "critical"),
+    ...(isAuthority ? [] : [extension(oids.extendedKeyUsage, der.sequence(...uses))]),
+    ...(names.length > 0 ? [extension(oids.alternativeNames, der.sequence(...names))] : []),
+    extension(oids.subjectKey, der.octetString(keyIdentifier(publicKey))),
+    extension(oids.authorityKey, der.sequence(signerId)),
   ];
 }
 
 function extension(id: string, value: Uint8Array, criticality?: "critical"): Uint8Array {
-  return sequence(
-    objectIdentifier(id),
-    ...(criticality === undefined ? [] : [booleanTrue()]),
-    octetString(value),
-  );
+  const critical = criticality === undefined ? [] : [der.booleanTrue()];
+  return der.sequence(der.objectIdentifier(id), ...critical, der.octetString(value));
 }
 
 /** SHA-256 truncated to the customary 20 bytes. RFC 5280 allows any derivation. */
@@ -156,8 +136,8 @@ function keyIdentifier(key: KeyObject): Uint8Array {
 function encodeHostAltName(host: string): Uint8Array {
   const address = addressBytes(host);
   return address === undefined
-    ? contextTag(2, ascii(host), "implicit")
-    : contextTag(7, address, "implicit");
+    ? der.contextTag(2, Buffer.from(host, "ascii"), "implicit")
+    : der.contextTag(7, address, "implicit");
 }
 
 /** Returns undefined if `host` is not an IP address. */
@@ -172,16 +152,4 @@ function addressBytes(host: string): Uint8Array | undefined {
   const gap = Array.from({ length: 8 - before.length - after.length }, () => "0");
   const all = [...before, ...gap, ...after].map((group) => Number.parseInt(group, 16));
   return Uint8Array.from(all.flatMap((group) => [group >> 8, group & 0xff]));
-}
-
-function ascii(content: string): Uint8Array {
-  return Buffer.from(content, "ascii");
-}
-
-function pem(label: string, bytes: Uint8Array): string {
-  const lines =
-    Buffer.from(bytes)
-      .toString("base64")
-      .match(/.{1,64}/g) ?? [];
-  return `-----BEGIN ${label}-----\n${lines.join("\n")}\n-----END ${label}-----\n`;
 }

@@ -52,10 +52,8 @@ export function utf8String(content: string): Uint8Array {
 /** Encodes a dotted OID such as `1.2.840.10045.4.3.2`. */
 export function objectIdentifier(dotted: string): Uint8Array {
   const [first = 0, second = 0, ...rest] = dotted.split(".").map(Number);
-  return element(
-    tags.objectIdentifier,
-    Uint8Array.from([40 * first + second, ...rest].flatMap(base128)),
-  );
+  const content = Uint8Array.from([40 * first + second, ...rest].flatMap(base128));
+  return element(tags.objectIdentifier, content);
 }
 
 /** Encodes whole seconds as UTCTime, or as GeneralizedTime from 2050, as RFC 5280 requires. */
@@ -66,11 +64,7 @@ export function time(at: Date): Uint8Array {
 }
 
 /** Applies a context-specific tag. With `explicit`, the content is a complete element. */
-export function contextTag(
-  number: number,
-  content: Uint8Array,
-  form: "explicit" | "implicit",
-): Uint8Array {
+export function contextTag(number: number, content: Uint8Array, form: "explicit" | "implicit") {
   return element((form === "explicit" ? 0xa0 : 0x80) | number, content);
 }
 

@@ -9,7 +9,7 @@
  */
 import type { ClusterCode } from "../../errors.ts";
 import { rateLimitKey } from "../../transport/address.ts";
-import type { Refusal } from "../../transport/refusal.ts";
+import type { Refused } from "../../transport/refusal.ts";
 import type { DialTls, Headers } from "../../transport/sockets.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import type { Principal } from "./authorization.ts";
@@ -40,9 +40,7 @@ export interface ClientGrant {
   readonly identity?: VerifiedIdentity | undefined;
 }
 
-export type ClientAuthResult =
-  | ({ readonly kind: "pass" } & ClientGrant)
-  | ({ readonly kind: "refused" } & Refusal);
+export type ClientAuthResult = ({ readonly kind: "pass" } & ClientGrant) | Refused;
 
 /** The secret or CA certificate that authenticated a peer. Undefined if none is required. */
 export type PeerCredential = Buffer | string | undefined;
@@ -55,7 +53,7 @@ export type PeerAuthResult =
       readonly credential: PeerCredential;
       readonly name?: string | undefined;
     }
-  | ({ readonly kind: "refused" } & Refusal);
+  | Refused;
 
 /** Supplies this node's credentials for outbound connections. */
 export interface OutboundAuth {
@@ -90,11 +88,8 @@ export class Authenticator implements OutboundAuth {
     this.#logRefusal = throttleLog((fields, suppressed) =>
       deps.log.audit("auth.refused", { ...fields, suppressed }),
     );
-    this.#files = new CredentialFiles(paths, {
-      log: deps.log,
-      onChecked: (changed) => {
-        for (const listener of this.#listeners) listener(changed);
-      },
+    this.#files = new CredentialFiles(paths, deps.log, (changed) => {
+      for (const listener of this.#listeners) listener(changed);
     });
   }
 
@@ -131,16 +126,10 @@ export class Authenticator implements OutboundAuth {
 
   authenticatePeer(request: ConnectionRequest, claims: Headers): PeerAuthResult {
     const { tls, secrets, tokens } = this.#files.current;
-    const { presented } = request;
     const hasCa = tls?.ca !== undefined;
-    const identity =
-      presented && hasCa ? parseCertificateIdentity(presented.certificate) : undefined;
+    const { identity, problem } = checkCertificate(hasCa ? request.presented : undefined, "node");
+    if (problem !== undefined) return this.#refuse(request, "PEER_AUTH_FAILED", problem);
     const name = identity?.name;
-    if (presented !== undefined && hasCa) {
-      const problem = presented.problem ?? checkNodeIdentity(identity);
-      if (problem !== undefined)
-        return this.#refuse(request, "PEER_AUTH_FAILED", `certificate: ${problem}`);
-    }
     if (secrets !== undefined) {
       const now = this.#deps.now();
       const result = this.#proofVerifier.verify(request.headers, { claims, secrets, now });
@@ -149,7 +138,7 @@ export class Authenticator implements OutboundAuth {
       // The peer knows the secret, so send the local time without backoff and let it retry.
       return result.isStale ? { ...refusal, delayMs: 0 } : refusal;
     }
-    if (hasCa && presented === undefined) {
+    if (hasCa && identity === undefined) {
       const message = "peers must present a node certificate signed by the cluster's CA";
       return this.#refuse(request, "PEER_AUTH_FAILED", message);
     }
@@ -171,19 +160,11 @@ export class Authenticator implements OutboundAuth {
   authenticateClient(request: ConnectionRequest): ClientAuthResult {
     const { tls, tokens } = this.#files.current;
     const hasCa = tls?.ca !== undefined;
-    const identity =
-      hasCa && request.presented
-        ? parseCertificateIdentity(request.presented.certificate)
-        : undefined;
-    if (hasCa && request.presented !== undefined) {
-      const problem = request.presented.problem ?? checkClientIdentity(identity);
-      if (problem !== undefined)
-        return this.#refuse(request, "AUTH_FAILED", `certificate: ${problem}`);
-    }
+    const { identity, problem } = checkCertificate(hasCa ? request.presented : undefined, "client");
+    if (problem !== undefined) return this.#refuse(request, "AUTH_FAILED", problem);
     const token = tokens === undefined ? undefined : parseBearerToken(request.headers);
     if (tokens !== undefined && token !== undefined) {
-      const entry = tokens.find(token);
-      const grant = entry === undefined ? undefined : this.#grantFor({ entry });
+      const grant = this.#grantFor({ entry: tokens.find(token) });
       if (grant !== undefined) return { kind: "pass", ...grant };
       // Unknown and expired tokens get the same message, to reveal nothing about the token file.
       return this.#refuse(request, "AUTH_FAILED", "the token is not valid");
@@ -191,27 +172,20 @@ export class Authenticator implements OutboundAuth {
     if (identity !== undefined) {
       const grant = this.#grantFor({ identity });
       if (grant !== undefined) return { kind: "pass", ...grant };
-      return this.#refuse(
-        request,
-        "AUTH_FAILED",
-        `the certificate of ${identity.name} has no role`,
-      );
+      const message = `the certificate of ${identity.name} has no role`;
+      return this.#refuse(request, "AUTH_FAILED", message);
     }
     if (tokens === undefined && !hasCa) return { kind: "pass", principal: anonymousPrincipal };
-    const methods = [
-      ...(tokens === undefined ? [] : ["a token"]),
-      ...(hasCa ? ["a client certificate"] : []),
-    ];
+    const methods = tokens === undefined ? [] : ["a token"];
+    if (hasCa) methods.push("a client certificate");
     return this.#refuse(request, "AUTH_REQUIRED", `this node requires ${methods.join(" or ")}`);
   }
 
   /** Returns the client's current permissions, or undefined if they were revoked or expired. */
   revalidateClient({ principal, entry, identity }: ClientGrant): ClientGrant | undefined {
-    if (entry === undefined && identity === undefined) return { principal };
     if (identity !== undefined) return this.#grantFor({ identity });
-    const { tokens } = this.#files.current;
-    const current = entry === undefined ? undefined : tokens?.findCurrent(entry);
-    return current === undefined ? undefined : this.#grantFor({ entry: current });
+    if (entry === undefined) return { principal };
+    return this.#grantFor({ entry: this.#files.current.tokens?.findCurrent(entry) });
   }
 
   #grantFor({ entry, identity }: Omit<ClientGrant, "principal">): ClientGrant | undefined {
@@ -231,11 +205,7 @@ export class Authenticator implements OutboundAuth {
     return { entry, principal: { name: `token ${name}`, role, scopes } };
   }
 
-  #refuse(
-    { remote }: ConnectionRequest,
-    code: ClusterCode,
-    message: string,
-  ): { readonly kind: "refused" } & Refusal {
+  #refuse({ remote }: ConnectionRequest, code: ClusterCode, message: string): Refused {
     const delayMs = this.#backoff.recordFailure(rateLimitKey(remote), performance.now());
     this.#logRefusal({ remote, code, why: message });
     const status = delayMs > 0 ? 429 : code === "AUTH_REQUIRED" ? 401 : 403;
@@ -244,18 +214,15 @@ export class Authenticator implements OutboundAuth {
   }
 }
 
-function checkNodeIdentity(identity: VerifiedIdentity | undefined): string | undefined {
-  if (identity?.kind === "node") return undefined;
-  return identity === undefined
-    ? "not an Everwrite node certificate"
-    : "client certificates cannot authenticate nodes";
-}
-
-function checkClientIdentity(identity: VerifiedIdentity | undefined): string | undefined {
-  if (identity?.kind === "client") return undefined;
-  return identity === undefined
-    ? "not an Everwrite client certificate"
-    : "node certificates cannot authenticate clients";
+/** Returns the identity in a certificate, or the reason that it cannot authenticate a `kind`. */
+function checkCertificate(presented: PresentedCertificate | undefined, kind: "node" | "client") {
+  if (presented === undefined) return {};
+  if (presented.problem !== undefined) return { problem: `certificate: ${presented.problem}` };
+  const identity = parseCertificateIdentity(presented.certificate);
+  if (identity === undefined)
+    return { problem: `certificate: not an Everwrite ${kind} certificate` };
+  if (identity.kind === kind) return { identity };
+  return { problem: `certificate: ${identity.kind} certificates cannot authenticate ${kind}s` };
 }
 
 /** Returns undefined without an Authorization header, and "" (invalid) for a malformed one. */
@@ -273,13 +240,8 @@ const delayMsMax = 4_000;
 /** Number of addresses tracked, with LRU eviction. */
 const addressesMax = 4_096;
 
-interface FailureCount {
-  failures: number;
-  windowStart: number;
-}
-
 export class AuthBackoff {
-  readonly #records = new Map<string, FailureCount>();
+  readonly #records = new Map<string, { failures: number; windowStart: number }>();
 
   /**
    * Records a failure and returns the delay for the response, in ms. Exponential backoff slows down

@@ -26,35 +26,21 @@ export interface Principal {
 }
 
 /** Open to every role, because any client can get the same information by watching the ring. */
-const unprivilegedCommands: ReadonlySet<string> = new Set([
-  "ring",
-  "ring-record",
-  "status",
-  "bucket-list",
-]);
-const joinCommands: ReadonlySet<string> = new Set(["ring", "ring-record", "join"]);
+const unprivilegedCommands = new Set(["ring", "ring-record", "status", "bucket-list"]);
+const joinCommands = new Set(["ring", "ring-record", "join"]);
 
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
 export function authorizeCommand(principal: Principal, command: Command): Failed | undefined {
   const { role, name } = principal;
   switch (command.kind) {
     case "get":
-      return authorizeDataAccess(principal, "get", {
-        bucket: command.key.bucket,
-        keyOrPrefix: command.key.bytes,
-      });
+      return authorizeDataAccess(principal, "get", command.key.bucket, command.key.bytes);
     case "scan":
-      return authorizeDataAccess(principal, "scan", {
-        bucket: command.bucket,
-        keyOrPrefix: command.prefix,
-      });
+      return authorizeDataAccess(principal, "scan", command.bucket, command.prefix);
     case "put": {
       const verb = command.value === undefined ? "delete" : "put";
       if (role === "read") return forbidden(`${name} is read-only and may not ${verb}`);
-      return authorizeDataAccess(principal, verb, {
-        bucket: command.key.bucket,
-        keyOrPrefix: command.key.bytes,
-      });
+      return authorizeDataAccess(principal, verb, command.key.bucket, command.key.bytes);
     }
     case "admin": {
       if (role === "newcomer") {
@@ -78,22 +64,15 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
 function authorizeDataAccess(
   { role, name, scopes }: Principal,
   verb: string,
-  { bucket, keyOrPrefix }: { readonly bucket: string; readonly keyOrPrefix: Uint8Array },
+  bucket: string,
+  keyOrPrefix: Uint8Array,
 ): Failed | undefined {
   if (role === "newcomer") return forbidden("a joining node may not read or write data");
-  if (scopes === undefined || scopes.some((scope) => scopeContains(scope, bucket, keyOrPrefix)))
-    return undefined;
+  const allows = (scope: Scope) =>
+    scope.bucket === bucket && scope.prefix.every((byte, i) => byte === keyOrPrefix[i]);
+  if (scopes === undefined || scopes.some(allows)) return undefined;
   const action = verb === "scan" ? "a scan of this prefix" : `${verb} of this key`;
   return forbidden(`${name} is limited to key prefixes that do not allow ${action}`);
-}
-
-function scopeContains(
-  { bucket, prefix }: Scope,
-  requestedBucket: string,
-  keyOrPrefix: Uint8Array,
-): boolean {
-  if (bucket !== requestedBucket || keyOrPrefix.length < prefix.length) return false;
-  return prefix.every((byte, i) => byte === keyOrPrefix[i]);
 }
 
 function forbidden(message: string): Failed {

@@ -30,19 +30,13 @@ export function parseCertificateIdentity(
   const names = certificate.subjectAltName ?? "";
   // Node.js quotes names with special characters such as commas, which could hide a forged URI.
   if (names.includes('"')) return undefined;
-  const matches = names
-    .split(", ")
-    .flatMap((name) => [identityUriPattern.exec(name) ?? []].filter(isMatch));
-  const [match, second] = matches;
+  const matches = names.split(", ").map((name) => identityUriPattern.exec(name));
+  const [match, second] = matches.filter((found) => found !== null);
   if (match === undefined || second !== undefined) return undefined;
   const [, kind, name = ""] = match;
   const expiresAt = Date.parse(certificate.validTo);
   if (kind === "node") return { kind, name, expiresAt };
   return { kind: "client", name, role: parseRole(certificate.subject), expiresAt };
-}
-
-function isMatch(match: readonly string[]): boolean {
-  return match.length > 0;
 }
 
 /** Node.js formats `subject` with one field per line. */

@@ -27,10 +27,11 @@ const keysMax = 2;
 /** A new key verifies immediately, but signs only after this delay, so peers can learn it. */
 const activationDelayMs = 5_000;
 
-export class ContextKeys implements ContextSigner {
+export class ContextKeys {
   readonly #deps: ContextKeysDeps;
   #keys: MacKeys;
-  #signer: ContextSigner;
+  /** The same keys as `#keys`, with the signing key first. */
+  #activeKeys: MacKeys;
   /** Serializes updates, because each builds on the previously saved keys. */
   #saving: Promise<unknown> = Promise.resolve();
   #timer: NodeJS.Timeout | undefined;
@@ -38,22 +39,25 @@ export class ContextKeys implements ContextSigner {
   constructor(deps: ContextKeysDeps) {
     this.#deps = deps;
     this.#keys = deps.keys;
-    this.#signer = createContextSigner(deps.clusterId, deps.keys);
+    this.#activeKeys = deps.keys;
   }
 
   get keys(): MacKeys {
     return this.#keys;
   }
 
-  readonly seal: ContextSigner["seal"] = (seen, key) => this.#signer.seal(seen, key);
-  readonly open: ContextSigner["open"] = (token, key) => this.#signer.open(token, key);
+  seal(seen: ContextPayload, key: Key): Uint8Array {
+    return signContext(seen, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);
+  }
+
+  open(token: Uint8Array, key: Key): ContextVerification {
+    return verifyContext(token, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);
+  }
 
   /** Returns the new key's number. Rejects and changes nothing if the key cannot be saved. */
-  rotate(): Promise<number> {
-    return this.#update(() => {
-      const [newest] = this.#keys;
-      return [this.#deps.newKey(newest.number + 1)];
-    }).then(() => this.#keys[0].number);
+  async rotate(): Promise<number> {
+    await this.#update(() => [this.#deps.newKey(this.#keys[0].number + 1)]);
+    return this.#keys[0].number;
   }
 
   /** Merges keys received from a peer. */
@@ -68,7 +72,9 @@ export class ContextKeys implements ContextSigner {
   #update(newKeys: () => readonly MacKey[]): Promise<void> {
     const changed = this.#saving.then(async () => {
       const keys = mergeKeys(this.#keys, newKeys());
-      if (keysEqual(keys, this.#keys)) return;
+      // mergeKeys reuses the objects of unchanged keys.
+      if (keys.length === this.#keys.length && keys.every((key, i) => key === this.#keys[i]))
+        return;
       await this.#deps.save(keys);
       this.#activate(keys);
     });
@@ -77,19 +83,18 @@ export class ContextKeys implements ContextSigner {
   }
 
   #activate(keys: MacKeys): void {
-    const { clusterId, broadcast } = this.#deps;
     const signingKey = this.#keys[0];
     this.#keys = keys;
     // Keep signing with the previous key during the delay, if that key is still accepted.
     const before = keys.filter(({ number }) => number === signingKey.number);
     const others = keys.filter(({ number }) => number !== signingKey.number);
     const [first, ...rest] = [...before, ...others];
-    if (first !== undefined) this.#signer = createContextSigner(clusterId, [first, ...rest]);
+    if (first !== undefined) this.#activeKeys = [first, ...rest];
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => {
-      this.#signer = createContextSigner(clusterId, this.#keys);
+      this.#activeKeys = this.#keys;
     }, activationDelayMs).unref();
-    broadcast(keys);
+    this.#deps.broadcast(keys);
   }
 }
 
@@ -106,27 +111,7 @@ function mergeKeys(known: MacKeys, received: readonly MacKey[]): MacKeys {
   return [newest, ...older.slice(0, keysMax - 1)];
 }
 
-function keysEqual(a: MacKeys, b: MacKeys): boolean {
-  return (
-    a.length === b.length &&
-    a.every(({ number, bytes }, i) => {
-      const other = b[i];
-      return other?.number === number && Buffer.compare(other.bytes, bytes) === 0;
-    })
-  );
-}
-
 /** Ordered newest first. */
 export type MacKeys = readonly [MacKey, ...MacKey[]];
 
-export interface ContextSigner {
-  seal(seen: ContextPayload, key: Key): Uint8Array;
-  open(token: Uint8Array, key: Key): ContextVerification;
-}
-
-export function createContextSigner(clusterId: string, keys: MacKeys): ContextSigner {
-  return {
-    seal: (seen, key) => signContext(seen, { clusterId, key }, keys),
-    open: (token, key) => verifyContext(token, { clusterId, key }, keys),
-  };
-}
+export type ContextSigner = Pick<ContextKeys, "seal" | "open">;

@@ -34,6 +34,7 @@ export type CredentialPaths = Pick<
 
 /** `authority` is the CA certificate. */
 export type CredentialKind = "tls" | "authority" | "secrets" | "tokens";
+type CheckListener = (changed: ReadonlySet<CredentialKind>) => void;
 
 const checkIntervalMs = 2_000;
 const dayMs = 86_400_000;
@@ -49,18 +50,12 @@ interface WatchedFiles {
 export class CredentialFiles {
   readonly #log: Log;
   readonly #watched: readonly WatchedFiles[];
-  readonly #onChecked: (changed: ReadonlySet<CredentialKind>) => void;
+  readonly #onChecked: CheckListener;
   readonly #timer: NodeJS.Timeout;
   #current: NodeCredentials = { tls: undefined, secrets: undefined, tokens: undefined };
 
   /** Throws CONFIG_INVALID or INSECURE_PERMISSIONS. Calls `onChecked` after each later check. */
-  constructor(
-    paths: CredentialPaths,
-    {
-      log,
-      onChecked,
-    }: { readonly log: Log; onChecked(changed: ReadonlySet<CredentialKind>): void },
-  ) {
+  constructor(paths: CredentialPaths, log: Log, onChecked: CheckListener) {
     this.#log = log;
     this.#onChecked = onChecked;
     this.#watched = this.#watch(paths);
@@ -109,7 +104,7 @@ export class CredentialFiles {
     const watched: WatchedFiles[] = [];
     if (tlsCert !== undefined && tlsKey !== undefined) {
       const paths = [tlsCert, tlsKey, ...(tlsCa === undefined ? [] : [tlsCa])];
-      const load = (): readonly CredentialKind[] => this.#loadTls({ tlsCert, tlsKey, tlsCa });
+      const load = (): readonly CredentialKind[] => this.#loadTls(tlsCert, tlsKey, tlsCa);
       watched.push({ paths, load, fingerprint: "" });
     }
     if (peerSecretFile !== undefined) {
@@ -139,17 +134,14 @@ export class CredentialFiles {
     return watched;
   }
 
-  #loadTls(paths: {
-    readonly tlsCert: string;
-    readonly tlsKey: string;
-    readonly tlsCa: string | undefined;
-  }): readonly CredentialKind[] {
-    const { tlsCert, tlsKey, tlsCa } = paths;
+  #loadTls(tlsCert: string, tlsKey: string, tlsCa: string | undefined): readonly CredentialKind[] {
     const cert = readSettingFile(tlsCert, decodePem);
     const key = readSecretFile(tlsKey, decodePem);
     const ca = tlsCa === undefined ? undefined : readSettingFile(tlsCa, decodePem);
-    checkTls({ cert, key, ca }, paths);
-    this.#warnIfExpiring(tlsCert, new X509Certificate(cert));
+    const parsed = parsePem(tlsCert, "a PEM certificate", () => new X509Certificate(cert));
+    parsePem(tlsKey, `the PEM private key of ${tlsCert}`, () => createSecureContext({ cert, key }));
+    if (ca !== undefined) parsePem(tlsCa!, "a PEM CA certificate", () => new X509Certificate(ca));
+    this.#warnIfExpiring(tlsCert, parsed);
     const before = this.#current.tls;
     this.#current = { ...this.#current, tls: { cert, key, ca } };
     return before !== undefined && before.ca !== ca ? ["tls", "authority"] : ["tls"];
@@ -171,33 +163,13 @@ function readSecrets(path: string): PeerSecrets {
   ]);
 }
 
-/** Parses each file separately, so that an OpenSSL error can name the file. */
-function checkTls(
-  { cert, key, ca }: NodeTls,
-  paths: {
-    readonly tlsCert: string;
-    readonly tlsKey: string;
-    readonly tlsCa: string | undefined;
-  },
-): void {
-  const steps: readonly (readonly [string, () => unknown])[] = [
-    [`${paths.tlsCert} must contain a PEM certificate`, () => new X509Certificate(cert)],
-    [
-      `${paths.tlsKey} must contain the PEM private key of ${paths.tlsCert}`,
-      () => createSecureContext({ cert, key }),
-    ],
-    [
-      `${paths.tlsCa} must contain a PEM CA certificate`,
-      () => ca === undefined || new X509Certificate(ca),
-    ],
-  ];
-  for (const [requirement, attempt] of steps) {
-    try {
-      attempt();
-    } catch (cause) {
-      const detail = messageOf(cause);
-      throw new ClusterError("CONFIG_INVALID", `${requirement} (${detail})`, { cause });
-    }
+/** Adds the file name and its expected content to an OpenSSL error. */
+function parsePem<T>(path: string, expected: string, parse: () => T): T {
+  try {
+    return parse();
+  } catch (cause) {
+    const message = `${path} must contain ${expected} (${messageOf(cause)})`;
+    throw new ClusterError("CONFIG_INVALID", message, { cause });
   }
 }
 

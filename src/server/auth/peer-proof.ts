@@ -25,16 +25,13 @@ const secretBytesMin = 16;
 
 /** One secret per line, comments skipped; undefined when one is too short, or there is none. */
 export function parseSecrets(text: string): PeerSecrets | undefined {
-  const [first, ...others] = secretLines(text).map((line) => Buffer.from(line));
-  if (first === undefined) return undefined;
-  const all = [first, ...others];
-  if (all.some(({ length }) => length < secretBytesMin)) return undefined;
-  return [deriveKey(first), ...others.map(deriveKey)];
+  const lines = secretLines(text).map((line) => Buffer.from(line));
+  return lines.some(({ length }) => length < secretBytesMin) ? undefined : derivePeerSecrets(lines);
 }
 
-/** Derives peer secrets from admin token hashes, for clusters without a secret file or CA. */
-export function derivePeerSecrets(digests: readonly Buffer[]): PeerSecrets | undefined {
-  const [first, ...others] = digests.map(deriveKey);
+/** Derives keys from a secret file's lines or, without that file or a CA, admin token hashes. */
+export function derivePeerSecrets(inputs: readonly Buffer[]): PeerSecrets | undefined {
+  const [first, ...others] = inputs.map(deriveKey);
   return first === undefined ? undefined : [first, ...others];
 }
 
@@ -47,11 +44,11 @@ export interface Proof {
 /** `claims` are the headers of the hello, which the proof covers. */
 export function prove(claims: Headers, secrets: PeerSecrets, time: number): Proof {
   const nonce = randomBytes(16).toString("hex");
-  const stamp = { nonce, time: String(Math.floor(time)) };
+  const stamp = String(Math.floor(time));
   const [newest] = secrets;
-  const proof = computeMac(newest, "hello", signedText(claims, stamp)).toString("hex");
+  const proof = computeMac(newest, "hello", signedText(claims, nonce, stamp)).toString("hex");
   return {
-    headers: { [nonceHeader]: nonce, [timeHeader]: stamp.time, [proofHeader]: proof },
+    headers: { [nonceHeader]: nonce, [timeHeader]: stamp, [proofHeader]: proof },
     verifyResponse: (headers) => {
       const answer = headers[proofHeader];
       return secrets.some((secret) => macMatches(answer, responseMac(secret, nonce, claims)));
@@ -76,15 +73,7 @@ export class ProofVerifier {
 
   verify(
     requestHeaders: Readonly<Record<string, unknown>>,
-    {
-      claims,
-      secrets,
-      now,
-    }: {
-      readonly claims: Headers;
-      readonly secrets: PeerSecrets;
-      readonly now: number;
-    },
+    { claims, secrets, now }: { claims: Headers; secrets: PeerSecrets; now: number },
   ): ProofResult {
     const { [nonceHeader]: nonce, [proofHeader]: proof, [timeHeader]: time } = requestHeaders;
     if (typeof nonce !== "string" || typeof time !== "string" || proof === undefined) {
@@ -93,7 +82,7 @@ export class ProofVerifier {
     if (!/^[0-9a-f]{32}$/.test(nonce) || !/^\d{1,15}$/.test(time)) {
       return refused("the peer secret proof is malformed");
     }
-    const text = signedText(claims, { nonce, time });
+    const text = signedText(claims, nonce, time);
     const secret = secrets.find((one) => macMatches(proof, computeMac(one, "hello", text)));
     if (secret === undefined)
       return refused("the peer secret does not match; use the same secret on all nodes");
@@ -120,13 +109,10 @@ export class ProofVerifier {
 }
 
 function responseMac(secret: Buffer, nonce: string, claims: Headers): Buffer {
-  return computeMac(secret, "answer", signedText(claims, { nonce, time: "" }));
+  return computeMac(secret, "answer", signedText(claims, nonce, ""));
 }
 
-function signedText(
-  claims: Headers,
-  { nonce, time }: { readonly nonce: string; readonly time: string },
-): string {
+function signedText(claims: Headers, nonce: string, time: string): string {
   const lines = Object.entries(claims).map(([name, value]) => `${name}: ${value}`);
   return [...lines.sort(), nonce, time].join("\n");
 }

@@ -9,9 +9,7 @@
 
 import { createHash, timingSafeEqual } from "node:crypto";
 import { bucketBytesMax } from "../../core/base/limits.ts";
-import { messageOf } from "../../errors.ts";
-import { invalidConfig } from "../config/config.ts";
-import { parseStrictJson } from "../config/strict-json.ts";
+import { invalidConfig, parseSettingsJson } from "../config/config.ts";
 import { type Role, roles, type Scope } from "./authorization.ts";
 
 export interface TokenEntry {
@@ -31,22 +29,16 @@ const namePattern = /^[A-Za-z0-9._@-]{1,64}$/;
 const fields = ["name", "sha256", "certificate", "role", "prefixes", "expires"];
 
 export class TokenRegistry {
-  readonly #byDigest: ReadonlyMap<string, TokenEntry>;
-  readonly #byName: ReadonlyMap<string, TokenEntry>;
-  readonly #byCertificate: ReadonlyMap<string, TokenEntry>;
+  readonly #byDigest = new Map<string, TokenEntry>();
+  readonly #byName = new Map<string, TokenEntry>();
+  readonly #byCertificate = new Map<string, TokenEntry>();
 
   constructor(entries: readonly TokenEntry[]) {
-    this.#byDigest = new Map(
-      entries.flatMap((entry) =>
-        entry.digest === undefined ? [] : [[digestPrefix(entry.digest), entry] as const],
-      ),
-    );
-    this.#byName = new Map(entries.map((entry) => [entry.name, entry]));
-    this.#byCertificate = new Map(
-      entries.flatMap((entry) =>
-        entry.certificate === undefined ? [] : [[entry.certificate, entry] as const],
-      ),
-    );
+    for (const entry of entries) {
+      this.#byName.set(entry.name, entry);
+      if (entry.digest !== undefined) this.#byDigest.set(digestPrefix(entry.digest), entry);
+      if (entry.certificate !== undefined) this.#byCertificate.set(entry.certificate, entry);
+    }
   }
 
   get all(): readonly TokenEntry[] {
@@ -55,9 +47,7 @@ export class TokenRegistry {
 
   /** Hashes of the non-expiring admin tokens, which can serve as peer secrets. */
   get permanentAdminDigests(): readonly Buffer[] {
-    const admins = this.all.filter(
-      ({ role, expires }) => role === "admin" && !Number.isFinite(expires),
-    );
+    const admins = this.all.filter(({ role, expires }) => role === "admin" && expires === Infinity);
     return admins.flatMap(({ digest }) => (digest === undefined ? [] : [digest]));
   }
 
@@ -84,12 +74,7 @@ export class TokenRegistry {
 
 /** Throws CONFIG_INVALID listing every problem. `path` is used only in messages. */
 export function parseTokens(text: string, path: string): TokenRegistry {
-  let value: unknown;
-  try {
-    value = parseStrictJson(text);
-  } catch (error) {
-    throw invalidConfig([`${path}: ${messageOf(error)}`]);
-  }
+  const value = parseSettingsJson(text, path);
   const list = isObject(value) && Object.keys(value).length === 1 ? value["tokens"] : undefined;
   if (!Array.isArray(list) || list.length > entriesMax) {
     throw invalidConfig([`${path} must be {"tokens": […]} with at most ${entriesMax} entries`]);
@@ -97,10 +82,9 @@ export function parseTokens(text: string, path: string): TokenRegistry {
   const problems: string[] = [];
   const entries: TokenEntry[] = [];
   for (const [i, item] of list.entries()) {
-    const entry = parseEntry(item, (problem) =>
-      problems.push(`${path}: token ${i + 1}: ${problem}`),
-    );
-    if (entry !== undefined) entries.push(entry);
+    const entry = parseEntry(item);
+    if (!Array.isArray(entry)) entries.push(entry);
+    else for (const problem of entry) problems.push(`${path}: token ${i + 1}: ${problem}`);
   }
   problems.push(...findDuplicates(entries).map((problem) => `${path}: ${problem}`));
   if (problems.length > 0) throw invalidConfig(problems);
@@ -123,16 +107,11 @@ export function parseScope(text: string): Scope | undefined {
   }
 }
 
-function parseEntry(item: unknown, onProblem: (problem: string) => void): TokenEntry | undefined {
-  if (!isObject(item)) {
-    onProblem("must be an object");
-    return undefined;
-  }
-  let isInvalid = false;
-  const report = (problem: string): void => {
-    isInvalid = true;
-    onProblem(problem);
-  };
+/** Returns the entry, or a list of its problems. */
+function parseEntry(item: unknown): TokenEntry | string[] {
+  if (!isObject(item)) return ["must be an object"];
+  const problems: string[] = [];
+  const report = (problem: string) => problems.push(problem);
   for (const field of Object.keys(item)) {
     if (!fields.includes(field)) report(`${field} is unknown; valid fields: ${fields.join(", ")}`);
   }
@@ -157,7 +136,7 @@ function parseEntry(item: unknown, onProblem: (problem: string) => void): TokenE
   const scopes = parseScopes(prefixes, report);
   const expiresAt = expires === undefined ? Number.POSITIVE_INFINITY : parseDate(expires);
   if (Number.isNaN(expiresAt)) report("expires must be a time such as 2030-01-31T00:00:00Z");
-  if (isInvalid || role === undefined) return undefined;
+  if (problems.length > 0 || role === undefined) return problems;
   return {
     name: String(name),
     digest: typeof sha256 === "string" ? Buffer.from(sha256, "hex") : undefined,
@@ -168,10 +147,7 @@ function parseEntry(item: unknown, onProblem: (problem: string) => void): TokenE
   };
 }
 
-function parseScopes(
-  prefixes: unknown,
-  report: (problem: string) => void,
-): readonly Scope[] | undefined {
+function parseScopes(prefixes: unknown, report: (problem: string) => void): Scope[] | undefined {
   if (prefixes === undefined) return undefined;
   const scopes = Array.isArray(prefixes)
     ? prefixes.map((text) => (typeof text === "string" ? parseScope(text) : undefined))
@@ -208,9 +184,7 @@ function parseDate(value: unknown): number {
 function percentDecode(text: string): Uint8Array | undefined {
   if (/%(?![0-9A-Fa-f]{2})/.test(text)) return undefined;
   const parts = text.split(/%([0-9A-Fa-f]{2})/);
-  return Buffer.concat(
-    parts.map((part, i) => (i % 2 === 1 ? Buffer.from(part, "hex") : Buffer.from(part, "utf8"))),
-  );
+  return Buffer.concat(parts.map((part, i) => Buffer.from(part, i % 2 === 1 ? "hex" : "utf8")));
 }
 
 function isObject(value: unknown): value is Readonly<Record<string, unknown>> {

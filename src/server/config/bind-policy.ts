@@ -11,21 +11,14 @@ export interface SecuritySettings {
 }
 
 /** Lists the missing flags and their purposes. Empty for a loopback address. */
-export function missingSecurityFlags(
-  listen: string,
-  security: SecuritySettings,
-): readonly string[] {
+export function missingSecurityFlags(listen: string, security: SecuritySettings): string[] {
   if (isLoopback(parseAddress(listen)?.host ?? "")) return [];
   const { tlsCert, tlsCa, peerSecretFile, tokenFile } = security;
-  return [
-    ...(tlsCert === undefined ? ["--tls-cert and --tls-key, to encrypt connections"] : []),
-    ...((peerSecretFile ?? tlsCa) === undefined
-      ? ["--peer-secret-file or --tls-ca, to authenticate nodes"]
-      : []),
-    ...((tokenFile ?? tlsCa) === undefined
-      ? ["--token-file or --tls-ca, to authenticate clients"]
-      : []),
-  ];
+  const missing = tlsCert === undefined ? ["--tls-cert and --tls-key, to encrypt connections"] : [];
+  if (!peerSecretFile && !tlsCa)
+    missing.push("--peer-secret-file or --tls-ca, to authenticate nodes");
+  if (!tokenFile && !tlsCa) missing.push("--token-file or --tls-ca, to authenticate clients");
+  return missing;
 }
 
 /** Throws INSECURE_BIND if security settings are missing and `insecure` is not set. */

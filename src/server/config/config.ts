@@ -2,11 +2,13 @@
  * Node settings. Flags override environment variables, which override the configuration file.
  * Validation reports all problems together. zod is loaded only when a node starts.
  */
+
 import { deadlineMsMax, nMax } from "../../core/base/limits.ts";
-import { ClusterError } from "../../errors.ts";
+import { ClusterError, messageOf } from "../../errors.ts";
 import { isWildcard, parseAddress } from "../../transport/address.ts";
 import type { LogLevel } from "../logging/log.ts";
 import { enforceBindPolicy } from "./bind-policy.ts";
+import { parseStrictJson } from "./strict-json.ts";
 
 /** Options of `startNode`, and the fields of a `kvctl serve` configuration file. */
 export interface NodeConfig {
@@ -267,12 +269,17 @@ export async function checkConfig(input: unknown): Promise<Settings> {
 }
 
 export function invalidConfig(problems: readonly string[]): ClusterError {
-  const [only] = problems;
-  const message =
-    problems.length === 1 && only !== undefined
-      ? only
-      : [`${problems.length} settings are invalid:`, ...problems].join("\n  ");
-  return new ClusterError("CONFIG_INVALID", message);
+  const heading = problems.length === 1 ? [] : [`${problems.length} settings are invalid:`];
+  return new ClusterError("CONFIG_INVALID", [...heading, ...problems].join("\n  "));
+}
+
+/** Throws CONFIG_INVALID. `path` is used only in the message. */
+export function parseSettingsJson(text: string, path: string): unknown {
+  try {
+    return parseStrictJson(text);
+  } catch (error) {
+    throw invalidConfig([`${path}: ${messageOf(error)}`]);
+  }
 }
 
 interface Issue {
@@ -323,13 +330,9 @@ function findConflicts(settings: Settings): readonly string[] {
 }
 
 function previewValue(value: unknown): string {
-  const text = safeStringify(value);
-  return text.length > 64 ? `${text.slice(0, 64)}…` : text;
-}
-
-function safeStringify(value: unknown): string {
   try {
-    return JSON.stringify(value) ?? String(value);
+    const text = JSON.stringify(value) ?? String(value);
+    return text.length > 64 ? `${text.slice(0, 64)}…` : text;
   } catch {
     // JSON.stringify throws on cycles, BigInts and very deep nesting.
     return `a value of type ${typeof value}`;

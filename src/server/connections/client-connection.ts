@@ -12,23 +12,18 @@ import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { Outbox, type OutboxFlusher } from "../../transport/outbox.ts";
 import type { Socket } from "../../transport/sockets.ts";
 
-export interface ClientLimits {
+export const clientLimits = {
   /** Concurrent requests per connection. */
-  readonly inFlightMax: number;
-  /** Buffered response bytes above which the server stops reading requests. */
-  readonly pauseBytes: number;
-  /** The connection is closed if reading stays paused for longer than this. */
-  readonly pauseMsMax: number;
-  /** Buffered response bytes above which the connection is closed immediately. */
-  readonly bufferedBytesMax: number;
-}
-
-export const clientLimits: ClientLimits = {
   inFlightMax: 1024,
+  /** Buffered response bytes above which the server stops reading requests. */
   pauseBytes: 8 << 20,
+  /** The connection is closed if reading stays paused for longer than this. */
   pauseMsMax: 10_000,
+  /** Buffered response bytes above which the connection is closed immediately. */
   bufferedBytesMax: 128 << 20,
 };
+
+export type ClientLimits = Readonly<typeof clientLimits>;
 
 export interface ClientConnectionDeps {
   readonly socket: Socket;
@@ -61,13 +56,8 @@ export class ClientConnection {
   constructor(deps: ClientConnectionDeps) {
     this.#deps = deps;
     const { socket, flusher } = deps;
-    const bytesMax = Number.POSITIVE_INFINITY;
-    this.#outbox = new Outbox({
-      socket,
-      flusher,
-      bytesMax,
-      frame: new FrameWriter(socket.version),
-    });
+    const frame = new FrameWriter(socket.version);
+    this.#outbox = new Outbox({ socket, flusher, frame, bytesMax: Number.POSITIVE_INFINITY });
   }
 
   get inFlight(): number {

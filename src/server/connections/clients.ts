@@ -15,7 +15,7 @@ import { type CausalContext, emptyContext } from "../../core/versions/versions.t
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
 import type { Headers } from "../../transport/sockets.ts";
-import type { ClientAuthResult, ClientGrant, ConnectionRequest } from "../auth/authenticator.ts";
+import type { Authenticator, ClientGrant } from "../auth/authenticator.ts";
 import { authorizeCommand, type Principal } from "../auth/authorization.ts";
 import type { ContextSigner } from "../auth/context-keys.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
@@ -27,10 +27,7 @@ type PutCommand = Command & { readonly kind: "put" };
 type Found = Result & { readonly kind: "found" };
 type Stored = Result & { readonly kind: "stored" };
 
-export interface ClientAuthenticator {
-  authenticateClient(request: ConnectionRequest): ClientAuthResult;
-  revalidateClient(grant: ClientGrant): ClientGrant | undefined;
-}
+export type ClientAuthenticator = Pick<Authenticator, "authenticateClient" | "revalidateClient">;
 
 export interface ClientsDeps {
   readonly ring: RingState;
@@ -47,13 +44,8 @@ export interface ClientsDeps {
 }
 
 /** The recipient of a result: a connection or an in-process callback. */
-type ReplyTarget =
-  | {
-      readonly connection: ClientConnection;
-      readonly request: RequestId;
-      readonly key: Key | undefined;
-    }
-  | { readonly connection: undefined; readonly answer: (result: Result) => void };
+type ReplyTarget = ClientTarget | { connection: undefined; answer(result: Result): void };
+type ClientTarget = { connection: ClientConnection; request: RequestId; key: Key | undefined };
 
 interface Caller {
   readonly remote: string;
@@ -96,12 +88,12 @@ export class Clients {
   admit(incoming: IncomingConnection): Admission {
     const result = this.#deps.auth.authenticateClient(incoming);
     if (result.kind === "refused") return result;
-    return this.#accept(incoming, { grant: result, headers: {} });
+    return this.#accept(incoming, result, {});
   }
 
   /** Accepts a joining node, which uses the client messages. `headers` respond to its proof. */
   admitJoiningNode(incoming: IncomingConnection, headers: Headers): Admission {
-    return this.#accept(incoming, { grant: { principal: joiningNodePrincipal }, headers });
+    return this.#accept(incoming, { principal: joiningNodePrincipal }, headers);
   }
 
   /**
@@ -122,10 +114,7 @@ export class Clients {
     }
   }
 
-  #accept(
-    { remote }: IncomingConnection,
-    { grant, headers }: { readonly grant: ClientGrant; readonly headers: Headers },
-  ): Admission {
+  #accept({ remote }: IncomingConnection, grant: ClientGrant, headers: Headers): Admission {
     const { flusher, keepAlive, limits } = this.#deps;
     const caller: Caller = { remote, grant, by: auditName(grant, remote) };
     return {
@@ -137,9 +126,7 @@ export class Clients {
           flusher,
           limits,
           receive: (message) => this.#receive(connection, caller, message),
-          onAbort: (why) => {
-            this.#deps.log.warn("client.closed", { why });
-          },
+          onAbort: (why) => this.#deps.log.warn("client.closed", { why }),
         });
         this.#connections.set(connection, caller);
         keepAlive.add(socket);
@@ -196,12 +183,8 @@ export class Clients {
 
   close(): void {
     this.#isDraining = true;
-    for (const id of this.#replyTargets.keys()) {
-      this.reply(
-        id,
-        failed("CLOSED", "the node stopped before the request completed", maybeApplied),
-      );
-    }
+    const stopped = failed("CLOSED", "the node stopped before the request completed", maybeApplied);
+    for (const id of this.#replyTargets.keys()) this.reply(id, stopped);
     for (const connection of this.#connections.keys())
       connection.close(1001, "the node is shutting down");
   }
@@ -247,10 +230,7 @@ export class Clients {
     return undefined;
   }
 
-  #respond(
-    { connection, request, key }: Extract<ReplyTarget, { readonly request: RequestId }>,
-    result: Result,
-  ): void {
+  #respond({ connection, request, key }: ClientTarget, result: Result): void {
     connection.respond(request, this.#signContext(result, key));
   }
 
@@ -303,33 +283,20 @@ const maybeApplied = { applied: "maybe" } as const;
  * reads of the copy.
  */
 function withContext(put: PutCommand, { context, fastest }: ContextPayload): PutCommand {
-  const {
-    kind,
-    key,
-    value,
-    ttlMs,
-    expiresAt,
-    olderSiblings,
-    operation,
-    w,
-    strict,
-    deadlineMs,
-    trace,
-  } = put;
   return {
-    kind,
-    key,
+    kind: put.kind,
+    key: put.key,
     context,
     fastest,
-    value,
-    ttlMs,
-    expiresAt,
-    olderSiblings,
-    operation,
-    w,
-    strict,
-    deadlineMs,
-    trace,
+    value: put.value,
+    ttlMs: put.ttlMs,
+    expiresAt: put.expiresAt,
+    olderSiblings: put.olderSiblings,
+    operation: put.operation,
+    w: put.w,
+    strict: put.strict,
+    deadlineMs: put.deadlineMs,
+    trace: put.trace,
   };
 }
 

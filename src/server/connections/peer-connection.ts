@@ -12,8 +12,8 @@ import type { FrameWriter } from "../../core/protocol/codec.ts";
 import { addressHeader } from "../../transport/handshake.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import { Outbox, type OutboxFlusher } from "../../transport/outbox.ts";
-import { type DialTls, dial, type Headers, type Socket } from "../../transport/sockets.ts";
-import type { Proof } from "../auth/peer-proof.ts";
+import { dial, type Headers, type Socket } from "../../transport/sockets.ts";
+import type { OutboundAuth } from "../auth/authenticator.ts";
 
 export interface PeerConnectionDeps {
   readonly address: string;
@@ -22,10 +22,8 @@ export interface PeerConnectionDeps {
   readonly bytesMax: number;
   readonly flusher: OutboxFlusher;
   readonly keepAlive: KeepAlive;
-  tls(): DialTls | undefined;
+  readonly auth: OutboundAuth;
   hello(): Headers;
-  /** `clockOffsetMs` is the peer's clock minus the local clock, learned from a refusal. */
-  prove(hello: Headers, clockOffsetMs: number): Proof;
   now(): number;
   /** The oldest protocol version that the peer may select. */
   versionMin(): number;
@@ -111,23 +109,21 @@ export class PeerConnection {
   #dial(): void {
     this.#reconnectTimer = undefined;
     this.#dialledAt = performance.now();
-    const { address, keepAlive, flusher, bytesMax, now } = this.#deps;
+    const { address, keepAlive, flusher, bytesMax, auth, now } = this.#deps;
     const hello = this.#deps.hello();
-    const proof = this.#deps.prove(hello, this.#clockOffsetMs);
+    const proof = auth.prove(hello, this.#clockOffsetMs);
     const socket = dial({
       address,
       protocol: "peer",
       versionMin: this.#deps.versionMin(),
-      tls: this.#deps.tls(),
+      tls: auth.tls(),
       headers: { ...hello, [addressHeader]: this.#deps.ownAddress, ...proof.headers },
       onOpen: (headers) => {
         if (this.#isClosed) return;
         if (!proof.verifyResponse(headers)) {
           socket.close(1008, "PEER_AUTH_FAILED");
-          this.#onDisconnect(
-            `${address} did not prove that it knows the peer secret`,
-            "PEER_AUTH_FAILED",
-          );
+          const reason = `${address} did not prove that it knows the peer secret`;
+          this.#onDisconnect(reason, "PEER_AUTH_FAILED");
           return;
         }
         const frame = this.#deps.newFrame(socket.version);

@@ -18,28 +18,22 @@ import {
   decodeHello,
   encodeHello,
   type Hello,
+  lanes,
   skewMsMax,
 } from "../../transport/handshake.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
 import type { Refusal } from "../../transport/refusal.ts";
-import type { Headers, Socket } from "../../transport/sockets.ts";
-import type {
-  ConnectionRequest,
-  OutboundAuth,
-  PeerAuthResult,
-  PeerCredential,
-} from "../auth/authenticator.ts";
+import type { Socket } from "../../transport/sockets.ts";
+import type { Authenticator, OutboundAuth, PeerCredential } from "../auth/authenticator.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import type { ForeignClaim } from "../membership/duplicate-cluster.ts";
 import { InboundPeers } from "./inbound-peers.ts";
 import { PeerConnection } from "./peer-connection.ts";
 
-export interface PeerAuthenticator extends OutboundAuth {
-  authenticatePeer(request: ConnectionRequest, claims: Headers): PeerAuthResult;
-  isPeerCredentialValid(credential: PeerCredential): boolean;
-}
+export type PeerAuthenticator = OutboundAuth &
+  Pick<Authenticator, "authenticatePeer" | "isPeerCredentialValid">;
 
 export interface PeersDeps {
   readonly self: NodeId;
@@ -60,12 +54,7 @@ export interface PeersDeps {
   onContextKeys(keys: readonly MacKey[]): void;
 }
 
-const lanes: readonly Lane[] = ["control", "data", "bulk"];
-const bufferBytesMaxByLane: Readonly<Record<Lane, number>> = {
-  control: 4 << 20,
-  data: 32 << 20,
-  bulk: 8 << 20,
-};
+const bufferBytesMaxByLane = { control: 4 << 20, data: 32 << 20, bulk: 8 << 20 };
 
 interface Peer {
   readonly address: string;
@@ -256,9 +245,8 @@ export class Peers {
         flusher,
         keepAlive,
         bytesMax: bufferBytesMaxByLane[lane],
-        tls: () => auth.tls(),
+        auth,
         hello: () => this.#hello(id, lane),
-        prove: (hello, clockOffsetMs) => auth.prove(hello, clockOffsetMs),
         now,
         versionMin: () => clusterProtocolOf(this.#ring),
         newFrame: (version) => new FrameWriter(version, () => this.#frameHeader()),

@@ -4,20 +4,14 @@
  * tight size and time limits until then. Requests with an Origin header are always refused.
  */
 import { constants } from "node:crypto";
-import {
-  createServer as createHttpServer,
-  type Server as HttpServer,
-  type IncomingMessage,
-  type RequestListener,
-  STATUS_CODES,
-} from "node:http";
+import http, { type IncomingMessage, type RequestListener, STATUS_CODES } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket, type TlsOptions } from "node:tls";
 import { ClusterError } from "../../errors.ts";
 import { type Address, formatAddress, rateLimitKey } from "../../transport/address.ts";
-import { type Refusal, sendRefusal } from "../../transport/refusal.ts";
+import { type Refusal, type Refused, sendRefusal } from "../../transport/refusal.ts";
 import {
   type AdmittedConnection,
   handshakeMsMax,
@@ -38,9 +32,7 @@ export interface IncomingConnection extends ConnectionRequest {
   readonly version: number;
 }
 
-export type Admission =
-  | ({ readonly kind: "admitted" } & AdmittedConnection)
-  | ({ readonly kind: "refused" } & Refusal);
+export type Admission = ({ readonly kind: "admitted" } & AdmittedConnection) | Refused;
 
 type Admit = (incoming: IncomingConnection) => Admission;
 
@@ -97,7 +89,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
   let admit = options.admit ?? notReady;
   const https =
     tls && createHttpsServer({ ...httpLimits, ...tlsOptionsOf(tls) }, handleHttpRequest);
-  const server = https ?? createHttpServer(httpLimits, handleHttpRequest);
+  const server = https ?? http.createServer(httpLimits, handleHttpRequest);
   server.maxConnections = connectionsMax;
   const pending = new PendingConnections();
   const limiter = new HandshakeLimiter(handshakeIntervalMs[tls ? "tls" : "plaintext"]);
@@ -114,7 +106,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
       return;
     }
     pending.delete(connectionId(request.socket));
-    upgrades.get(result.subprotocol)?.accept({ request, socket, head }, result);
+    upgrades.get(result.subprotocol)?.accept(request, socket, head, result);
   });
   return new Promise((resolve, reject) => {
     server.once("error", (error) => reject(listenError(options, error)));
@@ -149,7 +141,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
 
 /** Defers the server's own connection handlers until the connection has a slot and a token. */
 function limitHandshakes(
-  server: HttpServer,
+  server: http.Server,
   pending: PendingConnections,
   limiter: HandshakeLimiter,
 ): void {
@@ -212,13 +204,8 @@ function admitUpgrade(
   const { protocol, version } = subprotocol;
   const { headers, socket } = request;
   const remote = socket.remoteAddress ?? "";
-  const admission = admit({
-    protocol,
-    version,
-    headers,
-    remote,
-    presented: presentedCertificate(socket),
-  });
+  const presented = presentedCertificate(socket);
+  const admission = admit({ protocol, version, headers, remote, presented });
   return admission.kind === "refused" ? admission : { ...admission, subprotocol };
 }
 
@@ -227,15 +214,8 @@ function presentedCertificate(socket: Socket): PresentedCertificate | undefined 
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) return undefined;
   const { authorized, authorizationError } = socket;
-  return {
-    certificate,
-    problem: authorized ? undefined : describeVerifyError(String(authorizationError)),
-  };
-}
-
-function offeredSubprotocols(request: IncomingMessage): readonly string[] {
-  const header = String(request.headers["sec-websocket-protocol"] ?? "");
-  return header.split(",").map((name) => name.trim());
+  const problem = authorized ? undefined : describeVerifyError(String(authorizationError));
+  return { certificate, problem };
 }
 
 /** Selects the newest subprotocol that both sides support. */
@@ -244,7 +224,8 @@ function negotiate(request: IncomingMessage): Subprotocol | Refusal {
     const message = "requests with an Origin header (from web pages) are not allowed";
     return { status: 403, code: "ORIGIN_REFUSED", message };
   }
-  const names = offeredSubprotocols(request);
+  const header = String(request.headers["sec-websocket-protocol"] ?? "");
+  const names = header.split(",").map((name) => name.trim());
   const selected = subprotocols.find(({ name }) => names.includes(name));
   if (selected !== undefined) return selected;
   const supported = subprotocols.map(({ name }) => name).join(", ");

@@ -20,13 +20,7 @@ export interface Log {
 
 const noop = (): void => undefined;
 
-export const silentLog: Log = {
-  debug: noop,
-  info: noop,
-  warn: noop,
-  error: noop,
-  audit: noop,
-};
+export const silentLog: Log = { debug: noop, info: noop, warn: noop, error: noop, audit: noop };
 /** Higher than all of pino's built-in levels. */
 const auditLevel = 70;
 

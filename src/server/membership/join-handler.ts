@@ -60,10 +60,8 @@ export class JoinHandler {
       return failed("INVALID_ARGUMENT", "join requires the node's address as HOST:PORT");
     }
     if (typeof clock !== "number" || typeof attempt !== "string" || attempt.length > 64) {
-      return failed(
-        "INVALID_ARGUMENT",
-        "join requires a numeric clock and an attempt ID of up to 64 characters",
-      );
+      const message = "join requires a numeric clock and an attempt ID of up to 64 characters";
+      return failed("INVALID_ARGUMENT", message);
     }
     const skewMs = Math.round(clock - this.#deps.now());
     if (Math.abs(skewMs) <= skewMsMax) return undefined;
@@ -88,7 +86,7 @@ export class JoinHandler {
       // Forget a failed attempt, so that it can be retried.
       if (response.kind === "answer") attempt.result = response;
       else this.#attempts.delete(attemptId);
-      for (const waiters of attempt.waiters.splice(0)) waiters(response);
+      for (const waiter of attempt.waiters.splice(0)) waiter(response);
     });
   }
 

@@ -12,6 +12,7 @@ import type { JoinCandidate, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, isClusterCode } from "../../errors.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
 import type { MacKeys } from "../auth/context-keys.ts";
+import type { Settings } from "../config/config.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import { decodeMacKeys } from "./identity.ts";
 import { type SeedResponse, sendSeedRequest } from "./seed-request.ts";
@@ -23,26 +24,18 @@ export interface JoinResult {
 }
 
 export interface JoinOptions {
-  readonly seeds: readonly string[];
+  readonly settings: Settings;
   readonly candidate: JoinCandidate;
   /** The same ID in every retry, so that a seed can repeat a reply that was lost. */
   readonly attempt: string;
-  /** Stages the join: the node stays in state `joining` until the plan is committed. */
-  readonly stage: boolean;
-  readonly timeoutMs: number;
   readonly log: Log;
   readonly auth: OutboundAuth;
   now(): number;
   /** Throws if the node's settings conflict with the cluster's. Called before the join request. */
-  checkCompatible(ring: { readonly n: number; readonly partitions: number }): void;
+  checkCompatible(ring: RingParameters): void;
 }
 
-interface AttemptOptions extends JoinOptions {
-  /** If true, NODE_ID_IN_USE is no longer retried. */
-  readonly isAddressConflictFatal: boolean;
-}
-
-interface RingParameters {
+export interface RingParameters {
   readonly n: number;
   readonly partitions: number;
 }
@@ -70,8 +63,9 @@ const backoffMsMax = 1_000;
 
 export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
   const { address } = options.candidate;
+  const { join, joinMsMax } = options.settings;
   // All nodes may share one seed list, so skip this node's own address.
-  const seeds = options.seeds.filter((seed) => seed !== address);
+  const seeds = join.filter((seed) => seed !== address);
   if (seeds.length === 0) {
     const message = `the only seed is this node's own address, ${address}`;
     throw new ClusterError(
@@ -80,17 +74,15 @@ export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
     );
   }
   const startedAt = performance.now();
-  const deadline = startedAt + options.timeoutMs;
-  const conflictDeadline = startedAt + Math.min(addressConflictRetryMsMax, options.timeoutMs / 2);
-  const logFailures = throttleLog((fields: { readonly tried: readonly string[] }) =>
-    options.log.warn("join.tried", fields),
-  );
+  const deadline = startedAt + joinMsMax;
+  const conflictDeadline = startedAt + Math.min(addressConflictRetryMsMax, joinMsMax / 2);
+  const logFailures = throttleLog((fields) => options.log.warn("join.tried", fields));
   let backoffMs = backoffMsMin;
   for (;;) {
     const failures: SeedFailure[] = [];
     for (const seed of seeds) {
       const isAddressConflictFatal = performance.now() > conflictDeadline;
-      const joined = await joinThroughSeed(seed, { ...options, isAddressConflictFatal });
+      const joined = await joinThroughSeed(seed, options, isAddressConflictFatal);
       if ("id" in joined) return joined;
       failures.push(joined);
     }
@@ -108,24 +100,18 @@ export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
 
 async function joinThroughSeed(
   seed: string,
-  { candidate, attempt, stage, checkCompatible, now, auth, isAddressConflictFatal }: AttemptOptions,
+  { candidate, attempt, settings, checkCompatible, now, auth }: JoinOptions,
+  isAddressConflictFatal: boolean,
 ): Promise<JoinResult | SeedFailure> {
   const ringCommand = { name: "ring", arguments: {}, timeoutMs: requestTimeoutMs };
   const ringResponse = await sendSeedRequest(seed, ringCommand, auth);
   const ring = ringResponse.kind === "answer" ? parseRingParameters(ringResponse.json) : undefined;
   if (ring === undefined) return classifyFailure(seed, ringResponse);
   checkCompatible(ring);
-  const joinCommand = {
-    name: "join",
-    arguments: {
-      ...candidate,
-      clock: Math.floor(now()),
-      attempt,
-      stage,
-      protocol: protocolVersionMax,
-    },
-    timeoutMs: requestTimeoutMs,
-  };
+  const clock = Math.floor(now());
+  const { stage } = settings;
+  const args = { ...candidate, clock, attempt, stage, protocol: protocolVersionMax };
+  const joinCommand = { name: "join", arguments: args, timeoutMs: requestTimeoutMs };
   const response = await sendSeedRequest(seed, joinCommand, auth);
   const joined = response.kind === "answer" ? parseJoinResult(response.json) : undefined;
   if (joined !== undefined) return joined;

@@ -27,13 +27,13 @@ export class MembershipStatus {
   readonly joined: Promise<void>;
   readonly left: Promise<void>;
   readonly #deps: MembershipStatusDeps;
-  #state: Member["state"];
+  #state: Member["state"] = "joining";
   #resolveJoined: () => void = () => undefined;
   #resolveLeft: () => void = () => undefined;
   #nextFetchAt = 0;
   #members: readonly Member[] = [];
 
-  constructor(deps: MembershipStatusDeps, ring: RingState) {
+  constructor(ring: RingState, deps: MembershipStatusDeps) {
     this.#deps = deps;
     this.joined = new Promise((resolve) => {
       this.#resolveJoined = resolve;
@@ -41,7 +41,6 @@ export class MembershipStatus {
     this.left = new Promise((resolve) => {
       this.#resolveLeft = resolve;
     });
-    this.#state = "joining";
     this.setRing(ring);
   }
 
@@ -68,10 +67,8 @@ export class MembershipStatus {
     const { auth, now } = this.#deps;
     if (now() < this.#nextFetchAt || this.#state === "left") return;
     // A staged replacement shares the old member's address, so the refusal may not be from `by`.
-    const membersAtAddress = this.#members.filter(
-      (one) => one.address === address && one.state !== "left",
-    );
-    if (membersAtAddress.length > 1) return;
+    const sharing = this.#members.filter((one) => one.address === address && one.state !== "left");
+    if (sharing.length > 1) return;
     this.#nextFetchAt = now() + fetchIntervalMsMin;
     const command = { name: "ring-record", arguments: {}, timeoutMs: fetchTimeoutMs };
     const answer = await sendSeedRequest(address, command, auth);

@@ -22,29 +22,20 @@ export async function sendSeedRequest(
   command: SeedCommand,
   auth: OutboundAuth = noOutboundAuth,
 ): Promise<SeedResponse> {
-  const first = await sendOnce(address, { command, auth, clockOffsetMs: 0 });
+  const first = await sendOnce(address, command, auth, 0);
   if (first.clock === undefined) return first.response;
   // Clock skew may have invalidated the proof. Retry with the seed's time.
   const clockOffsetMs = first.clock - Date.now();
-  return (await sendOnce(address, { command, auth, clockOffsetMs })).response;
+  return (await sendOnce(address, command, auth, clockOffsetMs)).response;
 }
 
-interface AttemptOptions {
-  readonly command: SeedCommand;
-  readonly auth: OutboundAuth;
-  readonly clockOffsetMs: number;
-}
-
-interface AttemptResult {
-  readonly response: SeedResponse;
-  /** The seed's time, if it refused authentication. */
-  readonly clock: number | undefined;
-}
-
+/** In the result, `clock` is the seed's time if it refused authentication. */
 function sendOnce(
   address: string,
-  { command, auth, clockOffsetMs }: AttemptOptions,
-): Promise<AttemptResult> {
+  command: SeedCommand,
+  auth: OutboundAuth,
+  clockOffsetMs: number,
+): Promise<{ response: SeedResponse; clock: number | undefined }> {
   return new Promise((resolve) => {
     const settle = (response: SeedResponse, clock?: number): void => {
       clearTimeout(timer);
@@ -70,33 +61,22 @@ function sendOnce(
             failed("PEER_AUTH_FAILED", `${address} did not prove that it knows the peer secret`),
           );
       },
-      onMessage: (bytes) =>
-        settle(
-          decodeResponse(bytes, socket.version) ??
-            failed("FRAME_INVALID", "the response contains no result"),
-        ),
+      onMessage: (bytes) => settle(decodeResponse(bytes, socket.version)),
       onClose: (reason, code, clock) => settle(failed(code ?? "CONNECTION_LOST", reason), clock),
     });
   });
 }
 
-function encodeRequest(
-  { name, timeoutMs, arguments: args }: SeedCommand,
-  version: number,
-): readonly Uint8Array[] {
+function encodeRequest({ name, timeoutMs, arguments: args }: SeedCommand, version: number) {
   const frame = new FrameWriter(version);
   // Give the seed an earlier deadline, so that its error arrives before the local timeout.
   const deadlineMs = Math.ceil(0.9 * timeoutMs);
-  frame.add({
-    kind: "request",
-    request: 1,
-    token: undefined,
-    command: { kind: "admin", name, arguments: JSON.stringify(args), deadlineMs },
-  });
+  const command = { kind: "admin", name, arguments: JSON.stringify(args), deadlineMs } as const;
+  frame.add({ kind: "request", request: 1, token: undefined, command });
   return frame.take();
 }
 
-function decodeResponse(bytes: Uint8Array, version: number): SeedResponse | undefined {
+function decodeResponse(bytes: Uint8Array, version: number): SeedResponse {
   const frame = decodeFrame(bytes, version);
   if (frame.kind === "invalid") return failed("FRAME_INVALID", frame.why);
   for (const message of frame.messages) {
@@ -105,7 +85,7 @@ function decodeResponse(bytes: Uint8Array, version: number): SeedResponse | unde
     if (result.kind === "failed") return result;
     if (result.kind === "answer") return parseResponseJson(result.json);
   }
-  return undefined;
+  return failed("FRAME_INVALID", "the response contains no result");
 }
 
 function parseResponseJson(json: string): SeedResponse {

@@ -26,7 +26,7 @@ import {
   newClusterId,
   newMacKey,
 } from "./identity.ts";
-import { joinCluster } from "./join.ts";
+import { type JoinResult, joinCluster, type RingParameters } from "./join.ts";
 import { sendSeedRequest } from "./seed-request.ts";
 
 export interface Membership {
@@ -60,42 +60,29 @@ export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {
   const member = { id: firstNodeId, ...candidateOf(deps), state: "member" } as const;
   const ring = createInitialRing({ clusterId, member, n, partitions });
   log.info("cluster.founded", { clusterId, n, partitions });
-  const membership = await saveMembership(deps, {
-    id: firstNodeId,
-    ring,
-    contextKeys: [newMacKey()],
-  });
+  const contextKeys = [newMacKey()] as const;
+  const membership = await saveMembership(deps, { id: firstNodeId, ring, contextKeys });
   return { ...membership, isFounder: true };
 }
 
 export async function joinAsNewNode(deps: StartupDeps): Promise<Membership> {
-  const { engine, settings, log, auth, now } = deps;
+  const { engine, settings, log } = deps;
   // The attempt ID is persisted, so a restart during the join continues the same attempt.
   const attempt = await loadOrCreateAttemptId(engine);
-  const joined = await joinCluster({
-    seeds: settings.join,
-    candidate: candidateOf(deps),
-    attempt,
-    stage: settings.stage,
-    timeoutMs: settings.joinMsMax,
-    log,
-    auth,
-    now,
-    checkCompatible: (ring) => checkFixedSettings(settings, ring),
-  });
+  const candidate = candidateOf(deps);
+  const checkCompatible = (ring: RingParameters) => checkFixedSettings(settings, ring);
+  const joined = await joinCluster({ ...deps, candidate, attempt, checkCompatible });
   log.info("cluster.joined", { clusterId: joined.ring.clusterId, id: joined.id });
   return saveMembership(deps, joined);
 }
 
 /** Throws IDENTITY_MISMATCH if the saved identity conflicts with the ring, address or seeds. */
 export async function resumeMembership(deps: StartupDeps, saved: Identity): Promise<Membership> {
-  const { engine, settings, address, auth, now } = deps;
+  const { engine, settings, address, now } = deps;
   const duplicateRecord = await engine.get(metaKey(duplicateRecordName));
   if (duplicateRecord !== undefined) {
-    throw new ClusterError(
-      "IDENTITY_MISMATCH",
-      `${settings.data}: ${Buffer.from(duplicateRecord)}`,
-    );
+    const message = `${settings.data}: ${Buffer.from(duplicateRecord)}`;
+    throw new ClusterError("IDENTITY_MISMATCH", message);
   }
   const bytes = await engine.get(metaKey(ringRecordName));
   if (bytes !== undefined && savedRingVersion(bytes) > protocolVersionMax) {
@@ -110,10 +97,8 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
   const errorPrefix = `${settings.data} belongs to node ${id} of cluster ${clusterId}`;
   const member = ring.members.find((one) => one.id === id);
   if (ring.clusterId !== clusterId || member === undefined) {
-    throw new ClusterError(
-      "IDENTITY_MISMATCH",
-      `${errorPrefix}, but the saved ring does not list that node`,
-    );
+    const message = `${errorPrefix}, but the saved ring does not list that node`;
+    throw new ClusterError("IDENTITY_MISMATCH", message);
   }
   if (member.state === "left") {
     const message = `${errorPrefix}, which has left; rejoin with an empty data directory`;
@@ -127,18 +112,17 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
     );
   }
   checkFixedSettings(settings, { n: ring.n, partitions: ring.owners.length });
-  await checkSeeds(settings.join, { clusterId, errorPrefix, auth });
+  await checkSeeds(deps, clusterId, errorPrefix);
   const identity = { ...saved, started: Math.max(Math.floor(now()), saved.started + 1) };
-  // `frees` permits this write on a full disk, so the node can still serve reads and deletes.
+  // Reserved space allows this write on a full disk, so the node can serve reads and deletes.
   const options = { sync: true, useReservedSpace: true };
   await engine.put(metaKey(identityRecordName), encodeIdentity(identity), options);
   return { identity, ring };
 }
 
-async function saveMembership(
-  { engine, address, now }: StartupDeps,
-  { id, ring, contextKeys }: Pick<Identity, "id" | "contextKeys"> & { readonly ring: RingState },
-): Promise<Membership> {
+async function saveMembership(deps: StartupDeps, joined: JoinResult): Promise<Membership> {
+  const { engine, address, now } = deps;
+  const { id, ring, contextKeys } = joined;
   const { clusterId } = ring;
   const identity = { clusterId, id, address, started: Math.floor(now()), contextKeys };
   await engine.batch(
@@ -166,10 +150,7 @@ async function loadOrCreateAttemptId(engine: Engine): Promise<string> {
 }
 
 /** Throws CONFIG_INVALID if the settings conflict with the cluster's fixed `n` or `partitions`. */
-function checkFixedSettings(
-  settings: Settings,
-  ring: { readonly n: number; readonly partitions: number },
-): void {
+function checkFixedSettings(settings: Settings, ring: RingParameters): void {
   const problems: string[] = [];
   for (const field of ["n", "partitions"] as const) {
     const configured = settings[field];
@@ -187,19 +168,11 @@ function checkFixedSettings(
 }
 
 /** Throws IDENTITY_MISMATCH if a reachable seed belongs to another cluster. */
-async function checkSeeds(
-  seeds: readonly string[],
-  options: {
-    readonly clusterId: string;
-    readonly errorPrefix: string;
-    readonly auth: OutboundAuth;
-  },
-): Promise<void> {
-  const { clusterId, errorPrefix, auth } = options;
+async function checkSeeds({ settings, auth }: StartupDeps, clusterId: string, errorPrefix: string) {
+  const seeds = settings.join;
   const command = { name: "ring", arguments: {}, timeoutMs: seedCheckTimeoutMs };
-  for (const [i, answer] of (
-    await Promise.all(seeds.map((seed) => sendSeedRequest(seed, command, auth)))
-  ).entries()) {
+  const answers = await Promise.all(seeds.map((seed) => sendSeedRequest(seed, command, auth)));
+  for (const [i, answer] of answers.entries()) {
     if (answer.kind !== "answer") continue;
     const other = (answer.json as { clusterId?: unknown } | null)?.clusterId;
     if (typeof other !== "string" || other === clusterId) continue;

@@ -1,19 +1,5 @@
 /** File system helpers for creating checkpoint directories atomically and durably. */
-import {
-  closeSync,
-  constants,
-  copyFileSync,
-  type Dirent,
-  fsyncSync,
-  lstatSync,
-  openSync,
-  readdirSync,
-  renameSync,
-  rmdirSync,
-  rmSync,
-  type Stats,
-  statSync,
-} from "node:fs";
+import fs from "node:fs";
 import { dirname, join } from "node:path";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 
@@ -21,21 +7,15 @@ import { makeDirectory } from "../../../native-free-engine/base/make-directory.t
 export type PathKind = "nothing" | "empty directory" | "directory" | "other";
 
 export function pathKind(path: string): PathKind {
-  const stats = lstatIfExists(path);
-  if (stats === undefined) return "nothing";
-  if (!stats.isDirectory()) return "other";
-  return readdirSync(path).length === 0 ? "empty directory" : "directory";
-}
-
-/** Returns undefined for a missing path, including one below a regular file (ENOTDIR). */
-function lstatIfExists(path: string): Stats | undefined {
   try {
-    return lstatSync(path);
+    if (!fs.lstatSync(path).isDirectory()) return "other";
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    if (code === "ENOENT" || code === "ENOTDIR") return undefined;
+    // ENOTDIR: the path is below a regular file.
+    if (code === "ENOENT" || code === "ENOTDIR") return "nothing";
     throw error;
   }
+  return fs.readdirSync(path).length === 0 ? "empty directory" : "directory";
 }
 
 /** Creates the directory and any missing parents with mode 0700. */
@@ -46,23 +26,23 @@ export function makeCheckpointDirectory(path: string): void {
 
 /** Replaces `to` if it is an empty directory. */
 export function renameDurably(from: string, to: string): void {
-  if (pathKind(to) === "empty directory") rmdirSync(to);
-  renameSync(from, to);
+  if (pathKind(to) === "empty directory") fs.rmdirSync(to);
+  fs.renameSync(from, to);
   syncPath(dirname(to));
 }
 
 /** Best effort: a leftover temporary directory is harmless. */
 export function removeDirectory(path: string): void {
   try {
-    rmSync(path, { recursive: true, force: true });
+    fs.rmSync(path, { recursive: true, force: true });
   } catch {
     // For example ENOTDIR, in which case there is nothing to remove.
   }
 }
 
 /** Lists a directory without the lock's socket, which a crashed process leaves behind. */
-function dataEntries(directory: string): Dirent[] {
-  const entries = readdirSync(directory, { withFileTypes: true });
+function dataEntries(directory: string): fs.Dirent[] {
+  const entries = fs.readdirSync(directory, { withFileTypes: true });
   return entries.filter((entry) => !(entry.isSocket() && entry.name.startsWith("LOCK-")));
 }
 
@@ -74,22 +54,22 @@ export function findNonRegularFile(directory: string): string | undefined {
 export function copyFiles(from: string, to: string): void {
   makeCheckpointDirectory(to);
   for (const { name } of dataEntries(from)) {
-    copyFileSync(join(from, name), join(to, name), constants.COPYFILE_FICLONE);
+    fs.copyFileSync(join(from, name), join(to, name), fs.constants.COPYFILE_FICLONE);
     syncPath(join(to, name));
   }
   syncPath(to);
 }
 
 export function totalFileBytes(directory: string): number {
-  const sizes = readdirSync(directory).map((name) => statSync(join(directory, name)).size);
+  const sizes = fs.readdirSync(directory).map((name) => fs.statSync(join(directory, name)).size);
   return sizes.reduce((sum, size) => sum + size, 0);
 }
 
 function syncPath(path: string): void {
-  const handle = openSync(path, "r");
+  const handle = fs.openSync(path, "r");
   try {
-    fsyncSync(handle);
+    fs.fsyncSync(handle);
   } finally {
-    closeSync(handle);
+    fs.closeSync(handle);
   }
 }

@@ -16,11 +16,6 @@ import {
   totalFileBytes,
 } from "./checkpoint-files.ts";
 
-export interface CreatedCheckpoint {
-  readonly path: string;
-  readonly bytes: number;
-}
-
 /** A sibling of the data directory, because hard links need the same file system. */
 export function defaultBackupsDirectory(data: string): string {
   const absolute = resolve(data);
@@ -28,32 +23,23 @@ export function defaultBackupsDirectory(data: string): string {
 }
 
 /** Returns a function that creates checkpoints one at a time. The caller validates `name`. */
-export function createCheckpointer(
-  engine: Pick<Engine, "checkpoint">,
-  { backups, id }: { readonly backups: string; readonly id: NodeId },
-): (name: string) => Promise<CreatedCheckpoint> {
+export function createCheckpointer(engine: Engine, backups: string, id: NodeId) {
   let last: Promise<unknown> = Promise.resolve();
-  return (name) => {
+  return (name: string) => {
     const created = last.then(() => makeCheckpoint(engine, join(resolve(backups), name), id));
     last = created.catch(() => undefined);
     return created;
   };
 }
 
-async function makeCheckpoint(
-  engine: Pick<Engine, "checkpoint">,
-  parent: string,
-  id: NodeId,
-): Promise<CreatedCheckpoint> {
+async function makeCheckpoint(engine: Engine, parent: string, id: NodeId) {
   const path = join(parent, `node-${id}`);
   const partial = join(parent, `.node-${id}.partial`);
   try {
     makeCheckpointDirectory(parent);
     if (pathKind(path) !== "nothing") {
-      throw new ClusterError(
-        "CHECKPOINT_EXISTS",
-        `${path} already exists; choose another checkpoint name`,
-      );
+      const message = `${path} already exists; choose another checkpoint name`;
+      throw new ClusterError("CHECKPOINT_EXISTS", message);
     }
     // Remove a partial checkpoint left by a crash.
     removeDirectory(partial);
@@ -64,10 +50,8 @@ async function makeCheckpoint(
   } catch (error) {
     if (error instanceof ClusterError) throw error;
     removeDirectory(partial);
-    throw new ClusterError("IO", `cannot create checkpoint ${path}: ${describeError(error)}`, {
-      cause: error,
-      applied: "no",
-    });
+    const message = `cannot create checkpoint ${path}: ${describeError(error)}`;
+    throw new ClusterError("IO", message, { cause: error, applied: "no" });
   }
 }
 

@@ -3,37 +3,25 @@
  * about 10 ns, so the counters are always on and show any cluster's messages per request.
  */
 
-type CountsByKind = Map<string, number>;
-
-export class NodeCounters {
-  readonly #requests: CountsByKind = new Map();
-  readonly #sent: CountsByKind = new Map();
-  readonly #notices: CountsByKind = new Map();
-
-  /** Includes admin commands. */
-  countRequest(kind: string): void {
-    increment(this.#requests, kind);
-  }
-
-  /** Excludes messages that the node sends to itself. */
-  countSent(kind: string): void {
-    increment(this.#sent, kind);
-  }
-
-  countNotice(kind: string): void {
-    increment(this.#notices, kind);
-  }
-
-  snapshot() {
-    return {
-      requests: Object.fromEntries(this.#requests),
-      sent: Object.fromEntries(this.#sent),
-      notices: Object.fromEntries(this.#notices),
-    };
+/** Kinds come from closed unions, so the map stays small. */
+class CountsByKind extends Map<string, number> {
+  increment(kind: string): void {
+    this.set(kind, (this.get(kind) ?? 0) + 1);
   }
 }
 
-/** Kinds come from closed unions, so the map stays small. */
-function increment(counts: CountsByKind, kind: string): void {
-  counts.set(kind, (counts.get(kind) ?? 0) + 1);
+export class NodeCounters {
+  /** Includes admin commands. */
+  readonly requests = new CountsByKind();
+  /** Excludes messages that the node sends to itself. */
+  readonly sent = new CountsByKind();
+  readonly notices = new CountsByKind();
+
+  snapshot() {
+    return {
+      requests: Object.fromEntries(this.requests),
+      sent: Object.fromEntries(this.sent),
+      notices: Object.fromEntries(this.notices),
+    };
+  }
 }

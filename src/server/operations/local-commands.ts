@@ -1,5 +1,5 @@
 /** Admin commands that the server answers without the core. */
-import type { Engine, EngineStats } from "../../../native-free-engine/index.ts";
+import type { Engine } from "../../../native-free-engine/index.ts";
 import { failed } from "../../core/base/failure.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import type { Result } from "../../core/commands.ts";
@@ -25,8 +25,7 @@ export function runLocalCommand(
   reply: (result: Result) => void,
 ): boolean {
   if (name === "stats") {
-    const stats = collectStats(node.id, node.engine.stats(), node.counters);
-    reply({ kind: "answer", json: JSON.stringify(stats) });
+    reply({ kind: "answer", json: JSON.stringify(collectStats(node)) });
   } else if (name === "rotate-context-key") void rotateContextKey(node, by).then(reply);
   else return false;
   return true;
@@ -42,16 +41,16 @@ async function rotateContextKey({ contextKeys, log }: LocalNode, by: string): Pr
   return result;
 }
 
-function collectStats(node: NodeId, stats: EngineStats, counters: NodeCounters) {
-  const { levels: _, backgroundError: __, ...engine } = stats;
+function collectStats(node: LocalNode) {
+  const { levels: _, backgroundError: __, ...engine } = node.engine.stats();
   const { user, system } = process.cpuUsage();
   return {
-    node,
+    node: node.id,
     uptimeMs: Math.round(1000 * process.uptime()),
     cpuMs: Math.round((user + system) / 1000),
     residentBytes: process.memoryUsage.rss(),
     droppedLogLines: droppedLogLines(),
-    ...counters.snapshot(),
+    ...node.counters.snapshot(),
     engine,
   };
 }

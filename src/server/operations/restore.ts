@@ -30,6 +30,7 @@ import { parseAddress } from "../../transport/address.ts";
 import { readIdentity } from "../data-directory.ts";
 import { prepareDirectory } from "../files.ts";
 import { encodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
+import type { Membership } from "../membership/startup.ts";
 import {
   copyFiles,
   findNonRegularFile,
@@ -61,11 +62,6 @@ export interface Restored {
   readonly data: string;
 }
 
-interface SavedMembership {
-  readonly identity: Identity;
-  readonly ring: RingState;
-}
-
 /** Throws CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY. Removes its partial copy on failure. */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   for (const [id, address] of options.addresses ?? []) {
@@ -93,10 +89,8 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
 
 function requireEmpty(path: string): void {
   if (["nothing", "empty directory"].includes(pathKind(path))) return;
-  throw new ClusterError(
-    "DATA_DIR_NOT_EMPTY",
-    `${path} already exists and is not an empty directory`,
-  );
+  const message = `${path} already exists and is not an empty directory`;
+  throw new ClusterError("DATA_DIR_NOT_EMPTY", message);
 }
 
 /** Verifies every byte, so that damage is found before a node depends on the data. */
@@ -117,7 +111,7 @@ function invalidCheckpoint(path: string, reason: string): ClusterError {
   return new ClusterError("CHECKPOINT_INVALID", `${path} is not a valid checkpoint: ${reason}`);
 }
 
-async function updateMetadata(path: string, options: RestoreOptions): Promise<SavedMembership> {
+async function updateMetadata(path: string, options: RestoreOptions): Promise<Membership> {
   const engine = await openEngine(path, { createIfMissing: false, durability: "sync" });
   try {
     const saved = await readMembership(engine, options.checkpoint);
@@ -129,7 +123,7 @@ async function updateMetadata(path: string, options: RestoreOptions): Promise<Sa
   }
 }
 
-async function readMembership(engine: Engine, path: string): Promise<SavedMembership> {
+async function readMembership(engine: Engine, path: string): Promise<Membership> {
   const identity = await readIdentity(engine, path).catch((error: Error) => {
     throw invalidCheckpoint(path, error.message);
   });
@@ -144,9 +138,9 @@ async function readMembership(engine: Engine, path: string): Promise<SavedMember
 /** Rewrites the identity, ring and vote with the new cluster ID and addresses. */
 async function assignNewCluster(
   engine: Engine,
-  { identity, ring }: SavedMembership,
+  { identity, ring }: Membership,
   { label, addresses = new Map(), checkpoint }: RestoreOptions & { readonly label: string },
-): Promise<SavedMembership> {
+): Promise<Membership> {
   const clusterId = deriveClusterId(ring.clusterId, label);
   const rewriteRing = (state: RingState): RingState => {
     const members = state.members.map((member) => {
