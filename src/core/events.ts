@@ -3,6 +3,7 @@
  * own, so the same code runs in the server and in the simulator.
  */
 
+import type { Failed } from "./base/failure.ts";
 import type { Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { Command, Result } from "./commands.ts";
@@ -12,12 +13,13 @@ import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
 
 /** An input to a node. `now` is monotonic. */
-export type Event =
+export type Event = { readonly now: Millis } & EventBody;
+
+type EventBody =
   /** `everyMs` is the delay until the next tick. */
-  | { readonly kind: "tick"; readonly now: Millis; readonly everyMs: Millis }
+  | { readonly kind: "tick"; readonly everyMs: Millis }
   | {
       readonly kind: "message";
-      readonly now: Millis;
       readonly from: NodeId;
       /** The sender's epoch, from the frame header. Absent in a node's messages to itself. */
       readonly epoch?: number | undefined;
@@ -25,22 +27,16 @@ export type Event =
     }
   | {
       readonly kind: "request";
-      readonly now: Millis;
       readonly id: RequestId;
       readonly command: Command;
       /** Name of the authenticated principal. Undefined if authentication is disabled. */
       readonly by?: string | undefined;
     }
-  | {
-      readonly kind: "stored";
-      readonly now: Millis;
-      readonly ticket: Ticket;
-      readonly outcome: StoreOutcome;
-    }
+  | { readonly kind: "stored"; readonly ticket: Ticket; readonly outcome: StoreOutcome }
   /** The store found unreadable data in the partition. */
-  | { readonly kind: "damage"; readonly now: Millis; readonly partition: Partition }
+  | { readonly kind: "damage"; readonly partition: Partition }
   /** The connection to a peer was established, or was reset, refused or closed. */
-  | { readonly kind: "link"; readonly now: Millis; readonly peer: NodeId; readonly up: boolean };
+  | { readonly kind: "link"; readonly peer: NodeId; readonly up: boolean };
 
 /** An output of a node. The caller must perform effects in order. */
 export type Effect =
@@ -227,29 +223,25 @@ export type StoreOutcome =
   | { readonly kind: "floor"; readonly floor: WatermarkUpdate; readonly promised: number }
   | { readonly kind: "meta"; readonly bytes: Uint8Array | undefined }
   /** The write would exceed a sibling limit and was not applied. */
-  | {
-      readonly kind: "too-many-siblings";
-      readonly siblings: number;
-      readonly bytes: number;
-    }
+  | { readonly kind: "too-many-siblings"; readonly siblings: number; readonly bytes: number }
   /** A storage engine error. `applied` says whether the write may have taken effect. */
-  | {
-      readonly kind: "failed";
-      readonly code: string;
-      readonly message: string;
-      readonly applied: "no" | "maybe" | "yes";
-    };
+  | Omit<Failed, "retryAfterMs">;
+
+export function rootQuery(partition: Partition): StoreWork {
+  return { kind: "tree", partition, level: "root", parents: [] };
+}
+
+/** The Merkle root that `rootQuery` read, or undefined if the tree is not available. */
+export function rootOf(outcome: StoreOutcome): Hash | undefined {
+  return outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
+}
 
 /** A notification for logs, metrics and the simulator's checkers. */
 export type Notice =
   | { readonly kind: "down"; readonly node: NodeId; readonly why: string }
   | { readonly kind: "up"; readonly node: NodeId }
   | { readonly kind: "epoch"; readonly epoch: number; readonly why: string }
-  | {
-      readonly kind: "standing";
-      readonly partition: Partition;
-      readonly standing: ReplicaStatus;
-    }
+  | { readonly kind: "standing"; readonly partition: Partition; readonly standing: ReplicaStatus }
   /** Rollback detected: peer `teller` saw an incarnation that the data directory does not list. */
   | { readonly kind: "forgotten"; readonly teller: NodeId; readonly started: Millis }
   | { readonly kind: "read-repair"; readonly key: Key; readonly node: NodeId }
@@ -271,11 +263,7 @@ export type Notice =
       readonly bytes: number;
     }
   /** Moves are stalled because `nodes` still lack data. Needs operator attention. */
-  | {
-      readonly kind: "moves-stuck";
-      readonly moves: number;
-      readonly nodes: readonly NodeId[];
-    }
+  | { readonly kind: "moves-stuck"; readonly moves: number; readonly nodes: readonly NodeId[] }
   /** A tombstone GC round completed and advanced the partition's watermark. */
   | { readonly kind: "cleaned"; readonly partition: Partition; readonly round: number }
   /** Rollback detected: the data is older than a GC round that this node confirmed. */

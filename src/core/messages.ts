@@ -14,10 +14,11 @@ import type { Dot, Entry, Versions } from "./versions/versions.ts";
 export type ReplicaStatus = "current" | "catching-up" | "rebuilding";
 
 /** Messages between a coordinator and a replica. */
-export type ReplicaMessage =
+export type ReplicaMessage = { readonly request: RequestId } & ReplicaBody;
+
+type ReplicaBody =
   | {
       readonly kind: "read";
-      readonly request: RequestId;
       readonly key: Key;
       /** True requests the versions; false requests only their digest. */
       readonly full: boolean;
@@ -25,7 +26,6 @@ export type ReplicaMessage =
     }
   | {
       readonly kind: "read-reply";
-      readonly request: RequestId;
       readonly standing: ReplicaStatus;
       /** The replica's tombstone GC round for the partition. */
       readonly round: number;
@@ -37,7 +37,6 @@ export type ReplicaMessage =
     }
   | {
       readonly kind: "write";
-      readonly request: RequestId;
       readonly key: Key;
       readonly versions: Versions;
       readonly round: number;
@@ -51,7 +50,6 @@ export type ReplicaMessage =
     }
   | {
       readonly kind: "write-reply";
-      readonly request: RequestId;
       /** `stored` means durable according to the replica's durability setting. */
       readonly outcome: "stored" | "stale-round" | "not-owner" | "refused";
       readonly failure: string | undefined;
@@ -59,25 +57,22 @@ export type ReplicaMessage =
   /** A client command forwarded to an owner for coordination. Never forwarded a second time. */
   | {
       readonly kind: "forward";
-      readonly request: RequestId;
       /** The sender's start time. Messages from its earlier incarnations are ignored. */
       readonly started: Millis;
       /** The receiver's last known start time. Any other incarnation rejects the command. */
       readonly receiver: Millis;
       readonly command: Command;
     }
-  | { readonly kind: "forward-reply"; readonly request: RequestId; readonly result: Result }
+  | { readonly kind: "forward-reply"; readonly result: Result }
   /** Requests one page of a partition in token order. */
   | {
       readonly kind: "list";
-      readonly request: RequestId;
       readonly partition: Partition;
       readonly after: Key | undefined;
       readonly limit: number;
     }
   | {
       readonly kind: "list-reply";
-      readonly request: RequestId;
       readonly standing: ReplicaStatus;
       readonly entries: readonly Entry[];
       readonly isEnd: boolean;
@@ -98,18 +93,12 @@ export type HintMessage =
   | { readonly kind: "no-hints"; readonly since: Millis };
 
 /** Anti-entropy: two replicas compare a partition's Merkle trees and exchange differing keys. */
-export type TreeMessage =
-  | {
-      readonly kind: "tree-open";
-      readonly exchange: number;
-      readonly partition: Partition;
-      readonly round: number;
-      readonly root: Hash;
-    }
+export type TreeMessage = { readonly exchange: number; readonly partition: Partition } & TreeBody;
+
+export type TreeBody =
+  | { readonly kind: "tree-open"; readonly round: number; readonly root: Hash }
   | {
       readonly kind: "tree-nodes";
-      readonly exchange: number;
-      readonly partition: Partition;
       /** 0 for the children of the root, 1 for the leaves under `parents`. */
       readonly level: number;
       readonly parents: readonly number[];
@@ -117,30 +106,12 @@ export type TreeMessage =
     }
   | {
       readonly kind: "tree-leaves";
-      readonly exchange: number;
-      readonly partition: Partition;
       readonly leaves: readonly number[];
       readonly digests: readonly KeyDigest[];
     }
-  | {
-      readonly kind: "tree-pull";
-      readonly exchange: number;
-      readonly partition: Partition;
-      readonly tokens: readonly Hash[];
-    }
-  | {
-      readonly kind: "tree-push";
-      readonly exchange: number;
-      readonly partition: Partition;
-      readonly entries: readonly Entry[];
-      readonly round: number;
-    }
-  | {
-      readonly kind: "tree-close";
-      readonly exchange: number;
-      readonly partition: Partition;
-      readonly outcome: "equal" | "repaired" | "busy" | "refused";
-    };
+  | { readonly kind: "tree-pull"; readonly tokens: readonly Hash[] }
+  | { readonly kind: "tree-push"; readonly entries: readonly Entry[]; readonly round: number }
+  | { readonly kind: "tree-close"; readonly outcome: "equal" | "repaired" | "busy" | "refused" };
 
 /** Partition transfer. The target pulls a few chunks at a time; the source keeps no cursor. */
 export type TransferMessage =
@@ -288,6 +259,8 @@ export type Message =
   | ContextKeysMessage
   | ClientMessage;
 
+export type MessageOf<K extends Message["kind"]> = Extract<Message, { readonly kind: K }>;
+
 /** Each lane is a separate connection, so bulk data cannot delay requests or probes. */
 export type Lane = "control" | "data" | "bulk";
 
@@ -297,21 +270,24 @@ export interface PartitionRound {
   readonly round: number;
 }
 
-/** Messages of a tombstone GC round (tombstone-gc/round.ts). Replies echo `attempt`. */
 export type GcMessage =
+  | ({ readonly partition: Partition; readonly attempt: number } & GcRoundBody)
+  /** Announces a GC watermark that all owners have confirmed. */
+  | { readonly kind: "floor"; readonly partition: Partition; readonly floor: WatermarkUpdate }
+  /** The sender's GC rounds. A receiver in a later round replies with its watermark. */
+  | { readonly kind: "rounds"; readonly rounds: readonly PartitionRound[] };
+
+/** Messages of a tombstone GC round (tombstone-gc/round.ts). Replies echo `attempt`. */
+type GcRoundBody =
   /** Asks an owner for the newest counter of each actor. */
   | {
       readonly kind: "cut-ask";
-      readonly partition: Partition;
-      readonly attempt: number;
       readonly epoch: number;
       /** Cutoff for removing expired siblings. An owner declines if its clock is earlier. */
       readonly expiredBefore: Millis;
     }
   | {
       readonly kind: "cut";
-      readonly partition: Partition;
-      readonly attempt: number;
       readonly isReady: boolean;
       readonly round: number;
       readonly promised: number;
@@ -319,36 +295,11 @@ export type GcMessage =
       readonly events: readonly Dot[];
     }
   /** Asks a member whether it has hints or leftover data that an owner may lack. */
-  | {
-      readonly kind: "loose-ask";
-      readonly partition: Partition;
-      readonly attempt: number;
-      readonly epoch: number;
-    }
-  | {
-      readonly kind: "loose";
-      readonly partition: Partition;
-      readonly attempt: number;
-      readonly isFree: boolean;
-    }
+  | { readonly kind: "loose-ask"; readonly epoch: number }
+  | { readonly kind: "loose"; readonly isFree: boolean }
   /** After anti-entropy, asks an owner to confirm the epoch and make its data durable. */
-  | {
-      readonly kind: "seal";
-      readonly partition: Partition;
-      readonly attempt: number;
-      readonly epoch: number;
-      readonly round: number;
-    }
-  | {
-      readonly kind: "sealed";
-      readonly partition: Partition;
-      readonly attempt: number;
-      readonly isSealed: boolean;
-    }
-  /** Announces a GC watermark that all owners have confirmed. */
-  | { readonly kind: "floor"; readonly partition: Partition; readonly floor: WatermarkUpdate }
-  /** The sender's GC rounds. A receiver in a later round replies with its watermark. */
-  | { readonly kind: "rounds"; readonly rounds: readonly PartitionRound[] };
+  | { readonly kind: "seal"; readonly epoch: number; readonly round: number }
+  | { readonly kind: "sealed"; readonly isSealed: boolean };
 
 /** One run of a node's process. `heartbeat` is the last value observed, or an upper bound. */
 export interface Incarnation {
@@ -359,11 +310,7 @@ export interface Incarnation {
 /** Rollback detection: peers report incarnations that a node's data directory does not list. */
 export type IncarnationMessage =
   /** The incarnations in the sender's data directory, each with its heartbeat upper bound. */
-  | {
-      readonly kind: "lives-ask";
-      readonly started: Millis;
-      readonly lives: readonly Incarnation[];
-    }
+  | { readonly kind: "lives-ask"; readonly started: Millis; readonly lives: readonly Incarnation[] }
   /** Reply to incarnation `started`: the observed incarnations that its list does not cover. */
   | {
       readonly kind: "lives";

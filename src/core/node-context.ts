@@ -24,14 +24,19 @@ export interface NodeContext {
   readonly share: () => number;
 }
 
-/** Computes the next ring from the current one, or rejects the change. */
+/** Returns the next ring, the same object if there is nothing to change, or an error. */
 export type RingChange = (state: RingState) => RingState | Failed;
 
-/** Submits a ring change to consensus. */
+export type RingCallback = (outcome: RingState | Failed) => void;
+
+/**
+ * Submits a ring change to consensus. `done` receives the ring that contains it, or an error, with
+ * `applied: "maybe"` if the outcome is unknown. `change` may run several times, on different rings.
+ */
 export type Propose = (
   now: Millis,
   change: RingChange,
-  done: (outcome: RingState | Failed) => void,
+  done: RingCallback,
   timeoutMs: Millis,
 ) => void;
 
@@ -67,4 +72,13 @@ export interface PendingRebuild {
 export interface RebuildView extends ReplicaStateView {
   pendingRebuilds(): Iterable<PendingRebuild>;
   recordExchange(partition: Partition, peer: NodeId, begunAt: Millis): void;
+}
+
+export interface CompletenessView {
+  /**
+   * True if the node recently reported, in this epoch, that its replica is complete or, for a
+   * partition that it does not hold, that it has handed over its data.
+   */
+  isComplete(now: Millis, node: NodeId, partition: Partition): boolean;
+  queryCompleteness(node: NodeId, partitions: readonly Partition[]): void;
 }

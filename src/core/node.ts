@@ -19,16 +19,17 @@ import { Gossip } from "./failure-detector/gossip.ts";
 import { Incarnations } from "./failure-detector/incarnations.ts";
 import { Liveness } from "./failure-detector/liveness.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
-import type { GcMessage, Heartbeat, Message, TransferMessage } from "./messages.ts";
+import type { Heartbeat, Message, ReplicaMessage } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
 import { versionRequiredByCommand } from "./protocol/extensions.ts";
-import { isTransferMessage, Rebalancer } from "./rebalance/rebalancer.ts";
+import { isInGroup } from "./protocol/kinds.ts";
+import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
-import { type GcTuning, gcDefaults, isGcMessage, TombstoneGc } from "./tombstone-gc/collector.ts";
+import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
 
 export interface NodeOptions {
   readonly self: NodeId;
@@ -44,7 +45,6 @@ export interface NodeOptions {
   readonly cleanup?: Partial<GcTuning> | undefined;
 }
 
-type OtherMessage = Exclude<Message, GcMessage | TransferMessage>;
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
 export class Node implements EffectSink {
@@ -246,12 +246,11 @@ export class Node implements EffectSink {
       return;
     }
     if (from !== this.#self) this.#liveness.onMessage(from, now);
-    if (isGcMessage(message)) this.#tombstoneGc.receive(now, from, message);
-    else if (isTransferMessage(message)) this.#rebalancer.receive(now, from, message);
-    else this.#dispatch(now, from, message, epoch);
+    if (isInGroup(message, "replica")) this.#onReplicaMessage(now, from, message, epoch);
+    else this.#dispatch(now, from, message);
   }
 
-  #dispatch(now: Millis, from: NodeId, message: OtherMessage, epoch: number): void {
+  #onReplicaMessage(now: Millis, from: NodeId, message: ReplicaMessage, epoch: number): void {
     switch (message.kind) {
       case "write":
         if (message.relay.length > 0) this.#coordinator.receive(now, from, message);
@@ -269,62 +268,26 @@ export class Node implements EffectSink {
           this.#epochs.onPeerEpoch(now, from, epoch);
         else this.#coordinator.receive(now, from, message);
         return;
-      case "list-reply":
-      case "forward":
-      case "forward-reply":
-        this.#coordinator.receive(now, from, message);
-        return;
-      case "hints":
-      case "hints-reply":
-      case "no-hints":
-        this.#handoff.receive(now, from, message);
-        return;
-      case "tree-open":
-      case "tree-nodes":
-      case "tree-leaves":
-      case "tree-pull":
-      case "tree-push":
-      case "tree-close":
-        this.#antiEntropy.receive(now, from, message);
-        return;
-      case "prepare":
-      case "promise":
-      case "accept":
-      case "accepted":
-      case "rejected":
-      case "ring-ask":
-      case "ring":
-        this.#epochs.receive(now, from, message);
-        return;
-      case "gossip":
-      case "gossip-reply":
-      case "ping":
-      case "pong":
-      case "ping-for":
-      case "pong-for":
-        this.#gossip.receive(now, from, message);
-        return;
-      case "lives-ask":
-      case "lives":
-        this.#incarnations.receive(now, from, message);
-        return;
-      case "survey":
-      case "survey-reply":
-        this.#admin.receive(now, from, message);
-        return;
-      case "context-keys":
-        // The server consumes this message, because it signs and verifies contexts.
-        return;
-      case "request":
-      case "result":
-      case "watch-ring":
-      case "ring-news":
-      case "go-away":
-        this.notice({ kind: "refused", what: message.kind, why: "client message from a peer" });
-        return;
       default:
-        unreachable(message);
+        this.#coordinator.receive(now, from, message);
     }
+  }
+
+  #dispatch(now: Millis, from: NodeId, message: Exclude<Message, ReplicaMessage>): void {
+    // The server consumes this message, because it signs and verifies contexts.
+    if (message.kind === "context-keys") return;
+    if (message.kind === "lives-ask" || message.kind === "lives") {
+      this.#incarnations.receive(now, from, message);
+    } else if (isInGroup(message, "gossip")) this.#gossip.receive(now, from, message);
+    else if (isInGroup(message, "hint")) this.#handoff.receive(now, from, message);
+    else if (isInGroup(message, "tree")) this.#antiEntropy.receive(now, from, message);
+    else if (isInGroup(message, "epoch")) this.#epochs.receive(now, from, message);
+    else if (isInGroup(message, "transfer")) this.#rebalancer.receive(now, from, message);
+    else if (isInGroup(message, "gc")) this.#tombstoneGc.receive(now, from, message);
+    else if (isInGroup(message, "admin")) this.#admin.receive(now, from, message);
+    else if (isInGroup(message, "client")) {
+      this.notice({ kind: "refused", what: message.kind, why: "client message from a peer" });
+    } else unreachable(message);
   }
 
   /** Ignores unknown tickets, which belong to a previous incarnation. */
@@ -369,10 +332,8 @@ export class Node implements EffectSink {
       this.#onLivenessChange();
   }
 
-  #updateRebuildCount(node: NodeId, rebuildingPartitions: number): boolean {
-    return this.#liveness.updateRebuilding(node, rebuildingPartitions, () =>
-      this.#ring.countHeldBy(node),
-    );
+  #updateRebuildCount(node: NodeId, count: number): boolean {
+    return this.#liveness.updateRebuilding(node, count, () => this.#ring.countHeldBy(node));
   }
 
   /** After a rollback of the data directory, any partition may lack data and votes may be lost. */

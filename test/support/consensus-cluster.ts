@@ -7,10 +7,11 @@
 import type { Failed } from "../../src/core/base/failure.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { Epochs } from "../../src/core/consensus/epochs.ts";
-import { type ProposedChange, votersOf } from "../../src/core/consensus/proposer.ts";
+import { votersOf } from "../../src/core/consensus/proposer.ts";
 import { compareBallots, decodeVote } from "../../src/core/consensus/vote.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { EpochMessage, Message } from "../../src/core/messages.ts";
+import type { RingChange } from "../../src/core/node-context.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing } from "../../src/core/ring/check-ring.ts";
 import { planOwners } from "../../src/core/ring/planner.ts";
@@ -137,7 +138,7 @@ export class ConsensusCluster {
    * Sets `outcome` on the returned object when the proposal completes, unless the node crashes
    * first.
    */
-  propose(id: number, change: ProposedChange, timeoutMs = 5_000): { outcome?: RingState | Failed } {
+  propose(id: number, change: RingChange, timeoutMs = 5_000): { outcome?: RingState | Failed } {
     const box: { outcome?: RingState | Failed } = {};
     const done = (outcome: RingState | Failed): void => {
       if (box.outcome !== undefined) this.violations.push("proposal callback was called twice");

@@ -7,13 +7,12 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Command, Result, ResultCallback } from "../commands.ts";
 import type { SurveyMessage } from "../messages.ts";
-import type { Propose, ReplicaStateView } from "../node-context.ts";
-import type { TransferReport } from "../rebalance/transfers.ts";
+import type { Propose } from "../node-context.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
 import { bucketCommands } from "./buckets.ts";
-import { answerCheckpoint, checkpointCommands } from "./checkpoint.ts";
+import { answerCheckpoint, checkpointResult, parseCheckpointArguments } from "./checkpoint.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
 import {
   type AdminArguments,
@@ -28,13 +27,14 @@ import {
   answerQuestion,
   estimateRebalanceTime,
   estimateTransferTime,
+  formatHash,
   keyFromHex,
+  type ReportDeps,
 } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
 import { buildStatus } from "./status.ts";
 import { EpochWaiters, Surveys } from "./survey.ts";
 import {
-  isAnswerTo,
   isBucket,
   isHexKey,
   isObject,
@@ -67,15 +67,11 @@ const broadcastTimeoutMs = 1_000;
 /** Fraction of a proposal's timeout that is reserved for diagnosing a missing voter quorum. */
 const diagnosisTimeFraction = 0.2;
 
-export interface AdminDeps extends Omit<MembershipDeps, "collectReports" | "announceGeneration"> {
+export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | "force"> {
   readonly r: number;
   readonly w: number;
-  readonly replicaState: ReplicaStateView;
-  /** True while this node is in vote recovery. */
-  hasForgottenVotes(): boolean;
   /** Announces a forced generation, in which this node may vote without vote recovery. */
   expectForced(generation: number): void;
-  transfers(): readonly TransferReport[];
   cleanup(): GcReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
   /** Runs anti-entropy on every local partition with all live replicas. */
@@ -93,22 +89,16 @@ export class Admin {
   constructor(deps: AdminDeps) {
     this.#deps = deps;
     this.#epochWaiters = new EpochWaiters(deps.ring);
-    this.#surveys = new Surveys({
-      ...deps,
-      answer: (rawQuestion, reply) => {
-        const question = parseQuestion(rawQuestion);
-        if (question === undefined) reply({ failure: "unknown question" });
-        else this.#answer(question, reply);
-      },
-    });
+    this.#surveys = new Surveys(deps, (question, reply) =>
+      this.#answer(parseQuestion(question), reply),
+    );
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
     const membership = {
       ...deps,
       propose: this.#propose,
       collectReports: this.#collectReports,
-      announceGeneration: (generation: number, done: () => void) => {
-        this.#broadcast({ ask: "force", generation }, isAnswerTo.force, done);
-      },
+      announceGeneration: (generation: number, done: () => void) =>
+        this.#broadcast({ ask: "force", generation }, done),
     };
     this.#commands = {
       status: (request) => this.#status(request),
@@ -116,24 +106,17 @@ export class Admin {
       locate: ({ args, answer }) => answer(this.#locate(args)),
       versions: (request) => this.#versions(request),
       hints: (request) => this.#hints(request),
-      repair: (request) => this.#repair(request),
+      repair: (request) => this.#listReports("repair", request),
       sizes: (request) => this.#sizes(request),
       transfers: (request) => this.#transfers(request),
-      cleanup: (request) => this.#cleanup(request),
-      "scan-buckets": ({ now, deadlineMs, args, answer }) =>
-        scanBuckets(args, deadlineMs, (command, done) => deps.scan(now, command, done), answer),
+      cleanup: (request) => this.#listReports("cleanup", request),
+      "scan-buckets": (request) => scanBuckets(request, deps.scan),
       ...membershipCommands(membership),
       ...bucketCommands({
         ...membership,
-        waitForEpoch: (epoch, done) => {
-          this.#broadcast({ ask: "epoch", epoch }, isAnswerTo.epoch, done);
-        },
+        waitForEpoch: (epoch, done) => this.#broadcast({ ask: "epoch", epoch }, done),
       }),
-      ...checkpointCommands({
-        ring: deps.ring,
-        ask: (now, question, deadlineMs, answer, done) =>
-          this.#survey(now, question, deadlineMs, answer, done),
-      }),
+      checkpoint: (request) => this.#checkpoint(request),
     };
   }
 
@@ -145,30 +128,18 @@ export class Admin {
       answer(failed("INVALID_ARGUMENT", `the arguments of ${command.name} must be a JSON object`));
       return;
     }
-    const handler = Object.hasOwn(this.#commands, command.name)
-      ? this.#commands[command.name]
-      : undefined;
+    const handler = Object.hasOwn(this.#commands, command.name) && this.#commands[command.name];
     // Clients detect an older server by the text of this error (client/scan.ts).
-    if (handler !== undefined) handler({ now, deadlineMs: command.deadlineMs, args, answer });
+    if (handler) handler({ now, deadlineMs: command.deadlineMs, args, answer });
     else answer(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(command.name)}`));
   }
 
-  #withAuditLog(
-    { name, arguments: detail }: AdminCommand,
-    principal: string,
-    reply: ResultCallback,
-  ): ResultCallback {
-    if (!auditedCommands.has(name)) return reply;
+  #withAuditLog(command: AdminCommand, by: string, reply: ResultCallback): ResultCallback {
+    if (!auditedCommands.has(command.name)) return reply;
     return (result) => {
       const outcome = result.kind === "failed" ? result.code : "ok";
-      const truncated = detail.slice(0, auditCharactersMax);
-      this.#deps.out.notice({
-        kind: "audit",
-        act: name,
-        by: principal,
-        outcome,
-        detail: truncated,
-      });
+      const detail = command.arguments.slice(0, auditCharactersMax);
+      this.#deps.out.notice({ kind: "audit", act: command.name, by, outcome, detail });
       reply(result);
     };
   }
@@ -186,28 +157,33 @@ export class Admin {
   }
 
   /** Calls `done` when every live node has replied, or after `broadcastTimeoutMs`. */
-  #broadcast<Answer>(
-    question: SurveyQuestion,
-    isAnswer: (value: unknown) => value is Answer,
-    done: () => void,
-  ): void {
-    const survey = { question, timeoutMs: broadcastTimeoutMs, isAnswer };
-    if (!this.#surveys.ask(this.#now, survey, () => done())) done();
+  #broadcast(question: SurveyQuestion, done: () => void): void {
+    if (!this.#surveys.ask(this.#now, question, broadcastTimeoutMs, () => done())) done();
   }
 
-  #status({ now, deadlineMs, args, answer }: AdminRequest): void {
+  #checkpoint({ deadlineMs, args, answer }: AdminRequest): void {
+    const question = parseCheckpointArguments(args, this.#deps.ring());
+    if ("kind" in question) answer(question);
+    else {
+      this.#survey(question, deadlineMs, answer, (reports) => {
+        answer(checkpointResult(question, this.#deps.ring(), reports));
+      });
+    }
+  }
+
+  #status({ deadlineMs, args, answer }: AdminRequest): void {
     const { r, w, liveness } = this.#deps;
     const earlier = isPreviousStatus(args) ? args : undefined;
     const question = { ask: "state", partitions: earlier?.differing } as const;
-    this.#survey(now, question, deadlineMs, answer, (reports) => {
+    this.#survey(question, deadlineMs, answer, (reports) => {
       const { state } = this.#deps.ring();
       const isLive = (node: NodeId): boolean => liveness.isLive(node);
       answer(json(buildStatus({ state, r, w, reports, earlier, isLive })));
     });
   }
 
-  #hints({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#survey(now, { ask: "state" }, deadlineMs, answer, (reports) => {
+  #hints({ deadlineMs, answer }: AdminRequest): void {
+    this.#survey({ ask: "state" }, deadlineMs, answer, (reports) => {
       const hints = [...reports].flatMap(([holder, report]) =>
         report.hints.map(({ target, keys }) => ({ holder, target, keys })),
       );
@@ -227,9 +203,8 @@ export class Admin {
     });
     const owners = ring.owners(partition);
     const fallbacks = ring.preferenceList(partition).filter((id) => !owners.includes(id));
-    const token = [key.high, key.low].map((word) => word.toString(16).padStart(8, "0")).join("");
     return json({
-      token,
+      token: formatHash(key),
       partition,
       partitions: ring.partitions,
       owners: owners.map(describeNode),
@@ -238,7 +213,7 @@ export class Admin {
     });
   }
 
-  #versions({ now, deadlineMs, args, answer }: AdminRequest): void {
+  #versions({ deadlineMs, args, answer }: AdminRequest): void {
     const key = parseKeyArguments(args);
     if (key === undefined) {
       answer(failed("INVALID_ARGUMENT", "versions requires a hex-encoded key"));
@@ -246,7 +221,7 @@ export class Admin {
     }
     const partition = this.#deps.ring().partitionOf(key);
     const question = { ask: "versions", ...key.json } as const;
-    this.#survey(now, question, deadlineMs, answer, (reports) => {
+    this.#survey(question, deadlineMs, answer, (reports) => {
       const owners = this.#deps.ring().owners(partition);
       const replicas = [...reports]
         .map(([node, report]) => ({ node, isOwner: owners.includes(node), ...report }))
@@ -255,41 +230,31 @@ export class Admin {
     });
   }
 
-  #repair({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#survey(now, { ask: "repair" }, deadlineMs, answer, (reports) => {
-      const nodes = [...reports].map(([node, repaired]) => ({ node, ...repaired }));
-      answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
-    });
-  }
-
-  #transfers({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#survey(now, { ask: "transfers" }, deadlineMs, answer, (reports) => {
-      const transfers = [...reports.values()].flatMap((report) => report.transfers);
-      const estimates = [...reports.values()].map((report) =>
-        estimateTransferTime(report.transfers),
-      );
+  #transfers({ deadlineMs, answer }: AdminRequest): void {
+    this.#survey({ ask: "transfers" }, deadlineMs, answer, (reports) => {
+      const byNode = [...reports.values()].map((report) => report.transfers);
       const { state } = this.#deps.ring();
-      const timeLeftMs = estimateRebalanceTime(state, estimates);
-      answer(json({ moves: state.moves.length, timeLeftMs, transfers }));
+      const timeLeftMs = estimateRebalanceTime(state, byNode.map(estimateTransferTime));
+      answer(json({ moves: state.moves.length, timeLeftMs, transfers: byNode.flat() }));
     });
   }
 
-  #cleanup({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#survey(now, { ask: "cleanup" }, deadlineMs, answer, (reports) => {
+  #listReports(ask: "repair" | "cleanup", { deadlineMs, answer }: AdminRequest): void {
+    this.#survey({ ask }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, report]) => ({ node, ...report }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
   }
 
-  #sizes({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#survey(now, { ask: "state" }, deadlineMs, answer, (reports) => {
+  #sizes({ deadlineMs, answer }: AdminRequest): void {
+    this.#survey({ ask: "state" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, { bytes }]) => ({ node, bytes }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
   }
 
   #collectReports: MembershipDeps["collectReports"] = (timeoutMs, onError, done) => {
-    this.#survey(this.#now, { ask: "state" }, timeoutMs, onError, done);
+    this.#survey({ ask: "state" }, timeoutMs, onError, done);
   };
 
   /** Proposes a ring change. A quorum error names the missing voters and the remedy. */
@@ -312,25 +277,19 @@ export class Admin {
   };
 
   #survey<Ask extends keyof SurveyAnswers>(
-    now: Millis,
     question: SurveyQuestion & { readonly ask: Ask },
     deadlineMs: Millis,
     onError: (why: Failed) => void,
     done: (reports: ReadonlyMap<NodeId, SurveyAnswers[Ask]>) => void,
   ): void {
-    const { ask }: { readonly ask: Ask } = question;
-    const isAnswer: (value: unknown) => value is SurveyAnswers[Ask] = isAnswerTo[ask];
-    const isStarted = this.#surveys.ask(
-      now,
-      { question, timeoutMs: deadlineMs * 0.8, isAnswer },
-      done,
-    );
-    if (!isStarted)
-      onError(failed("OVERLOADED", "too many admin commands are running; try again later"));
+    if (this.#surveys.ask<Ask>(this.#now, question, deadlineMs * 0.8, done)) return;
+
+    onError(failed("OVERLOADED", "too many admin commands are running; try again later"));
   }
 
-  #answer(question: SurveyQuestion, reply: (answer: unknown) => void): void {
-    if (question.ask === "repair") this.#deps.repair(reply);
+  #answer(question: SurveyQuestion | undefined, reply: (answer: unknown) => void): void {
+    if (question === undefined) reply({ failure: "unknown question" });
+    else if (question.ask === "repair") this.#deps.repair(reply);
     else if (question.ask === "cleanup") reply(this.#deps.cleanup());
     else if (question.ask === "checkpoint") answerCheckpoint(this.#deps, question, reply);
     else if (question.ask === "epoch") this.#epochWaiters.waitFor(question.epoch, reply);

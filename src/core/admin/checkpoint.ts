@@ -4,12 +4,12 @@
  * do.
  */
 
-import { failed } from "../base/failure.ts";
-import type { Millis, NodeId } from "../base/ids.ts";
+import { type Failed, failed } from "../base/failure.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
 import type { EffectSink, StoreOutcome } from "../events.ts";
 import type { RingView } from "../ring/ring.ts";
-import type { AdminHandler } from "./handler.ts";
+import { type AdminArguments, json } from "./handler.ts";
 
 export interface CheckpointQuestion {
   readonly ask: "checkpoint";
@@ -23,35 +23,18 @@ export type CheckpointReport =
   | { readonly kind: "refused"; readonly code: string; readonly message: string }
   | { readonly kind: "not-asked" };
 
-export interface CheckpointDeps {
-  ring(): RingView;
-  /** Surveys every live node. */
-  ask(
-    now: Millis,
-    question: CheckpointQuestion,
-    deadlineMs: Millis,
-    answer: (result: Result) => void,
-    done: (answers: ReadonlyMap<NodeId, CheckpointReport>) => void,
-  ): void;
-}
-
-export function checkpointCommands(deps: CheckpointDeps): Readonly<Record<string, AdminHandler>> {
-  return {
-    checkpoint: ({ now, deadlineMs, args: { name, node = 0 }, answer }) => {
-      const problem =
-        typeof name === "string" ? validateCheckpointName(name) : "a name is required";
-      if (typeof name !== "string" || problem !== undefined) {
-        answer(failed("INVALID_ARGUMENT", `cannot create checkpoint: ${problem}`));
-      } else if (typeof node !== "number" || (node !== 0 && !deps.ring().isMember(node))) {
-        answer(failed("NODE_UNKNOWN", `node ${String(node)} is not a member of the cluster`));
-      } else {
-        const question = { ask: "checkpoint", name, node } as const;
-        deps.ask(now, question, deadlineMs, answer, (answers) => {
-          answer(combineReports(question, deps.ring(), answers));
-        });
-      }
-    },
-  };
+export function parseCheckpointArguments(
+  { name, node = 0 }: AdminArguments,
+  ring: RingView,
+): CheckpointQuestion | Failed {
+  const problem = typeof name === "string" ? validateCheckpointName(name) : "a name is required";
+  if (typeof name !== "string" || problem !== undefined) {
+    return failed("INVALID_ARGUMENT", `cannot create checkpoint: ${problem}`);
+  }
+  if (typeof node !== "number" || (node !== 0 && !ring.isMember(node))) {
+    return failed("NODE_UNKNOWN", `node ${String(node)} is not a member of the cluster`);
+  }
+  return { ask: "checkpoint", name, node };
 }
 
 /** Returns the problem, if any. Rejects paths, which could escape the checkpoint directory. */
@@ -79,7 +62,7 @@ function toReport(outcome: StoreOutcome): CheckpointReport {
   return { kind: "refused", code, message };
 }
 
-function combineReports(
+export function checkpointResult(
   { name, node }: CheckpointQuestion,
   { state }: RingView,
   answers: ReadonlyMap<NodeId, CheckpointReport>,
@@ -97,5 +80,5 @@ function combineReports(
     } else
       missing.push({ node: id, code: "NOT_READY", message: "the node did not answer in time" });
   }
-  return { kind: "answer", json: JSON.stringify({ name, nodes, missing }) };
+  return json({ name, nodes, missing });
 }

@@ -1,4 +1,5 @@
 /** Converts a key's versions to the JSON that `kvctl versions` shows for each replica. */
+import { hexOf } from "../base/ids.ts";
 import { isTombstone, type Versions } from "../versions/versions.ts";
 
 export interface DescribedVersions {
@@ -32,10 +33,4 @@ export function describeVersions(versions: Versions): DescribedVersions {
     })),
     isTombstone: isTombstone(versions),
   };
-}
-
-export function hexOf(bytes: Uint8Array): string {
-  let text = "";
-  for (const byte of bytes) text += byte.toString(16).padStart(2, "0");
-  return text;
 }

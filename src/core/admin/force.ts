@@ -29,7 +29,7 @@ export interface ForceDeps extends NodeContext {
   collectReports(
     timeoutMs: Millis,
     onError: (why: Failed) => void,
-    done: (collectReports: Reports) => void,
+    done: (reports: Reports) => void,
   ): void;
   /** Announces the next generation to every live node. */
   announceGeneration(generation: number, done: () => void): void;
@@ -46,13 +46,14 @@ interface ClusterView {
 
 export function forceRing(
   deps: ForceDeps,
-  { lost, timeoutMs }: { readonly lost: readonly NodeId[]; readonly timeoutMs: Millis },
+  lost: readonly NodeId[],
+  timeoutMs: Millis,
   done: (outcome: RingState | Failed) => void,
 ): void {
   deps.collectReports(timeoutMs, done, (reports) => {
     const { state } = deps.ring();
     const isLive = (node: NodeId): boolean => deps.liveness.isLive(node) && !lost.includes(node);
-    const refusal = checkForcePreconditions({ state, reports, isLive }, lost);
+    const refusal = checkPreconditions({ state, reports, isLive }, lost);
     if (refusal !== undefined) {
       done(refusal);
       return;
@@ -78,17 +79,12 @@ export function diagnoseQuorumLoss(cluster: ClusterView): string | null {
   return `${why}; restart the down nodes or, if they are lost, run kvctl ring force --lost ${down}`;
 }
 
-function checkForcePreconditions(
-  cluster: ClusterView,
-  lost: readonly NodeId[],
-): Failed | undefined {
+function checkPreconditions(cluster: ClusterView, lost: readonly NodeId[]): Failed | undefined {
   const { state, reports, isLive } = cluster;
   const running = lost.find((node) => reports.has(node));
   if (running !== undefined) {
-    return failed(
-      "INVALID_ARGUMENT",
-      `node ${running} is running; stop it before declaring it lost`,
-    );
+    const message = `node ${running} is running; stop it before declaring it lost`;
+    return failed("INVALID_ARGUMENT", message);
   }
   if (hasVoterQuorum(cluster)) {
     const live = votersOf(state).filter(isLive);

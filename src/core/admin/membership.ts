@@ -11,6 +11,7 @@ import type { Propose, RingChange } from "../node-context.ts";
 import { admitNode, applyChanges } from "../ring/membership-changes.ts";
 import {
   type JoinCandidate,
+  type Member,
   protocolMismatch,
   type RingState,
   type StagedChange,
@@ -85,7 +86,7 @@ function join(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequ
     );
     const owning = new Set(state.owners.flat());
     // A member that owns nothing and is not live is retrying a join after a lost reply.
-    const isRetriedJoin = (entry: RingState["members"][number]): boolean =>
+    const isRetriedJoin = (entry: Member): boolean =>
       entry.state !== "leaving" && !owning.has(entry.id) && !isLive(entry.id);
     if (sameAddress.some(isRetriedJoin)) return state;
     const [existing] = sameAddress;
@@ -100,7 +101,7 @@ function join(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequ
   const done = (outcome: RingState | Failed): void => {
     if ("kind" in outcome) answer(outcome);
     else {
-      const isJoiner = ({ address: at, state }: RingState["members"][number]): boolean =>
+      const isJoiner = ({ address: at, state }: Member): boolean =>
         at === address && (state === "member" || state === "joining");
       answer(json({ id: outcome.members.findLast(isJoiner)?.id, ring: outcome }));
     }
@@ -137,25 +138,21 @@ function commit(state: RingState, id: unknown): RingState | Failed {
   }
   const next = commitStaged(state);
   if ("kind" in next || id === undefined) return next;
-  const currentId = planIdOf(next);
-  if (currentId === id) return next;
-  return failed(
-    "PLAN_CHANGED",
-    `the plan changed from ${String(id)} to ${currentId}; review it again`,
-  );
+  const current = planIdOf(next);
+  if (current === id) return next;
+  return failed("PLAN_CHANGED", `the plan changed from ${id} to ${current}; review it again`);
 }
 
 function force(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest): void {
   const { state } = deps.ring();
-  const list: unknown = args["lost"];
+  const list = args["lost"];
   const lost = Array.isArray(list) ? list.map((name: unknown) => resolveNode(name, state)) : [];
   const nodes = lost.filter((node) => node !== undefined);
   if (!Array.isArray(list) || nodes.length < lost.length) {
     answer(failed("NODE_UNKNOWN", "lost nodes must be listed by member ID or address"));
     return;
   }
-  const options = { lost: nodes, timeoutMs: deadlineMs / 2 };
-  forceRing(deps, options, (outcome) => answer(toResult(outcome)));
+  forceRing(deps, nodes, deadlineMs / 2, (outcome) => answer(toResult(outcome)));
 }
 
 function toResult(outcome: RingState | Failed): Result {

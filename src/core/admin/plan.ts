@@ -12,7 +12,12 @@ import { applyChanges } from "../ring/membership-changes.ts";
 import { findRackConflicts, type Owners } from "../ring/planner.ts";
 import { normalizeRing } from "../ring/reassign.ts";
 import type { RingView } from "../ring/ring.ts";
-import type { Member, RingState, StagedChange } from "../ring/ring-state.ts";
+import {
+  currentMemberIds,
+  type Member,
+  type RingState,
+  type StagedChange,
+} from "../ring/ring-state.ts";
 import type { StateReport } from "./report.ts";
 
 export interface PlannedMove {
@@ -82,12 +87,9 @@ export function buildPlan(input: PlanInput): Plan | Failed {
   const next = applyChanges(state, changes);
   if ("kind" in next) return next;
   const target = targetOwners(next);
-  const rows = target.map((to, partition) => ({
-    partition,
-    from: state.owners[partition] ?? [],
-    to,
-  }));
-  const moves = rows.filter(({ from, to }) => !isSameSet(from, to));
+  const moves = target
+    .map((to, partition) => ({ partition, from: state.owners[partition] ?? [], to }))
+    .filter(({ from, to }) => !isSameSet(from, to));
   const balance = nodeShares(state, next, target);
   return {
     id: planIdOf(next),
@@ -96,7 +98,7 @@ export function buildPlan(input: PlanInput): Plan | Failed {
     moves,
     copies: moves.reduce((sum, { from, to }) => sum + countNewOwners(from, to), 0),
     copiesMin: balance.reduce((sum, { before, after }) => sum + Math.max(0, after - before), 0),
-    bytes: estimateTransferBytes(moves, input),
+    bytes: estimateBytes(moves, input),
     balance,
     warnings: collectWarnings(input, next, target),
   };
@@ -142,10 +144,7 @@ export function countPartitionsByNode(owners: Owners): ReadonlyMap<NodeId, numbe
   return counts;
 }
 
-function estimateTransferBytes(
-  moves: readonly PlannedMove[],
-  { replicaBytes }: PlanInput,
-): number | null {
+function estimateBytes(moves: readonly PlannedMove[], { replicaBytes }: PlanInput): number | null {
   let bytes = 0;
   for (const { partition, from, to } of moves) {
     const size = replicaBytes(partition);
@@ -158,7 +157,7 @@ function estimateTransferBytes(
 function collectWarnings(input: PlanInput, next: RingState, target: Owners): readonly string[] {
   const { state, changes, isLive, rebuildingReplicas } = input;
   const warnings: string[] = [];
-  const present = new Set(next.members.flatMap((one) => (one.state === "left" ? [] : [one.id])));
+  const present = new Set(currentMemberIds(next));
   const lost = state.owners.filter((row) => !row.some((node) => present.has(node))).length;
   if (lost > 0) warnings.push(`${lost} partitions will lose all their replicas`);
   for (const { kind, node } of changes) {

@@ -10,7 +10,6 @@ import { clusterProtocolOf, currentMemberIds, type RingState } from "../ring/rin
 import type { MembershipDeps } from "./membership.ts";
 import type { StateReport } from "./report.ts";
 import type { Surveys } from "./survey.ts";
-import { isAnswerTo } from "./survey-schema.ts";
 
 type UpgradeDeps = Pick<MembershipDeps, "ring" | "propose">;
 
@@ -34,9 +33,7 @@ export class ProtocolUpgrade {
     if (clusterProtocolOf(state) >= protocolVersionMax || now < this.#nextPollAt) return;
     this.#nextPollAt = now + pollIntervalMs;
     if (self !== Math.min(...votersOf(state))) return;
-    const question = { ask: "state", partitions: [] };
-    const survey = { question, timeoutMs: pollIntervalMs, isAnswer: isAnswerTo.state };
-    this.#surveys.ask(now, survey, (reports) => {
+    this.#surveys.ask(now, { ask: "state", partitions: [] }, pollIntervalMs, (reports) => {
       const change = (current: RingState): RingState => withCommonProtocol(current, reports);
       // The next poll repeats a proposal that failed.
       if (change(state) !== state) this.#deps.propose(this.#now, change, () => {}, pollIntervalMs);

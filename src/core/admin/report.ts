@@ -3,10 +3,10 @@
  * may be stale.
  */
 
-import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
+import { type Hash, type Millis, type NodeId, type Partition, wordToHex } from "../base/ids.ts";
 import { type Key, keyOf } from "../base/key.ts";
 import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
-import type { StoreOutcome } from "../events.ts";
+import { rootOf, rootQuery } from "../events.ts";
 import type { ReplicaStatus } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
@@ -52,6 +52,7 @@ export interface TransfersReport {
 
 export interface ReportDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
+  /** True while this node is in vote recovery. */
   hasForgottenVotes(): boolean;
   transfers(): readonly TransferReport[];
 }
@@ -59,9 +60,7 @@ export interface ReportDeps extends NodeContext {
 export function answerQuestion(
   deps: ReportDeps,
   question: ReportQuestion,
-  answer: (
-    report: StateReport | VersionsReport | TransfersReport | { readonly failure: string },
-  ) => void,
+  answer: (report: object) => void,
 ): void {
   if (question.ask === "state") reportState(deps, question.partitions, answer);
   else if (question.ask === "transfers") answer({ transfers: deps.transfers() });
@@ -109,7 +108,8 @@ function reportState(
   });
   for (const partition of reported) {
     deps.out.store(rootQuery(partition), (outcome) => {
-      roots[partition] = formatRoot(outcome);
+      const root = rootOf(outcome);
+      roots[partition] = root === undefined ? null : formatHash(root);
       done();
     });
   }
@@ -161,23 +161,11 @@ function reportVersions(
   });
 }
 
-function rootQuery(partition: Partition) {
-  return { kind: "tree", partition, level: "root", parents: [] } as const;
-}
-
-function formatRoot(outcome: StoreOutcome): string | null {
-  const root = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
-  return root === undefined ? null : formatHash(root);
-}
-
 export function formatHash({ high, low }: Hash): string {
-  return high.toString(16).padStart(8, "0") + low.toString(16).padStart(8, "0");
+  return wordToHex(high) + wordToHex(low);
 }
 
 export function keyFromHex(bucket: string, hex: string): Key {
-  const bytes = new Uint8Array(hex.length / 2);
-  for (let i = 0; i < bytes.length; i++) {
-    bytes[i] = Number.parseInt(hex.slice(i * 2, i * 2 + 2), 16);
-  }
+  const bytes = Uint8Array.from(hex.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
   return keyOf(bucket, bytes);
 }

@@ -9,17 +9,16 @@ import type { Millis } from "../base/ids.ts";
 import type { ResultCallback } from "../commands.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
-import type { AdminArguments } from "./handler.ts";
+import type { AdminRequest } from "./handler.ts";
 import { keyFromHex } from "./report.ts";
 import { isBucket, isHexKey, isObject } from "./survey-schema.ts";
 
 /** Runs the scan. With `namesOnly` the page has one entry per bucket and no values. */
 export function scanBuckets(
-  { partition, limit, after, prefix = "", namesOnly }: AdminArguments,
-  deadlineMs: Millis,
-  scan: (command: ScanCommand, answer: ResultCallback) => void,
-  answer: ResultCallback,
+  { now, deadlineMs, args, answer }: AdminRequest,
+  scan: (now: Millis, command: ScanCommand, answer: ResultCallback) => void,
 ): void {
+  const { partition, limit, after, prefix = "", namesOnly } = args;
   if (
     typeof partition !== "number" ||
     typeof limit !== "number" ||
@@ -40,7 +39,7 @@ export function scanBuckets(
     limit,
     deadlineMs,
   };
-  scan(command, (result) => {
+  scan(now, command, (result) => {
     if (result.kind !== "page" || namesOnly !== true) answer(result);
     else answer({ ...result, entries: onePerBucket(result.entries) });
   });

@@ -111,21 +111,19 @@ export function buildStatus(input: StatusInput): Status {
     n: state.n,
     r,
     w,
-    hintsPending: sum(hintsFor.values()),
+    hintsPending: [...hintsFor.values()].reduce((sum, keys) => sum + keys, 0),
     transfers: state.moves.length,
     timeLeftMs: estimateRebalanceTime(state, estimates),
     membershipLock: diagnoseQuorumLoss({ state, reports, isLive }),
     staged: state.staged.length,
     underReplicated: underReplicated(state, isLive),
-    rebuilding: sum([...reports.values()].map(({ rebuilding }) => rebuilding)),
+    rebuilding: [...reports.values()].reduce((sum, { rebuilding }) => sum + rebuilding, 0),
     rootsAgree: owning.every(({ id }) => reports.has(id)) && differing.length === 0,
     differing,
   };
 }
 
-function reportedVersions(
-  report: StateReport | undefined,
-): Pick<NodeStatus, "version" | "protocol"> {
+function reportedVersions(report?: StateReport): Pick<NodeStatus, "version" | "protocol"> {
   if (report === undefined) return { version: null, protocol: null };
   const { version = firstRelease.version, protocol = firstRelease.protocol } = report;
   return { version, protocol };
@@ -155,10 +153,4 @@ function findDifferingPartitions({ state, reports, earlier }: StatusInput): read
 /** True if the node owns no partition yet and is the target of a move. */
 function isJoining(state: RingState, id: NodeId, owned: ReadonlyMap<NodeId, number>): boolean {
   return !owned.has(id) && state.moves.some(({ to }) => to.includes(id));
-}
-
-function sum(numbers: Iterable<number>): number {
-  let total = 0;
-  for (const number of numbers) total += number;
-  return total;
 }

@@ -51,12 +51,11 @@ export const isAnswerTo: {
   transfers: isTransfersReport,
   versions: isVersionsReport,
   checkpoint: isCheckpointReport,
-  repair: (value): value is RepairReport =>
-    hasCountFields(value, ["partitions", "sent", "received"]),
+  repair: (value): value is RepairReport => hasCounts(value, ["partitions", "sent", "received"]),
   cleanup: (value): value is GcReport =>
-    hasCountFields(value, ["reapable", "tombstones", "rounds", "running"]),
-  epoch: (value): value is SurveyAnswers["epoch"] => hasCountFields(value, ["epoch"]),
-  force: (value): value is SurveyAnswers["force"] => hasCountFields(value, ["generation"]),
+    hasCounts(value, ["reapable", "tombstones", "rounds", "running"]),
+  epoch: (value): value is SurveyAnswers["epoch"] => hasCounts(value, ["epoch"]),
+  force: (value): value is SurveyAnswers["force"] => hasCounts(value, ["generation"]),
 };
 
 /** Returns undefined for an unknown or malformed question. */
@@ -105,10 +104,10 @@ function isStateReport(value: unknown): value is StateReport {
     (version === undefined || (typeof version === "string" && /^[\w.+-]{1,64}$/.test(version))) &&
     (protocol === undefined || Number.isInteger(protocol)) &&
     typeof diskFull === "boolean" &&
-    hasCountFields(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
+    hasCounts(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
     typeof hasForgottenVotes === "boolean" &&
     (timeLeftMs === null || isCount(timeLeftMs)) &&
-    isListOf(hints, (hint) => hasCountFields(hint, ["target", "keys"])) &&
+    isListOf(hints, (hint) => hasCounts(hint, ["target", "keys"])) &&
     isObject(roots) &&
     Object.values(roots).every((root) => root === null || typeof root === "string")
   );
@@ -121,21 +120,19 @@ function isVersionsReport(value: unknown): value is SurveyAnswers["versions"] {
 }
 
 function isTransfersReport(value: unknown): value is TransfersReport {
-  return (
-    isObject(value) &&
-    isListOf(value["transfers"], (one) => hasCountFields(one, ["partition", "target", "keysDone"]))
-  );
+  const isTransfer = (one: unknown) => hasCounts(one, ["partition", "target", "keysDone"]);
+  return isObject(value) && isListOf(value["transfers"], isTransfer);
 }
 
 function isCheckpointReport(value: unknown): value is CheckpointReport {
   if (!isObject(value)) return false;
   const { kind, path, code, message } = value;
-  if (kind === "made") return typeof path === "string" && hasCountFields(value, ["bytes", "keys"]);
+  if (kind === "made") return typeof path === "string" && hasCounts(value, ["bytes", "keys"]);
   if (kind === "refused") return typeof code === "string" && typeof message === "string";
   return kind === "not-asked";
 }
 
-function hasCountFields(value: unknown, names: readonly string[]): boolean {
+function hasCounts(value: unknown, names: readonly string[]): boolean {
   return isObject(value) && names.every((name) => isCount(value[name]));
 }
 

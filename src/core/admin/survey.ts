@@ -1,13 +1,15 @@
 /**
  * Sends a question to every live member and collects the answers for an admin command. Nodes that
- * do not answer in time are omitted from the result.
+ * send no valid answer in time are omitted from the result.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import type { SurveyMessage } from "../messages.ts";
+import type { MessageOf, SurveyMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
 import { tryParseJson } from "./handler.ts";
+import { isAnswerTo, type SurveyAnswers, type SurveyQuestion } from "./survey-schema.ts";
 
 /** Limit on concurrent surveys. Each one sends a message to every node. */
 const surveysMax = 64;
@@ -19,45 +21,39 @@ interface PendingSurvey {
   done(): void;
 }
 
-export interface Survey<Answer> {
-  readonly question: object;
-  readonly timeoutMs: Millis;
-  /** Validates an answer. Invalid answers are discarded. */
-  readonly isAnswer: (value: unknown) => value is Answer;
-}
-
-export interface SurveyDeps extends NodeContext {
-  /** Computes this node's answer to a question. */
-  answer(question: unknown, reply: (answer: unknown) => void): void;
-}
+/** Computes this node's answer to a question. */
+type QuestionHandler = (question: unknown, reply: (answer: unknown) => void) => void;
 
 export class Surveys {
-  readonly #deps: SurveyDeps;
+  readonly #deps: NodeContext;
+  readonly #onQuestion: QuestionHandler;
   readonly #pending = new Map<RequestId, PendingSurvey>();
   #lastRequestId = 0;
 
-  constructor(deps: SurveyDeps) {
+  constructor(deps: NodeContext, onQuestion: QuestionHandler) {
     this.#deps = deps;
+    this.#onQuestion = onQuestion;
   }
 
   /** Starts a survey. Returns false if `surveysMax` are already running. */
-  ask<Answer>(
+  ask<Ask extends keyof SurveyAnswers>(
     now: Millis,
-    { question, timeoutMs, isAnswer }: Survey<Answer>,
-    done: (answers: ReadonlyMap<NodeId, Answer>) => void,
+    question: SurveyQuestion & { readonly ask: Ask },
+    timeoutMs: Millis,
+    done: (answers: ReadonlyMap<NodeId, SurveyAnswers[Ask]>) => void,
   ): boolean {
     if (this.#pending.size >= surveysMax) return false;
     const { out, liveness } = this.#deps;
-    const ring = this.#deps.ring();
-    const present = ring.state.members.filter(({ state }) => state !== "left").map(({ id }) => id);
+    const ask: Ask = question.ask;
+    const present = currentMemberIds(this.#deps.ring().state);
     const waiting = new Set(present.filter((id) => liveness.isLive(id)));
     const request = ++this.#lastRequestId;
-    const answers = new Map<NodeId, Answer>();
+    const answers = new Map<NodeId, SurveyAnswers[Ask]>();
     this.#pending.set(request, {
       waiting,
       deadline: now + timeoutMs,
       onAnswer: (from, answer) => {
-        if (isAnswer(answer)) answers.set(from, answer);
+        if (isAnswerTo[ask](answer)) answers.set(from, answer);
       },
       done: () => done(answers),
     });
@@ -84,15 +80,12 @@ export class Surveys {
     }
   }
 
-  #answer(from: NodeId, { request, question }: SurveyMessage & { kind: "survey" }): void {
+  #answer(from: NodeId, { request, question }: MessageOf<"survey">): void {
     const parsed = tryParseJson(question);
     if (parsed === undefined) return;
-    this.#deps.answer(parsed, (answer) => {
-      this.#deps.out.send(from, {
-        kind: "survey-reply",
-        request,
-        answer: JSON.stringify(answer),
-      });
+    this.#onQuestion(parsed, (report) => {
+      const answer = JSON.stringify(report);
+      this.#deps.out.send(from, { kind: "survey-reply", request, answer });
     });
   }
 

@@ -6,7 +6,7 @@
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../events.ts";
-import type { TreeMessage } from "../messages.ts";
+import type { TreeBody, TreeMessage } from "../messages.ts";
 
 export type ExchangeResult =
   /** The replicas matched at some point during the exchange. */
@@ -29,13 +29,6 @@ export interface ExchangeChannelDeps {
   share(): number;
   onEnd(end: ExchangeResult, now: Millis): void;
 }
-
-/** A message without its request ID and partition, which `requestAny` adds. */
-type RequestBody = TreeMessage extends infer Each
-  ? Each extends TreeMessage
-    ? Omit<Each, "exchange" | "partition">
-    : never
-  : never;
 
 type OfKind<Union, Kind> = Union & { readonly kind: Kind };
 
@@ -93,7 +86,7 @@ export class ExchangeChannel {
 
   request<Kind extends TreeMessage["kind"]>(
     now: Millis,
-    body: RequestBody,
+    body: TreeBody,
     kind: Kind,
     then: (reply: OfKind<TreeMessage, Kind>, now: Millis) => void,
   ): void {
@@ -104,7 +97,7 @@ export class ExchangeChannel {
   }
 
   /** Sends a request that has more than one possible kind of reply. */
-  requestAny(now: Millis, body: RequestBody, onReply: OutstandingRequest["onReply"]): void {
+  requestAny(now: Millis, body: TreeBody, onReply: OutstandingRequest["onReply"]): void {
     if (this.#hasEnded) return;
     const { peer, partition, out } = this.#deps;
     const message: TreeMessage = { exchange: this.#deps.nextRequestId(), partition, ...body };

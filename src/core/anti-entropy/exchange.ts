@@ -9,13 +9,13 @@
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
-import type { PartitionRound, TreeMessage } from "../messages.ts";
-import type { NodeContext, RebuildView } from "../node-context.ts";
+import type { TreeMessage } from "../messages.ts";
+import type { RebuildView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { ExchangeResult } from "./channel.ts";
-import { Responder } from "./responder.ts";
+import { Responder, type ResponderDeps } from "./responder.ts";
 import { type ExchangePair, ExchangeSchedule } from "./schedule.ts";
-import { TreeComparison } from "./tree-comparison.ts";
+import { TreeComparison, type TreeComparisonDeps } from "./tree-comparison.ts";
 
 const tuning = {
   /** Interval between exchanges of each pair of replicas within a data centre. */
@@ -44,10 +44,8 @@ const rebuildsPerBatchMax = 8;
 const shareMin = 0.02;
 const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;
 
-export interface ExchangeDeps extends NodeContext {
+export interface ExchangeDeps extends ResponderDeps {
   readonly replicaState: RebuildView;
-  /** Called when the peer is in a different tombstone GC round. */
-  onRoundMismatch(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
 
 export interface RepairTotals {
@@ -57,12 +55,6 @@ export interface RepairTotals {
   readonly received: number;
   /** Number of failed exchanges. */
   readonly failed: number;
-}
-
-interface RepairRequest {
-  readonly waiting: Set<string>;
-  readonly counts: { -readonly [Name in keyof RepairTotals]: RepairTotals[Name] };
-  readonly done: (repaired: RepairTotals) => void;
 }
 
 interface RunningExchange {
@@ -117,10 +109,10 @@ export class Exchanges {
       return;
     }
     const comparison = this.#byRequestId.get(message.exchange);
-    if (comparison?.peer !== from || comparison.partition !== message.partition) return;
+    if (comparison?.deps.peer !== from || comparison.deps.partition !== message.partition) return;
     this.#byRequestId.take(message.exchange);
     // Keys merged into a partition that this node no longer holds would never be deleted.
-    if (this.#shouldContinue(comparison)) comparison.receive(now, message);
+    if (this.#shouldContinue(comparison.deps)) comparison.channel.receive(now, message);
     else comparison.stop(now);
   }
 
@@ -137,12 +129,17 @@ export class Exchanges {
         .map((peer) => ({ partition, peer })),
     );
     const counts = { partitions: 0, sent: 0, received: 0, failed: 0 };
-    const repair: RepairRequest = { waiting: new Set(pairs.map(pairKey)), counts, done };
-    for (const pair of pairs) {
-      const count = (end?: ExchangeResult): void => recordResult(repair, pair, end);
-      const options = { isExhaustive: true, done: count };
-      this.#queue.push({ pair, options, onPeerDown: () => count() });
-    }
+    const count = (end?: ExchangeResult): void => {
+      if (end === undefined || end.kind === "failed") counts.failed += 1;
+      else counts.partitions += 1;
+      if (end?.kind === "repaired") {
+        counts.sent += end.sent;
+        counts.received += end.received;
+      }
+      if (counts.partitions + counts.failed === pairs.length) done(counts);
+    };
+    const options = { isExhaustive: true, done: count };
+    for (const pair of pairs) this.#queue.push({ pair, options, onPeerDown: count });
     if (pairs.length === 0) done(counts);
   }
 
@@ -154,9 +151,8 @@ export class Exchanges {
   }
 
   tick(now: Millis): void {
-    const ring = this.#deps.ring();
     for (const { comparison } of this.#running.values()) {
-      if (this.#shouldContinue(comparison)) comparison.tick(now);
+      if (this.#shouldContinue(comparison.deps)) comparison.channel.tick(now);
       else comparison.stop(now);
     }
     if (now >= this.#nextStartAt) {
@@ -165,12 +161,12 @@ export class Exchanges {
         if (now >= until) this.#backoffUntil.delete(name);
       this.#startRebuilds(now);
       this.#startQueued(now);
-      this.#startPeriodic(now, ring);
+      this.#startPeriodic(now, this.#deps.ring());
     }
     this.#startKeySyncs(now);
   }
 
-  #shouldContinue({ partition, peer, isPushOnly }: TreeComparison): boolean {
+  #shouldContinue({ partition, peer, isPushOnly }: TreeComparisonDeps): boolean {
     const ring = this.#deps.ring();
     if (partition >= ring.partitions || !ring.isMember(peer)) return false;
     const isHeld = ring.replicas(partition).includes(ring.self);
@@ -204,9 +200,7 @@ export class Exchanges {
   #startPeriodic(now: Millis, ring: RingView): void {
     const { replicaState, liveness } = this.#deps;
     const isLive = (node: NodeId): boolean => liveness.isLive(node);
-    const { localIntervalMs, remoteIntervalMs } = tuning;
-    const intervals = { localIntervalMs, remoteIntervalMs, isLive };
-    for (const pair of this.#schedule.takeDue(now, ring, intervals)) {
+    for (const pair of this.#schedule.takeDue(now, ring, { isLive, ...tuning })) {
       if (replicaState.of(pair.partition) === "rebuilding") continue;
       this.#tryStart(now, pair, { isExhaustive: false });
     }
@@ -299,21 +293,6 @@ export class Exchanges {
   #parity(peer: NodeId): number {
     return this.#deps.self < peer ? 0 : 1;
   }
-}
-
-function recordResult(
-  { waiting, counts, done }: RepairRequest,
-  pair: ExchangePair,
-  end: ExchangeResult | undefined,
-): void {
-  waiting.delete(pairKey(pair));
-  if (end === undefined || end.kind === "failed") counts.failed += 1;
-  else counts.partitions += 1;
-  if (end?.kind === "repaired") {
-    counts.sent += end.sent;
-    counts.received += end.received;
-  }
-  if (waiting.size === 0) done(counts);
 }
 
 function pairKey({ partition, peer }: ExchangePair): string {

@@ -13,24 +13,12 @@ import type { Entry } from "../versions/versions.ts";
 import type { ExchangeChannel } from "./channel.ts";
 
 export interface KeySyncDeps {
-  readonly channel: ExchangeChannel;
-  readonly leaves: readonly number[];
   /** If true, pulls nothing and pushes the local versions of every differing key. */
   readonly isPushOnly: boolean;
   partitionOf(entry: Entry): Partition;
-  onDone(
-    now: Millis,
-    counts: {
-      /** `sent` counts pushed keys. `received` counts pulled keys that changed local data. */
-      readonly sent: number;
-      readonly received: number;
-    },
-  ): void;
 }
 
-/**
- * Target number of keys per listing. Processing one listing blocks the event loop for about 1 ms.
- */
+/** Processing a listing of this size blocks the event loop for about 1 ms. */
 const keysPerListingTarget = 1_024;
 /** Keys per pull or push. A batch is merged in one event-loop turn, at 10 to 15 µs per key. */
 const keysPerBatchInitial = 64;
@@ -53,12 +41,13 @@ export class KeySync {
   /** The peer's digest of each pulled key, to avoid pushing back identical versions. */
   readonly #peerDigests = new Map<string, Hash>();
   #sent = 0;
+  /** Pulled keys that changed local data. */
   #received = 0;
 
-  constructor(deps: KeySyncDeps) {
+  constructor(deps: KeySyncDeps, channel: ExchangeChannel, leaves: readonly number[]) {
     this.#deps = deps;
-    this.#channel = deps.channel;
-    this.#leaves = [...deps.leaves];
+    this.#channel = channel;
+    this.#leaves = [...leaves];
   }
 
   start(now: Millis): void {
@@ -69,7 +58,7 @@ export class KeySync {
   #list(now: Millis): void {
     const leaves = this.#leaves.splice(0, this.#leavesPerListing);
     if (leaves.length === 0) {
-      this.#deps.onDone(now, { sent: this.#sent, received: this.#received });
+      this.#channel.end(now, { kind: "repaired", sent: this.#sent, received: this.#received });
       return;
     }
     const request = { kind: "tree-leaves", leaves, digests: [] } as const;
@@ -170,12 +159,7 @@ function remainingTokens(
 }
 
 export function differingIndexes(local: readonly Hash[], remote: readonly Hash[]): number[] {
-  const indexes: number[] = [];
-  for (let at = 0; at < local.length; at++) {
-    const [left, right] = [local[at], remote[at]];
-    if (left === undefined || right === undefined || !isSameHash(left, right)) indexes.push(at);
-  }
-  return indexes;
+  return [...local.keys()].filter((at) => !remote[at] || !isSameHash(local[at]!, remote[at]));
 }
 
 export interface KeyDifferences {
@@ -216,10 +200,7 @@ function digestsByToken(digests: readonly KeyDigest[]): Map<string, KeyDigest> {
   for (const each of digests) {
     const name = tokenName(each.token);
     const collision = byToken.get(name);
-    byToken.set(
-      name,
-      collision === undefined ? each : { token: each.token, digest: sum(collision, each) },
-    );
+    byToken.set(name, collision ? { token: each.token, digest: sum(collision, each) } : each);
   }
   return byToken;
 }

@@ -53,10 +53,7 @@ export class MerkleTree {
   rangeOf(leaf: number): TokenRange {
     const width = 2 ** this.#shift;
     const from = (this.#partition * leavesPerTree + leaf) * width;
-    return {
-      first: { high: from, low: 0 },
-      last: { high: from + width - 1, low: 0xffffffff },
-    };
+    return { first: { high: from, low: 0 }, last: { high: from + width - 1, low: 0xffffffff } };
   }
 
   /** Replaces a key's version digest. `undefined` means that the key is absent. */

@@ -4,11 +4,12 @@
  */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { pageBytesTarget } from "../base/limits.ts";
-import type { StoreOutcome, StoreWork } from "../events.ts";
-import type { PartitionRound, TreeMessage } from "../messages.ts";
+import { rootOf, rootQuery, type StoreOutcome, type StoreWork } from "../events.ts";
+import type { MessageOf, PartitionRound, TreeBody, TreeMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { fanOut, leavesPerTree } from "./merkle.ts";
 
@@ -22,8 +23,8 @@ export interface ResponderDeps extends NodeContext {
   onRoundMismatch(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
 
-type CloseMessage = TreeMessage & { readonly kind: "tree-close" };
-type ReplyBuilder = (outcome: StoreOutcome) => TreeMessage | CloseMessage["outcome"];
+/** Sends a reply. A string is the outcome of a `tree-close` message. */
+type Reply = (answer: TreeBody | MessageOf<"tree-close">["outcome"]) => void;
 
 export class Responder {
   readonly #deps: ResponderDeps;
@@ -34,51 +35,49 @@ export class Responder {
   }
 
   receive(from: NodeId, message: TreeMessage): void {
-    const { partition } = message;
+    const { exchange, partition } = message;
+    const reply: Reply = (answer) => {
+      const body: TreeBody =
+        typeof answer === "string" ? { kind: "tree-close", outcome: answer } : answer;
+      this.#deps.out.send(from, { exchange, partition, ...body });
+    };
     const ring = this.#deps.ring();
     const isHeld = partition < ring.partitions && ring.replicas(partition).includes(ring.self);
-    if (!isHeld) this.#close(from, message, "refused");
-    else if (this.#inFlight >= inFlightMax) this.#close(from, message, "busy");
-    else this.#answer(from, message);
+    if (!isHeld) reply("refused");
+    else if (this.#inFlight >= inFlightMax) reply("busy");
+    else if (!isValidRequest(message, ring)) reply("refused");
+    else this.#answer(from, message, reply);
   }
 
-  #answer(from: NodeId, message: TreeMessage): void {
+  #answer(from: NodeId, message: TreeMessage, reply: Reply): void {
     const { partition } = message;
     switch (message.kind) {
       case "tree-open":
-        this.#compareRoots(from, message);
+        this.#compareRoots(from, message, reply);
         return;
       case "tree-nodes":
-        this.#sendHashes(from, message, message.level === 0 ? [] : message.parents);
+        this.#sendHashes(partition, message.level, message.parents, reply);
         return;
-      case "tree-leaves": {
-        const { leaves } = message;
-        const isValid = leaves.length <= leavesPerTree && leaves.every((at) => at < leavesPerTree);
-        if (!isValid) this.#close(from, message, "refused");
-        else {
-          this.#replyFromStore(from, message, { kind: "leaf", partition, leaves }, (outcome) =>
-            outcome.kind === "leaf" ? { ...message, digests: outcome.digests } : "busy",
-          );
-        }
+      case "tree-leaves":
+        this.#store({ kind: "leaf", partition, leaves: message.leaves }, (outcome) => {
+          reply(outcome.kind === "leaf" ? { ...message, digests: outcome.digests } : "busy");
+        });
         return;
-      }
       case "tree-pull": {
-        const { exchange, tokens } = message;
-        if (tokens.length > tokensMax) {
-          this.#close(from, message, "refused");
-          return;
-        }
-        const work = { kind: "by-token", partition, tokens, bytes: pageBytesTarget } as const;
-        this.#replyFromStore(from, message, work, (outcome) => {
-          if (outcome.kind !== "entries") return "busy";
-          const { entries, round } = outcome;
-          return { kind: "tree-push", exchange, partition, entries, round };
+        const { tokens } = message;
+        this.#store({ kind: "by-token", partition, tokens, bytes: pageBytesTarget }, (outcome) => {
+          if (outcome.kind !== "entries") reply("busy");
+          else reply({ kind: "tree-push", entries: outcome.entries, round: outcome.round });
         });
         return;
       }
-      case "tree-push":
-        this.#merge(from, message);
+      case "tree-push": {
+        const { entries, round } = message;
+        this.#store({ kind: "merge", entries, round }, ({ kind }) => {
+          reply(kind === "merged" ? "repaired" : "busy");
+        });
         return;
+      }
       case "tree-close":
         // A stale reply to an exchange that has ended.
         return;
@@ -87,71 +86,49 @@ export class Responder {
     }
   }
 
-  #compareRoots(from: NodeId, message: TreeMessage & { readonly kind: "tree-open" }): void {
-    const { partition, exchange, root, round } = message;
-    const work = { kind: "tree", partition, level: "root", parents: [] } as const;
-    this.#inFlight += 1;
-    this.#deps.out.store(work, (outcome, now) => {
-      this.#inFlight -= 1;
-      const localRoot = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
+  #compareRoots(from: NodeId, message: MessageOf<"tree-open">, reply: Reply): void {
+    const { partition, root, round } = message;
+    this.#store(rootQuery(partition), (outcome, now) => {
+      const localRoot = rootOf(outcome);
       const isRoundMismatch = outcome.kind === "tree" && outcome.round !== round;
       if (isRoundMismatch) this.#deps.onRoundMismatch(now, from, { partition, round });
-      if (localRoot === undefined || isRoundMismatch) this.#close(from, message, "busy");
-      else if (isSameHash(localRoot, root)) this.#close(from, message, "equal");
-      else {
-        const header = { kind: "tree-nodes", exchange, partition, level: 0 } as const;
-        this.#sendHashes(from, { ...header, parents: [], hashes: [] }, []);
-      }
+      if (localRoot === undefined || isRoundMismatch) reply("busy");
+      else if (isSameHash(localRoot, root)) reply("equal");
+      else this.#sendHashes(partition, 0, [], reply);
     });
   }
 
   /** Replies with the root's children for level 0, otherwise with the leaves under `parents`. */
-  #sendHashes(
-    from: NodeId,
-    message: TreeMessage & { readonly kind: "tree-nodes" },
-    parents: readonly number[],
-  ): void {
-    const { partition, level } = message;
-    if (parents.length > fanOut || !parents.every((parent) => parent < fanOut)) {
-      this.#close(from, message, "refused");
-      return;
-    }
+  #sendHashes(partition: Partition, level: number, parents: readonly number[], reply: Reply): void {
     const levelName = level === 0 ? "children" : "leaves";
-    const work = { kind: "tree", partition, level: levelName, parents } as const;
-    this.#replyFromStore(from, message, work, (outcome) =>
-      outcome.kind === "tree" && outcome.ready ? { ...message, hashes: outcome.hashes } : "busy",
-    );
-  }
-
-  /** Replies `repaired` once the entries are durable. */
-  #merge(from: NodeId, message: TreeMessage & { readonly kind: "tree-push" }): void {
-    const { partition, entries, round } = message;
-    const ring = this.#deps.ring();
-    if (!entries.every(({ key }) => ring.partitionOf(key) === partition)) {
-      this.#close(from, message, "refused");
-      return;
-    }
-    this.#replyFromStore(from, message, { kind: "merge", entries, round }, (outcome) =>
-      outcome.kind === "merged" ? "repaired" : "busy",
-    );
-  }
-
-  #replyFromStore(
-    from: NodeId,
-    message: TreeMessage,
-    work: StoreWork,
-    buildReply: ReplyBuilder,
-  ): void {
-    this.#inFlight += 1;
-    this.#deps.out.store(work, (outcome) => {
-      this.#inFlight -= 1;
-      const answer = buildReply(outcome);
-      if (typeof answer === "string") this.#close(from, message, answer);
-      else this.#deps.out.send(from, answer);
+    this.#store({ kind: "tree", partition, level: levelName, parents }, (outcome) => {
+      if (outcome.kind !== "tree" || !outcome.ready) reply("busy");
+      else reply({ kind: "tree-nodes", level, parents, hashes: outcome.hashes });
     });
   }
 
-  #close(to: NodeId, { exchange, partition }: TreeMessage, outcome: CloseMessage["outcome"]): void {
-    this.#deps.out.send(to, { kind: "tree-close", exchange, partition, outcome });
+  #store(work: StoreWork, done: (outcome: StoreOutcome, now: Millis) => void): void {
+    this.#inFlight += 1;
+    this.#deps.out.store(work, (outcome, now) => {
+      this.#inFlight -= 1;
+      done(outcome, now);
+    });
+  }
+}
+
+function isValidRequest(message: TreeMessage, ring: RingView): boolean {
+  const areInRange = (indexes: readonly number[], count: number): boolean =>
+    indexes.length <= count && indexes.every((index) => index < count);
+  switch (message.kind) {
+    case "tree-nodes":
+      return message.level === 0 || areInRange(message.parents, fanOut);
+    case "tree-leaves":
+      return areInRange(message.leaves, leavesPerTree);
+    case "tree-pull":
+      return message.tokens.length <= tokensMax;
+    case "tree-push":
+      return message.entries.every(({ key }) => ring.partitionOf(key) === message.partition);
+    default:
+      return true;
   }
 }

@@ -31,11 +31,8 @@ export class ExchangeSchedule {
   readonly #remote = new RoundRobin();
   #lastAt: Millis | undefined;
 
-  takeDue(
-    now: Millis,
-    ring: RingView,
-    { localIntervalMs, remoteIntervalMs, isLive }: ScheduleOptions,
-  ): readonly ExchangePair[] {
+  takeDue(now: Millis, ring: RingView, options: ScheduleOptions): readonly ExchangePair[] {
+    const { localIntervalMs, remoteIntervalMs, isLive } = options;
     const elapsedMs = now - (this.#lastAt ?? now);
     this.#lastAt = now;
     const local = this.#local.takeDue(ring.heldPartitions(), elapsedMs / localIntervalMs);

@@ -2,6 +2,7 @@
  * MD5 (RFC 1321), used to place keys on the ring, not for security. Implemented here because the
  * core imports no packages, and because for short keys it is cheaper than calling node:crypto.
  */
+import { type Hash, wordToHex } from "./ids.ts";
 
 const sines = new Int32Array(64);
 for (let i = 0; i < 64; i++) sines[i] = Math.floor(Math.abs(Math.sin(i + 1)) * 4294967296) | 0;
@@ -10,10 +11,7 @@ const block = new Int32Array(16);
 const state = new Int32Array(4);
 
 /** The first 64 bits of MD5(prefix followed by bytes). */
-export function md5First64(
-  prefix: Uint8Array,
-  bytes: Uint8Array,
-): { readonly high: number; readonly low: number } {
+export function md5First64(prefix: Uint8Array, bytes: Uint8Array): Hash {
   digest(prefix, bytes);
   return { high: swapBytes(state[0]!), low: swapBytes(state[1]!) };
 }
@@ -21,7 +19,7 @@ export function md5First64(
 /** The whole digest as 32 lower-case hex digits. */
 export function md5Hex(bytes: Uint8Array): string {
   digest(new Uint8Array(0), bytes);
-  return [...state].map((word) => swapBytes(word).toString(16).padStart(8, "0")).join("");
+  return [...state].map((word) => wordToHex(swapBytes(word))).join("");
 }
 
 function digest(prefix: Uint8Array, bytes: Uint8Array): void {

@@ -6,9 +6,10 @@
 
 const slabBytes = 16 << 10;
 /** Larger arrays are allocated individually. */
-const sharedBytesMax = 2 << 10;
+export const sharedBytesMax = 2 << 10;
 
-let slab = new Uint8Array(slabBytes);
+/** The current slab. `reserveInSlab` replaces it when it is full. */
+export let slab = new Uint8Array(slabBytes);
 let used = 0;
 
 /** Copies the first `length` bytes. The caller owns the copy. */
@@ -35,10 +36,16 @@ export function tryEncodeAscii(text: string): Uint8Array | undefined {
 }
 
 function allocate(length: number): Uint8Array {
+  const at = reserveInSlab(length);
+  return new Uint8Array(slab.buffer, at, length);
+}
+
+/** Reserves `length` bytes, at most `sharedBytesMax`, and returns their offset in `slab`. */
+export function reserveInSlab(length: number): number {
   if (used + length > slabBytes) {
     slab = new Uint8Array(slabBytes);
     used = 0;
   }
   used += length;
-  return new Uint8Array(slab.buffer, used - length, length);
+  return used - length;
 }

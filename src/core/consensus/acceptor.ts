@@ -4,8 +4,8 @@
  */
 
 import type { Millis } from "../base/ids.ts";
-import type { EffectSink } from "../events.ts";
 import type { Ballot } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import {
   type Accepted,
@@ -17,10 +17,7 @@ import {
   type Vote,
 } from "./vote.ts";
 
-export interface AcceptorDeps {
-  readonly out: EffectSink;
-  /** Returns the installed ring. Votes apply to the next epoch. */
-  state(): RingState;
+export interface AcceptorDeps extends NodeContext {
   /** Called if the vote record is corrupt. The record may have held a vote for `epoch`. */
   onVotesLost(epoch: number): void;
 }
@@ -44,14 +41,9 @@ export class Acceptor {
 
   start(): void {
     this.#deps.out.store({ kind: "load-meta", name: voteRecordName }, (outcome) => {
-      if (outcome.kind === "meta" && outcome.bytes === undefined) this.#isLoaded = true;
-      else if (outcome.kind === "meta" && outcome.bytes !== undefined) this.#load(outcome.bytes);
-      else
-        this.#deps.out.notice({
-          kind: "refused",
-          what: "vote",
-          why: "cannot read the vote record",
-        });
+      if (outcome.kind !== "meta") this.#logError("cannot read the vote record");
+      else if (outcome.bytes === undefined) this.#isLoaded = true;
+      else this.#load(outcome.bytes);
     });
   }
 
@@ -64,47 +56,30 @@ export class Acceptor {
     return this.#currentVote().promised;
   }
 
-  prepare(now: Millis, ballot: Ballot, done: ReplyCallback): void {
-    const vote = this.#currentVote();
-    const order = compareBallots(ballot, vote.promised);
-    if (order < 0) done({ kind: "rejected", by: vote.promised }, now);
-    else {
-      const { accepted } = vote;
-      const next = { ...vote, promised: ballot };
-      this.#save(next, (later) => done({ kind: "granted", accepted }, later));
-    }
-  }
-
-  accept(now: Millis, { ballot, state }: Accepted, done: ReplyCallback): void {
+  /** Handles a prepare request or, if `state` is given, an accept request. */
+  vote(now: Millis, ballot: Ballot, state: RingState | undefined, done: ReplyCallback): void {
     const vote = this.#currentVote();
     if (compareBallots(ballot, vote.promised) < 0) {
       done({ kind: "rejected", by: vote.promised }, now);
       return;
     }
-    const accepted = { ballot, state };
+    const accepted = state === undefined ? vote.accepted : { ballot, state };
     const next = { ...vote, promised: ballot, accepted };
     this.#save(next, (later) => done({ kind: "granted", accepted }, later));
   }
 
   /** Saves the vote that was recovered from the other voters (vote-recovery.ts). */
-  restore(
-    ballot: Ballot,
-    accepted: Accepted | undefined,
-    done: (isDurable: boolean) => void,
-  ): void {
-    const { generation, epoch } = this.#deps.state();
+  restore(ballot: Ballot, accepted: Accepted | undefined, done: (isSaved: boolean) => void): void {
+    const { generation, epoch } = this.#deps.ring().state;
     const known = latestAccepted([accepted, this.#currentVote().accepted]);
     const vote = { generation, epoch: epoch + 1, promised: ballot, accepted: known };
-    this.#save(
-      vote,
-      () => done(true),
-      () => done(false),
-    );
+    const onError = (): void => done(false);
+    this.#save(vote, () => done(true), onError);
   }
 
   /** Returns the vote for the next epoch, ignoring a saved vote for a decided epoch. */
   #currentVote(): Vote {
-    const { generation, epoch } = this.#deps.state();
+    const { generation, epoch } = this.#deps.ring().state;
     const saved = this.#saved;
     if (saved?.generation === generation && saved.epoch === epoch + 1) return saved;
     return { generation, epoch: epoch + 1, promised: noBallot, accepted: undefined };
@@ -121,7 +96,7 @@ export class Acceptor {
     out.store({ kind: "save-meta", name: voteRecordName, bytes }, (outcome, now) => {
       if (outcome.kind !== "failed") done(now);
       else {
-        out.notice({ kind: "refused", what: "vote", why: outcome.message });
+        this.#logError(outcome.message);
         onError();
       }
     });
@@ -132,9 +107,13 @@ export class Acceptor {
     this.#isLoaded = true;
     this.#saved = vote;
     if (vote !== undefined) return;
-    const epoch = this.#deps.state().epoch + 1;
+    const epoch = this.#deps.ring().state.epoch + 1;
     const why = `the vote record is corrupt; voting on epoch ${epoch} must wait for vote recovery`;
-    this.#deps.out.notice({ kind: "refused", what: "vote", why });
+    this.#logError(why);
     this.#deps.onVotesLost(epoch);
+  }
+
+  #logError(why: string): void {
+    this.#deps.out.notice({ kind: "refused", what: "vote", why });
   }
 }

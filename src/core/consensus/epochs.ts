@@ -12,16 +12,16 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
-import { type Failed, failed } from "../base/failure.ts";
+import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { EpochMessage } from "../messages.ts";
-import type { NodeContext } from "../node-context.ts";
+import type { NodeContext, Propose, RingCallback } from "../node-context.ts";
 import { decodeRing, encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { forceGeneration } from "../ring/membership-changes.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import { Acceptor } from "./acceptor.ts";
-import { type ProposedChange, Proposer, votersOf } from "./proposer.ts";
+import { Proposer, votersOf } from "./proposer.ts";
 import { VoteRecovery } from "./vote-recovery.ts";
 
 export interface EpochDeps extends NodeContext {
@@ -52,18 +52,11 @@ export class Epochs {
 
   constructor(deps: EpochDeps) {
     this.#deps = deps;
-    const state = (): RingState => deps.ring().state;
-    this.#recovery = new VoteRecovery({
-      nextEpoch: () => state().epoch + 1,
-      voters: () => votersOf(state()),
-      restore: (ballot, accepted, then) => this.#acceptor.restore(ballot, accepted, then),
-      ...deps,
-    });
     const onVotesLost = (epoch: number): void => this.#recovery.begin(epoch);
-    this.#acceptor = new Acceptor({ out: deps.out, state, onVotesLost });
+    this.#acceptor = new Acceptor({ onVotesLost, ...deps });
+    this.#recovery = new VoteRecovery(deps, this.#acceptor);
     this.#proposer = new Proposer({
       acceptor: this.#acceptor,
-      state,
       mayVote: () => this.#mayVote(),
       decide: (ring) => this.#save(ring, "decided"),
       ...deps,
@@ -99,24 +92,13 @@ export class Epochs {
     this.#proposer.tick(now);
   }
 
-  /**
-   * Calls `done` with the ring that contains the change, or with an error. `applied: "maybe"` means
-   * that the outcome is unknown. `change` may run several times, on different rings.
-   */
-  propose(
-    now: Millis,
-    change: ProposedChange,
-    done: (outcome: RingState | Failed) => void,
-    timeoutMs: Millis,
-  ): void {
-    this.#proposer.propose(now, change, done, timeoutMs);
-  }
+  readonly propose: Propose = (...args) => this.#proposer.propose(...args);
 
   /**
    * Starts a new generation without the `lost` nodes, bypassing consensus. Calls `done` once the
    * ring is installed locally and sent to the survivors.
    */
-  force(lost: readonly NodeId[], done: (outcome: RingState | Failed) => void): void {
+  force(lost: readonly NodeId[], done: RingCallback): void {
     const next = forceGeneration(this.#deps.ring().state, lost);
     const problem = "kind" in next ? undefined : checkRing(next)[0];
     if ("kind" in next) done(next);
@@ -178,25 +160,17 @@ export class Epochs {
   #handleVoteRequest(now: Millis, from: NodeId, message: VoteRequest): void {
     const { epoch, ballot } = message;
     const { out } = this.#deps;
-    if (message.kind === "prepare") {
-      this.#acceptor.prepare(now, ballot, (answer) => {
-        if (answer.kind === "rejected") {
-          out.send(from, { kind: "rejected", epoch, ballot: answer.by });
-        } else out.send(from, { kind: "promise", epoch, ballot, accepted: answer.accepted });
-      });
-      return;
-    }
-    const { state } = message;
+    const state = message.kind === "accept" ? message.state : undefined;
     const current = this.#deps.ring().state;
-    const [problem] = [...checkRing(state), ...checkSuccessor(current, state)];
+    const problem = state && (checkRing(state)[0] ?? checkSuccessor(current, state)[0]);
     if (problem !== undefined) {
       this.#logRejection("accept", from, problem);
       return;
     }
-    this.#acceptor.accept(now, { ballot, state }, (answer) => {
-      if (answer.kind === "rejected") {
-        out.send(from, { kind: "rejected", epoch, ballot: answer.by });
-      } else out.send(from, { kind: "accepted", epoch, ballot });
+    this.#acceptor.vote(now, ballot, state, (reply) => {
+      if (reply.kind === "rejected") out.send(from, { kind: "rejected", epoch, ballot: reply.by });
+      else if (state !== undefined) out.send(from, { kind: "accepted", epoch, ballot });
+      else out.send(from, { kind: "promise", epoch, ballot, accepted: reply.accepted });
     });
   }
 
@@ -224,11 +198,7 @@ export class Epochs {
   }
 
   /** Persists the ring before installing it, so that a crash cannot undo an epoch that was used. */
-  #save(
-    state: RingState,
-    origin: "decided" | "learnt",
-    done: (outcome: RingState | Failed) => void = () => {},
-  ): void {
+  #save(state: RingState, origin: "decided" | "learnt", done: RingCallback = () => {}): void {
     // The write in progress has the same ring or a newer one.
     if (this.#saving !== undefined && compareRings(state, this.#saving) <= 0) {
       done(failed("OVERLOADED", "another ring is being saved; try again"));

@@ -9,30 +9,26 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Ballot, EpochMessage } from "../messages.ts";
-import type { NodeContext } from "../node-context.ts";
+import type { NodeContext, RingCallback, RingChange } from "../node-context.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { Acceptor } from "./acceptor.ts";
 import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
 
-/** Returns the next ring, the same object if there is nothing to change, or an error. */
-export type ProposedChange = (state: RingState) => RingState | Failed;
-type ProposalCallback = (outcome: RingState | Failed) => void;
 export type ProposerMessage = Extract<EpochMessage, { kind: "promise" | "accepted" | "rejected" }>;
 
 export interface ProposerDeps extends NodeContext {
   readonly acceptor: Acceptor;
   /** False while this node may have votes for the next epoch that it does not know of. */
   mayVote(): boolean;
-  state(): RingState;
   /** Saves a ring that a majority accepted. Leads to `onInstalled` or `onSaveFailed`. */
   decide(state: RingState): void;
 }
 
 interface Proposal {
-  readonly change: ProposedChange;
-  readonly done: ProposalCallback;
+  readonly change: RingChange;
+  readonly done: RingCallback;
   readonly deadline: Millis;
   /** Encoded rings sent for this proposal in the current epoch. Any of them may still be chosen. */
   proposedRings: Uint8Array[];
@@ -64,18 +60,17 @@ export class Proposer {
   #attempt: BallotAttempt | undefined;
   /** The highest ballot round seen in a rejection. */
   #round = 0;
-  #consecutiveRejections = 0;
+  /** Rejections since the last installed ring. */
+  #rejections = 0;
   #backoffUntil: Millis = 0;
 
   constructor(deps: ProposerDeps) {
     this.#deps = deps;
   }
 
-  propose(now: Millis, change: ProposedChange, done: ProposalCallback, timeoutMs: Millis): void {
+  propose(now: Millis, change: RingChange, done: RingCallback, timeoutMs: Millis): void {
     if (this.#queue.length >= proposalsMax) {
-      done(
-        failed("OVERLOADED", `${proposalsMax} ring changes are already queued; try again later`),
-      );
+      done(failed("OVERLOADED", `${proposalsMax} ring changes are queued; try again later`));
       return;
     }
     this.#queue.push({ change, done, deadline: now + timeoutMs, proposedRings: [] });
@@ -111,7 +106,7 @@ export class Proposer {
   onInstalled(now: Millis, before: RingState): void {
     this.#attempt = undefined;
     this.#round = 0;
-    this.#consecutiveRejections = 0;
+    this.#rejections = 0;
     this.#backoffUntil = now;
     for (const proposal of [...this.#queue]) this.#resolveProposal(proposal, before);
     this.#startNextAttempt(now);
@@ -141,7 +136,7 @@ export class Proposer {
     if (!this.#deps.mayVote()) return;
     const round = Math.max(this.#round, acceptor.promised.round) + 1;
     const attempt: BallotAttempt = {
-      epoch: this.#deps.state().epoch + 1,
+      epoch: this.#deps.ring().state.epoch + 1,
       ballot: { round, node: self },
       promises: new Map(),
       accepts: new Set(),
@@ -160,7 +155,7 @@ export class Proposer {
    */
   #reserveBallot(now: Millis, attempt: BallotAttempt): void {
     const { self, acceptor } = this.#deps;
-    acceptor.prepare(now, attempt.ballot, (answer, later) => {
+    acceptor.vote(now, attempt.ballot, undefined, (answer, later) => {
       if (this.#attempt !== attempt) return;
       if (answer.kind === "rejected") {
         this.#onRejected(later, attempt, answer.by);
@@ -181,12 +176,11 @@ export class Proposer {
 
   /** Picks the accepted ring with the highest ballot or, if there is none, this node's proposal. */
   #chooseValue(now: Millis, attempt: BallotAttempt): void {
-    const state = this.#deps.state();
+    const state = this.#deps.ring().state;
     const earlier = latestAccepted([...attempt.promises.values()]);
     const next = earlier?.state ?? this.#applyChange(now, state);
     if (next === undefined) return;
-    const problems = [...checkRing(next), ...checkSuccessor(state, next)];
-    const [problem] = problems;
+    const [problem] = [...checkRing(next), ...checkSuccessor(state, next)];
     if (problem !== undefined) {
       this.#deps.out.notice({ kind: "refused", what: "ring", why: problem });
       this.#attempt = undefined;
@@ -219,8 +213,7 @@ export class Proposer {
     attempt.phase = "accepting";
     this.#send(now, attempt);
     const { self, acceptor } = this.#deps;
-    const { ballot } = attempt;
-    acceptor.accept(now, { ballot, state: value }, (answer, later) => {
+    acceptor.vote(now, attempt.ballot, value, (answer, later) => {
       if (this.#attempt !== attempt) return;
       if (answer.kind === "granted") this.#onAccepted(self);
       else this.#onRejected(later, attempt, answer.by);
@@ -258,24 +251,19 @@ export class Proposer {
     this.#round = Math.max(this.#round, by.round);
     if (attempt.phase === "deciding" || compareBallots(by, attempt.ballot) <= 0) return;
     this.#attempt = undefined;
-    this.#consecutiveRejections += 1;
+    this.#rejections += 1;
     this.#backOff(now);
   }
 
-  /**
-   * Randomized exponential backoff keeps competing proposers from preempting each other forever.
-   */
+  /** Randomized exponential backoff prevents a livelock between competing proposers. */
   #backOff(now: Millis): void {
-    const ceiling = Math.min(
-      backoffMsMax,
-      backoffMsMin * 2 ** Math.min(this.#consecutiveRejections, 10),
-    );
+    const ceiling = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(this.#rejections, 10));
     this.#backoffUntil = now + 1 + this.#deps.random.below(ceiling);
   }
 
   /** Finishes the proposal if the newly installed ring determines its outcome. */
   #resolveProposal(proposal: Proposal, before: RingState): void {
-    const state = this.#deps.state();
+    const state = this.#deps.ring().state;
     const { proposedRings } = proposal;
     if (proposedRings.length === 0) return;
     proposal.proposedRings = [];
@@ -306,7 +294,7 @@ export class Proposer {
   }
 
   #voters(): readonly NodeId[] {
-    return votersOf(this.#deps.state());
+    return votersOf(this.#deps.ring().state);
   }
 
   #isMajority(count: number): boolean {

@@ -14,21 +14,13 @@
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
-import type { Ballot, EpochMessage } from "../messages.ts";
+import type { Ballot, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { MalformedError, WireReader } from "../protocol/reader.ts";
+import { tryDecode, type WireReader } from "../protocol/reader.ts";
 import { WireWriter } from "../protocol/writer.ts";
+import type { Acceptor } from "./acceptor.ts";
+import { votersOf } from "./proposer.ts";
 import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
-
-export interface VoteRecoveryDeps extends NodeContext {
-  nextEpoch(): number;
-  voters(): readonly NodeId[];
-  /** Saves the recovered vote and reports whether the write succeeded. */
-  restore(ballot: Ballot, accepted: Accepted | undefined, done: (isDurable: boolean) => void): void;
-}
-
-type PromiseMessage = Extract<EpochMessage, { kind: "promise" }>;
-type RejectedMessage = Extract<EpochMessage, { kind: "rejected" }>;
 
 interface RecoveryRound {
   readonly epoch: number;
@@ -48,7 +40,8 @@ const resendIntervalMs = 1_000;
 const roundsMax = 1 << 30;
 
 export class VoteRecovery {
-  readonly #deps: VoteRecoveryDeps;
+  readonly #deps: NodeContext;
+  readonly #acceptor: Acceptor;
   #isLoaded = false;
   /** A generation that was announced to this process before being created. */
   #announcedGeneration: number | undefined;
@@ -58,8 +51,9 @@ export class VoteRecovery {
   #isRestoring = false;
   #resendAt: Millis = 0;
 
-  constructor(deps: VoteRecoveryDeps) {
+  constructor(deps: NodeContext, acceptor: Acceptor) {
     this.#deps = deps;
+    this.#acceptor = acceptor;
   }
 
   start(): void {
@@ -71,7 +65,7 @@ export class VoteRecovery {
 
   /** True if no vote for the next epoch can have been lost. */
   get isDone(): boolean {
-    return this.#isLoaded && this.#deps.nextEpoch() > this.#lastAffectedEpoch;
+    return this.#isLoaded && this.#deps.ring().state.epoch + 1 > this.#lastAffectedEpoch;
   }
 
   /** Abstains from epochs up to and including `lastEpoch` until recovery completes. */
@@ -101,8 +95,8 @@ export class VoteRecovery {
     if (!this.#isLoaded || this.isDone || this.#isRestoring || now < this.#resendAt) return;
     this.#resendAt = now + resendIntervalMs;
     const { self, out, random } = this.#deps;
-    const epoch = this.#deps.nextEpoch();
-    if (!this.#deps.voters().includes(self)) return;
+    const epoch = this.#deps.ring().state.epoch + 1;
+    if (!votersOf(this.#deps.ring().state).includes(self)) return;
     if (this.#round?.epoch !== epoch) {
       const ballot = { round: 1 + random.below(roundsMax), node: self };
       this.#round = { epoch, ballot, promises: new Map() };
@@ -114,7 +108,7 @@ export class VoteRecovery {
     this.#tryRestore(this.#round);
   }
 
-  onPromise(from: NodeId, { epoch, ballot, accepted }: PromiseMessage): void {
+  onPromise(from: NodeId, { epoch, ballot, accepted }: MessageOf<"promise">): void {
     const round = this.#round;
     if (round?.epoch !== epoch || compareBallots(ballot, round.ballot) !== 0) return;
     round.promises.set(from, accepted);
@@ -122,24 +116,20 @@ export class VoteRecovery {
   }
 
   /** Retries with a ballot above the competing one. */
-  onRejected({ epoch, ballot: by }: RejectedMessage): void {
+  onRejected({ epoch, ballot: by }: MessageOf<"rejected">): void {
     const round = this.#round;
     if (round?.epoch !== epoch || compareBallots(by, round.ballot) <= 0) return;
     const next = by.round + 1 + this.#deps.random.below(16);
-    this.#round = {
-      epoch,
-      ballot: { round: next, node: this.#deps.self },
-      promises: new Map(),
-    };
+    this.#round = { epoch, ballot: { round: next, node: this.#deps.self }, promises: new Map() };
   }
 
   #tryRestore(round: RecoveryRound): void {
     const { epoch, ballot, promises } = round;
-    if (this.#isRestoring || epoch !== this.#deps.nextEpoch()) return;
+    if (this.#isRestoring || epoch !== this.#deps.ring().state.epoch + 1) return;
     if (!this.#otherVoters().every((node) => promises.has(node))) return;
     this.#isRestoring = true;
     const accepted = latestAccepted([...promises.values()]);
-    this.#deps.restore(ballot, accepted, (isDurable) => {
+    this.#acceptor.restore(ballot, accepted, (isDurable) => {
       this.#isRestoring = false;
       this.#round = undefined;
       if (isDurable) this.#finish();
@@ -147,7 +137,7 @@ export class VoteRecovery {
   }
 
   #otherVoters(): readonly NodeId[] {
-    return this.#deps.voters().filter((node) => node !== this.#deps.self);
+    return votersOf(this.#deps.ring().state).filter((node) => node !== this.#deps.self);
   }
 
   /** Ignores write errors. If the end of recovery is not saved, the next start repeats it. */
@@ -166,14 +156,8 @@ export class VoteRecovery {
 function decodeLastAffectedEpoch(outcome: StoreOutcome): number {
   if (outcome.kind !== "meta") return Number.POSITIVE_INFINITY;
   if (outcome.bytes === undefined) return noVotesLost;
-  const reader = new WireReader(outcome.bytes);
-  try {
-    if (reader.u8() !== recordVersion) return Number.POSITIVE_INFINITY;
-    const lastEpoch = reader.varint();
-    reader.finish();
-    return lastEpoch === unknownEpoch ? Number.POSITIVE_INFINITY : lastEpoch;
-  } catch (error) {
-    if (error instanceof MalformedError) return Number.POSITIVE_INFINITY;
-    throw error;
-  }
+  const read = (reader: WireReader) =>
+    reader.u8() === recordVersion ? reader.varint() : undefined;
+  const lastEpoch = tryDecode(outcome.bytes, read) ?? unknownEpoch;
+  return lastEpoch === unknownEpoch ? Number.POSITIVE_INFINITY : lastEpoch;
 }

@@ -7,7 +7,8 @@
  */
 
 import type { Ballot } from "../messages.ts";
-import { MalformedError, WireReader } from "../protocol/reader.ts";
+import { readBallot, writeBallot } from "../protocol/epoch.ts";
+import { tryDecode } from "../protocol/reader.ts";
 import { decodeRing, encodeRing } from "../protocol/ring.ts";
 import { WireWriter } from "../protocol/writer.ts";
 import type { RingState } from "../ring/ring-state.ts";
@@ -34,24 +35,17 @@ export function compareBallots(a: Ballot, b: Ballot): number {
 
 /** Returns the accepted value with the highest ballot, the only one that may have been chosen. */
 export function latestAccepted(accepted: readonly (Accepted | undefined)[]): Accepted | undefined {
-  return accepted.reduce(
-    (best, one) =>
-      one !== undefined && (best === undefined || compareBallots(one.ballot, best.ballot) > 0)
-        ? one
-        : best,
-    undefined,
-  );
+  const values = accepted.filter((one) => one !== undefined);
+  return values.sort((a, b) => compareBallots(b.ballot, a.ballot))[0];
 }
 
-export function encodeVote(vote: Vote): Uint8Array {
-  const { generation, epoch, promised, accepted } = vote;
+export function encodeVote({ generation, epoch, promised, accepted }: Vote): Uint8Array {
   const writer = new WireWriter(64);
   writer.u8(recordVersion);
   for (const number of [generation, epoch, promised.round, promised.node]) writer.varint(number);
   writer.u8(accepted === undefined ? 0 : 1);
   if (accepted !== undefined) {
-    writer.varint(accepted.ballot.round);
-    writer.varint(accepted.ballot.node);
+    writeBallot(writer, accepted.ballot);
     writer.raw(encodeRing(accepted.state));
   }
   return writer.bytes.slice(0, writer.at);
@@ -59,23 +53,16 @@ export function encodeVote(vote: Vote): Uint8Array {
 
 /** Returns undefined for a malformed record. */
 export function decodeVote(bytes: Uint8Array): Vote | undefined {
-  const reader = new WireReader(bytes);
-  try {
+  return tryDecode(bytes, (reader) => {
     if (reader.u8() !== recordVersion) return undefined;
     const generation = reader.varint();
     const epoch = reader.varint();
-    const promised = { round: reader.varint(), node: reader.varint() };
-    if (reader.u8Below(2, "vote") === 0) {
-      reader.finish();
-      return { generation, epoch, promised, accepted: undefined };
-    }
-    const ballot = { round: reader.varint(), node: reader.varint() };
+    const promised = readBallot(reader);
+    const hasAccepted = reader.u8Below(2, "vote") === 1;
+    if (!hasAccepted) return { generation, epoch, promised, accepted: undefined };
+    const ballot = readBallot(reader);
     const state = decodeRing(bytes.subarray(reader.at));
-    return state === undefined
-      ? undefined
-      : { generation, epoch, promised, accepted: { ballot, state } };
-  } catch (error) {
-    if (error instanceof MalformedError) return undefined;
-    throw error;
-  }
+    reader.at = reader.end;
+    return state && { generation, epoch, promised, accepted: { ballot, state } };
+  });
 }

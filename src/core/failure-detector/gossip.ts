@@ -7,7 +7,7 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { GossipMessage, Heartbeat } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { RingState } from "../ring/ring-state.ts";
+import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import { Heartbeats } from "./heartbeats.ts";
 import type { Liveness } from "./liveness.ts";
 
@@ -45,7 +45,7 @@ interface IndirectProbe {
 
 export class Gossip {
   readonly #deps: GossipDeps;
-  readonly #heartbeats: Heartbeats;
+  readonly #heartbeats = new Heartbeats(gossipDefaults.heartbeatsMax);
   /** Unanswered probes by peer. Several can be in flight on a slow link. */
   readonly #pendingProbes = new Map<NodeId, { sequence: number; at: Millis }[]>();
   readonly #indirectProbes = new Map<NodeId, IndirectProbe>();
@@ -59,7 +59,6 @@ export class Gossip {
 
   constructor(deps: GossipDeps) {
     this.#deps = deps;
-    this.#heartbeats = new Heartbeats(gossipDefaults.heartbeatsMax);
   }
 
   get heartbeat(): number {
@@ -74,10 +73,8 @@ export class Gossip {
     const { out, self } = this.#deps;
     switch (message.kind) {
       case "gossip": {
-        const newer = this.#heartbeats.selectForReply(
-          message.heartbeats,
-          this.#publishableHeartbeat(),
-        );
+        const own = this.#publishableHeartbeat();
+        const newer = this.#heartbeats.selectForReply(message.heartbeats, own);
         this.#mergeHeartbeats(message.heartbeats, from, now);
         out.send(from, { kind: "gossip-reply", heartbeats: newer });
         return;
@@ -146,10 +143,8 @@ export class Gossip {
   }
 
   #sendGossip(peer: NodeId): void {
-    this.#deps.out.send(peer, {
-      kind: "gossip",
-      heartbeats: this.#heartbeats.selectForGossip(this.#publishableHeartbeat()),
-    });
+    const heartbeats = this.#heartbeats.selectForGossip(this.#publishableHeartbeat());
+    this.#deps.out.send(peer, { kind: "gossip", heartbeats });
   }
 
   #publishableHeartbeat(): Heartbeat | undefined {
@@ -222,10 +217,8 @@ export class Gossip {
     const sent = this.#pendingProbes.get(from) ?? [];
     const probe = sent.find((one) => one.sequence === sequence);
     if (probe === undefined) return;
-    this.#pendingProbes.set(
-      from,
-      sent.filter((one) => one.sequence > sequence),
-    );
+    const newer = sent.filter((one) => one.sequence > sequence);
+    this.#pendingProbes.set(from, newer);
     this.#deps.liveness.onProbeReply(from, now, now - probe.at);
   }
 
@@ -241,10 +234,8 @@ export class Gossip {
     for (const node of suspects) {
       if (!peers.includes(node)) continue;
       const observers = peers.filter((peer) => peer !== node && liveness.isLive(peer));
-      if (
-        observers.length === 0 ||
-        observers.some((peer) => this.#hasReportedSuspect(peer, node))
-      ) {
+      const agrees = (peer: NodeId) => this.#heartbeats.of(peer)?.suspects.includes(node);
+      if (observers.length === 0 || observers.some(agrees)) {
         liveness.confirmDown(node);
         continue;
       }
@@ -259,18 +250,11 @@ export class Gossip {
     }
   }
 
-  #hasReportedSuspect(observer: NodeId, node: NodeId): boolean {
-    return this.#heartbeats.of(observer)?.suspects.includes(node) ?? false;
-  }
-
   #peers(): NodeId[] {
-    const { self } = this.#deps;
-    const members = this.#deps.ring().state.members;
-    return members.filter(({ id, state }) => id !== self && state !== "left").map(({ id }) => id);
+    return currentMemberIds(this.#deps.ring().state).filter((id) => id !== this.#deps.self);
   }
 
   #takeRandom(from: NodeId[]): NodeId {
-    const [taken] = from.splice(this.#deps.random.below(from.length), 1);
-    return taken as NodeId;
+    return from.splice(this.#deps.random.below(from.length), 1)[0]!;
   }
 }

@@ -20,7 +20,7 @@ export class Heartbeats {
   /** Remaining priority rounds for each recently changed node, oldest change first. */
   readonly #priorityRounds = new Map<NodeId, number>();
   /** Round-robin positions in the changed and the unchanged heartbeats. */
-  readonly #cursors = { news: 0, rest: 0 };
+  readonly #cursors = { changed: 0, unchanged: 0 };
 
   constructor(max: number) {
     this.#perMessageMax = max;
@@ -48,10 +48,8 @@ export class Heartbeats {
     if (!hasClockGoneBack && known !== undefined && !isNewer(heartbeat, known)) return false;
     if (hasClockGoneBack || superseded.includes(started)) {
       const others = superseded.filter((startTime) => startTime !== started);
-      this.#superseded.set(
-        node,
-        hasClockGoneBack ? [...others, known.started].slice(-supersededMax) : others,
-      );
+      if (hasClockGoneBack) others.push(known.started);
+      this.#superseded.set(node, others.slice(-supersededMax));
     }
     this.#known.set(node, heartbeat);
     if (known === undefined || !hasSameStatus(heartbeat, known)) {
@@ -79,9 +77,7 @@ export class Heartbeats {
     const isFullSet = theirs.length < this.#perMessageMax;
     const missing = this.#allWithOwn(own).filter((mine) => {
       const their = received.get(mine.node);
-      return their === undefined
-        ? isFullSet || this.#priorityRounds.has(mine.node)
-        : isNewer(mine, their);
+      return their ? isNewer(mine, their) : isFullSet || this.#priorityRounds.has(mine.node);
     });
     return this.#limitToMessage(missing, own);
   }
@@ -97,19 +93,13 @@ export class Heartbeats {
     const first = all.filter(({ node }) => node === own?.node);
     // Reserve a quarter of the message for unchanged heartbeats.
     const changedMax = this.#perMessageMax - (this.#perMessageMax >> 2) - first.length;
-    const changed = this.#takeRoundRobin("news", all.filter(isChanged), changedMax);
-    const unchanged = all.filter(
-      (heartbeat) => heartbeat.node !== own?.node && !isChanged(heartbeat),
-    );
+    const changed = this.#takeRoundRobin("changed", all.filter(isChanged), changedMax);
+    const unchanged = all.filter((one) => one.node !== own?.node && !isChanged(one));
     const room = this.#perMessageMax - first.length - changed.length;
-    return [...first, ...changed, ...this.#takeRoundRobin("rest", unchanged, room)];
+    return [...first, ...changed, ...this.#takeRoundRobin("unchanged", unchanged, room)];
   }
 
-  #takeRoundRobin(
-    which: "news" | "rest",
-    list: readonly Heartbeat[],
-    count: number,
-  ): readonly Heartbeat[] {
+  #takeRoundRobin(which: "changed" | "unchanged", list: Heartbeat[], count: number): Heartbeat[] {
     if (list.length <= count) return list;
     const from = this.#cursors[which] % list.length;
     this.#cursors[which] += count;

@@ -20,12 +20,12 @@
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import { membersMax, ownIncarnationsMax, peerIncarnationsMax } from "../base/limits.ts";
-import type { Heartbeat, Incarnation, IncarnationMessage } from "../messages.ts";
+import type { Incarnation, IncarnationMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { readIncarnations, writeIncarnations } from "../protocol/incarnations.ts";
-import { MalformedError, WireReader } from "../protocol/reader.ts";
+import { readIncarnations, writeIncarnations } from "../protocol/gossip.ts";
+import { tryDecode, type WireReader } from "../protocol/reader.ts";
 import { WireWriter } from "../protocol/writer.ts";
-import type { RingView } from "../ring/ring.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
 
 const tuning = {
   /** Heartbeats reserved per write. The reservation is renewed when half is used. */
@@ -53,7 +53,8 @@ export class Incarnations {
   readonly #deps: IncarnationsDeps;
   /** This directory's incarnations, ordered by start time. Undefined until loaded. */
   #own: readonly Incarnation[] | undefined;
-  #seenByNode: Map<NodeId, readonly Incarnation[]> | undefined;
+  /** The incarnations of each peer that this node has seen. Undefined until loaded. */
+  #seen: Map<NodeId, readonly Incarnation[]> | undefined;
   #heartbeatCeiling = 0;
   readonly #answered = new Set<NodeId>();
   /** Incarnations that peers reported and the local record lacks. Cleared after the rebuild. */
@@ -79,9 +80,7 @@ export class Incarnations {
       this.#saveOwn();
     });
     out.store({ kind: "load-meta", name: peerIncarnationsRecordName }, (outcome) => {
-      this.#seenByNode = decodePeerIncarnations(
-        outcome.kind === "meta" ? outcome.bytes : undefined,
-      );
+      this.#seen = decodePeerIncarnations(outcome.kind === "meta" ? outcome.bytes : undefined);
     });
   }
 
@@ -97,16 +96,12 @@ export class Incarnations {
     return 2 * answered.length > voters.length;
   }
 
-  onHeartbeat({
-    node,
-    started,
-    heartbeat,
-  }: Pick<Heartbeat, "node" | "started" | "heartbeat">): void {
-    if (this.#seenByNode === undefined || node === this.#deps.self) return;
-    const incarnations = this.#seenByNode.get(node) ?? [];
+  onHeartbeat({ node, started, heartbeat }: Incarnation & { readonly node: NodeId }): void {
+    if (this.#seen === undefined || node === this.#deps.self) return;
+    const incarnations = this.#seen.get(node) ?? [];
     const known = incarnations.find((incarnation) => incarnation.started === started);
     if (known !== undefined && known.heartbeat >= heartbeat) return;
-    this.#seenByNode.set(
+    this.#seen.set(
       node,
       withIncarnation(incarnations, { started, heartbeat }, peerIncarnationsMax),
     );
@@ -133,34 +128,22 @@ export class Incarnations {
 
   #queryPeers(): void {
     const { self, started, out, liveness } = this.#deps;
-    const members = this.#deps.ring().state.members;
-    let remaining = queriesMax;
-    for (const { id, state } of members) {
-      const isDue = id !== self && state !== "left" && !this.#answered.has(id);
-      if (!isDue || !liveness.isLive(id)) continue;
+    const isDue = (id: NodeId) => id !== self && !this.#answered.has(id) && liveness.isLive(id);
+    for (const id of currentMemberIds(this.#deps.ring().state).filter(isDue).slice(0, queriesMax)) {
       out.send(id, { kind: "lives-ask", started, lives: this.#own ?? [] });
-      remaining -= 1;
-      if (remaining === 0) return;
     }
   }
 
   /** Replies with the incarnations that the sender's record lacks, and prunes those it covers. */
-  #onQuery(
-    from: NodeId,
-    { started, lives: incarnations }: IncarnationMessage & { readonly kind: "lives-ask" },
-  ): void {
-    if (this.#seenByNode === undefined) return;
+  #onQuery(from: NodeId, { started, lives: incarnations }: MessageOf<"lives-ask">): void {
+    if (this.#seen === undefined) return;
     this.onHeartbeat({ node: from, started, heartbeat: 0 });
-    const seen = this.#seenByNode.get(from) ?? [];
-    const forgotten = seen.filter(
-      (incarnation) =>
-        incarnation.started !== started && !isIncarnationCovered(incarnation, incarnations),
-    );
-    const kept = seen.filter(
-      (incarnation) => incarnation.started >= started || forgotten.includes(incarnation),
-    );
+    const seen = this.#seen.get(from) ?? [];
+    const others = seen.filter((one) => one.started !== started);
+    const forgotten = others.filter((one) => !isIncarnationCovered(one, incarnations));
+    const kept = seen.filter((one) => one.started >= started || forgotten.includes(one));
     if (kept.length < seen.length) {
-      this.#seenByNode.set(from, kept);
+      this.#seen.set(from, kept);
       this.#hasUnsavedHeartbeat = true;
     }
     this.#deps.out.send(from, { kind: "lives", started, forgotten });
@@ -169,11 +152,9 @@ export class Incarnations {
   #onReply(now: Millis, from: NodeId, forgotten: readonly Incarnation[]): void {
     this.#answered.add(from);
     const own = this.#own ?? [];
-    const newlyLost = forgotten.filter((incarnation) => {
-      return (
-        !isIncarnationCovered(incarnation, own) && !isIncarnationCovered(incarnation, this.#lost)
-      );
-    });
+    const newlyLost = forgotten.filter(
+      (one) => !isIncarnationCovered(one, own) && !isIncarnationCovered(one, this.#lost),
+    );
     const [first] = newlyLost;
     if (first === undefined) return;
     for (const incarnation of newlyLost)
@@ -210,27 +191,20 @@ export class Incarnations {
   }
 
   #saveSeen(now: Millis): void {
-    if (this.#seenByNode === undefined || this.#isSavingSeen) return;
-    const ring = this.#deps.ring();
-    for (const node of this.#seenByNode.keys())
-      if (!isCurrentMember(ring, node)) this.#seenByNode.delete(node);
+    if (this.#seen === undefined || this.#isSavingSeen) return;
+    const { out, ring } = this.#deps;
+    const members = currentMemberIds(ring().state);
+    for (const node of this.#seen.keys()) if (!members.includes(node)) this.#seen.delete(node);
     this.#hasUnsavedIncarnation = false;
     this.#hasUnsavedHeartbeat = false;
     this.#isSavingSeen = true;
     this.#saveAt = now + tuning.saveMs;
-    const bytes = encodePeerIncarnations(this.#seenByNode);
-    this.#deps.out.store(
-      { kind: "save-meta", name: peerIncarnationsRecordName, bytes },
-      (outcome) => {
-        this.#isSavingSeen = false;
-        if (outcome.kind === "failed") this.#hasUnsavedHeartbeat = true;
-      },
-    );
+    const bytes = encodePeerIncarnations(this.#seen);
+    out.store({ kind: "save-meta", name: peerIncarnationsRecordName, bytes }, (outcome) => {
+      this.#isSavingSeen = false;
+      if (outcome.kind === "failed") this.#hasUnsavedHeartbeat = true;
+    });
   }
-}
-
-function isCurrentMember({ state }: RingView, node: NodeId): boolean {
-  return state.members.some((member) => member.id === node && member.state !== "left");
 }
 
 const recordVersion = 1;
@@ -264,24 +238,17 @@ export function encodePeerIncarnations(
 export function decodePeerIncarnations(
   bytes: Uint8Array | undefined,
 ): Map<NodeId, readonly Incarnation[]> {
-  const seen = decodeRecord(bytes, (reader) => {
-    const incarnations = new Map<NodeId, readonly Incarnation[]>();
-    for (let left = reader.count(nodeBytesMin, membersMax); left > 0; left--) {
-      incarnations.set(reader.varint(), readIncarnations(reader, peerIncarnationsMax));
-    }
-    return incarnations;
-  });
-  return seen ?? new Map();
+  const readPeer = (reader: WireReader) =>
+    [reader.varint(), readIncarnations(reader, peerIncarnationsMax)] as const;
+  return new Map(decodeRecord(bytes, (reader) => reader.list(readPeer, nodeBytesMin, membersMax)));
 }
 
 /**
  * True if `past` covers the incarnation and its heartbeat. An incarnation older than every entry of
  * a full record may have been evicted, so it counts as covered.
  */
-export function isIncarnationCovered(
-  { started, heartbeat }: Incarnation,
-  past: readonly Incarnation[],
-): boolean {
+export function isIncarnationCovered(seen: Incarnation, past: readonly Incarnation[]): boolean {
+  const { started, heartbeat } = seen;
   const own = past.find((incarnation) => incarnation.started === started);
   if (own !== undefined) return heartbeat <= own.heartbeat;
   const [oldest] = past;
@@ -301,19 +268,7 @@ export function withIncarnation(
   return all.sort((a, b) => a.started - b.started).slice(-max);
 }
 
-function decodeRecord<T>(
-  bytes: Uint8Array | undefined,
-  read: (reader: WireReader) => T,
-): T | undefined {
+function decodeRecord<T>(bytes: Uint8Array | undefined, read: (reader: WireReader) => T) {
   if (bytes === undefined) return undefined;
-  const reader = new WireReader(bytes);
-  try {
-    if (reader.u8() !== recordVersion) return undefined;
-    const value = read(reader);
-    reader.finish();
-    return value;
-  } catch (error) {
-    if (error instanceof MalformedError) return undefined;
-    throw error;
-  }
+  return tryDecode(bytes, (reader) => (reader.u8() === recordVersion ? read(reader) : undefined));
 }

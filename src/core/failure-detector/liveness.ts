@@ -231,11 +231,6 @@ export class Liveness implements LivenessView {
     return found.sort((a, b) => a - b);
   }
 
-  forget(node: NodeId): void {
-    this.#peers.delete(node);
-    this.#rebuilding.delete(node);
-  }
-
   /** Returns true if any peer's state changed since the last call. */
   takeChanged(): boolean {
     const changed = this.#changed;

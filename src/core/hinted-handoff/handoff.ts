@@ -9,7 +9,8 @@
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { pageBytesTarget } from "../base/limits.ts";
-import type { HintMessage } from "../messages.ts";
+import type { StoreWork } from "../events.ts";
+import type { HintMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { digestOf } from "../versions/digest.ts";
@@ -99,17 +100,9 @@ export class HintedHandoff {
   }
 
   receive(now: Millis, from: NodeId, message: HintMessage): void {
-    switch (message.kind) {
-      case "hints":
-        this.#receiveBatch(from, message);
-        return;
-      case "hints-reply":
-        this.#onBatchReply(now, from, message.request, message.stored);
-        return;
-      case "no-hints":
-        this.#deps.onNoHints(now, from, message.since);
-        return;
-    }
+    if (message.kind === "hints") this.#receiveBatch(from, message);
+    else if (message.kind === "no-hints") this.#deps.onNoHints(now, from, message.since);
+    else this.#onBatchReply(now, from, message.request, message.stored);
   }
 
   tick(now: Millis): void {
@@ -161,7 +154,7 @@ export class HintedHandoff {
     this.#isCounting = true;
     this.#nextCountAt = now + tuning.countIntervalMs;
     const ring = this.#deps.ring();
-    this.#deps.out.store({ kind: "count-hints" }, (outcome, completedAt) => {
+    this.#deps.out.store({ kind: "count-hints" }, (outcome, at) => {
       this.#isCounting = false;
       if (outcome.kind !== "counts") return;
       this.#ringAtLastCount = ring;
@@ -172,7 +165,7 @@ export class HintedHandoff {
         if (target.keys > 0) target.noHintsSent = 0;
         else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
         // A count that began before the target came up may have missed hints.
-        else if (now >= target.changedAt) this.#sendNoHints(completedAt, node, target);
+        else if (now >= target.changedAt) this.#sendNoHints(at, node, target);
       }
     });
   }
@@ -191,9 +184,9 @@ export class HintedHandoff {
     const pages = isInRemoteDc(this.#deps.ring(), node) ? remoteBatchPages : 1;
     const bytes = pages * pageBytesTarget;
     const work = { kind: "read-hints", target: node, bytes } as const;
-    this.#deps.out.store(work, (outcome, completedAt) => {
+    this.#deps.out.store(work, (outcome, at) => {
       if (outcome.kind !== "hints") {
-        this.#backOff(completedAt, target);
+        this.#backOff(at, target);
       } else if (outcome.entries.length === 0) {
         target.keys = 0;
         target.isBusy = false;
@@ -202,7 +195,7 @@ export class HintedHandoff {
         const moved = outcome.entries.filter(
           ({ key }) => hintRecipientsOf(ring, node, key).length === 0,
         );
-        if (moved.length > 0) this.#reassignHints(completedAt, node, target, moved);
+        if (moved.length > 0) this.#reassignHints(at, node, target, moved);
         else this.#send(now, node, target, outcome.entries);
       }
     });
@@ -213,9 +206,7 @@ export class HintedHandoff {
     const { liveness } = this.#deps;
     const ring = this.#deps.ring();
     const liveCandidates = (find: typeof hintRecipientsOf): readonly NodeId[] =>
-      batch
-        .flatMap(({ key }) => find(ring, node, key))
-        .filter((candidate) => liveness.isLive(candidate));
+      batch.flatMap(({ key }) => find(ring, node, key)).filter((id) => liveness.isLive(id));
     const [recipient] = liveCandidates(hintRecipientsOf);
     const fallbacks = recipient === undefined ? [...new Set(liveCandidates(hintFallbacksOf))] : [];
     // Rotate on failure, because a fallback node may be out of hint space.
@@ -253,36 +244,29 @@ export class HintedHandoff {
     const ring = this.#deps.ring();
     const reassigned: Entry[] = [];
     let waiting = entries.length;
-    const onEntryDone = (completedAt: Millis, entry: Entry, isKept: boolean): void => {
+    const onEntryDone = (at: Millis, entry: Entry, isKept: boolean): void => {
       if (isKept) reassigned.push(entry);
       waiting -= 1;
       if (waiting > 0) return;
       if (reassigned.length > 0) this.#deleteHints(now, node, target, reassigned);
-      else this.#backOff(completedAt, target);
+      else this.#backOff(at, target);
     };
     for (const entry of entries) {
       const holders = newOwnersOf(ring, node, entry.key);
       const targets = holders.filter((holder) => holder !== self && holder !== node);
-      let [steps, isKept] = [0, true];
-      const step = (completedAt: Millis, isDone: boolean): void => {
-        isKept &&= isDone;
-        steps -= 1;
-        if (steps === 0) onEntryDone(completedAt, entry, isKept);
-      };
-      if (targets.length > 0) {
-        steps += 1;
-        out.store({ kind: "keep-hints", targets, entry }, ({ kind }, completedAt) =>
-          step(completedAt, kind === "durable"),
-        );
-      }
-      if (holders.includes(self)) {
-        steps += 1;
-        out.store({ kind: "merge", entries: [entry], round: 0 }, ({ kind }, completedAt) =>
-          step(completedAt, kind === "merged"),
-        );
+      const writes: StoreWork[] = [];
+      if (targets.length > 0) writes.push({ kind: "keep-hints", targets, entry });
+      if (holders.includes(self)) writes.push({ kind: "merge", entries: [entry], round: 0 });
+      let [remaining, isKept] = [writes.length, true];
+      for (const write of writes) {
+        out.store(write, ({ kind }, at) => {
+          isKept &&= kind === "durable" || kind === "merged";
+          remaining -= 1;
+          if (remaining === 0) onEntryDone(at, entry, isKept);
+        });
       }
       // A valid ring always has an owner. If there is none, keep the hint.
-      if (steps === 0) onEntryDone(now, entry, false);
+      if (writes.length === 0) onEntryDone(now, entry, false);
     }
   }
 
@@ -316,7 +300,7 @@ export class HintedHandoff {
    * Merges an inbound batch, or stores it as hints if `keepFor` is set. A batch from another data
    * centre is also stored as hints for the other local owners before it is acknowledged.
    */
-  #receiveBatch(from: NodeId, message: HintMessage & { readonly kind: "hints" }): void {
+  #receiveBatch(from: NodeId, message: MessageOf<"hints">): void {
     const { liveness, out } = this.#deps;
     const { request, entries, keepFor } = message;
     const ring = this.#deps.ring();

@@ -1,16 +1,19 @@
 /** Encodes and decodes anti-entropy messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Hash } from "../base/ids.ts";
-import type { KeyDigest, TreeMessage } from "../messages.ts";
+import type { MessageOf, TreeMessage } from "../messages.ts";
 import { readHash, writeHash } from "./key.ts";
 import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
-type Close = Extract<TreeMessage, { readonly kind: "tree-close" }>;
-
-const outcomes: readonly Close["outcome"][] = ["equal", "repaired", "busy", "refused"];
+const outcomes: readonly MessageOf<"tree-close">["outcome"][] = [
+  "equal",
+  "repaired",
+  "busy",
+  "refused",
+];
 
 export function writeTree(writer: WireWriter, message: TreeMessage): void {
   writer.varint(message.exchange);
@@ -49,23 +52,25 @@ export function writeTree(writer: WireWriter, message: TreeMessage): void {
 }
 
 export function readTree(reader: WireReader, code: number): TreeMessage {
-  const exchange = reader.varint();
-  const partition = reader.varint();
-  const header = { exchange, partition };
+  const header = { exchange: reader.varint(), partition: reader.varint() };
   switch (code) {
     case kinds["tree-open"]:
       return { kind: "tree-open", ...header, round: reader.varint(), root: readHash(reader) };
     case kinds["tree-nodes"]: {
       const level = reader.varint();
       const parents = readNumbers(reader);
-      return { kind: "tree-nodes", ...header, level, parents, hashes: readHashes(reader) };
+      return { kind: "tree-nodes", ...header, level, parents, hashes: reader.list(readHash, 8) };
     }
     case kinds["tree-leaves"]: {
       const leaves = readNumbers(reader);
-      return { kind: "tree-leaves", ...header, leaves, digests: readDigests(reader) };
+      const digests = reader.list(
+        () => ({ token: readHash(reader), digest: readHash(reader) }),
+        16,
+      );
+      return { kind: "tree-leaves", ...header, leaves, digests };
     }
     case kinds["tree-pull"]:
-      return { kind: "tree-pull", ...header, tokens: readHashes(reader) };
+      return { kind: "tree-pull", ...header, tokens: reader.list(readHash, 8) };
     case kinds["tree-push"]: {
       const round = reader.varint();
       return { kind: "tree-push", ...header, entries: readEntries(reader), round };
@@ -85,26 +90,10 @@ export function writeNumbers(writer: WireWriter, numbers: readonly number[]): vo
 }
 
 export function readNumbers(reader: WireReader): readonly number[] {
-  const numbers: number[] = [];
-  for (let left = reader.count(1); left > 0; left--) numbers.push(reader.varint());
-  return numbers;
+  return reader.list(() => reader.varint(), 1);
 }
 
 function writeHashes(writer: WireWriter, hashes: readonly Hash[]): void {
   writer.count(hashes.length);
   for (const hash of hashes) writeHash(writer, hash);
-}
-
-function readHashes(reader: WireReader): readonly Hash[] {
-  const hashes: Hash[] = [];
-  for (let left = reader.count(8); left > 0; left--) hashes.push(readHash(reader));
-  return hashes;
-}
-
-function readDigests(reader: WireReader): readonly KeyDigest[] {
-  const digests: KeyDigest[] = [];
-  for (let left = reader.count(16); left > 0; left--) {
-    digests.push({ token: readHash(reader), digest: readHash(reader) });
-  }
-  return digests;
 }

@@ -3,7 +3,6 @@
  * docs/formats/protocol.md). Malformed input produces an `invalid` result, not an exception.
  */
 
-import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { failed } from "../base/failure.ts";
 import { frameBytesMax, frameBytesTarget } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
@@ -169,10 +168,8 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
       const start = at + lengthBytes;
       const rest = bytes.length - start;
       if (length > rest || count === messagesMax) {
-        reader.fail(
-          `message ${count + 1} (limit ${messagesMax}) needs ${length} bytes; ${rest} remain`,
-          at,
-        );
+        const problem = `message ${count + 1} (limit ${messagesMax}) needs ${length} bytes`;
+        reader.fail(`${problem}; ${rest} remain`, at);
       }
       at = start + length;
       reader.setRange(bytes, start, at);
@@ -200,11 +197,7 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
 }
 
 /** The reply to an unsupported message, if it carries a command. Both kinds start with an ID. */
-function rejectionOf(
-  reader: WireReader,
-  code: number,
-  error: UnsupportedError,
-): Message | undefined {
+function rejectionOf(reader: WireReader, code: number, error: Error): Message | undefined {
   if (code !== kinds.request && code !== kinds.forward) return undefined;
   const request = reader.varint();
   const result = failed("PROTOCOL_UNSUPPORTED", `${error.message}; upgrade Everwrite on the node`);
@@ -212,109 +205,32 @@ function rejectionOf(
   return { kind: "result", request, result, token: undefined };
 }
 
-function writeMessage(writer: WireWriter, message: Message): void {
-  writer.u8(kinds[message.kind]);
-  switch (message.kind) {
-    case "read":
-    case "read-reply":
-    case "write":
-    case "write-reply":
-    case "forward":
-    case "forward-reply":
-    case "list":
-    case "list-reply":
-      writeReplica(writer, message);
-      break;
-    case "request":
-    case "result":
-    case "watch-ring":
-    case "ring-news":
-    case "go-away":
-      writeClient(writer, message);
-      break;
-    case "hints":
-    case "hints-reply":
-    case "no-hints":
-      writeHint(writer, message);
-      break;
-    case "tree-open":
-    case "tree-nodes":
-    case "tree-leaves":
-    case "tree-pull":
-    case "tree-push":
-    case "tree-close":
-      writeTree(writer, message);
-      break;
-    case "transfer-ask":
-    case "transfer-chunk":
-    case "transfer-close":
-    case "filled-ask":
-    case "filled":
-      writeTransfer(writer, message);
-      break;
-    case "cut-ask":
-    case "cut":
-    case "loose-ask":
-    case "loose":
-    case "seal":
-    case "sealed":
-    case "floor":
-    case "rounds":
-      writeGcMessage(writer, message);
-      break;
-    case "prepare":
-    case "promise":
-    case "accept":
-    case "accepted":
-    case "rejected":
-    case "ring-ask":
-    case "ring":
-      writeEpoch(writer, message);
-      break;
-    case "gossip":
-    case "gossip-reply":
-    case "ping":
-    case "pong":
-    case "ping-for":
-    case "pong-for":
-    case "lives-ask":
-    case "lives":
-      writeGossip(writer, message);
-      break;
-    case "survey":
-    case "survey-reply":
-      writeSurvey(writer, message);
-      break;
-    case "context-keys":
-      writeContextKeys(writer, message);
-      break;
-    default:
-      unreachable(message);
-  }
+interface GroupCodec {
+  write(writer: WireWriter, message: Message): void;
+  read(reader: WireReader, code: number): Message;
 }
 
-/** The high four bits of the kind select the message group. */
+/** Indexed by message group (kinds.ts). Each codec receives only the messages of its group. */
+const codecs: readonly GroupCodec[] = [
+  { write: writeReplica, read: readReplica },
+  { write: writeHint, read: readHint },
+  { write: writeTree, read: readTree },
+  { write: writeEpoch, read: readEpoch },
+  { write: writeGossip, read: readGossip },
+  { write: writeSurvey, read: readSurvey },
+  { write: writeClient, read: readClient },
+  { write: writeTransfer, read: readTransfer },
+  { write: writeGcMessage, read: readGcMessage },
+];
+
+function writeMessage(writer: WireWriter, message: Message): void {
+  const code = kinds[message.kind];
+  writer.u8(code);
+  if (message.kind === "context-keys") writeContextKeys(writer, message);
+  else codecs[code >> 4]!.write(writer, message);
+}
+
 function readMessage(reader: WireReader, code: number): Message {
-  switch (code >> 4) {
-    case 0:
-      return readReplica(reader, code);
-    case 1:
-      return readHint(reader, code);
-    case 2:
-      return readTree(reader, code);
-    case 3:
-      return readEpoch(reader, code);
-    case 4:
-      return readGossip(reader, code);
-    case 5:
-      return code === kinds["context-keys"] ? readContextKeys(reader) : readSurvey(reader, code);
-    case 6:
-      return readClient(reader, code);
-    case 7:
-      return readTransfer(reader, code);
-    case 8:
-      return readGcMessage(reader, code);
-    default:
-      return reader.fail(`unknown message kind ${code}`);
-  }
+  if (code === kinds["context-keys"]) return readContextKeys(reader);
+  return codecs[code >> 4]?.read(reader, code) ?? reader.fail(`unknown message kind ${code}`);
 }

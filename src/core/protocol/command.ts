@@ -1,12 +1,10 @@
 /** Encodes and decodes client commands. The coordinator validates their arguments. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import type { Command } from "../commands.ts";
+import type { Command, PutCommand } from "../commands.ts";
 import { readBucket, readClientKey, writeClientKey } from "./key.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readContext, readOperation, writeContext } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
-
-type CommandOf<K extends Command["kind"]> = Extract<Command, { readonly kind: K }>;
 
 const commandCodes = { get: 1, put: 2, scan: 3, admin: 4 } as const;
 
@@ -79,7 +77,7 @@ export function readCommand(reader: WireReader): Command {
   }
 }
 
-function writePut(writer: WireWriter, command: CommandOf<"put">): void {
+function writePut(writer: WireWriter, command: PutCommand): void {
   const { context, value, operation } = command;
   writer.u8(
     (command.strict ? isStrict : 0) |

@@ -8,13 +8,13 @@
  */
 
 import { type Failed, failed } from "../base/failure.ts";
-import type { Hash, NodeId } from "../base/ids.ts";
+import { type Hash, type NodeId, wordToHex } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { contextBytesMax } from "../base/limits.ts";
 import { sipHash } from "../base/siphash.ts";
 import { copyToSlab } from "../base/slab.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
-import { MalformedError, WireReader } from "./reader.ts";
+import { tryDecode, WireReader } from "./reader.ts";
 import { readContext, writeContext } from "./versions.ts";
 import { WireWriter } from "./writer.ts";
 
@@ -63,15 +63,12 @@ export function signContext(
   scope: ContextScope,
   macKeys: readonly [MacKey, ...MacKey[]],
 ): Uint8Array {
-  const token = encodeAndSign(trimOperations(payload), scope, macKeys);
+  const token = encodeAndSign(trimOperations(payload), scope, macKeys[0]);
   if (token.length <= contextBytesMax) return token;
   const { context, fastest } = payload;
   const vector = context.vector.map(({ actor, counter }) => ({ actor, counter, time: 0 }));
-  return encodeAndSign(
-    { context: { vector, dots: context.dots, operations: [] }, fastest },
-    scope,
-    macKeys,
-  );
+  const minimal = { vector, dots: context.dots, operations: [] };
+  return encodeAndSign({ context: minimal, fastest }, scope, macKeys[0]);
 }
 
 /** Drops older operation IDs, which replicas still have. Keeping 32 takes six times as long. */
@@ -87,7 +84,7 @@ function trimOperations(payload: ContextPayload): ContextPayload {
 function encodeAndSign(
   { context, fastest }: ContextPayload,
   scope: ContextScope,
-  [newest]: readonly [MacKey, ...MacKey[]],
+  newest: MacKey,
 ): Uint8Array {
   const { key } = scope;
   useCluster(scope.clusterId);
@@ -125,10 +122,8 @@ export function verifyContext(
   reader.at = 2;
   const tag = reader.u32();
   if (tag !== clusterTag) {
-    return failed(
-      "CONTEXT_WRONG_CLUSTER",
-      `context is from cluster ${formatTag(tag)}…, not ${formatTag(clusterTag)}…; ${readAgain}`,
-    );
+    const problem = `context is from cluster ${wordToHex(tag)}…, not ${wordToHex(clusterTag)}…`;
+    return failed("CONTEXT_WRONG_CLUSTER", `${problem}; ${readAgain}`);
   }
   if (reader.u32() !== key.low) {
     return failed("CONTEXT_WRONG_KEY", `the context belongs to another key; ${readAgain}`);
@@ -143,9 +138,7 @@ export function verifyContext(
   if (!macMatches(token, length - macBytes, expected))
     return invalidContext("the context's signature does not match");
   const payload = decodePayload(token);
-  return payload === undefined
-    ? invalidContext("the context is malformed")
-    : { kind: "context", ...payload };
+  return payload ? { kind: "context", ...payload } : invalidContext("the context is malformed");
 }
 
 /** Decodes a token so that clients can compare contexts. Returns an empty context if invalid. */
@@ -155,18 +148,14 @@ export function decodeUnverifiedContext(token: Uint8Array): CausalContext {
 
 function decodePayload(token: Uint8Array): ContextPayload | undefined {
   if (token.length < headerBytes + macBytes || token[0] !== version) return undefined;
-  const reader = new WireReader(token);
+  return tryDecode(token, readPayload);
+}
+
+function readPayload(reader: WireReader): ContextPayload {
   reader.at = headerBytes;
-  reader.end = token.length - macBytes;
-  try {
-    const fastest = reader.varint();
-    const context = readContext(reader);
-    reader.finish();
-    return { context, fastest };
-  } catch (error) {
-    if (error instanceof MalformedError) return undefined;
-    throw error;
-  }
+  reader.end -= macBytes;
+  const fastest = reader.varint();
+  return { context: readContext(reader), fastest };
 }
 
 /** Computes the MAC of the writer's first `end` bytes, the cluster ID, the bucket and the key. */
@@ -195,10 +184,6 @@ function useCluster(id: string): void {
   clusterBytes = writer.bytes.slice(0, 16);
   clusterTag = Number.parseInt(id.slice(0, 8), 16);
   clusterId = id;
-}
-
-function formatTag(tag: number): string {
-  return tag.toString(16).padStart(8, "0");
 }
 
 function invalidContext(reason: string): Failed {

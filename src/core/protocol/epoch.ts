@@ -1,5 +1,3 @@
-/** Encodes and decodes Paxos and ring messages. */
-import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Ballot, EpochMessage } from "../messages.ts";
 import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
@@ -7,33 +5,17 @@ import { readRing, writeRing } from "./ring.ts";
 import type { WireWriter } from "./writer.ts";
 
 export function writeEpoch(writer: WireWriter, message: EpochMessage): void {
-  switch (message.kind) {
-    case "prepare":
-    case "accepted":
-    case "rejected":
-      writer.varint(message.epoch);
-      writeBallot(writer, message.ballot);
-      break;
-    case "promise":
-      writer.varint(message.epoch);
-      writeBallot(writer, message.ballot);
-      writer.u8(message.accepted === undefined ? 0 : 1);
-      if (message.accepted === undefined) return;
-      writeBallot(writer, message.accepted.ballot);
-      writeRing(writer, message.accepted.state);
-      break;
-    case "accept":
-      writer.varint(message.epoch);
-      writeBallot(writer, message.ballot);
-      writeRing(writer, message.state);
-      break;
-    case "ring-ask":
-      break;
-    case "ring":
-      writeRing(writer, message.state);
-      break;
-    default:
-      unreachable(message);
+  if (message.kind === "ring-ask") return;
+  if (message.kind !== "ring") {
+    writer.varint(message.epoch);
+    writeBallot(writer, message.ballot);
+  }
+  if (message.kind === "ring" || message.kind === "accept") writeRing(writer, message.state);
+  else if (message.kind === "promise") {
+    writer.u8(message.accepted === undefined ? 0 : 1);
+    if (message.accepted === undefined) return;
+    writeBallot(writer, message.accepted.ballot);
+    writeRing(writer, message.accepted.state);
   }
 }
 
@@ -67,11 +49,11 @@ export function readEpoch(reader: WireReader, code: number): EpochMessage {
   }
 }
 
-function writeBallot(writer: WireWriter, { round, node }: Ballot): void {
+export function writeBallot(writer: WireWriter, { round, node }: Ballot): void {
   writer.varint(round);
   writer.varint(node);
 }
 
-function readBallot(reader: WireReader): Ballot {
+export function readBallot(reader: WireReader): Ballot {
   return { round: reader.varint(), node: reader.varint() };
 }

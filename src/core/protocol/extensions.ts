@@ -80,11 +80,7 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
 /** Reused by `writeNumbers`, which saves an allocation in every reply to a read. */
 const scratch = new WireWriter();
 
-function writeNumbers(
-  writer: WireWriter,
-  tag: number,
-  numbers: readonly number[] | undefined,
-): void {
+function writeNumbers(writer: WireWriter, tag: number, numbers?: readonly number[]): void {
   if (numbers === undefined) return;
   scratch.at = 0;
   for (const number of numbers) scratch.varint(number);

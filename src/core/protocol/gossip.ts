@@ -1,8 +1,13 @@
 /** Encodes and decodes gossip, probe, incarnation and survey messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { membersMax, ownIncarnationsMax } from "../base/limits.ts";
-import type { GossipMessage, Heartbeat, IncarnationMessage, SurveyMessage } from "../messages.ts";
-import { readIncarnations, writeIncarnations } from "./incarnations.ts";
+import type {
+  GossipMessage,
+  Heartbeat,
+  Incarnation,
+  IncarnationMessage,
+  SurveyMessage,
+} from "../messages.ts";
 import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readNodes, writeNodes } from "./replica.ts";
@@ -45,9 +50,10 @@ export function writeGossip(writer: WireWriter, message: GossipMessage | Incarna
 export function readGossip(reader: WireReader, code: number): GossipMessage | IncarnationMessage {
   switch (code) {
     case kinds.gossip:
-      return { kind: "gossip", heartbeats: readHeartbeats(reader) };
-    case kinds["gossip-reply"]:
-      return { kind: "gossip-reply", heartbeats: readHeartbeats(reader) };
+    case kinds["gossip-reply"]: {
+      const heartbeats = reader.list(readHeartbeat, heartbeatBytesMin, membersMax);
+      return { kind: code === kinds.gossip ? "gossip" : "gossip-reply", heartbeats };
+    }
     case kinds.ping:
       return { kind: "ping", sequence: reader.varint() };
     case kinds.pong: {
@@ -96,18 +102,26 @@ function writeHeartbeat(writer: WireWriter, heartbeat: Heartbeat): void {
   writeNodes(writer, heartbeat.suspects);
 }
 
-function readHeartbeats(reader: WireReader): readonly Heartbeat[] {
-  const heartbeats: Heartbeat[] = [];
-  for (let left = reader.count(heartbeatBytesMin, membersMax); left > 0; left--) {
-    heartbeats.push({
-      node: reader.varint(),
-      started: reader.varint(),
-      heartbeat: reader.varint(),
-      epoch: reader.varint(),
-      hints: reader.varint(),
-      filling: reader.varint(),
-      suspects: readNodes(reader),
-    });
+function readHeartbeat(reader: WireReader): Heartbeat {
+  return {
+    node: reader.varint(),
+    started: reader.varint(),
+    heartbeat: reader.varint(),
+    epoch: reader.varint(),
+    hints: reader.varint(),
+    filling: reader.varint(),
+    suspects: readNodes(reader),
+  };
+}
+
+export function writeIncarnations(writer: WireWriter, incarnations: readonly Incarnation[]): void {
+  writer.count(incarnations.length);
+  for (const { started, heartbeat } of incarnations) {
+    writer.varint(started);
+    writer.varint(heartbeat);
   }
-  return heartbeats;
+}
+
+export function readIncarnations(reader: WireReader, max: number): readonly Incarnation[] {
+  return reader.list(() => ({ started: reader.varint(), heartbeat: reader.varint() }), 2, max);
 }

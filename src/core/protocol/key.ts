@@ -52,3 +52,13 @@ export function writeHash(writer: WireWriter, { high, low }: Hash): void {
 export function readHash(reader: WireReader): Hash {
   return { high: reader.u32BigEndian(), low: reader.u32BigEndian() };
 }
+
+/** Writes the key at which a listing resumes, if any. */
+export function writeCursor(writer: WireWriter, key: Key | undefined): void {
+  writer.u8(key === undefined ? 0 : 1);
+  if (key !== undefined) writeKey(writer, key);
+}
+
+export function readCursor(reader: WireReader): Key | undefined {
+  return reader.u8Below(2, "cursor flag") === 1 ? readKey(reader) : undefined;
+}

@@ -1,4 +1,5 @@
 /** The wire code and lane of each message kind. */
+import type * as messages from "../messages.ts";
 import type { Lane, Message } from "../messages.ts";
 
 export type MessageKind = Message["kind"];
@@ -60,21 +61,37 @@ export const kinds = {
   rounds: 0x87,
 } as const satisfies Record<MessageKind, number>;
 
-/** Indexed by message group. Consensus and probes must not queue behind client traffic. */
-const laneOfGroup: readonly Lane[] = [
-  "data",
-  "bulk",
-  "bulk",
-  "control",
-  "control",
-  "control",
-  "data",
-  "bulk",
-  "bulk",
-];
+/** The message groups in code order. Consensus and probes must not queue behind client traffic. */
+const groups = [
+  { name: "replica", lane: "data" },
+  { name: "hint", lane: "bulk" },
+  { name: "tree", lane: "bulk" },
+  { name: "epoch", lane: "control" },
+  { name: "gossip", lane: "control" },
+  { name: "admin", lane: "control" },
+  { name: "client", lane: "data" },
+  { name: "transfer", lane: "bulk" },
+  { name: "gc", lane: "bulk" },
+] as const;
+
+interface Groups {
+  replica: messages.ReplicaMessage;
+  hint: messages.HintMessage;
+  tree: messages.TreeMessage;
+  epoch: messages.EpochMessage;
+  gossip: messages.GossipMessage | messages.IncarnationMessage;
+  admin: messages.SurveyMessage | messages.ContextKeysMessage;
+  client: messages.ClientMessage;
+  transfer: messages.TransferMessage;
+  gc: messages.GcMessage;
+}
+
+export function isInGroup<G extends keyof Groups>(message: Message, name: G): message is Groups[G] {
+  return groups[kinds[message.kind] >> 4]?.name === name;
+}
 
 export function laneOf(kind: MessageKind): Lane {
   // Scan pages are large and must not delay point reads.
   if (kind === "list" || kind === "list-reply") return "bulk";
-  return laneOfGroup[kinds[kind] >> 4] ?? "data";
+  return groups[kinds[kind] >> 4]?.lane ?? "data";
 }

@@ -6,6 +6,9 @@
  * copies the rest of the message (into a slab if small), and all blocks are views of that copy. A
  * view costs 30 ns, against 600 ns for a separate copy of 100 bytes.
  */
+import { readU32 } from "../../../native-free-engine/base/bytes.ts";
+import { hexOf, wordToHex } from "../base/ids.ts";
+import { reserveInSlab, sharedBytesMax, slab } from "../base/slab.ts";
 import { listLengthMax } from "./writer.ts";
 
 export class MalformedError extends Error {
@@ -20,11 +23,6 @@ export class MalformedError extends Error {
 
 /** A command or a required field that only a newer release understands. */
 export class UnsupportedError extends MalformedError {}
-
-const slabBytes = 16 << 10;
-const sharedBytesMax = 2 << 10;
-let slab = new Uint8Array(slabBytes);
-let slabAt = 0;
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const double = new Float64Array(1);
@@ -94,13 +92,10 @@ export class WireReader {
 
   u32(): number {
     this.#requireBytes(4);
-    const { bytes, at } = this;
-    this.at = at + 4;
-    const low = bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16);
-    return (low | (bytes[at + 3]! << 24)) >>> 0;
+    this.at += 4;
+    return readU32(this.bytes, this.at - 4);
   }
 
-  /** Reads a big-endian unsigned 32-bit integer. */
   u32BigEndian(): number {
     this.#requireBytes(4);
     const { bytes, at } = this;
@@ -129,15 +124,19 @@ export class WireReader {
   }
 
   /** Reads a list length and checks that the elements, at `bytesMin` each, fit in the message. */
-  count(bytesMin: number, countAtMost = listLengthMax): number {
+  count(bytesMin: number, max = listLengthMax): number {
     const start = this.offset;
     const count = this.varint();
     const rest = this.end - this.at;
-    if (count <= countAtMost && count * bytesMin <= rest) return count;
-    return this.fail(
-      `list is too long: ${count} elements (limit ${countAtMost}) in ${rest} bytes`,
-      start,
-    );
+    if (count <= max && count * bytesMin <= rest) return count;
+    return this.fail(`list is too long: ${count} elements (limit ${max}) in ${rest} bytes`, start);
+  }
+
+  /** Reads a list. The limits are those of `count`. */
+  list<T>(readItem: (reader: WireReader) => T, bytesMin: number, max?: number): T[] {
+    const items: T[] = [];
+    for (let left = this.count(bytesMin, max); left > 0; left--) items.push(readItem(this));
+    return items;
   }
 
   /** Reads an actor ID as 16 hex digits. */
@@ -148,16 +147,15 @@ export class WireReader {
     if (actorHighs[slot] !== high || actorLows[slot] !== low) {
       actorHighs[slot] = high;
       actorLows[slot] = low;
-      actorNames[slot] = hexOf(high) + hexOf(low);
+      actorNames[slot] = wordToHex(high) + wordToHex(low);
     }
     return actorNames[slot]!;
   }
 
   hex(length: number): string {
     this.#requireBytes(length);
-    let text = "";
-    for (let i = 0; i < length; i++) text += this.bytes[this.at++]!.toString(16).padStart(2, "0");
-    return text;
+    this.at += length;
+    return hexOf(this.bytes.subarray(this.at - length, this.at));
   }
 
   float64(): number {
@@ -210,14 +208,9 @@ export class WireReader {
       this.bytes = new Uint8Array(rest);
       this.at = 0;
     } else {
-      if (slabAt + rest.length > slabBytes) {
-        slab = new Uint8Array(slabBytes);
-        slabAt = 0;
-      }
-      slab.set(rest, slabAt);
+      this.at = reserveInSlab(rest.length);
       this.bytes = slab;
-      this.at = slabAt;
-      slabAt += rest.length;
+      slab.set(rest, this.at);
     }
     this.end = this.at + rest.length;
     this.#shift += start - this.at;
@@ -225,6 +218,15 @@ export class WireReader {
   }
 }
 
-function hexOf(word: number): string {
-  return (word >>> 0).toString(16).padStart(8, "0");
+/** Decodes all of `bytes` with `read`. Returns undefined if they are malformed. */
+export function tryDecode<T>(bytes: Uint8Array, read: (reader: WireReader) => T): T | undefined {
+  const reader = new WireReader(bytes);
+  try {
+    const value = read(reader);
+    reader.finish();
+    return value;
+  } catch (error) {
+    if (error instanceof MalformedError) return undefined;
+    throw error;
+  }
 }

@@ -2,24 +2,17 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
 import { membersMax } from "../base/limits.ts";
-import type { ReplicaMessage, ReplicaStatus } from "../messages.ts";
+import type { MessageOf, ReplicaMessage, ReplicaStatus } from "../messages.ts";
 import { readCommand, writeCommand } from "./command.ts";
-import { readHash, readKey, writeHash, writeKey } from "./key.ts";
+import { readCursor, readHash, readKey, writeCursor, writeHash, writeKey } from "./key.ts";
 import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readResult, writeResult } from "./result.ts";
 import { readEntries, readVersions, writeEntries, writeVersions } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
-type MessageOf<K extends ReplicaMessage["kind"]> = Extract<ReplicaMessage, { readonly kind: K }>;
-
 const replicaStates: readonly ReplicaStatus[] = ["current", "catching-up", "rebuilding"];
-const outcomes: readonly MessageOf<"write-reply">["outcome"][] = [
-  "stored",
-  "stale-round",
-  "not-owner",
-  "refused",
-];
+const outcomes = ["stored", "stale-round", "not-owner", "refused"] as const;
 
 export function writeReplica(writer: WireWriter, message: ReplicaMessage): void {
   writer.varint(message.request);
@@ -55,8 +48,7 @@ export function writeReplica(writer: WireWriter, message: ReplicaMessage): void 
       break;
     case "list":
       writer.varint(message.partition);
-      writer.u8(message.after === undefined ? 0 : 1);
-      if (message.after !== undefined) writeKey(writer, message.after);
+      writeCursor(writer, message.after);
       writer.varint(message.limit);
       break;
     case "list-reply":
@@ -99,20 +91,22 @@ export function readReplica(reader: WireReader, code: number): ReplicaMessage {
       const failure = (flags & 4) === 0 ? undefined : reader.text();
       return { kind: "write-reply", request, outcome, failure };
     }
-    case kinds.forward:
-      return {
-        kind: "forward",
-        request,
-        started: reader.varint(),
-        receiver: reader.varint(),
-        command: readCommand(reader),
-      };
+    case kinds.forward: {
+      const started = reader.varint();
+      const receiver = reader.varint();
+      return { kind: "forward", request, started, receiver, command: readCommand(reader) };
+    }
     case kinds["forward-reply"]:
       return { kind: "forward-reply", request, result: readResult(reader) };
     case kinds.list: {
       const partition = reader.varint();
-      const after = reader.u8Below(2, "cursor flag") === 1 ? readKey(reader) : undefined;
-      return { kind: "list", request, partition, after, limit: reader.varint() };
+      return {
+        kind: "list",
+        request,
+        partition,
+        after: readCursor(reader),
+        limit: reader.varint(),
+      };
     }
     case kinds["list-reply"]: {
       const standing = replicaStates[reader.u8Below(3, "replica state")]!;

@@ -6,21 +6,14 @@
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { bucketsMax, membersMax, stagedChangesMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
-import type {
-  BucketRecord,
-  Member,
-  Move,
-  Resolver,
-  RingState,
-  StagedChange,
-} from "../ring/ring-state.ts";
+import { resolverNames } from "../ring/buckets.ts";
+import type { BucketRecord, Member, Move, RingState, StagedChange } from "../ring/ring-state.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
-import { MalformedError, WireReader } from "./reader.ts";
+import { tryDecode, type WireReader } from "./reader.ts";
 import { readNodes, writeNodes } from "./replica.ts";
 import { WireWriter } from "./writer.ts";
 
 const states: readonly Member["state"][] = ["member", "leaving", "left", "joining"];
-const resolvers: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
 const changes: readonly StagedChange["kind"][] = ["join", "leave", "remove", "weight"];
 /** Flag in a member's state byte: `weightBefore` follows the weight. */
 const hasWeightBefore = 4;
@@ -39,17 +32,12 @@ export function encodeRing(state: RingState): Uint8Array {
 
 /** Returns undefined if the bytes are malformed or have an unsupported version. */
 export function decodeRing(bytes: Uint8Array): RingState | undefined {
-  const reader = new WireReader(bytes);
-  try {
+  return tryDecode(bytes, (reader) => {
     const protocol = reader.u8();
     if (protocol < 1 || protocol > protocolVersionMax) return undefined;
     const state = readRing(reader);
-    reader.finish();
     return protocol === 1 ? state : Object.assign(state, { protocol });
-  } catch (error) {
-    if (error instanceof MalformedError) return undefined;
-    throw error;
-  }
+  });
 }
 
 /** Caches each ring's canonical encoding, since a ring is saved and sent to every connection. */
@@ -91,7 +79,7 @@ function writeState(writer: WireWriter, state: RingState): void {
     writer.text(name);
     writer.varint(r);
     writer.varint(w);
-    writer.u8(resolvers.indexOf(resolver));
+    writer.u8(resolverNames.indexOf(resolver));
     writer.varint(ttlMs);
   }
   writer.count(state.staged.length);
@@ -115,10 +103,7 @@ function readState(reader: WireReader): RingState {
   const generation = reader.varint();
   const epoch = reader.varint();
   const n = reader.varint();
-  const members: Member[] = [];
-  for (let left = reader.count(memberBytesMin, membersMax); left > 0; left--) {
-    members.push(readMember(reader));
-  }
+  const members = reader.list(readMember, memberBytesMin, membersMax);
   const bits = reader.u8Below(partitionBitsMax + 1, "number of partition bits");
   if (bits === 0) reader.fail("ring must have at least 2 partitions");
   const partitions = 1 << bits;
@@ -131,13 +116,8 @@ function readState(reader: WireReader): RingState {
       reader.fail(`partition ${partition} is out of range 0..${partitions - 1}`);
     moves.push({ partition, to: readNodes(reader) });
   }
-  const buckets: BucketRecord[] = [];
-  for (let left = reader.count(bucketBytesMin, bucketsMax); left > 0; left--) {
-    buckets.push(readBucket(reader));
-  }
-  const staged: StagedChange[] = [];
-  for (let left = reader.count(2, stagedChangesMax); left > 0; left--)
-    staged.push(readChange(reader));
+  const buckets = reader.list(readBucket, bucketBytesMin, bucketsMax);
+  const staged = reader.list(readChange, 2, stagedChangesMax);
   return { clusterId, generation, epoch, n, members, owners, moves, buckets, staged };
 }
 
@@ -145,7 +125,7 @@ function readBucket(reader: WireReader): BucketRecord {
   const name = reader.text();
   const r = reader.varint();
   const w = reader.varint();
-  const resolver = resolvers[reader.u8Below(resolvers.length, "resolver")]!;
+  const resolver = resolverNames[reader.u8Below(resolverNames.length, "resolver")]!;
   return { name, r, w, resolver, ttlMs: reader.varint() };
 }
 
@@ -153,10 +133,7 @@ function readChange(reader: WireReader): StagedChange {
   const kind = changes[reader.u8Below(changes.length, "staged change kind")]!;
   const node = reader.varint();
   if (node === 0) reader.fail("invalid node ID: 0");
-  if (kind === "join") {
-    const replaced = reader.varint();
-    return { kind, node, replaces: replaced === 0 ? undefined : replaced };
-  }
+  if (kind === "join") return { kind, node, replaces: reader.varint() || undefined };
   return kind === "weight" ? { kind, node, weight: readWeight(reader) } : { kind, node };
 }
 

@@ -1,6 +1,6 @@
 /** Encodes and decodes tombstone GC messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import type { GcMessage, PartitionRound } from "../messages.ts";
+import type { GcMessage } from "../messages.ts";
 import type { Dot } from "../versions/versions.ts";
 import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
@@ -55,7 +55,10 @@ export function writeGcMessage(writer: WireWriter, message: GcMessage): void {
 }
 
 export function readGcMessage(reader: WireReader, code: number): GcMessage {
-  if (code === kinds.rounds) return { kind: "rounds", rounds: readRounds(reader) };
+  if (code === kinds.rounds) {
+    const rounds = reader.list(() => ({ partition: reader.varint(), round: reader.varint() }), 2);
+    return { kind: "rounds", rounds };
+  }
   const partition = reader.varint();
   if (code === kinds.floor) {
     const [round, expiredBefore] = [reader.varint(), reader.varint()];
@@ -65,12 +68,7 @@ export function readGcMessage(reader: WireReader, code: number): GcMessage {
   const header = { partition, attempt: reader.varint() };
   switch (code) {
     case kinds["cut-ask"]:
-      return {
-        kind: "cut-ask",
-        ...header,
-        epoch: reader.varint(),
-        expiredBefore: reader.varint(),
-      };
+      return { kind: "cut-ask", ...header, epoch: reader.varint(), expiredBefore: reader.varint() };
     case kinds.cut: {
       const isReady = reader.u8Below(2, "ready flag") === 1;
       const [round, promised] = [reader.varint(), reader.varint()];
@@ -109,12 +107,4 @@ function readDots(reader: WireReader): readonly Dot[] {
     events.push({ actor, counter });
   }
   return events;
-}
-
-function readRounds(reader: WireReader): readonly PartitionRound[] {
-  const rounds: PartitionRound[] = [];
-  for (let left = reader.count(2); left > 0; left--) {
-    rounds.push({ partition: reader.varint(), round: reader.varint() });
-  }
-  return rounds;
 }

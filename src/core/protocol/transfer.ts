@@ -2,15 +2,13 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { TransferMessage } from "../messages.ts";
 import { readNumbers, writeNumbers } from "./anti-entropy.ts";
-import { readHash, readKey, writeHash, writeKey } from "./key.ts";
+import { readCursor, readHash, writeCursor, writeHash } from "./key.ts";
 import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
-type Close = Extract<TransferMessage, { readonly kind: "transfer-close" }>;
-
-const outcomes: readonly Close["outcome"][] = ["equal", "differs", "busy", "refused"];
+const outcomes = ["equal", "differs", "busy", "refused"] as const;
 
 export function writeTransfer(writer: WireWriter, message: TransferMessage): void {
   switch (message.kind) {
@@ -20,16 +18,14 @@ export function writeTransfer(writer: WireWriter, message: TransferMessage): voi
       writeHash(writer, message.root);
       writer.block(message.skip);
       writer.varint(message.chunks);
-      writer.u8(message.after === undefined ? 0 : 1);
-      if (message.after !== undefined) writeKey(writer, message.after);
+      writeCursor(writer, message.after);
       break;
     case "transfer-chunk":
       writer.varint(message.transfer);
       writer.varint(message.partition);
       writer.varint(message.index);
       writer.varint(message.round);
-      writer.u8(message.next === undefined ? 0 : 1);
-      if (message.next !== undefined) writeKey(writer, message.next);
+      writeCursor(writer, message.next);
       writeEntries(writer, message.entries);
       break;
     case "transfer-close":
@@ -61,14 +57,8 @@ export function readTransfer(reader: WireReader, code: number): TransferMessage 
       const index = reader.varint();
       const round = reader.varint();
       const next = readCursor(reader);
-      return {
-        kind: "transfer-chunk",
-        ...header,
-        index,
-        round,
-        next,
-        entries: readEntries(reader),
-      };
+      const entries = readEntries(reader);
+      return { kind: "transfer-chunk", ...header, index, round, next, entries };
     }
     case kinds["transfer-close"]: {
       const header = { transfer: reader.varint(), partition: reader.varint() };
@@ -82,8 +72,4 @@ export function readTransfer(reader: WireReader, code: number): TransferMessage 
     default:
       return reader.fail(`unknown message kind ${code}`);
   }
-}
-
-function readCursor(reader: WireReader) {
-  return reader.u8Below(2, "cursor flag") === 1 ? readKey(reader) : undefined;
 }

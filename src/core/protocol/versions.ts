@@ -88,7 +88,7 @@ export function readVersions(reader: WireReader): Versions {
   while (siblings.length < count) {
     const start = reader.offset;
     const sibling = readSibling(reader, vector);
-    if (compareDots(last.dot, sibling.dot) >= 0) outOfOrder(reader, start, "siblings");
+    if (compareDots(last.dot, sibling.dot) >= 0) reader.fail("siblings out of order", start);
     siblings.push(sibling);
     last = sibling;
   }
@@ -104,12 +104,8 @@ export function writeEntries(writer: WireWriter, entries: readonly Entry[]): voi
 }
 
 export function readEntries(reader: WireReader): readonly Entry[] {
-  const entries: Entry[] = [];
-  for (let left = reader.count(encodedKeyBytesMin + 4); left > 0; left--) {
-    const key = readKey(reader);
-    entries.push({ key, versions: readVersions(reader) });
-  }
-  return entries;
+  const readEntry = (): Entry => ({ key: readKey(reader), versions: readVersions(reader) });
+  return reader.list(readEntry, encodedKeyBytesMin + 4);
 }
 
 function writeDot(writer: WireWriter, vector: Vector, { actor, counter }: Dot): void {
@@ -125,10 +121,7 @@ function readDot(reader: WireReader, vector: Vector): Dot {
   const entry = vector[index - 1];
   const actor = index === 0 ? reader.actor() : entry?.actor;
   if (actor === undefined || (index === 0 && indexOfActor(vector, actor) !== -1)) {
-    return reader.fail(
-      "actor index is out of range, or an inline actor is already in the vector",
-      start,
-    );
+    return reader.fail("actor index is out of range, or an inline actor is in the vector", start);
   }
   return { actor, counter: readCounter(reader) };
 }
@@ -142,7 +135,7 @@ function readVector(reader: WireReader): Vector {
   while (vector.length < count) {
     const start = reader.offset;
     const entry = readVectorEntry(reader);
-    if (last.actor >= entry.actor) outOfOrder(reader, start, "vector entries");
+    if (last.actor >= entry.actor) reader.fail("vector entries out of order", start);
     vector.push(entry);
     last = entry;
   }
@@ -161,7 +154,7 @@ function readDots(reader: WireReader, vector: Vector): readonly Dot[] {
     const start = reader.offset;
     const dot = readDot(reader, vector);
     const last = dots.at(-1);
-    if (last !== undefined && compareDots(last, dot) >= 0) outOfOrder(reader, start, "dots");
+    if (last !== undefined && compareDots(last, dot) >= 0) reader.fail("dots out of order", start);
     dots.push(dot);
   }
   return dots;
@@ -180,7 +173,7 @@ function readOperations(reader: WireReader): Operations {
     const at = last === undefined || last.at === 0 ? timeOrDelta : last.at - timeOrDelta;
     const operation = { at, nonce: reader.u32(), retried };
     if (at < 0 || at >= 2 ** 48 || (last !== undefined && !isNewer(last, operation))) {
-      outOfOrder(reader, start, "operations");
+      reader.fail("operations out of order", start);
     }
     operations.push(operation);
   }
@@ -231,8 +224,4 @@ function indexOfActor(vector: Vector, actor: Actor): number {
     else high = middle - 1;
   }
   return -1;
-}
-
-function outOfOrder(reader: WireReader, start: number, listName: string): never {
-  return reader.fail(`${listName} out of order`, start);
 }

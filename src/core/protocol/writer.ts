@@ -2,7 +2,9 @@
  * A growable, reusable buffer for the wire format. An unencodable number is a caller bug and fails
  * an assertion. Oversized data throws `TooLongError`.
  */
+
 import { assert } from "../../../native-free-engine/base/assert.ts";
+import { writeU32 } from "../../../native-free-engine/base/bytes.ts";
 import { frameBytesMax } from "../base/limits.ts";
 
 /** Maximum elements per list. Far above normal use; it bounds a decoder's allocations. */
@@ -41,12 +43,8 @@ export class WireWriter {
 
   u32(value: number): void {
     this.reserve(4);
-    const { bytes, at } = this;
-    bytes[at] = value;
-    bytes[at + 1] = value >>> 8;
-    bytes[at + 2] = value >>> 16;
-    bytes[at + 3] = value >>> 24;
-    this.at = at + 4;
+    writeU32(this.bytes, this.at, value);
+    this.at += 4;
   }
 
   /** LEB128 of an unsigned integer of up to 53 bits. */

@@ -6,9 +6,12 @@
  */
 
 import type { ExchangePair } from "../anti-entropy/schedule.ts";
-import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
-import type { NodeContext } from "../node-context.ts";
+import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.ts";
+import { rootOf, rootQuery } from "../events.ts";
+import type { CompletenessView, NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
+import { isSameHash } from "../versions/digest.ts";
+import { groupByNode } from "./peer-completeness.ts";
 
 export const formerOwnerDefaults = {
   checkMs: 500,
@@ -19,10 +22,8 @@ export const formerOwnerDefaults = {
 
 export type FormerOwnerTuning = Readonly<typeof formerOwnerDefaults>;
 
-export interface FormerOwnerCleanupDeps extends NodeContext {
+export interface FormerOwnerCleanupDeps extends NodeContext, CompletenessView {
   readonly tuning: FormerOwnerTuning;
-  isComplete(now: Millis, node: NodeId, partition: Partition): boolean;
-  queryCompleteness(node: NodeId, partitions: readonly Partition[]): void;
   /** Sends the peer the local keys that it lacks. */
   handOver(pair: ExchangePair, done: (isHandedOver: boolean) => void): void;
 }
@@ -44,7 +45,7 @@ export class FormerOwnerCleanup {
   readonly #deps: FormerOwnerCleanupDeps;
   #nextCheck: Millis = 0;
   /** After a restart this includes every partition not held, since any of them may have data. */
-  readonly #formerReplicas = new Map<Partition, FormerReplica>();
+  readonly #replicas = new Map<Partition, FormerReplica>();
   readonly #dropped = new Set<Partition>();
   #handoverQueue: [Partition, FormerReplica][] = [];
   #activeHandovers = 0;
@@ -67,9 +68,7 @@ export class FormerOwnerCleanup {
 
   /** True if the owners have received all local data of the partition. */
   isHandedOver(partition: Partition): boolean {
-    return (
-      this.#dropped.has(partition) || this.#formerReplicas.get(partition)?.isHandedOver === true
-    );
+    return this.#dropped.has(partition) || this.#replicas.get(partition)?.isHandedOver === true;
   }
 
   #syncWithRing(now: Millis): void {
@@ -79,10 +78,10 @@ export class FormerOwnerCleanup {
     const held = new Set(ring.heldPartitions());
     for (let partition = 0; partition < ring.partitions; partition++) {
       if (held.has(partition)) {
-        this.#formerReplicas.delete(partition);
+        this.#replicas.delete(partition);
         this.#dropped.delete(partition);
-      } else if (!this.#formerReplicas.has(partition) && !this.#dropped.has(partition)) {
-        this.#formerReplicas.set(partition, newFormerReplica(now));
+      } else if (!this.#replicas.has(partition) && !this.#dropped.has(partition)) {
+        this.#replicas.set(partition, newFormerReplica(now));
       }
     }
   }
@@ -90,7 +89,7 @@ export class FormerOwnerCleanup {
   #dueHandovers(now: Millis): [Partition, FormerReplica][] {
     const isDue = ({ since, isHandedOver, isHandingOver }: FormerReplica): boolean =>
       !isHandedOver && !isHandingOver && now - since >= this.#deps.tuning.settleMs;
-    return [...this.#formerReplicas].filter(([, replica]) => isDue(replica)).reverse();
+    return [...this.#replicas].filter(([, replica]) => isDue(replica)).reverse();
   }
 
   #startHandovers(): void {
@@ -99,7 +98,7 @@ export class FormerOwnerCleanup {
       if (next === undefined) return;
       const [partition, replica] = next;
       // Skip a partition that this node has regained since it was queued.
-      if (this.#formerReplicas.get(partition) === replica) this.#handOver(partition, replica);
+      if (this.#replicas.get(partition) === replica) this.#handOver(partition, replica);
     }
   }
 
@@ -113,11 +112,10 @@ export class FormerOwnerCleanup {
       // After a failure, wait for the next check instead of continuing at once.
       if (isHandedOver) this.#startHandovers();
     };
-    const root = { kind: "tree", partition, level: "root", parents: [] } as const;
-    this.#deps.out.store(root, (outcome) => {
-      const localRoot = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
+    this.#deps.out.store(rootQuery(partition), (outcome) => {
+      const localRoot = rootOf(outcome);
       if (localRoot === undefined) done(false);
-      else if (isEmptyRoot(localRoot)) {
+      else if (isSameHash(localRoot, zeroHash)) {
         replica.isEmpty = true;
         done(true);
       } else {
@@ -139,15 +137,13 @@ export class FormerOwnerCleanup {
   #dropNext(now: Millis): void {
     if (this.#isDropping) return;
     const { out, tuning } = this.#deps;
-    const due = [...this.#formerReplicas].filter(
+    const due = [...this.#replicas].filter(
       ([, { since, isHandedOver }]) => isHandedOver && now - since >= tuning.graceMs,
     );
     const safe = due.find(([partition, replica]) => this.#isSafeToDrop(now, partition, replica));
     if (safe === undefined) {
-      this.#queryOwners(
-        now,
-        due.map(([partition]) => partition),
-      );
+      const partitions = due.map(([partition]) => partition);
+      this.#queryOwners(now, partitions);
       return;
     }
     const [partition, replica] = safe;
@@ -155,12 +151,12 @@ export class FormerOwnerCleanup {
     out.store({ kind: "drop-partition", partition }, (outcome, later) => {
       this.#isDropping = false;
       // The node may have regained the partition. A failed drop waits for another grace period.
-      if (this.#formerReplicas.get(partition) !== replica) return;
+      if (this.#replicas.get(partition) !== replica) return;
       if (outcome.kind === "failed") {
-        this.#formerReplicas.set(partition, { ...newFormerReplica(later), isHandedOver: true });
+        this.#replicas.set(partition, { ...newFormerReplica(later), isHandedOver: true });
         return;
       }
-      this.#formerReplicas.delete(partition);
+      this.#replicas.delete(partition);
       this.#dropped.add(partition);
       this.#dropNext(later);
     });
@@ -169,15 +165,7 @@ export class FormerOwnerCleanup {
   #queryOwners(now: Millis, partitions: readonly Partition[]): void {
     if (now < this.#nextQueryAt) return;
     this.#nextQueryAt = now + queryIntervalMs;
-    const ring = this.#deps.ring();
-    const byNode = new Map<NodeId, Partition[]>();
-    for (const partition of partitions) {
-      for (const node of ring.owners(partition)) {
-        const asked = byNode.get(node) ?? [];
-        asked.push(partition);
-        byNode.set(node, asked);
-      }
-    }
+    const byNode = groupByNode(partitions, (partition) => this.#deps.ring().owners(partition));
     for (const [node, asked] of byNode) this.#deps.queryCompleteness(node, asked);
   }
 
@@ -192,8 +180,4 @@ export class FormerOwnerCleanup {
 
 function newFormerReplica(since: Millis): FormerReplica {
   return { since, isHandedOver: false, isHandingOver: false, isEmpty: false };
-}
-
-function isEmptyRoot({ high, low }: Hash): boolean {
-  return high === 0 && low === 0;
 }

@@ -10,7 +10,7 @@
 import { leavesPerTree } from "../anti-entropy/merkle.ts";
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import type { TransferMessage } from "../messages.ts";
+import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { Entry } from "../versions/versions.ts";
 import { countSetLeaves } from "./leaves.ts";
@@ -19,14 +19,8 @@ import { countSetLeaves } from "./leaves.ts";
  * `here`: the local replica is nearly complete. `differs`: the probe found that a stream is needed.
  * `busy`, `refused` and `silent` are failures of the source, and `store` is a local failure.
  */
-export type InboundResult =
-  | "streamed"
-  | "here"
-  | "differs"
-  | "busy"
-  | "refused"
-  | "silent"
-  | "store";
+export type InboundResult = "streamed" | "here" | "differs" | InboundFailure;
+type InboundFailure = "busy" | "refused" | "silent" | "store";
 
 export interface InboundTuning {
   /** Chunks per request. */
@@ -46,8 +40,8 @@ export interface InboundTransferDeps extends NodeContext {
   onEnd(now: Millis, end: InboundResult): void;
 }
 
-type Chunk = TransferMessage & { readonly kind: "transfer-chunk" };
-type Close = TransferMessage & { readonly kind: "transfer-close" };
+type Chunk = MessageOf<"transfer-chunk">;
+type Close = MessageOf<"transfer-close">;
 
 interface ChunkRequest {
   readonly transfer: number;
@@ -97,7 +91,19 @@ export class InboundTransfer {
   probe(source: NodeId): void {
     this.source = source;
     this.#attempts = 0;
-    this.#checkLocalLeaves(source);
+    const { partition, out } = this.#deps;
+    out.store({ kind: "occupied", partition }, (outcome, now) => {
+      if (this.source !== source) return;
+      if (outcome.kind !== "occupied" || !outcome.ready) {
+        this.#end(now, "store");
+        return;
+      }
+      this.#root = outcome.root;
+      this.#occupiedLeaves = outcome.leaves;
+      const empty = leavesPerTree - countSetLeaves(this.#occupiedLeaves);
+      if (empty < emptyLeavesMin) this.#end(now, "here");
+      else this.#sendRequest(now);
+    });
   }
 
   /** Starts streaming, or resumes where the previous source stopped. */
@@ -123,9 +129,8 @@ export class InboundTransfer {
       this.#end(now, message.outcome === "equal" ? "here" : message.outcome);
       return;
     }
-    const isValid = message.entries.every(
-      ({ key }) => this.#deps.ring().partitionOf(key) === this.partition,
-    );
+    const ring = this.#deps.ring();
+    const isValid = message.entries.every(({ key }) => ring.partitionOf(key) === this.partition);
     if (!isValid || message.index >= this.#deps.tuning.chunks) {
       this.#end(now, "refused");
       return;
@@ -156,22 +161,6 @@ export class InboundTransfer {
     return Math.min(pauseMsMax, (now - this.#busySince) * (1 / share - 1));
   }
 
-  #checkLocalLeaves(source: NodeId): void {
-    const { partition, out } = this.#deps;
-    out.store({ kind: "occupied", partition }, (outcome, now) => {
-      if (this.source !== source) return;
-      if (outcome.kind !== "occupied" || !outcome.ready) {
-        this.#end(now, "store");
-        return;
-      }
-      this.#root = outcome.root;
-      this.#occupiedLeaves = outcome.leaves;
-      const empty = leavesPerTree - countSetLeaves(this.#occupiedLeaves);
-      if (empty < emptyLeavesMin) this.#end(now, "here");
-      else this.#sendRequest(now);
-    });
-  }
-
   #sendRequest(now: Millis): void {
     const { source, partition, after } = this;
     if (source === undefined) return;
@@ -198,7 +187,6 @@ export class InboundTransfer {
     const { entries, round } = chunk;
     this.#deps.out.store({ kind: "merge", entries, round }, (outcome, later) => {
       this.#isMerging = false;
-      const isMerged = outcome.kind === "merged";
       if (outcome.kind === "merged") {
         this.keys += outcome.changed;
         this.keysUnchanged += entries.length - outcome.changed;
@@ -207,7 +195,7 @@ export class InboundTransfer {
       if (this.#request !== request) {
         // A newer request replaced this one during the merge. Continue with its chunks.
         if (this.#request !== undefined) this.#mergeNext(later, this.#request);
-      } else if (isMerged) this.#onMerged(later, request, chunk);
+      } else if (outcome.kind === "merged") this.#onMerged(later, request, chunk);
       else this.#end(later, "store");
     });
   }

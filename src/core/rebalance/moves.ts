@@ -7,9 +7,9 @@
  * returns. A leaving node is marked as left once it owns nothing and has handed over all its data.
  */
 
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
-import type { NodeContext, Propose } from "../node-context.ts";
+import type { CompletenessView, NodeContext, Propose } from "../node-context.ts";
 import { finishLeaves, finishMoves } from "../ring/membership-changes.ts";
 import {
   idleLeavingNodes,
@@ -18,6 +18,7 @@ import {
   redirectMoves,
 } from "../ring/reassign.ts";
 import type { Move, RingState } from "../ring/ring-state.ts";
+import { groupByNode } from "./peer-completeness.ts";
 
 const tuning = {
   checkMs: 250,
@@ -30,13 +31,7 @@ const tuning = {
   stuckMs: 30 * 60_000,
 } as const;
 
-export interface MoveCoordinatorDeps extends NodeContext {
-  /**
-   * True if the node reported in this epoch that its replica is complete or, for a partition that
-   * it does not hold, that it has handed over its data.
-   */
-  isComplete(now: Millis, node: NodeId, partition: Partition): boolean;
-  queryCompleteness(node: NodeId, partitions: readonly Partition[]): void;
+export interface MoveCoordinatorDeps extends NodeContext, CompletenessView {
   readonly propose: Propose;
 }
 
@@ -74,17 +69,10 @@ export class MoveCoordinator {
   }
 
   #pollCompleteness(): void {
-    const { state, activeMoves } = this.#deps.ring();
-    const byNode = new Map<NodeId, Partition[]>();
-    for (const { partition, to } of activeMoves) {
-      for (const node of to) {
-        const partitions = byNode.get(node) ?? [];
-        partitions.push(partition);
-        byNode.set(node, partitions);
-      }
-    }
-    const allPartitions = state.owners.map((_, partition) => partition);
-    for (const node of idleLeavingNodes(state)) byNode.set(node, allPartitions);
+    const ring = this.#deps.ring();
+    const allPartitions = [...ring.state.owners.keys()];
+    const byNode = groupByNode(allPartitions, (partition) => ring.pendingOwners(partition) ?? []);
+    for (const node of idleLeavingNodes(ring.state)) byNode.set(node, allPartitions);
     for (const [node, partitions] of byNode) {
       if (this.#deps.liveness.isLive(node)) this.#deps.queryCompleteness(node, partitions);
     }
@@ -99,7 +87,11 @@ export class MoveCoordinator {
     const areAllReady = ready.length === activeMoves.length;
     if (!areAllReady && now - this.#lastCompletionAt < tuning.batchMs) return;
     this.#lastCompletionAt = now;
-    this.#proposeChange(now, completionChange(state, ready, drained));
+    this.#proposeChange(now, (current) => {
+      // In a later epoch, the pending owners may be different or may be rebuilding again.
+      if (current.epoch !== state.epoch || current.generation !== state.generation) return current;
+      return ready.length > 0 ? finishMoves(current, ready) : finishLeaves(current, drained);
+    });
   }
 
   #proposeChange(now: Millis, change: (state: RingState) => RingState): void {
@@ -167,20 +159,4 @@ export class MoveCoordinator {
       this.#deps.out.notice({ kind: "moves-stuck", moves: moves.length, nodes });
     }
   }
-}
-
-/**
- * The change applies only to the epoch in which the replicas were reported complete. In a later
- * epoch, the pending owners may be different or may be rebuilding again.
- */
-function completionChange(
-  observed: RingState,
-  ready: readonly Move[],
-  drained: readonly NodeId[],
-): (state: RingState) => RingState {
-  return (state) => {
-    const isSameEpoch = state.epoch === observed.epoch && state.generation === observed.generation;
-    if (!isSameEpoch) return state;
-    return ready.length > 0 ? finishMoves(state, ready) : finishLeaves(state, drained);
-  };
 }

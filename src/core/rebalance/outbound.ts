@@ -7,8 +7,8 @@ import { leafMapBytes, MerkleTree } from "../anti-entropy/merkle.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { pageBytesTarget } from "../base/limits.ts";
-import type { StoreOutcome } from "../events.ts";
-import type { TransferMessage } from "../messages.ts";
+import { rootOf, rootQuery, type StoreOutcome } from "../events.ts";
+import type { MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { isLeafSet } from "./leaves.ts";
@@ -27,8 +27,8 @@ export interface OutboundTransfersDeps extends NodeContext {
   readonly tuning: OutboundTuning;
 }
 
-type TransferRequest = TransferMessage & { readonly kind: "transfer-ask" };
-type Outcome = (TransferMessage & { readonly kind: "transfer-close" })["outcome"];
+type TransferRequest = MessageOf<"transfer-ask">;
+type Outcome = MessageOf<"transfer-close">["outcome"];
 
 type Page = StoreOutcome & { readonly kind: "entries" };
 
@@ -78,14 +78,8 @@ export class OutboundTransfers {
 
   /** Skips the transfer if the Merkle roots match. */
   #compareRoots(from: NodeId, request: TransferRequest): void {
-    const work = {
-      kind: "tree",
-      partition: request.partition,
-      level: "root",
-      parents: [],
-    } as const;
-    this.#deps.out.store(work, (outcome, now) => {
-      const localRoot = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
+    this.#deps.out.store(rootQuery(request.partition), (outcome, now) => {
+      const localRoot = rootOf(outcome);
       if (localRoot !== undefined && isSameHash(localRoot, request.root))
         this.#close(from, request, "equal");
       else if (request.chunks === 0) this.#close(from, request, "differs");

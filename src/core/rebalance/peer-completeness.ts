@@ -4,7 +4,7 @@
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { TransferMessage } from "../messages.ts";
+import type { MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
@@ -14,7 +14,7 @@ export interface PeerCompletenessDeps extends NodeContext {
   isHandedOver(partition: Partition): boolean;
 }
 
-type CompletenessMessage = TransferMessage & { readonly kind: "filled-ask" | "filled" };
+type CompletenessMessage = MessageOf<"filled-ask" | "filled">;
 
 const reportTtlMs = 3_000;
 
@@ -67,4 +67,20 @@ export class PeerCompleteness {
     this.#state = state;
     this.#reportedAt.clear();
   }
+}
+
+/** Groups partitions by the nodes to query about them. */
+export function groupByNode(
+  partitions: Iterable<Partition>,
+  nodesOf: (partition: Partition) => readonly NodeId[],
+): Map<NodeId, Partition[]> {
+  const byNode = new Map<NodeId, Partition[]>();
+  for (const partition of partitions) {
+    for (const node of nodesOf(partition)) {
+      const group = byNode.get(node);
+      if (group === undefined) byNode.set(node, [partition]);
+      else group.push(partition);
+    }
+  }
+  return byNode;
 }

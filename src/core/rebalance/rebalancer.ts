@@ -4,14 +4,14 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Message, TransferMessage } from "../messages.ts";
-import type { NodeContext, Propose, RebuildView } from "../node-context.ts";
+import type { TransferMessage } from "../messages.ts";
+import type { CompletenessView, NodeContext, Propose, RebuildView } from "../node-context.ts";
 import {
   FormerOwnerCleanup,
   type FormerOwnerCleanupDeps,
   formerOwnerDefaults,
 } from "./former-owner-cleanup.ts";
-import { MoveCoordinator, type MoveCoordinatorDeps } from "./moves.ts";
+import { MoveCoordinator } from "./moves.ts";
 import { PeerCompleteness } from "./peer-completeness.ts";
 import { Transfers, transferDefaults } from "./transfers.ts";
 
@@ -21,18 +21,6 @@ export interface RebalancerDeps extends NodeContext {
   readonly handOver: FormerOwnerCleanupDeps["handOver"];
   /** True if this node stores no hints. */
   hasNoHints(): boolean;
-}
-
-const transferKinds: ReadonlySet<Message["kind"]> = new Set<TransferMessage["kind"]>([
-  "transfer-ask",
-  "transfer-chunk",
-  "transfer-close",
-  "filled-ask",
-  "filled",
-]);
-
-export function isTransferMessage(message: Message): message is TransferMessage {
-  return transferKinds.has(message.kind);
 }
 
 export class Rebalancer {
@@ -50,7 +38,7 @@ export class Rebalancer {
       isHandedOver: (partition) => hasNoHints() && this.formerOwnerCleanup.isHandedOver(partition),
       ...context,
     });
-    const queries: Pick<MoveCoordinatorDeps, "isComplete" | "queryCompleteness"> = {
+    const queries: CompletenessView = {
       isComplete: (now, node, partition) => this.completeness.isComplete(now, node, partition),
       queryCompleteness: (node, partitions) => this.completeness.query(node, partitions),
     };

@@ -17,9 +17,15 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { epochsPerGeneration } from "../base/limits.ts";
 import type { ReplicaStatus } from "../messages.ts";
-import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-context.ts";
+import type {
+  CompletenessView,
+  NodeContext,
+  PendingRebuild,
+  ReplicaStateView,
+} from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { CatchUp } from "./catch-up.ts";
+import { groupByNode } from "./peer-completeness.ts";
 import { decodeReplicaState, encodeReplicaState } from "./replica-state-record.ts";
 
 /**
@@ -32,12 +38,9 @@ export interface ReplicaStateDeps extends NodeContext {
   readonly members: MembersView;
 }
 
-export interface MembersView {
+export interface MembersView extends CompletenessView {
   /** Returns the epoch that the node last reported. */
   epochOf(node: NodeId): number | undefined;
-  /** True if the node recently reported a complete replica of the partition. */
-  isComplete(now: Millis, node: NodeId, partition: Partition): boolean;
-  queryCompleteness(node: NodeId, partitions: readonly Partition[]): void;
 }
 
 interface RebuildProgress {
@@ -125,10 +128,8 @@ export class ReplicaState implements ReplicaStateView {
     }
   }
 
-  #peersToSync(
-    partition: Partition,
-    { epoch, syncedPeers, completeSince, syncedCompletePeers }: RebuildProgress,
-  ): readonly NodeId[] {
+  #peersToSync(partition: Partition, progress: RebuildProgress): readonly NodeId[] {
+    const { epoch, syncedPeers, completeSince, syncedCompletePeers } = progress;
     const ring = this.#deps.ring();
     const dc = ring.dcOf(ring.self);
     const isDue = (peer: NodeId): boolean =>
@@ -188,7 +189,7 @@ export class ReplicaState implements ReplicaStateView {
       this.#queryPeerCompleteness(now);
       // A rebuild may be able to finish because an unsynced owner went down.
       for (const [partition, progress] of this.#rebuilds) {
-        this.#updatePeerCompleteness(now, partition, progress);
+        this.#trackCompleteness(now, partition, progress);
         if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
       }
     }
@@ -237,12 +238,13 @@ export class ReplicaState implements ReplicaStateView {
     if (this.#complete?.[partition] === 1) return;
     const known = this.#rebuilds.get(partition);
     const { epoch } = this.#deps.ring().state;
-    const none = {
-      syncedPeers: new Set<NodeId>(),
+    const progress: RebuildProgress = known ?? {
+      since,
+      epoch,
+      syncedPeers: new Set(),
       completeSince: new Map(),
-      syncedCompletePeers: new Set<NodeId>(),
+      syncedCompletePeers: new Set(),
     };
-    const progress = known ?? { since, epoch, ...none };
     if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
     else if (known === undefined) {
       this.#rebuilds.set(partition, progress);
@@ -263,10 +265,8 @@ export class ReplicaState implements ReplicaStateView {
    * another data centre is used. Syncing with all owners always suffices, so rebuilds finish even
    * if every owner lost its data.
    */
-  #canFinishRebuild(
-    partition: Partition,
-    { syncedPeers, syncedCompletePeers }: RebuildProgress,
-  ): boolean {
+  #canFinishRebuild(partition: Partition, progress: RebuildProgress): boolean {
+    const { syncedPeers, syncedCompletePeers } = progress;
     const others = this.#otherOwners(partition);
     const { liveness } = this.#deps;
     if (others.some((peer) => !syncedPeers.has(peer) && liveness.isLive(peer))) return false;
@@ -276,10 +276,8 @@ export class ReplicaState implements ReplicaStateView {
     const isCovered = (group: readonly NodeId[]): boolean => {
       const otherOwners = group.filter((owner) => owner !== ring.self);
       if (otherOwners.every((peer) => syncedPeers.has(peer))) return true;
-      return (
-        otherOwners.filter((peer) => syncedCompletePeers.has(peer)).length >=
-        Math.ceil(group.length / 2)
-      );
+      const synced = otherOwners.filter((peer) => syncedCompletePeers.has(peer));
+      return synced.length >= Math.ceil(group.length / 2);
     };
     const dc = ring.dcOf(ring.self);
     if (others.some((peer) => ring.dcOf(peer) === dc)) return isCovered(groupOf(dc));
@@ -292,21 +290,15 @@ export class ReplicaState implements ReplicaStateView {
     if (now < this.#nextQueryAt) return;
     this.#nextQueryAt = now + queryIntervalMs;
     const { liveness } = this.#deps;
-    const byPeer = new Map<NodeId, Partition[]>();
-    for (const partition of this.#rebuilds.keys()) {
+    const byPeer = groupByNode(this.#rebuilds.keys(), (partition) => {
       const others = this.#otherOwners(partition);
       const live = others.filter((peer) => liveness.isLive(peer));
-      if (live.length === others.length) continue;
-      for (const peer of live) byPeer.set(peer, [...(byPeer.get(peer) ?? []), partition]);
-    }
+      return live.length === others.length ? [] : live;
+    });
     for (const [peer, partitions] of byPeer) this.#deps.members.queryCompleteness(peer, partitions);
   }
 
-  #updatePeerCompleteness(
-    now: Millis,
-    partition: Partition,
-    { completeSince }: RebuildProgress,
-  ): void {
+  #trackCompleteness(now: Millis, partition: Partition, { completeSince }: RebuildProgress): void {
     for (const peer of this.#otherOwners(partition)) {
       if (!this.#deps.members.isComplete(now, peer, partition)) completeSince.delete(peer);
       else if (!completeSince.has(peer)) completeSince.set(peer, now);
@@ -314,11 +306,8 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   #otherOwners(partition: Partition): readonly NodeId[] {
-    const { self } = this.#deps;
-    return this.#deps
-      .ring()
-      .owners(partition)
-      .filter((owner) => owner !== self);
+    const owners = this.#deps.ring().owners(partition);
+    return owners.filter((owner) => owner !== this.#deps.self);
   }
 
   #checkCatchUp(now: Millis): void {
@@ -340,25 +329,19 @@ export class ReplicaState implements ReplicaStateView {
     this.#nextSaveAt = now + saveIntervalMs;
     this.#isSaving = true;
     const bytes = encodeReplicaState(this.#state.epoch, this.#complete);
-    this.#deps.out.store(
-      { kind: "save-meta", name: replicaStateRecordName, bytes },
-      (outcome, later) => {
-        this.#isSaving = false;
-        if (outcome.kind !== "failed") return;
-        this.#isDirty = true;
-        this.#saveRetryAt = later + saveRetryMs;
-      },
-    );
+    const { out } = this.#deps;
+    out.store({ kind: "save-meta", name: replicaStateRecordName, bytes }, (outcome, later) => {
+      this.#isSaving = false;
+      if (outcome.kind !== "failed") return;
+      this.#isDirty = true;
+      this.#saveRetryAt = later + saveRetryMs;
+    });
   }
 }
 
 /** True if the node owned the partition and no planned move removed it. */
-function wasStableOwner(
-  before: RingState | undefined,
-  partition: Partition,
-  self: NodeId,
-): boolean {
-  const move = before?.moves.find((one) => one.partition === partition);
-  const isOwner = before?.owners[partition]?.includes(self) ?? false;
+function wasStableOwner(ring: RingState | undefined, partition: Partition, self: NodeId): boolean {
+  const move = ring?.moves.find((one) => one.partition === partition);
+  const isOwner = ring?.owners[partition]?.includes(self) ?? false;
   return isOwner && (move === undefined || move.to.includes(self));
 }

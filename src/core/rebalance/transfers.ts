@@ -167,20 +167,22 @@ export class Transfers {
     if (this.#tasks.size === 0) return;
     const { inboundMax } = this.#deps.tuning;
     const freeSlots = { streams: inboundMax - this.#slotCooldowns.length, probes: probesMax };
+    const streamsBySource = new Map<NodeId, number>();
+    const takeSlot = (source: NodeId, isStream: boolean): void => {
+      freeSlots[isStream ? "streams" : "probes"] -= 1;
+      if (isStream) streamsBySource.set(source, (streamsBySource.get(source) ?? 0) + 1);
+    };
     for (const { inbound, isProbed } of this.#tasks.values()) {
-      if (inbound.source !== undefined) freeSlots[isProbed ? "streams" : "probes"] -= 1;
+      if (inbound.source !== undefined) takeSlot(inbound.source, isProbed);
     }
     if (freeSlots.streams <= 0 && freeSlots.probes <= 0) return;
-    const streamsBySource = this.#countStreamsBySource();
     for (const task of this.#tasks.values()) {
       const { inbound, isProbed, isStreamed, notBefore } = task;
-      const slotKind = isProbed ? "streams" : "probes";
       if (isStreamed || inbound.source !== undefined || now < notBefore) continue;
-      const source =
-        freeSlots[slotKind] > 0 ? this.#pickSource(now, task, streamsBySource) : undefined;
+      if (freeSlots[isProbed ? "streams" : "probes"] <= 0) continue;
+      const source = this.#pickSource(now, task, streamsBySource);
       if (source === undefined) continue;
-      freeSlots[slotKind] -= 1;
-      if (isProbed) streamsBySource.set(source, (streamsBySource.get(source) ?? 0) + 1);
+      takeSlot(source, isProbed);
       if (isProbed) inbound.stream(now, source);
       else inbound.probe(source);
     }
@@ -207,16 +209,6 @@ export class Transfers {
     return best?.node;
   }
 
-  #countStreamsBySource(): Map<NodeId, number> {
-    const streamsBySource = new Map<NodeId, number>();
-    for (const { inbound, isProbed } of this.#tasks.values()) {
-      const { source } = inbound;
-      if (isProbed && source !== undefined)
-        streamsBySource.set(source, (streamsBySource.get(source) ?? 0) + 1);
-    }
-    return streamsBySource;
-  }
-
   #onEnd(now: Millis, task: TransferTask, end: InboundResult): void {
     const { inbound } = task;
     const { partition, source, keys, bytes } = inbound;
@@ -237,9 +229,7 @@ export class Transfers {
         break;
       case "refused":
         task.refusedBy.set(source, now);
-        task.isStreamed = owners.every(
-          (node) => node === this.#deps.self || task.refusedBy.has(node),
-        );
+        task.isStreamed = owners.every((id) => id === this.#deps.self || task.refusedBy.has(id));
         break;
       case "silent":
         this.#deps.liveness.recordTimeout(source, now);
@@ -258,7 +248,8 @@ export class Transfers {
 
   #describe({ inbound, isProbed, isStreamed }: TransferTask): TransferReport {
     const { partition, source, startedAt, keys, keysUnchanged, bytes, after } = inbound;
-    const fraction = isStreamed ? 1 : this.#fractionDone(inbound);
+    const covered = after ? fractionBefore(after, partition, this.#deps.ring().partitions) : 0;
+    const fraction = isStreamed ? 1 : covered;
     const keysDone = keys + keysUnchanged;
     const tookMs = startedAt === undefined ? 0 : this.#now - startedAt;
     const isStreaming = isProbed && source !== undefined;
@@ -274,9 +265,5 @@ export class Transfers {
       startedAt,
       etaMs: hasEstimate ? Math.round((tookMs * (1 - fraction)) / fraction) : undefined,
     };
-  }
-
-  #fractionDone({ after, partition }: InboundTransfer): number {
-    return after === undefined ? 0 : fractionBefore(after, partition, this.#deps.ring().partitions);
   }
 }

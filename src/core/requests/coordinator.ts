@@ -14,7 +14,7 @@ import { PendingGet } from "./get.ts";
 import { LoadShedder } from "./load-shedding.ts";
 import {
   type CoordinatorDeps,
-  PendingRequest,
+  type PendingRequest,
   quorumDefaults,
   type RequestDeps,
 } from "./pending-request.ts";
@@ -142,20 +142,15 @@ export class Coordinator {
     if (error !== undefined) answer(error);
     else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
     else if (command.kind === "put" && mayForward && !this.#mayCoordinate(command)) {
-      this.#launch(now, new PendingForward(this.#deps, this.#nextId(), command, answer));
+      this.#launch(now, new PendingForward(this.#deps, ++this.#lastId, command, answer));
     } else this.#launch(now, this.#createRequest(command, answer));
   }
 
   #createRequest(command: DataCommand, answer: ResultCallback): PendingRequest {
-    const id = this.#nextId();
-    switch (command.kind) {
-      case "get":
-        return new PendingGet(this.#deps, id, command, answer);
-      case "put":
-        return new PendingPut(this.#deps, id, command, answer);
-      default:
-        return new PendingScan(this.#deps, id, command, answer);
-    }
+    const id = ++this.#lastId;
+    if (command.kind === "get") return new PendingGet(this.#deps, id, command, answer);
+    if (command.kind === "put") return new PendingPut(this.#deps, id, command, answer);
+    return new PendingScan(this.#deps, id, command, answer);
   }
 
   #launch(now: Millis, pending: PendingRequest): void {
@@ -168,7 +163,7 @@ export class Coordinator {
 
   /** Relays a write from another data centre to the local owners. */
   #relay(now: Millis, from: NodeId, message: RelayedWrite): void {
-    this.#launch(now, new PendingRelay(this.#deps, this.#nextId(), from, message));
+    this.#launch(now, new PendingRelay(this.#deps, ++this.#lastId, from, message));
     this.#shedOldest();
   }
 
@@ -186,11 +181,9 @@ export class Coordinator {
   }
 
   #overloadedError() {
-    const { random } = this.#deps;
+    const retryAfterMs = retryMsMin + this.#deps.random.below(retryJitterMs);
     const message = `node is overloaded with ${this.#unanswered} pending requests; retry later`;
-    return failed("OVERLOADED", message, {
-      retryAfterMs: retryMsMin + random.below(retryJitterMs),
-    });
+    return failed("OVERLOADED", message, { retryAfterMs });
   }
 
   #onAnswered(): void {
@@ -236,10 +229,5 @@ export class Coordinator {
     const startedAt = this.#startTimes[request % startTimesKept];
     if (!isRemembered || startedAt === undefined || from === this.#deps.self) return;
     this.#deps.liveness.recordReply(from, now, now - startedAt);
-  }
-
-  #nextId(): RequestId {
-    this.#lastId += 1;
-    return this.#lastId;
   }
 }

@@ -7,13 +7,12 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import type { PutCommand, Result, ResultCallback } from "../commands.ts";
-import type { ReplicaMessage } from "../messages.ts";
+import type { Command, PutCommand, Result, ResultCallback } from "../commands.ts";
+import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
+import { PendingCommand, type RequestTable, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { readCandidatesOf } from "./placement.ts";
 import { Trace } from "./trace.ts";
-import type { DataCommand } from "./validate.ts";
 
 /** Errors specific to the receiving node, after which another owner may succeed. */
 const failoverCodes: ReadonlySet<string> = new Set([
@@ -111,7 +110,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     const command = { ...this.#commandForAttempt(), deadlineMs };
     const answer: ResultCallback = (result) => {
       this.#trace?.append("trace" in result ? result.trace : undefined, now);
-      this.answer(this.#withAppliedStatus(this.#withTrace(result)));
+      this.answer(this.#toClientResult(result));
     };
     this.replaceWith(now, command, answer);
   }
@@ -131,15 +130,11 @@ export class PendingForward extends PendingCommand<PutCommand> {
   #finish(now: Millis, from: NodeId, result: Result): void {
     this.#trace?.add(now, from, result.kind === "failed" ? result.code : "stored the write");
     this.#trace?.append("trace" in result ? result.trace : undefined, this.#sentAt);
-    this.reply(this.#withAppliedStatus(this.#withTrace(result)));
+    this.reply(this.#toClientResult(result));
   }
 
-  #withTrace(result: Result): Result {
-    if (this.#trace === undefined || result.kind !== "stored") return result;
-    return { ...result, trace: this.#trace.text() };
-  }
-
-  #withAppliedStatus(result: Result): Result {
+  #toClientResult(result: Result): Result {
+    if (this.#trace && result.kind === "stored") return { ...result, trace: this.#trace.text() };
     const isUncertain = this.#mayBeApplied && result.kind === "failed" && result.applied === "no";
     return isUncertain ? { ...result, applied: "maybe" } : result;
   }
@@ -150,10 +145,8 @@ export class PendingForward extends PendingCommand<PutCommand> {
   }
 }
 
-/** Starts coordinating a command on this node, without forwarding it. */
-
-type Coordinate = (now: Millis, command: DataCommand, answer: ResultCallback) => void;
-type ForwardMessage = ReplicaMessage & { readonly kind: "forward" };
+type Coordinate = RequestTable["coordinate"];
+type ForwardMessage = MessageOf<"forward">;
 
 /** Covers a few seconds of rejections on a busy node. */
 const rejectionsKept = 4_096;
@@ -199,18 +192,13 @@ export class ForwardReceiver {
   }
 }
 
-/**
- * A restart clears the rejection cache, and the previous incarnation may have applied the write.
- */
+/** A restart clears the rejection cache, so the write may have been applied before it. */
 function wrongIncarnationError(receiver: Millis): Failed {
   const message = "the write was forwarded to a different incarnation of this node; retry";
   return failed("NOT_READY", message, { applied: receiver === 0 ? "no" : "maybe" });
 }
 
-function validateForward(
-  command: ForwardMessage["command"],
-  senderStarted: Millis | undefined,
-): Failed | undefined {
+function validateForward(command: Command, senderStarted: Millis | undefined): Failed | undefined {
   if (command.kind === "admin") {
     return failed("INVALID_ARGUMENT", "admin commands cannot be forwarded");
   }

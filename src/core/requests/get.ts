@@ -10,7 +10,7 @@
 import { failed } from "../base/failure.ts";
 import type { Hash, Millis, NodeId } from "../base/ids.ts";
 import type { Command, Result } from "../commands.ts";
-import type { ReplicaMessage } from "../messages.ts";
+import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
@@ -30,7 +30,6 @@ import {
   mergedDigestOf,
   mergeReplies,
   needsReadRepair,
-  newReplicaRead,
   type ReplicaRead,
   type VoteCount,
 } from "./read-replies.ts";
@@ -38,7 +37,7 @@ import { Trace } from "./trace.ts";
 import { toFoundResult } from "./visible.ts";
 
 export type GetCommand = Command & { readonly kind: "get" };
-type ReadReply = ReplicaMessage & { readonly kind: "read-reply" };
+type ReadReply = MessageOf<"read-reply">;
 
 /** How long an answered read waits for late replies, to repair those replicas too. */
 const repairWaitMs = 1_000;
@@ -78,14 +77,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const r = this.command.r ?? requestDefaultsOf(this.deps, key.bucket).r;
     this.#quorum = Math.min(r, owners.length);
     const isSelfLast = standing.of(partition) === "rebuilding";
-    this.#candidates = readCandidatesOf({
-      ring,
-      partition,
-      liveness,
-      strict,
-      isSelfLast,
-      keyHash: key.low,
-    });
+    const options = { ring, partition, liveness, strict, isSelfLast, keyHash: key.low };
+    this.#candidates = readCandidatesOf(options);
     if (trace) this.#trace = new Trace(now);
     const location = `partition ${partition}, owners ${owners.join(" ")}`;
     this.#trace?.add(now, ring.self, `coordinates: ${location}, r=${this.#quorum}`);
@@ -205,10 +198,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
       this.#succeed(now, false);
       return;
     }
-    while (
-      count.strong + count.expected < this.#quorum &&
-      this.#queryNext(now, !this.#hasFullRead())
-    ) {
+    while (count.strong + count.expected < this.#quorum) {
+      if (!this.#queryNext(now, !this.#hasFullRead())) break;
       count = this.#countVotes();
     }
     if (count.waiting === 0)
@@ -216,13 +207,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
   }
 
   /** Called when no more replies are expected. Counts weak votes too, and succeeds or fails. */
-  #finishWithWeakVotes(
-    now: Millis,
-    { strong, weak }: VoteCount,
-    code: string,
-    condition: string,
-  ): void {
-    if (strong + weak < this.#quorum) this.#failQuorum(code, condition, []);
+  #finishWithWeakVotes(now: Millis, count: VoteCount, code: string, condition: string): void {
+    if (count.strong + count.weak < this.#quorum) this.#failQuorum(code, condition, []);
     else if (this.#hasPendingQuorum()) this.#succeed(now, true);
     else
       this.#failPendingQuorum(now, code, condition, countReplies(this.#reads, this.#pendingOwners));
@@ -269,7 +255,19 @@ export class PendingGet extends PendingCommand<GetCommand> {
       if (!this.deps.liveness.isLive(node)) continue;
       const isRemote = this.#nextCandidate > nodes.length - remoteOwners;
       const isOwner = isRemote || this.#nextCandidate <= owners;
-      this.#reads.push(newReplicaRead(node, { isOwner, isRemote, wantsFull }, now));
+      this.#reads.push({
+        node,
+        isOwner,
+        isRemote,
+        wantsFull,
+        sentAt: now,
+        state: "waiting",
+        isOverdue: false,
+        standing: "current",
+        digest: emptyDigest,
+        versions: undefined,
+        failure: undefined,
+      });
       this.#trace?.add(now, node, wantsFull ? "asked" : "asked for a digest");
       this.#send(node, wantsFull, now);
       return true;

@@ -118,7 +118,6 @@ export abstract class PendingCommand<C extends DataCommand> extends PendingReque
 }
 
 /** Settings for a request that omits them: the bucket's if set, otherwise the node's. */
-
 export interface RequestDefaults {
   readonly r: number;
   readonly w: number;

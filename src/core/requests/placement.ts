@@ -88,12 +88,14 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
     else dead.push(node);
   }
   if (local.isHolder && dead.length === 0) return placement;
+  // A coordinator that is not an owner is the fallback node for all unreachable owners. If all
+  // owners are live, its hints do not count towards the quorum, because no read would query it.
+  if (!local.isHolder) local.hintFor.push(...(dead.length === 0 ? holders : dead));
   if (strict) {
     placement.localHintTargets.push(...dead);
-    if (!local.isHolder) local.hintFor.push(...(dead.length === 0 ? holders : dead));
     return placement;
   }
-  if (!local.isHolder) assignSelfAsFallback(placement, local, { dead, holders });
+  if (!local.isHolder) for (const node of dead) local.ownerSets |= ownerSetsOf(placement, node);
   for (const node of local.isHolder ? dead : dead.slice(1)) {
     const copy = assignFallback(placement, node) ?? shareFallback(placement, node);
     if (copy === undefined && local.isHolder) {
@@ -156,12 +158,8 @@ export function assignFallback(placement: WritePlacement, owner: NodeId): Replic
 function fallbackCandidatesOf({ options, currentOwners, pendingOwners }: WritePlacement): NodeId[] {
   const { ring, partition, strict } = options;
   if (strict) return [];
-  return ring
-    .preferenceList(partition)
-    .filter(
-      (node) =>
-        node !== ring.self && !currentOwners.includes(node) && !pendingOwners.includes(node),
-    );
+  const excluded = [ring.self, ...currentOwners, ...pendingOwners];
+  return ring.preferenceList(partition).filter((node) => !excluded.includes(node));
 }
 
 function ownerSetsOf({ currentOwners, pendingOwners }: WritePlacement, node: NodeId): number {
@@ -208,18 +206,12 @@ export interface ReadCandidates {
   readonly reachable: number;
 }
 
-export function readCandidatesOf({
-  ring,
-  partition,
-  liveness,
-  strict,
-  isSelfLast = false,
-  keyHash = 0,
-}: ReadPlacementOptions): ReadCandidates {
+export function readCandidatesOf(options: ReadPlacementOptions): ReadCandidates {
+  const { ring, partition, liveness, strict, isSelfLast = false, keyHash = 0 } = options;
   const { self } = ring;
   const owners = ring.localOwners(partition);
   const nodes = liveByLatency(owners, self, liveness);
-  rotateSimilarPeers(nodes, { ring, liveness }, keyHash);
+  rotateSimilarPeers(nodes, options, keyHash);
   // `liveByLatency` puts this node first if it is an owner.
   if (isSelfLast && nodes[0] === self) nodes.push(...nodes.splice(0, 1));
   const live = nodes.length;
@@ -227,7 +219,7 @@ export function readCandidatesOf({
   if (strict || live === owners.length) {
     return { nodes, owners: live, remoteOwners: 0, reachable: live };
   }
-  nodes.push(...liveFallbacksOf({ ring, partition, liveness }));
+  nodes.push(...liveFallbacksOf(options));
   // Fallback nodes have only recent writes. A slow remote read is better than a false "not found".
   const remote =
     live > 0 ? [] : liveByLatency(ring.remoteReplicas(partition).flat(), self, liveness);
@@ -237,11 +229,8 @@ export function readCandidatesOf({
 }
 
 /** Returns live fallback nodes in preference order, at most one per owner. */
-export function liveFallbacksOf({
-  ring,
-  partition,
-  liveness,
-}: Omit<PlacementOptions, "strict">): readonly NodeId[] {
+export function liveFallbacksOf(options: Omit<PlacementOptions, "strict">): readonly NodeId[] {
+  const { ring, partition, liveness } = options;
   const owners = ring.localOwners(partition);
   const isEligible = (node: NodeId): boolean => liveness.isLive(node) && !owners.includes(node);
   return ring.preferenceList(partition).filter(isEligible).slice(0, owners.length);
@@ -254,58 +243,34 @@ function liveByLatency(nodes: readonly NodeId[], self: NodeId, liveness: Livenes
     if (!liveness.isLive(node)) continue;
     // Insertion sort, because the list is short.
     let at = live.length;
-    while (at > 0 && ranksBefore(node, live[at - 1], self, liveness)) at -= 1;
+    while (at > 0 && ranksBefore(node, live[at - 1]!, self, liveness)) at -= 1;
     live.splice(at, 0, node);
   }
   return live;
 }
 
 /** Rotates the fastest peers by key hash, so that no owner serves all reads of a partition. */
-function rotateSimilarPeers(
-  nodes: NodeId[],
-  { ring, liveness }: Pick<PlacementOptions, "ring" | "liveness">,
-  keyHash: number,
-): void {
+function rotateSimilarPeers(nodes: NodeId[], options: PlacementOptions, keyHash: number): void {
+  const { ring, liveness } = options;
   const from = nodes[0] === ring.self ? 1 : 0;
   const first = nodes[from];
   if (first === undefined || keyHash === 0) return;
   const fastestMs = liveness.latencyMs(first);
   const limitMs = Math.max(fastestMs * similarLatencyFactor, fastestMs + similarLatencyMs);
   let to = from + 1;
-  for (; to < nodes.length; to += 1) {
-    const node = nodes[to];
-    if (node === undefined || liveness.latencyMs(node) > limitMs) break;
-  }
+  while (to < nodes.length && liveness.latencyMs(nodes[to]!) <= limitMs) to += 1;
   const rotation = keyHash % (to - from);
   if (rotation > 0) nodes.splice(to - rotation, 0, ...nodes.splice(from, rotation));
 }
 
-function ranksBefore(
-  node: NodeId,
-  other: NodeId | undefined,
-  self: NodeId,
-  liveness: LivenessView,
-): boolean {
-  if (other === undefined || node === self) return true;
+function ranksBefore(node: NodeId, other: NodeId, self: NodeId, liveness: LivenessView): boolean {
+  if (node === self) return true;
   return other !== self && liveness.latencyMs(node) < liveness.latencyMs(other);
 }
 
 function newReplicaWrite(placement: WritePlacement, node: NodeId, isHolder: boolean): ReplicaWrite {
   const ownerSets = isHolder ? ownerSetsOf(placement, node) : 0;
   return { node, isHolder, hintFor: [], ownerSets, state: "waiting", isReplaced: false };
-}
-
-/**
- * Makes a coordinator that is not an owner the fallback node for all unreachable owners. If all
- * owners are live, its hints do not count towards the quorum, because no read would query it.
- */
-function assignSelfAsFallback(
-  placement: WritePlacement,
-  local: ReplicaWrite,
-  { dead, holders }: { readonly dead: readonly NodeId[]; readonly holders: readonly NodeId[] },
-): void {
-  local.hintFor.push(...(dead.length === 0 ? holders : dead));
-  for (const node of dead) local.ownerSets |= ownerSetsOf(placement, node);
 }
 
 /** Adds the owner's hint to the write with the fewest hints, once fallback nodes run out. */

@@ -67,11 +67,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
       const trace = this.#trace;
       this.#remoteReplicas = new RemoteReplicas(this.deps, { id, key, deadlineMs, groups, trace });
     }
-    this.#trace?.add(
-      now,
-      self,
-      `coordinates: ${describePlacement(placement, partition)} w=${this.#w}`,
-    );
+    this.#trace?.add(now, self, `coordinates: ${describePlacement(placement)} w=${this.#w}`);
     // Fail before writing, so that a rejected write has no effect (see Jepsen on Riak's PW).
     if (this.#replicas.quorumStatus() === "impossible") this.#failUnavailable(placement);
     else if (!local.isHolder && !canStoreHints(ring)) {
@@ -141,10 +137,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const copies = this.#replicas;
     if (this.isDone || copies === undefined) return;
     if (outcome.kind === "written") {
-      const description = outcome.isDuplicate
-        ? "duplicate operation: resends the version"
-        : "sends the version";
-      this.#trace?.add(now, this.deps.self, description);
+      const action = outcome.isDuplicate ? "duplicate operation: resends" : "sends";
+      this.#trace?.add(now, this.deps.self, `${action} the version`);
       if (copies.written !== undefined) return;
       this.#context = outcome.context;
       copies.send(now, outcome);
@@ -187,13 +181,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
   #succeed(now: Millis, copies: WriteReplicas): void {
     const acks = copies.acks();
     this.#trace?.add(now, this.deps.self, `answers after ${acks} acks`);
-    this.reply({
-      kind: "stored",
-      context: this.#context,
-      fastest: this.deps.self,
-      acks,
-      trace: this.#trace?.text(),
-    });
+    const trace = this.#trace?.text();
+    this.reply({ kind: "stored", context: this.#context, fastest: this.deps.self, acks, trace });
   }
 
   /** The write was already sent or stored, so it may apply. Hints are still stored afterwards. */
@@ -240,12 +229,10 @@ function changesBefore(newest: Change, siblings: readonly ExpiringValue[]): Chan
   });
 }
 
-function describePlacement(
-  { currentOwners, copies, localHintTargets }: WritePlacement,
-  partition: number,
-): string {
+function describePlacement(placement: WritePlacement): string {
+  const { currentOwners, copies, localHintTargets, options } = placement;
   const fallbacks = copies.filter(({ hintFor }) => hintFor.length > 0);
-  const lines = [`partition ${partition}, owners ${currentOwners.join(" ")}`];
+  const lines = [`partition ${options.partition}, owners ${currentOwners.join(" ")}`];
   for (const { node, hintFor } of fallbacks)
     lines.push(`${node} is the fallback for ${hintFor.join(" ")}`);
   if (localHintTargets.length > 0) lines.push(`local hints for ${localHintTargets.join(" ")}`);

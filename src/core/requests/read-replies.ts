@@ -44,26 +44,6 @@ export function voteOf({ isOwner, isRemote, standing, digest }: ReplicaRead): Re
   return hasData ? "weak" : "none";
 }
 
-export function newReplicaRead(
-  node: NodeId,
-  { isOwner, isRemote, wantsFull }: Pick<ReplicaRead, "isOwner" | "isRemote" | "wantsFull">,
-  now: Millis,
-): ReplicaRead {
-  return {
-    node,
-    isOwner,
-    isRemote,
-    wantsFull,
-    sentAt: now,
-    state: "waiting",
-    isOverdue: false,
-    standing: "current",
-    digest: emptyDigest,
-    versions: undefined,
-    failure: undefined,
-  };
-}
-
 export interface VoteCount {
   readonly strong: number;
   readonly weak: number;
@@ -118,10 +98,8 @@ export function countReplies(reads: readonly ReplicaRead[], nodes: readonly Node
 }
 
 /** Whether the versions that match this reply's digest are available. */
-export function isDigestResolved(
-  { versions, digest }: ReplicaRead,
-  reads: readonly ReplicaRead[],
-): boolean {
+export function isDigestResolved(read: ReplicaRead, reads: readonly ReplicaRead[]): boolean {
+  const { versions, digest } = read;
   if (versions !== undefined || isSameHash(digest, emptyDigest)) return true;
   for (const other of reads) {
     if (other.versions !== undefined && isSameHash(other.digest, digest)) return true;

@@ -6,13 +6,13 @@
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
-import type { ReplicaMessage } from "../messages.ts";
+import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { PendingRequest, type RequestDeps, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { addOwners, placeWrite } from "./placement.ts";
 import { WriteReplicas } from "./write-replicas.ts";
 
-export type RelayedWrite = ReplicaMessage & { readonly kind: "write" };
-type Outcome = (ReplicaMessage & { readonly kind: "write-reply" })["outcome"];
+export type RelayedWrite = MessageOf<"write">;
+type Outcome = MessageOf<"write-reply">["outcome"];
 
 export class PendingRelay extends PendingRequest {
   readonly #from: NodeId;
@@ -41,10 +41,8 @@ export class PendingRelay extends PendingRequest {
       return now;
     }
     // The sender may have a newer ring with additional owners.
-    addOwners(
-      placement,
-      relay.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self)),
-    );
+    const localOwners = relay.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self));
+    addOwners(placement, localOwners);
     this.#replicas = new WriteReplicas(this.deps, local, {
       id: this.id,
       key,

@@ -38,12 +38,8 @@ export class RemoteReplicas {
   constructor(deps: RequestDeps, options: RemoteReplicasOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#groups = options.groups.map((holders) => ({
-      holders,
-      tried: [],
-      sentAt: 0,
-      isDone: false,
-    }));
+    const { groups } = options;
+    this.#groups = groups.map((holders) => ({ holders, tried: [], sentAt: 0, isDone: false }));
   }
 
   send(now: Millis, written: WritePayload): void {

@@ -7,9 +7,10 @@ import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.
 import { pageBytesTarget } from "../base/limits.ts";
 import type { StoreOutcome } from "../events.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
-import type { ReplicaMessage } from "../messages.ts";
+import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { digestOf } from "../versions/digest.ts";
+import type { Entry } from "../versions/versions.ts";
 
 /** Drop read repairs at this many pending store operations. Anti-entropy repairs the keys later. */
 const repairBacklogMax = 512;
@@ -17,14 +18,16 @@ const listKeysMax = 1_000;
 
 /** Sent until this node knows whether it missed a tombstone GC round while it was down. */
 const notReadyReply = {
-  ...({ kind: "read-reply", standing: "rebuilding", round: 0, digest: zeroHash } as const),
-  ...({ versions: undefined, failure: "NOT_READY" } as const),
-};
+  kind: "read-reply",
+  standing: "rebuilding",
+  round: 0,
+  digest: zeroHash,
+  versions: undefined,
+  failure: "NOT_READY",
+} as const;
 
-type Read = ReplicaMessage & { readonly kind: "read" };
-type Write = ReplicaMessage & { readonly kind: "write" };
-type List = ReplicaMessage & { readonly kind: "list" };
-type WriteOutcome = (ReplicaMessage & { readonly kind: "write-reply" })["outcome"];
+type Write = MessageOf<"write">;
+type WriteOutcome = MessageOf<"write-reply">["outcome"];
 
 export interface ReplicaDeps extends NodeContext {
   readonly standing: ReplicaStateView;
@@ -40,21 +43,12 @@ export class ReplicaHandler {
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    switch (message.kind) {
-      case "read":
-        if (message.deadlineMs > 0) this.#read(now, from, message);
-        break;
-      case "write":
-        if (message.deadlineMs > 0) this.#write(from, message);
-        break;
-      case "list":
-        this.#list(from, message);
-        break;
-      default:
-    }
+    if (message.kind === "read" && message.deadlineMs > 0) this.#read(now, from, message);
+    else if (message.kind === "write" && message.deadlineMs > 0) this.#write(from, message);
+    else if (message.kind === "list") this.#list(from, message);
   }
 
-  #read(now: Millis, from: NodeId, { key, request, full, deadlineMs }: Read): void {
+  #read(now: Millis, from: NodeId, { key, request, full, deadlineMs }: MessageOf<"read">): void {
     const { out, self, standing, cleanup } = this.#deps;
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
@@ -92,7 +86,7 @@ export class ReplicaHandler {
     const targets = acceptsHints ? message.hintFor.filter((node) => node !== self) : [];
     const entry = { key, versions };
     if (!isHolder && targets.length === 0) {
-      this.#sendWriteReply(from, message, "not-owner", undefined);
+      this.#sendWriteReply(from, message, "not-owner");
       return;
     }
     if (repair && this.#pendingStoreOps >= repairBacklogMax) return;
@@ -119,57 +113,33 @@ export class ReplicaHandler {
       const refusal = refusalOf(outcome);
       isRefused = refusal !== undefined;
       if (refusal !== undefined) this.#sendWriteReply(from, message, refusal, errorCodeOf(outcome));
-      else if (remaining === 0) this.#sendWriteReply(from, message, "stored", undefined);
+      else if (remaining === 0) this.#sendWriteReply(from, message, "stored");
     };
   }
 
   /** Read repairs are not acknowledged. */
-  #sendWriteReply(
-    from: NodeId,
-    message: Write,
-    outcome: WriteOutcome,
-    failure: string | undefined,
-  ): void {
+  #sendWriteReply(from: NodeId, message: Write, outcome: WriteOutcome, failure?: string): void {
     if (message.repair) return;
     const { request } = message;
     this.#deps.out.send(from, { kind: "write-reply", request, outcome, failure });
   }
 
-  #list(from: NodeId, { request, partition, after, limit }: List): void {
-    const { out } = this.#deps;
-    if (!this.#isReplicaOf(partition)) {
-      this.#sendListReply(from, { request, partition }, undefined, "not-owner");
-      return;
+  #list(from: NodeId, { request, partition, after, limit: requested }: MessageOf<"list">): void {
+    const { out, standing, cleanup } = this.#deps;
+    const reply = (failure?: string, entries: readonly Entry[] = [], isEnd = true): void => {
+      const state = this.#isReplicaOf(partition) ? standing.of(partition) : "rebuilding";
+      out.send(from, { kind: "list-reply", request, standing: state, entries, isEnd, failure });
+    };
+    if (!this.#isReplicaOf(partition)) reply("not-owner");
+    else if (!cleanup.isWatermarkCurrent(partition)) reply("NOT_READY");
+    else {
+      const limit = Math.min(Math.max(1, requested), listKeysMax);
+      const bytes = pageBytesTarget;
+      out.store({ kind: "list", partition, after, limit, bytes, isAwaited: true }, (outcome) => {
+        if (outcome.kind === "entries") reply(undefined, outcome.entries, outcome.isEnd);
+        else reply(errorCodeOf(outcome));
+      });
     }
-    if (!this.#deps.cleanup.isWatermarkCurrent(partition)) {
-      this.#sendListReply(from, { request, partition }, undefined, "NOT_READY");
-      return;
-    }
-    const bounded = Math.min(Math.max(1, limit), listKeysMax);
-    out.store(
-      { kind: "list", partition, after, limit: bounded, bytes: pageBytesTarget, isAwaited: true },
-      (outcome) => {
-        const isPage = outcome.kind === "entries";
-        const failure = isPage ? undefined : errorCodeOf(outcome);
-        this.#sendListReply(from, { request, partition }, isPage ? outcome : undefined, failure);
-      },
-    );
-  }
-
-  #sendListReply(
-    from: NodeId,
-    { request, partition }: Pick<List, "request" | "partition">,
-    page: (StoreOutcome & { readonly kind: "entries" }) | undefined,
-    failure: string | undefined,
-  ): void {
-    this.#deps.out.send(from, {
-      kind: "list-reply",
-      request,
-      standing: this.#isReplicaOf(partition) ? this.#deps.standing.of(partition) : "rebuilding",
-      entries: page?.entries ?? [],
-      isEnd: page?.isEnd ?? true,
-      failure,
-    });
   }
 
   #isReplicaOf(partition: Partition): boolean {

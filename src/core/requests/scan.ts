@@ -3,11 +3,12 @@
  * queried, because they have only hints.
  */
 
+import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { Command, Result } from "../commands.ts";
-import type { ReplicaMessage } from "../messages.ts";
+import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { type Entry, merge } from "../versions/versions.ts";
 import { PendingCommand, requestDefaultsOf, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { readCandidatesOf } from "./placement.ts";
@@ -18,7 +19,7 @@ export type ScanCommand = Command & {
   /** Ignore `bucket` and return keys of all buckets. Set by `scan-buckets`; never on the wire. */
   readonly allBuckets?: true;
 };
-type ListReply = ReplicaMessage & { readonly kind: "list-reply" };
+type ListReply = MessageOf<"list-reply">;
 
 /** Keys per page. Replicas also limit a page's size in bytes. */
 const pageKeysMax = 1_000;
@@ -130,10 +131,8 @@ export class PendingScan extends PendingCommand<ScanCommand> {
 
   #failQuorum(code: string, condition: string): void {
     if (this.isDone) return;
-    const got =
-      this.#scans.length === 0
-        ? this.#owners.length
-        : this.#scans.filter(({ reply }) => countsTowardsQuorum(reply)).length;
+    const counted = this.#scans.filter(({ reply }) => countsTowardsQuorum(reply)).length;
+    const got = this.#scans.length === 0 ? this.#owners.length : counted;
     const failures = this.#scans.flatMap(({ node, reply }) =>
       reply?.failure === undefined ? [] : [`node ${node} ${reply.failure}`],
     );
@@ -211,13 +210,10 @@ export function mergePages(lists: readonly ReplicaPage[], options: MergePagesOpt
 
 /** The smallest last key among pages that have a continuation. Undefined if none has one. */
 function commonEndKey(lists: readonly ReplicaPage[]): Key | undefined {
-  let endKey: Key | undefined;
-  for (const { entries, isEnd } of lists) {
-    const last = entries.at(-1)?.key;
-    if (isEnd || last === undefined) continue;
-    if (endKey === undefined || compareKeys(last, endKey) < 0) endKey = last;
-  }
-  return endKey;
+  const lastKeys = lists.flatMap(({ entries, isEnd }) =>
+    isEnd ? [] : (entries.at(-1)?.key ?? []),
+  );
+  return lastKeys.sort(compareKeys)[0];
 }
 
 function matchesFilter({ bucket, bytes }: Key, options: MergePagesOptions): boolean {
@@ -234,16 +230,7 @@ export function compareKeys(a: Key, b: Key): number {
   if (a.low !== b.low) return a.low - b.low;
   if (a.bucket !== b.bucket) {
     const [left, right] = [encoder.encode(a.bucket), encoder.encode(b.bucket)];
-    return left.length - right.length || compareBytes(left, right);
+    return left.length - right.length || compare(left, right);
   }
-  return compareBytes(a.bytes, b.bytes);
-}
-
-function compareBytes(a: Uint8Array, b: Uint8Array): number {
-  const shared = Math.min(a.length, b.length);
-  for (let at = 0; at < shared; at++) {
-    const difference = (a[at] ?? 0) - (b[at] ?? 0);
-    if (difference !== 0) return difference;
-  }
-  return a.length - b.length;
+  return compare(a.bytes, b.bytes);
 }

@@ -22,10 +22,8 @@ export class Trace {
   /** Adds a forwarded request's trace, shifted to start at local time `from`. */
   append(text: string | undefined, from: Millis): void {
     for (const entry of parseEntries(text)) {
-      this.#entries.push({
-        ...entry,
-        atMs: roundToHundredths(entry.atMs + from - this.#startedAt),
-      });
+      const atMs = roundToHundredths(entry.atMs + from - this.#startedAt);
+      this.#entries.push({ ...entry, atMs });
     }
   }
 

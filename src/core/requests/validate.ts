@@ -12,6 +12,7 @@ import {
 } from "../base/limits.ts";
 import type { Command, ExpiringValue } from "../commands.ts";
 
+type ScanCommand = Command & { readonly kind: "scan" };
 export type DataCommand = Command & { readonly kind: "get" | "put" | "scan" };
 
 export interface RingLimits {
@@ -81,10 +82,7 @@ function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Faile
     .find((error) => error !== undefined);
 }
 
-function validateScan(
-  { partition, limit }: DataCommand & { readonly kind: "scan" },
-  partitions: number,
-): Failed | undefined {
+function validateScan({ partition, limit }: ScanCommand, partitions: number): Failed | undefined {
   if (!(Number.isInteger(partition) && partition >= 0 && partition < partitions)) {
     const range = `0..${partitions - 1}`;
     return failed("RANGE_INVALID", `partition ${partition} is out of range ${range}`);

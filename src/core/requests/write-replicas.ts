@@ -140,10 +140,8 @@ export class WriteReplicas {
     if (copy.isReplaced) return;
     copy.isReplaced = true;
     const uncovered = targetsOf(copy).filter((owner) => !this.#sendToFallback(owner));
-    this.#storeHints(
-      uncovered.filter((owner) => owner !== this.#deps.self),
-      0,
-    );
+    const targets = uncovered.filter((owner) => owner !== this.#deps.self);
+    this.#storeHints(targets, 0);
   }
 
   /** Stops assigning fallback nodes. */

@@ -27,11 +27,8 @@ export function createBucket(state: RingState, update: BucketUpdate): RingState 
   const existing = findBucket(state, update.name);
   if (existing !== undefined) {
     if (hasSameProperties(existing, record)) return state;
-    const name = JSON.stringify(update.name);
-    return failed(
-      "BUCKET_EXISTS",
-      `bucket ${name} already exists with ${formatProperties(existing)}`,
-    );
+    const problem = `bucket ${JSON.stringify(update.name)} already exists`;
+    return failed("BUCKET_EXISTS", `${problem} with ${formatProperties(existing)}`);
   }
   if (state.buckets.length >= bucketsMax) {
     return failed("INVALID_ARGUMENT", `the cluster has reached the limit of ${bucketsMax} buckets`);
@@ -52,14 +49,8 @@ export function setBucket(state: RingState, update: BucketUpdate): RingState | F
 }
 
 function applyUpdate(record: BucketRecord, update: BucketUpdate): BucketRecord {
-  const { name, r, w, resolver, ttlMs } = record;
-  return {
-    name,
-    r: update.r ?? r,
-    w: update.w ?? w,
-    resolver: update.resolver ?? resolver,
-    ttlMs: update.ttlMs ?? ttlMs,
-  };
+  const { r = record.r, w = record.w, resolver = record.resolver, ttlMs = record.ttlMs } = update;
+  return { name: record.name, r, w, resolver, ttlMs };
 }
 
 function validateBucket({ n }: RingState, record: BucketRecord): Failed | undefined {

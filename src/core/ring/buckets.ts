@@ -2,6 +2,7 @@
 import { bucketBytesMax } from "../base/limits.ts";
 import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
 
+/** The index of a resolver is its code on the wire and on disk. */
 export const resolverNames: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
 
 /** Returns undefined for the default bucket and for buckets that were never created. */

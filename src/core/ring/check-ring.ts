@@ -113,7 +113,7 @@ function checkMembers({ members, moves, staged }: RingState, problems: string[])
 
 function checkOwners({ members, n, owners }: RingState, problems: string[]): void {
   const owning = members.filter(({ state }) => state === "member" || state === "leaving");
-  const validate = ownersValidator(new Map(owning.map(({ id, dc }) => [id, dc])), n);
+  const validate = ownersValidator(owning, n);
   for (const [partition, row] of owners.entries()) {
     const problem = validate(row);
     if (problem !== undefined) problems.push(`partition ${partition} is owned by ${problem}`);
@@ -122,7 +122,7 @@ function checkOwners({ members, n, owners }: RingState, problems: string[]): voi
 
 function checkMoves({ members, n, owners, moves }: RingState, problems: string[]): void {
   const remaining = members.filter(({ state }) => state === "member");
-  const validate = ownersValidator(new Map(remaining.map(({ id, dc }) => [id, dc])), n);
+  const validate = ownersValidator(remaining, n);
   let last = -1;
   for (const { partition, to } of moves) {
     const row = owners[partition];
@@ -184,21 +184,19 @@ function isQuorum(value: number, n: number): boolean {
 
 /**
  * Returns a memoized `validateOwners`. Hundreds of partitions share a few owner lists, and this
- * code runs too rarely for V8 to optimize it. `allowed` maps each eligible owner to its data
- * centre.
+ * code runs too rarely for V8 to optimize it.
  */
-function ownersValidator(
-  allowed: ReadonlyMap<NodeId, string>,
-  n: number,
-): (row: readonly NodeId[]) => string | undefined {
+function ownersValidator(eligible: readonly Member[], n: number) {
+  const allowed = new Map(eligible.map(({ id, dc }) => [id, dc]));
   const cache = new Map<string, string | undefined>();
-  return (row) => {
+  return (row: readonly NodeId[]): string | undefined => {
     const name = row.join();
     if (!cache.has(name)) cache.set(name, validateOwners(row, allowed, n));
     return cache.get(name);
   };
 }
 
+/** `allowed` maps each eligible owner to its data centre. */
 function validateOwners(
   row: readonly NodeId[],
   allowed: ReadonlyMap<NodeId, string>,
@@ -209,8 +207,7 @@ function validateOwners(
     const dc = allowed.get(node);
     if (dc === undefined) return `node ${node}, which is not an eligible owner`;
     if (row.indexOf(node) !== index) return `[${row}], which lists a node twice`;
-    let copies = 0;
-    for (const other of row) if (allowed.get(other) === dc) copies += 1;
+    const copies = row.filter((other) => allowed.get(other) === dc).length;
     if (copies > n) return `${copies} nodes of a data centre, more than n = ${n}`;
   }
   return undefined;

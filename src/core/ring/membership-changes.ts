@@ -49,19 +49,15 @@ export function withCandidate(
     return failed("NODE_ID_IN_USE", `address ${address} is in use by node ${existing.id}`);
   }
   if (state.members.length >= membersMax) {
-    return failed(
-      "INVALID_ARGUMENT",
-      `the cluster has reached the limit of ${membersMax} current and former members`,
-    );
+    const message = `the cluster has reached the limit of ${membersMax} current and former members`;
+    return failed("INVALID_ARGUMENT", message);
   }
   const replaced = replaces === undefined ? undefined : owningMember(state, replaces);
   if (replaced !== undefined && "kind" in replaced) return replaced;
   if (replaced !== undefined && replaced.dc !== dc) {
     const message = `node ${replaced.id} is in data centre ${replaced.dc}, not in ${dc}`;
-    return failed(
-      "INVALID_ARGUMENT",
-      `${message}; its replacement must be in the same data centre`,
-    );
+    const remedy = "its replacement must be in the same data centre";
+    return failed("INVALID_ARGUMENT", `${message}; ${remedy}`);
   }
   const id = highestNodeId(state.members) + 1;
   // Copy the weight now, in case the replaced member is removed before the plan is committed.
@@ -95,10 +91,8 @@ export function finishLeaves(state: RingState, nodes: readonly NodeId[]): RingSt
  * on among themselves.
  */
 export function forceGeneration(state: RingState, lost: readonly NodeId[]): RingState | Failed {
-  const next = applyChanges(
-    state,
-    [...new Set(lost)].map((node) => ({ kind: "remove", node })),
-  );
+  const removals = [...new Set(lost)].map((node): StagedChange => ({ kind: "remove", node }));
+  const next = applyChanges(state, removals);
   if ("kind" in next) return next;
   const epoch = state.epoch + 1 + epochsPerGeneration;
   return { ...next, epoch, generation: state.generation + 1 };
@@ -124,10 +118,8 @@ export function applyChanges(
   if (next === state) return state;
   if (!next.members.some((member) => member.state === "member")) {
     const gone = changes.map(({ node }) => node).join(", ");
-    return failed(
-      "INVALID_ARGUMENT",
-      `removing nodes ${gone} would leave no member to own the data`,
-    );
+    const message = `removing nodes ${gone} would leave no member to own the data`;
+    return failed("INVALID_ARGUMENT", message);
   }
   return shouldReplan
     ? reassignOwners(next, next.members)
@@ -154,10 +146,8 @@ function applyChange(state: RingState, change: StagedChange): RingState | Failed
     // The replacement inherits the weight, so that losing a disk does not change the balance.
     const { address, dc, rack } = joiner;
     const replacement: Member = { ...replaced, id: node, address, dc, rack, state: "member" };
-    return withMember(
-      replaceOwner(withMember(state, replacement), replaced.id, node),
-      asLeft(replaced),
-    );
+    const next = replaceOwner(withMember(state, replacement), replaced.id, node);
+    return withMember(next, asLeft(replaced));
   }
   if (joiner !== undefined && kind !== "weight") return withMember(state, asLeft(joiner));
   const member = owningMember(state, node);
@@ -195,7 +185,6 @@ export function owningMember({ members }: RingState, node: NodeId): Member | Fai
 }
 
 /** Parameters of a cluster's first epoch, in which one member owns every partition. */
-
 export interface InitialRingOptions {
   readonly clusterId: string;
   readonly member: Member;
@@ -205,12 +194,8 @@ export interface InitialRingOptions {
   readonly partitions: number;
 }
 
-export function createInitialRing({
-  clusterId,
-  member,
-  n,
-  partitions,
-}: InitialRingOptions): RingState {
+export function createInitialRing(options: InitialRingOptions): RingState {
+  const { clusterId, member, n, partitions } = options;
   const owners = Array.from({ length: partitions }, () => [member.id]);
   return {
     clusterId,

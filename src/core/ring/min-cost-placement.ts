@@ -97,7 +97,7 @@ class PlacementSolver {
       if (surplus <= 0) continue;
       const rows: number[] = [];
       for (let p = 0; p < partitions; p++) if (this.#isAssigned(p, node)) rows.push(p);
-      const rackLoad = (p: number): number => this.#inRack[this.#partitionRackIndex(p, node)]!;
+      const rackLoad = (p: number): number => this.#inRack[this.#rackIndex(p, node)]!;
       rows.sort(
         (a, b) =>
           this.#unplaced[a]! - this.#unplaced[b]! ||
@@ -151,32 +151,28 @@ class PlacementSolver {
   /** Prefers the rack with fewer replicas of the partition, then the larger deficit. */
   #isBetterNode(p: number, node: number, other: number): boolean {
     const rackLoad =
-      this.#inRack[this.#partitionRackIndex(p, node)]! -
-      this.#inRack[this.#partitionRackIndex(p, other)]!;
+      this.#inRack[this.#rackIndex(p, node)]! - this.#inRack[this.#rackIndex(p, other)]!;
     const deficit = this.#deficit[node]! - this.#deficit[other]!;
-    return rackLoad !== 0
-      ? rackLoad < 0
-      : deficit !== 0
-        ? deficit > 0
-        : tieBreakHash(p, node) < tieBreakHash(p, other);
+    if (rackLoad !== 0) return rackLoad < 0;
+    return deficit !== 0 ? deficit > 0 : tieBreakHash(p, node) < tieBreakHash(p, other);
   }
 
   #canAssign(p: number, node: number): boolean {
     const rack = this.#problem.racks[node]!;
-    const isFull = this.#inRack[this.#partitionRackIndex(p, node)]! >= this.#problem.rackMax[rack]!;
+    const isFull = this.#inRack[this.#rackIndex(p, node)]! >= this.#problem.rackMax[rack]!;
     return this.#unplaced[p]! > 0 && !isFull && !this.#isAssigned(p, node);
   }
 
   #assign(p: number, node: number): void {
     this.#holds[p * this.#nodeCount + node] = 1;
-    this.#inRack[this.#partitionRackIndex(p, node)]! += 1;
+    this.#inRack[this.#rackIndex(p, node)]! += 1;
     this.#unplaced[p]! -= 1;
     this.#deficit[node]! -= 1;
   }
 
   #release(p: number, node: number): void {
     this.#holds[p * this.#nodeCount + node] = 0;
-    this.#inRack[this.#partitionRackIndex(p, node)]! -= 1;
+    this.#inRack[this.#rackIndex(p, node)]! -= 1;
     this.#unplaced[p]! += 1;
     this.#deficit[node]! += 1;
   }
@@ -185,13 +181,11 @@ class PlacementSolver {
     return this.#holds[p * this.#nodeCount + node] === 1;
   }
 
-  #partitionRackIndex(p: number, node: number): number {
+  #rackIndex(p: number, node: number): number {
     return p * this.#rackCount + this.#problem.racks[node]!;
   }
 
-  /**
-   * Adds one unit of flow along the cheapest path. Returns false if no path is within `costMax`.
-   */
+  /** Adds one unit of flow along the cheapest path. Returns false if it costs over `costMax`. */
   #augment(costMax: number): boolean {
     this.#findShortestPaths();
     let end: number | undefined;
@@ -273,12 +267,8 @@ class PlacementSolver {
     for (let p = 0; p < this.#problem.partitions; p++) {
       if (!this.#isAssigned(p, node)) continue;
       const cost = this.#costs[p * this.#nodeCount + node]!;
-      this.#relax(
-        vertex,
-        this.#problem.partitions + this.#partitionRackIndex(p, node),
-        distance - cost,
-        queue,
-      );
+      const rackVertex = this.#problem.partitions + this.#rackIndex(p, node);
+      this.#relax(vertex, rackVertex, distance - cost, queue);
     }
   }
 

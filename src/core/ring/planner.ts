@@ -72,17 +72,12 @@ function planDataCentre(
   for (const row of kept) for (const index of row) held[index] = (held[index] ?? 0) + 1;
   const partitions = present.length;
   const copies = Math.min(n, staying.length);
-  const shares = allocateShares(staying, { partitions, copies, held });
+  const shares = roundShares(fairShares(staying, partitions, copies), held, partitions, copies);
   const { racks, rackMax } = rackLimits(staying, shares, partitions);
-  const rows = placeReplicas({
-    partitions,
-    copies,
-    shares,
-    racks,
-    rackMax,
-    present: kept,
-    pending,
-  }).map((row, partition) => orderOwners(row, kept[partition] ?? [], partition));
+  const problem = { partitions, copies, shares, racks, rackMax, present: kept, pending };
+  const rows = placeReplicas(problem).map((row, partition) =>
+    orderOwners(row, kept[partition] ?? [], partition),
+  );
   const owners = rows.map((row) => row.map((index) => staying[index]!.id));
   balancePrimaries(owners);
   return owners;
@@ -109,34 +104,20 @@ function orderOwners(
 ): readonly number[] {
   const kept = present.filter((index) => row.includes(index));
   const added = row.filter((index) => !present.includes(index));
-  return [
-    ...kept,
-    ...added.sort((a, b) => tieBreakHash(partition, a) - tieBreakHash(partition, b)),
-  ];
-}
-
-export interface ShareOptions {
-  readonly partitions: number;
-  /** Replicas per partition, at most the number of members. */
-  readonly copies: number;
-  /** Current replica count of each member, in member order. */
-  readonly held: readonly number[];
+  added.sort((a, b) => tieBreakHash(partition, a) - tieBreakHash(partition, b));
+  return [...kept, ...added];
 }
 
 /** Absorbs floating-point error when comparing remainders. */
 const tolerance = 1e-6;
 
 /**
- * Returns the replica count of each member: proportional to weight, rounded by largest remainder.
+ * Rounds each member's fair share by largest remainder. `held` is its current replica count.
  * Ties favour the member that already holds more, so that breaking a tie moves no data.
  */
-export function allocateShares(
-  members: readonly Member[],
-  { partitions, copies, held }: ShareOptions,
-): number[] {
-  const fair = fairShares(members, { partitions, copies });
+function roundShares(fair: number[], held: number[], partitions: number, copies: number) {
   const shares = fair.map((share) => Math.floor(share + tolerance));
-  let left = partitions * copies - shares.reduce((sum, share) => sum + share, 0);
+  const left = partitions * copies - shares.reduce((sum, share) => sum + share, 0);
   const remainder = (i: number): number =>
     Math.max(0, Math.round(((fair[i] ?? 0) - (shares[i] ?? 0)) / tolerance));
   const surplus = (i: number): number => (held[i] ?? 0) - (shares[i] ?? 0);
@@ -144,19 +125,12 @@ export function allocateShares(
     .map((_, i) => i)
     .filter((i) => (shares[i] ?? 0) < partitions)
     .sort((a, b) => remainder(b) - remainder(a) || surplus(b) - surplus(a) || a - b);
-  for (const i of order) {
-    if (left === 0) break;
-    shares[i] = (shares[i] ?? 0) + 1;
-    left -= 1;
-  }
+  for (const i of order.slice(0, left)) shares[i]! += 1;
   return shares;
 }
 
-/** Caps each share at one replica per partition and redistributes the excess by weight. */
-function fairShares(
-  members: readonly Member[],
-  { partitions, copies }: { readonly partitions: number; readonly copies: number },
-): number[] {
+/** Divides the replicas by weight, redistributing any excess over one replica per partition. */
+function fairShares(members: readonly Member[], partitions: number, copies: number): number[] {
   const fair = members.map(() => 0);
   let uncapped = members.map((_, i) => i);
   let rest = partitions * copies;

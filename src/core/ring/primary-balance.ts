@@ -17,8 +17,8 @@ export function balancePrimaries(rows: NodeId[][]): void {
 type Direction = "shed" | "gain";
 
 interface Bound {
-  readonly most: number;
-  readonly least: number;
+  readonly max: number;
+  readonly min: number;
 }
 
 class PrimaryBalancer {
@@ -35,7 +35,7 @@ class PrimaryBalancer {
       if (first !== undefined) this.#counts.set(first, this.#count(first) + 1);
     }
     for (const [node, share] of shares) {
-      const bound = { most: Math.ceil(share - 1e-6), least: Math.floor(share + 1e-6) };
+      const bound = { max: Math.ceil(share - 1e-6), min: Math.floor(share + 1e-6) };
       this.#bounds.set(node, bound);
     }
   }
@@ -49,11 +49,8 @@ class PrimaryBalancer {
    * all: other nodes only approach their own bounds, so a rejected swap cannot become valid.
    */
   balance(node: NodeId, direction: Direction): void {
-    for (
-      let index = 0;
-      index < this.#rows.length && this.#isOutOfBounds(node, direction);
-      index++
-    ) {
+    for (let index = 0; index < this.#rows.length; index++) {
+      if (!this.#isOutOfBounds(node, direction)) return;
       const row = this.#rows[index] ?? [];
       const [first] = row;
       if ((first === node) !== (direction === "shed") || !row.includes(node)) continue;
@@ -66,8 +63,8 @@ class PrimaryBalancer {
   }
 
   #isOutOfBounds(node: NodeId, direction: Direction): boolean {
-    const { most, least } = this.#bounds.get(node) ?? { most: 0, least: 0 };
-    return direction === "shed" ? this.#count(node) > most : this.#count(node) < least;
+    const { max, min } = this.#bounds.get(node) ?? { max: 0, min: 0 };
+    return direction === "shed" ? this.#count(node) > max : this.#count(node) < min;
   }
 
   /** Moves one primary role along a chain of nodes found by breadth-first search. */
@@ -93,8 +90,8 @@ class PrimaryBalancer {
   }
 
   #hasSlack(node: NodeId, direction: Direction): boolean {
-    const { most, least } = this.#bounds.get(node) ?? { most: 0, least: 0 };
-    return direction === "shed" ? this.#count(node) < most : this.#count(node) > least;
+    const { max, min } = this.#bounds.get(node) ?? { max: 0, min: 0 };
+    return direction === "shed" ? this.#count(node) < max : this.#count(node) > min;
   }
 
   #applyPath(
@@ -103,9 +100,7 @@ class PrimaryBalancer {
     direction: Direction,
   ): void {
     let node = end;
-    for (;;) {
-      const step = reachedBy.get(node);
-      if (step === undefined) return;
+    for (let step = reachedBy.get(node); step !== undefined; step = reachedBy.get(node)) {
       const [index, from] = step;
       this.#setPrimary(index, direction === "shed" ? node : from);
       node = from;

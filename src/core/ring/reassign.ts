@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
-import { planOwners } from "./planner.ts";
+import { type Owners, planOwners } from "./planner.ts";
 import type { Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 /** Returns the next epoch for these members. Members in state `left` lose their partitions. */
@@ -119,7 +119,7 @@ function stillStaged(
 }
 
 /** A change in owner order needs no move and applies immediately. */
-function withMovesTo(target: readonly (readonly NodeId[])[], state: RingState): RingState {
+function withMovesTo(target: Owners, state: RingState): RingState {
   const targetOf = (partition: number): readonly NodeId[] => target[partition] ?? [];
   const owners = state.owners.map((row, partition) =>
     isSameSet(row, targetOf(partition)) ? targetOf(partition) : row,

@@ -44,9 +44,7 @@ export type Resolver = "siblings" | "lww" | "union" | "counter";
 
 /** A membership change that awaits a commit or an abort. */
 export type StagedChange =
-  /**
-   * The node is already listed as `joining`. It takes over the partitions of `replaces`, if set.
-   */
+  /** The node is already listed as `joining`. It inherits the partitions of `replaces`, if set. */
   | { readonly kind: "join"; readonly node: NodeId; readonly replaces: NodeId | undefined }
   | { readonly kind: "leave"; readonly node: NodeId }
   | { readonly kind: "remove"; readonly node: NodeId }

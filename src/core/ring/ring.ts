@@ -9,38 +9,6 @@ import { selectActiveMoves } from "./active-moves.ts";
 import { isSameSet, unionOf } from "./check-ring.ts";
 import type { Member, Move, RingState } from "./ring-state.ts";
 
-/** The installed ring. Each epoch replaces the whole view. */
-export interface RingView {
-  readonly state: RingState;
-  readonly self: NodeId;
-  readonly partitions: number;
-  /** The moves in progress. The rest of `state.moves` wait for these to complete. */
-  readonly activeMoves: readonly Move[];
-  partitionOf(key: Key): Partition;
-  /** Returns the current owners, grouped by data centre. */
-  owners(partition: Partition): readonly NodeId[];
-  /** Returns the owners after the partition's active move, or undefined if it has none. */
-  pendingOwners(partition: Partition): readonly NodeId[] | undefined;
-  /** Returns the current and pending owners, all of which must receive every write. */
-  replicas(partition: Partition): readonly NodeId[];
-  /** Returns the owners in this node's data centre, or all owners if it has none. */
-  localOwners(partition: Partition): readonly NodeId[];
-  /** Returns `localOwners` as of after the active move, or undefined if they do not change. */
-  localPendingOwners(partition: Partition): readonly NodeId[] | undefined;
-  /** Returns the remaining replicas, as one list per remote data centre. */
-  remoteReplicas(partition: Partition): readonly (readonly NodeId[])[];
-  /**
-   * Returns the local owners, then the fallback nodes in ring order. Fallback nodes come from the
-   * local data centre, unless it has no owner of the partition yet.
-   */
-  preferenceList(partition: Partition): readonly NodeId[];
-  /** Returns the data centre of a current or former member, otherwise undefined. */
-  dcOf(node: NodeId): string | undefined;
-  /** Returns the partitions of which this node is an owner or a pending owner. */
-  heldPartitions(): readonly Partition[];
-  isMember(node: NodeId): boolean;
-}
-
 const noNodes: readonly NodeId[] = [];
 const noGroups: readonly (readonly NodeId[])[] = [];
 
@@ -52,12 +20,16 @@ interface FallbackCandidates {
   readonly distinctPrimaries: ReadonlySet<NodeId>;
 }
 
-export class Ring implements RingView {
+/** The installed ring. Each epoch replaces the whole view. */
+export type RingView = Readonly<Ring>;
+
+export class Ring {
   readonly state: RingState;
   readonly self: NodeId;
   readonly partitions: number;
   /** Undefined if this node has never been a member. */
   readonly selfState: Member["state"] | undefined;
+  /** The moves in progress. The rest of `state.moves` wait for these to complete. */
   readonly activeMoves: readonly Move[];
   readonly #pendingOwners = new Map<Partition, readonly NodeId[]>();
   readonly #replicas: (readonly NodeId[])[] = [];
@@ -96,49 +68,63 @@ export class Ring implements RingView {
     return partitionOf(key, this.partitions);
   }
 
+  /** Returns the current owners, grouped by data centre. */
   owners(partition: Partition): readonly NodeId[] {
     return this.state.owners[partition] ?? noNodes;
   }
 
+  /** Returns the owners after the partition's active move, or undefined if it has none. */
   pendingOwners(partition: Partition): readonly NodeId[] | undefined {
     return this.#pendingOwners.get(partition);
   }
 
+  /** Returns the current and pending owners, all of which must receive every write. */
   replicas(partition: Partition): readonly NodeId[] {
     this.#replicas[partition] ??= this.#findReplicas(partition);
     return this.#replicas[partition];
   }
 
+  /** Returns the owners in this node's data centre, or all owners if it has none. */
   localOwners(partition: Partition): readonly NodeId[] {
     this.#localOwners[partition] ??= this.#findLocalOwners(partition);
     return this.#localOwners[partition];
   }
 
+  /** Returns `localOwners` as of after the active move, or undefined if they do not change. */
   localPendingOwners(partition: Partition): readonly NodeId[] | undefined {
-    const future = this.pendingOwners(partition);
-    if (future === undefined) return undefined;
-    const near = this.localOwners(partition);
-    const inLocalDc = future.filter((node) => this.#isInLocalDc(node));
-    const found = near.some((node) => this.#isInLocalDc(node)) ? inLocalDc : future;
-    return found.length === 0 || isSameSet(found, near) ? undefined : found;
+    const pending = this.pendingOwners(partition);
+    if (pending === undefined) return undefined;
+    const local = this.localOwners(partition);
+    const inLocalDc = pending.filter((node) => this.#isInLocalDc(node));
+    const found = local.some((node) => this.#isInLocalDc(node)) ? inLocalDc : pending;
+    return found.length === 0 || isSameSet(found, local) ? undefined : found;
   }
 
+  /** Returns the remaining replicas, as one list per remote data centre. */
   remoteReplicas(partition: Partition): readonly (readonly NodeId[])[] {
     this.#remoteReplicas[partition] ??= this.#findRemoteReplicas(partition);
     return this.#remoteReplicas[partition];
   }
 
+  /** Returns the data centre of a current or former member, otherwise undefined. */
   dcOf(node: NodeId): string | undefined {
     return this.#dcs.get(node);
   }
 
+  /**
+   * Returns the local owners, then the fallback nodes in ring order. Fallback nodes come from the
+   * local data centre, unless it has no owner of the partition yet.
+   */
   preferenceList(partition: Partition): readonly NodeId[] {
     this.#preferences[partition] ??= this.#findPreference(partition);
     return this.#preferences[partition];
   }
 
+  /** Returns the partitions of which this node is an owner or a pending owner. */
   heldPartitions(): readonly Partition[] {
-    this.#held ??= this.#findHeld();
+    this.#held ??= [...this.state.owners.keys()].filter((partition) =>
+      this.replicas(partition).includes(this.self),
+    );
     return this.#held;
   }
 
@@ -154,8 +140,8 @@ export class Ring implements RingView {
 
   #findReplicas(partition: Partition): readonly NodeId[] {
     const owners = this.owners(partition);
-    const future = this.#pendingOwners.get(partition);
-    return future === undefined ? owners : unionOf(owners, future);
+    const pending = this.#pendingOwners.get(partition);
+    return pending === undefined ? owners : unionOf(owners, pending);
   }
 
   #findLocalOwners(partition: Partition): readonly NodeId[] {
@@ -166,13 +152,10 @@ export class Ring implements RingView {
 
   #findRemoteReplicas(partition: Partition): readonly (readonly NodeId[])[] {
     if (!this.#isMultiDc) return noGroups;
-    const near = new Set([
-      ...this.localOwners(partition),
-      ...(this.localPendingOwners(partition) ?? []),
-    ]);
+    const local = unionOf(this.localOwners(partition), this.localPendingOwners(partition) ?? []);
     const groups = new Map<string | undefined, NodeId[]>();
     for (const node of this.replicas(partition)) {
-      if (near.has(node)) continue;
+      if (local.includes(node)) continue;
       const dc = this.dcOf(node);
       const group = groups.get(dc);
       if (group === undefined) groups.set(dc, [node]);
@@ -229,14 +212,6 @@ export class Ring implements RingView {
     });
     const distinctPrimaries = new Set(primaries.filter((primary) => primary !== undefined));
     return { staying: this.#staying.filter(isEligible), leaving, primaries, distinctPrimaries };
-  }
-
-  #findHeld(): readonly Partition[] {
-    const held: Partition[] = [];
-    for (let partition = 0; partition < this.partitions; partition++) {
-      if (this.replicas(partition).includes(this.self)) held.push(partition);
-    }
-    return held;
   }
 
   #countHeld(): ReadonlyMap<NodeId, number> {

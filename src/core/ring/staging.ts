@@ -18,11 +18,8 @@ export function stageJoin(
 ): RingState | Failed {
   const withJoiner = withCandidate(state, candidate, replaces);
   if ("kind" in withJoiner) return withJoiner;
-  return withStagedChange(withJoiner, {
-    kind: "join",
-    node: highestNodeId(withJoiner.members),
-    replaces,
-  });
+  const node = highestNodeId(withJoiner.members);
+  return withStagedChange(withJoiner, { kind: "join", node, replaces });
 }
 
 /**
@@ -83,13 +80,9 @@ function restoreWeight(member: Member): Member {
 }
 
 function isSameMoves(some: readonly Move[], others: readonly Move[]): boolean {
-  return (
-    some.length === others.length &&
-    some.every(({ partition, to }, i) => {
-      const other = others[i];
-      return other?.partition === partition && isSameSet(to, other.to);
-    })
-  );
+  const matches = ({ partition, to }: Move, i: number): boolean =>
+    others[i]?.partition === partition && isSameSet(to, others[i].to);
+  return some.length === others.length && some.every(matches);
 }
 
 function withStagedChange(state: RingState, change: StagedChange): RingState | Failed {
@@ -104,10 +97,8 @@ function withStagedChange(state: RingState, change: StagedChange): RingState | F
   }
   const others = state.staged.filter((other) => !conflictsWith(other));
   if (others.length >= stagedChangesMax) {
-    return failed(
-      "OVERLOADED",
-      `${stagedChangesMax} changes are staged; commit or abort them first`,
-    );
+    const message = `${stagedChangesMax} changes are staged; commit or abort them first`;
+    return failed("OVERLOADED", message);
   }
   return { ...state, epoch: state.epoch + 1, staged: [...others, change] };
 }

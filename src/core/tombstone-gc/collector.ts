@@ -8,13 +8,12 @@
  * in the round must then rebuild the partition.
  */
 
+import type { Exchanges } from "../anti-entropy/exchange.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { PartitionGcState } from "../events.ts";
-import type { GcMessage, Message, PartitionRound } from "../messages.ts";
-import type { NodeContext } from "../node-context.ts";
-import type { WatermarkUpdate } from "../versions/gc-watermark.ts";
+import type { GcMessage, MessageOf, PartitionRound } from "../messages.ts";
 import { dataBearingMembers, GcRound, type GcRoundResult, type GcRoundTuning } from "./round.ts";
-import { type GcReplicaState, WatermarkSync } from "./watermark-sync.ts";
+import { WatermarkSync, type WatermarkSyncDeps } from "./watermark-sync.ts";
 
 export interface GcTuning extends GcRoundTuning {
   /** Interval between rounds of a partition that has garbage to collect. */
@@ -45,20 +44,11 @@ export const gcDefaults: GcTuning = {
   attemptsMax: 64,
 };
 
-export interface TombstoneGcDeps extends NodeContext {
-  readonly replicaState: GcReplicaState;
-  readonly exchanges: ExchangeRunner;
+export interface TombstoneGcDeps extends WatermarkSyncDeps {
+  readonly exchanges: Pick<Exchanges, "exchangeNow">;
   /** Reports whether the owners have all local data of a partition that this node gave up. */
   readonly formerOwnerCleanup: { isHandedOver(partition: Partition): boolean };
   readonly tuning: GcTuning;
-}
-
-/** Runs two-way exchanges with every live replica of the given partitions. */
-export interface ExchangeRunner {
-  exchangeNow(
-    done: (counts: { readonly partitions: number }) => void,
-    partitions: readonly Partition[],
-  ): void;
 }
 
 /** This node's remaining garbage, and the rounds that it has led since it started. */
@@ -71,28 +61,10 @@ export interface GcReport {
   readonly lastFailure: string;
 }
 
-type Write = Message & { readonly kind: "write" };
-
-const gcKinds: ReadonlySet<Message["kind"]> = new Set<GcMessage["kind"]>([
-  "cut-ask",
-  "cut",
-  "loose-ask",
-  "loose",
-  "seal",
-  "sealed",
-  "floor",
-  "rounds",
-]);
-
-export function isGcMessage(message: Message): message is GcMessage {
-  return gcKinds.has(message.kind);
-}
-
 export class TombstoneGc {
   readonly #deps: TombstoneGcDeps;
   readonly #watermarks: WatermarkSync;
   readonly #running = new Map<Partition, GcRound>();
-  readonly #partitionByAttempt = new Map<number, Partition>();
   /**
    * The round that last requested each partition's cut. Only that round may seal. This is not
    * persisted, because a restart may use an older data directory that lacks the exchanged data.
@@ -129,20 +101,21 @@ export class TombstoneGc {
         this.#watermarks.receive(now, from, message);
         return;
       default: {
-        const partition = this.#partitionByAttempt.get(message.attempt);
-        if (partition !== message.partition) return;
-        this.#running.get(partition)?.receive(now, from, message);
+        const round = this.#running.get(message.partition);
+        if (round?.attempt === message.attempt) round.receive(now, from, message);
       }
     }
   }
 
   /** Requests the peer's watermark if its write carries a newer round. */
-  onPeerWrite(now: Millis, peer: NodeId, { key, round }: Pick<Write, "key" | "round">): void {
+  onPeerWrite(
+    now: Millis,
+    peer: NodeId,
+    { key, round }: Pick<MessageOf<"write">, "key" | "round">,
+  ): void {
     if (round === 0) return;
-    this.#watermarks.onPeerRound(now, peer, {
-      partition: this.#deps.ring().partitionOf(key),
-      round,
-    });
+    const partition = this.#deps.ring().partitionOf(key);
+    this.#watermarks.onPeerRound(now, peer, { partition, round });
   }
 
   /** Called when anti-entropy finds that a peer is in a different round. */
@@ -237,34 +210,32 @@ export class TombstoneGc {
 
   #startRound(now: Millis, partition: Partition): void {
     const { tuning } = this.#deps;
-    this.#lastAttempt += 1;
-    const attemptId = this.#lastAttempt;
     const attempt = new GcRound({
       partition,
-      attempt: attemptId,
+      attempt: ++this.#lastAttempt,
       expiredBefore: Math.floor(now - tuning.skewMs),
       ...this.#deps,
       compare: (done) => this.#compare(partition, done),
       onRoundMismatch: (at, peer, round) =>
         this.#watermarks.reconcile(at, peer, { partition, round }),
-      onEnd: (at, end) => this.#onRoundEnd(at, partition, attemptId, end),
+      onEnd: (at, end) => this.#onRoundEnd(at, partition, end),
     });
     this.#running.set(partition, attempt);
-    this.#partitionByAttempt.set(attemptId, partition);
     attempt.start(now);
   }
 
-  #onRoundEnd(now: Millis, partition: Partition, attemptId: number, end: GcRoundResult): void {
-    const { tuning, out } = this.#deps;
+  #onRoundEnd(now: Millis, partition: Partition, end: GcRoundResult): void {
+    const { self, tuning, out } = this.#deps;
     this.#running.delete(partition);
-    this.#partitionByAttempt.delete(attemptId);
     const pauseMs = end.kind === "proven" ? tuning.intervalMs : tuning.retryMs;
     this.#nextRoundAt.set(partition, now + pauseMs);
     this.#lastFailure = end.kind === "failed" ? end.why : "";
     if (end.kind === "failed") return;
     this.#completedRounds += 1;
     this.#watermarks.install(partition, end.floor);
-    this.#broadcastWatermark(partition, end.floor);
+    for (const owner of this.#deps.ring().owners(partition)) {
+      if (owner !== self) out.send(owner, { kind: "floor", partition, floor: end.floor });
+    }
     out.notice({ kind: "cleaned", partition, round: end.floor.round });
   }
 
@@ -273,23 +244,16 @@ export class TombstoneGc {
     this.#deps.exchanges.exchangeNow((counts) => done(counts.partitions === others), [partition]);
   }
 
-  #broadcastWatermark(partition: Partition, floor: WatermarkUpdate): void {
-    const { self, out } = this.#deps;
-    for (const owner of this.#deps.ring().owners(partition)) {
-      if (owner !== self) out.send(owner, { kind: "floor", partition, floor });
-    }
-  }
-
-  #answerCut(now: Millis, from: NodeId, message: GcMessage & { readonly kind: "cut-ask" }): void {
+  #answerCut(now: Millis, from: NodeId, message: MessageOf<"cut-ask">): void {
     const { partition, attempt, epoch, expiredBefore } = message;
     const { out } = this.#deps;
     const isSameEpoch = epoch === this.#deps.ring().state.epoch;
     // Reject a cutoff in the future: a leader with a fast clock would expire values early.
     const canTakePart = isSameEpoch && this.#isStable(partition) && expiredBefore <= now;
     const header = { kind: "cut", partition, attempt } as const;
-    const state = this.#watermarks.roundOf(partition);
+    const round = this.#watermarks.roundOf(partition);
     if (!canTakePart) {
-      out.send(from, { ...header, isReady: false, round: state, promised: 0, events: [] });
+      out.send(from, { ...header, isReady: false, round, promised: 0, events: [] });
       return;
     }
     out.store({ kind: "cut", partition }, (outcome) => {
@@ -300,7 +264,7 @@ export class TombstoneGc {
     });
   }
 
-  #answerStrayCheck(from: NodeId, message: GcMessage & { readonly kind: "loose-ask" }): void {
+  #answerStrayCheck(from: NodeId, message: MessageOf<"loose-ask">): void {
     const { partition, attempt, epoch } = message;
     const { out, self, formerOwnerCleanup } = this.#deps;
     const ring = this.#deps.ring();
@@ -313,7 +277,7 @@ export class TombstoneGc {
     });
   }
 
-  #answerSeal(from: NodeId, message: GcMessage & { readonly kind: "seal" }): void {
+  #answerSeal(from: NodeId, message: MessageOf<"seal">): void {
     const { partition, attempt, epoch, round } = message;
     const { out } = this.#deps;
     const answer = (isSealed: boolean): void =>

@@ -17,7 +17,7 @@
 
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
-import type { GcMessage } from "../messages.ts";
+import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { sortedEvents, type WatermarkUpdate } from "../versions/gc-watermark.ts";
@@ -53,12 +53,13 @@ export type GcRoundResult =
 
 type Step = "cut" | "rest" | "strays" | "compare" | "spread" | "seal" | "done";
 type Cut = StoreOutcome & { readonly kind: "cut" };
-type RoundReply = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
+type RoundReply = MessageOf<"cut" | "loose" | "sealed">;
 
 /** Enough for one round every ten minutes for over a year. */
 const roundsPerEpoch = 1 << 16;
 
 export class GcRound {
+  readonly attempt: number;
   readonly #deps: GcRoundDeps;
   readonly #ring: RingView;
   readonly #owners: readonly NodeId[];
@@ -74,6 +75,7 @@ export class GcRound {
   readonly #maxCounters = new Map<Actor, number>();
 
   constructor(deps: GcRoundDeps) {
+    this.attempt = deps.attempt;
     this.#deps = deps;
     this.#ring = deps.ring();
     this.#owners = this.#ring.owners(deps.partition);

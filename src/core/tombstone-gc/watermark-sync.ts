@@ -10,7 +10,7 @@
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { PartitionGcState } from "../events.ts";
-import type { GcMessage, PartitionRound } from "../messages.ts";
+import type { MessageOf, PartitionRound } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { WatermarkUpdate } from "../versions/gc-watermark.ts";
@@ -67,11 +67,7 @@ export class WatermarkSync {
     return this.#missedRounds.has(partition);
   }
 
-  receive(
-    now: Millis,
-    from: NodeId,
-    message: GcMessage & { readonly kind: "floor" | "rounds" },
-  ): void {
+  receive(now: Millis, from: NodeId, message: MessageOf<"floor" | "rounds">): void {
     if (message.kind === "floor") this.install(message.partition, message.floor);
     else {
       for (const theirs of message.rounds) {
@@ -88,7 +84,8 @@ export class WatermarkSync {
    * that regains a partition, could otherwise serve values after their tombstones were collected.
    */
   isCurrent(partition: Partition): boolean {
-    return this.#isLoaded && !this.#installing.has(partition) && this.#isRoundChecked(partition);
+    if (!this.#isLoaded || this.#installing.has(partition)) return false;
+    return this.#held?.has(partition) === true && !this.#pendingChecks.has(partition);
   }
 
   /** Resends the rounds, because messages sent while disconnected were lost. */
@@ -144,7 +141,7 @@ export class WatermarkSync {
       // The node may have crashed after saving the watermark but before recording the rebuild.
       if (isMissedAtStartup && !this.#missedRounds.has(partition))
         this.#onMissedRound(now, partition, round);
-      if (this.#missedRounds.has(partition)) this.#promiseIfRebuilt(partition, { round, promised });
+      if (this.#missedRounds.has(partition)) this.#promiseIfRebuilt(partition, round, promised);
     }
     this.#isLoaded = true;
   }
@@ -186,16 +183,9 @@ export class WatermarkSync {
     for (const partition of this.#held) {
       if (before?.has(partition)) continue;
       const owners = ring.owners(partition).filter((owner) => owner !== ring.self);
-      this.#pendingChecks.set(partition, {
-        deadline: now + roundCheckTimeoutMs,
-        owners: new Set(owners),
-      });
+      const deadline = now + roundCheckTimeoutMs;
+      this.#pendingChecks.set(partition, { deadline, owners: new Set(owners) });
     }
-  }
-
-  /** True if the partition is held and no longer waits for its owners to report their rounds. */
-  #isRoundChecked(partition: Partition): boolean {
-    return this.#held?.has(partition) === true && !this.#pendingChecks.has(partition);
   }
 
   #announceRounds(ring: RingView, peer: NodeId): void {
@@ -231,10 +221,7 @@ export class WatermarkSync {
   }
 
   /** Promises the round once the rebuild has restored the data below the watermark. */
-  #promiseIfRebuilt(
-    partition: Partition,
-    { round, promised }: Pick<PartitionGcState, "round" | "promised">,
-  ): void {
+  #promiseIfRebuilt(partition: Partition, round: number, promised: number): void {
     const { replicaState, out } = this.#deps;
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);
     if (!isHeld || replicaState.of(partition) === "rebuilding" || this.#promising.has(partition))

@@ -111,13 +111,8 @@ export function dropStaleSiblings(
   local: Versions,
   watermark: GcWatermark,
 ): Versions {
-  return dropSiblings(
-    incoming,
-    ({ dot }) =>
-      isBelowWatermark(watermark, dot) &&
-      siblingAt(local, dot) === undefined &&
-      !coversDot(local, dot),
-  );
+  const isUnknown = (dot: Dot) => siblingAt(local, dot) === undefined && !coversDot(local, dot);
+  return dropSiblings(incoming, ({ dot }) => isBelowWatermark(watermark, dot) && isUnknown(dot));
 }
 
 /**

@@ -13,9 +13,6 @@ export interface VectorEntry {
 
 export type Vector = readonly VectorEntry[];
 
-/** Causal order of two vectors. `before` means that the first is an ancestor of the second. */
-export type CausalOrder = "equal" | "before" | "after" | "concurrent";
-
 export const emptyVector: Vector = [];
 
 /** Returns 0 if the vector has no entry for the actor. */
@@ -66,13 +63,6 @@ export function joinVectors(a: Vector, b: Vector): Vector {
     }
   }
   return joined;
-}
-
-export function compareVectors(a: Vector, b: Vector): CausalOrder {
-  const bIncludesA = includesVector(b, a);
-  const aIncludesB = includesVector(a, b);
-  if (bIncludesA) return aIncludesB ? "equal" : "before";
-  return aIncludesB ? "after" : "concurrent";
 }
 
 /** Whether `part` is an ancestor of `whole` or equal to it. */

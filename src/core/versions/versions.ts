@@ -131,12 +131,8 @@ export function applyWrite(
     const versions = operation.retried ? markRetried(current, operation) : current;
     return { versions, isDuplicate: true, context: seen };
   }
-  const isImplicitlySuperseded = (sibling: Sibling): boolean =>
-    replacesAll || isExpired(sibling, time);
-  const context = addSiblingsToContext(
-    clientContext,
-    current.siblings.filter(isImplicitlySuperseded),
-  );
+  const implicit = current.siblings.filter((sibling) => replacesAll || isExpired(sibling, time));
+  const context = addSiblingsToContext(clientContext, implicit);
   const kept: Sibling[] = [];
   const supersededDots: Dot[] = [];
   const superseded: Operation[] = value === undefined ? [operation] : [];
@@ -202,11 +198,6 @@ export function includesContext(whole: CausalContext, part: CausalContext): bool
   );
 }
 
-/** Whether merging `other` into `versions` would change it. */
-export function needsMerge(versions: Versions, other: Versions): boolean {
-  return !isEqual(merge(versions, other), versions);
-}
-
 /** Compares vectors, dots and sibling dots. Ignores operation IDs. */
 export function isEqual(a: Versions, b: Versions): boolean {
   if (a === b) return true;
@@ -214,10 +205,7 @@ export function isEqual(a: Versions, b: Versions): boolean {
   if (vector.length !== b.vector.length || dots.length !== b.dots.length) return false;
   if (siblings.length !== b.siblings.length) return false;
   return (
-    vector.every((entry, i) => {
-      const match = b.vector[i];
-      return match?.actor === entry.actor && match.counter === entry.counter;
-    }) &&
+    vector.every((entry, i) => isSameDot(entry, b.vector[i])) &&
     dots.every((dot, i) => isSameDot(dot, b.dots[i])) &&
     siblings.every(({ dot }, i) => isSameDot(dot, b.siblings[i]?.dot))
   );

@@ -1,9 +1,10 @@
 /**
  * Consensus on epochs: each epoch has one ring despite faults, and proposals eventually succeed.
  */
+
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
-import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
+import type { RingChange } from "../../../src/core/node-context.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { admitNode, forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import type { JoinCandidate, RingState } from "../../../src/core/ring/ring-state.ts";
@@ -20,12 +21,12 @@ function candidateOf(address: string): JoinCandidate {
 }
 
 const joinChange =
-  (address: string): ProposedChange =>
+  (address: string): RingChange =>
   (state) =>
     admitNode(state, candidateOf(address));
 
 const weightChange =
-  (node: number, weight: number): ProposedChange =>
+  (node: number, weight: number): RingChange =>
   (state) =>
     setWeight(state, node, weight);
 

@@ -1,7 +1,8 @@
 /** No epoch is decided twice after votes are lost or a ring is forced. */
+
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
-import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
+import type { RingChange } from "../../../src/core/node-context.ts";
 import { admitNode } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { ConsensusCluster } from "../../support/consensus-cluster.ts";
@@ -11,7 +12,7 @@ const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? 20);
 
 const weightChange =
-  (node: number, weight: number): ProposedChange =>
+  (node: number, weight: number): RingChange =>
   (state) =>
     setWeight(state, node, weight);
 

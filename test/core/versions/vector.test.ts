@@ -1,9 +1,8 @@
 /** Checks version vectors against sets of events: join is union and order is set inclusion. */
+
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  type CausalOrder,
-  compareVectors,
   counterOf,
   emptyVector,
   includesVector,
@@ -12,6 +11,7 @@ import {
   type Vector,
   withEvent,
 } from "../../../src/core/versions/vector.ts";
+import { type CausalOrder, compareVectors } from "../../support/vector-order.ts";
 
 const seed = 20251121;
 const actors = ["a", "b", "c", "d"];

@@ -16,7 +16,6 @@ import {
   isNoOpMerge,
   isTombstone,
   merge,
-  needsMerge,
   noVersions,
   type Versions,
 } from "../../../src/core/versions/versions.ts";
@@ -123,11 +122,10 @@ describe("merge", () => {
     fc.assert(property, { seed, numRuns: sized({ short: 600, long: 3000 }) });
   });
 
-  test("changes the versions if and only if needsMerge returns true", () => {
+  test("merging an input again changes nothing", () => {
     const property = fc.property(three, (drawn) => {
       const [a, b] = pickThree(drawn, false);
-      expect(needsMerge(a, b)).toBe(!isEqual(merge(a, b), a));
-      expect(needsMerge(merge(a, b), a)).toBe(false);
+      expect(isEqual(merge(merge(a, b), a), merge(a, b))).toBe(true);
       expect(includesContext(contextOf(merge(a, b)), contextOf(a))).toBe(true);
     });
     fc.assert(property, { seed, numRuns: sized({ short: 100, long: 500 }) });

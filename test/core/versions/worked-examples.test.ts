@@ -1,7 +1,8 @@
 /** Textbook version vector examples, including versions D1 to D5 from the Dynamo paper. */
+
 import { describe, expect, test } from "vitest";
 import type { Operation } from "../../../src/core/versions/operations.ts";
-import { compareVectors, truncate, type Vector } from "../../../src/core/versions/vector.ts";
+import { truncate, type Vector } from "../../../src/core/versions/vector.ts";
 import {
   applyWrite,
   type CausalContext,
@@ -11,6 +12,7 @@ import {
   noVersions,
   type Versions,
 } from "../../../src/core/versions/versions.ts";
+import { compareVectors } from "../../support/vector-order.ts";
 
 let writes = 0;
 
