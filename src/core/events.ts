@@ -45,11 +45,11 @@ export type Effect =
   | { readonly kind: "reply"; readonly id: RequestId; readonly result: Result }
   /** A new epoch is installed: update peer addresses and notify clients. */
   | { readonly kind: "ring"; readonly state: RingState }
-  /** Unreachable (`nodes`) and rebuilding (`filling`) members. Clients query them last. */
+  /** Unreachable (`nodes`) and rebuilding members. Clients query them last. */
   | {
       readonly kind: "down";
       readonly nodes: readonly NodeId[];
-      readonly filling: readonly NodeId[];
+      readonly rebuilding: readonly NodeId[];
     }
   | { readonly kind: "notice"; readonly notice: Notice };
 
@@ -83,7 +83,7 @@ export type StoreWork =
   /** Merges a peer's entries into local data. Outcome: `merged`, once durable. */
   | { readonly kind: "merge"; readonly entries: readonly Entry[]; readonly round: number }
   /** Stores a hint for each target, merged per key. Outcome: `durable`. */
-  | { readonly kind: "keep-hints"; readonly targets: readonly NodeId[]; readonly entry: Entry }
+  | { readonly kind: "store-hints"; readonly targets: readonly NodeId[]; readonly entry: Entry }
   /** Reads about `bytes` bytes of hints for a target. Outcome: `hints`. */
   | { readonly kind: "read-hints"; readonly target: NodeId; readonly bytes: number }
   /** Deletes delivered hints, unless their digest has changed since they were read. */
@@ -130,17 +130,21 @@ export type StoreWork =
   /** Assigns a new actor ID to future writes in the partition. Outcome: `durable`. */
   | { readonly kind: "renew-actor"; readonly partition: Partition }
   /** Reports tombstone GC progress of partitions that have any GC state. Outcome: `rounds`. */
-  | { readonly kind: "survey-rounds" }
-  /** Reads the newest counter of each actor in the partition. Outcome: `cut`. */
-  | { readonly kind: "cut"; readonly partition: Partition }
-  /** Checks for hints in the partition, or data left on a former owner. Outcome: `loose`. */
-  | { readonly kind: "loose"; readonly partition: Partition; readonly isHolder: boolean }
+  | { readonly kind: "read-gc-states" }
+  /** Reads the newest counter of each actor in the partition. Outcome: `actor-counters`. */
+  | { readonly kind: "actor-counters"; readonly partition: Partition }
+  /** Checks for hints and, unless `hintsOnly`, any other keys in the partition. */
+  | { readonly kind: "stray-data"; readonly partition: Partition; readonly hintsOnly: boolean }
   /** Records that this store has all data up to the round's GC watermark. Outcome: `durable`. */
-  | { readonly kind: "promise"; readonly partition: Partition; readonly round: number }
+  | { readonly kind: "promise-round"; readonly partition: Partition; readonly round: number }
   /** Installs a GC watermark and starts a background sweep. Outcome: `durable`. */
-  | { readonly kind: "raise-floor"; readonly partition: Partition; readonly floor: WatermarkUpdate }
-  /** Reads the partition's GC watermark. Outcome: `floor`. */
-  | { readonly kind: "read-floor"; readonly partition: Partition }
+  | {
+      readonly kind: "install-watermark";
+      readonly partition: Partition;
+      readonly watermark: WatermarkUpdate;
+    }
+  /** Reads the partition's GC watermark. Outcome: `watermark`. */
+  | { readonly kind: "read-watermark"; readonly partition: Partition }
   /** Makes a consistent copy of the data directory. Outcome: `checkpointed`. */
   | { readonly kind: "checkpoint"; readonly name: string }
   /** Deletes a partition that this node no longer owns. Outcome: `durable`. */
@@ -213,14 +217,14 @@ export type StoreOutcome =
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionGcState[] }
   /** `ready` is false while the actors' counters are being collected after startup. */
   | {
-      readonly kind: "cut";
+      readonly kind: "actor-counters";
       readonly ready: boolean;
       readonly round: number;
       readonly promised: number;
       readonly events: readonly Dot[];
     }
-  | { readonly kind: "loose"; readonly isFree: boolean }
-  | { readonly kind: "floor"; readonly floor: WatermarkUpdate; readonly promised: number }
+  | { readonly kind: "stray-data"; readonly hasNoStrays: boolean }
+  | { readonly kind: "watermark"; readonly watermark: WatermarkUpdate; readonly promised: number }
   | { readonly kind: "meta"; readonly bytes: Uint8Array | undefined }
   /** The write would exceed a sibling limit and was not applied. */
   | { readonly kind: "too-many-siblings"; readonly siblings: number; readonly bytes: number }

@@ -26,7 +26,7 @@ type ReplicaBody =
     }
   | {
       readonly kind: "read-reply";
-      readonly standing: ReplicaStatus;
+      readonly replicaState: ReplicaStatus;
       /** The replica's tombstone GC round for the partition. */
       readonly round: number;
       readonly digest: Hash;
@@ -73,7 +73,7 @@ type ReplicaBody =
     }
   | {
       readonly kind: "list-reply";
-      readonly standing: ReplicaStatus;
+      readonly replicaState: ReplicaStatus;
       readonly entries: readonly Entry[];
       readonly isEnd: boolean;
       readonly failure: string | undefined;
@@ -195,9 +195,9 @@ export interface Heartbeat {
   readonly started: Millis;
   readonly heartbeat: number;
   readonly epoch: number;
-  /** The member's number of stored hints, and (`filling`) of rebuilding partitions. */
+  /** The member's number of stored hints, and of rebuilding partitions. */
   readonly hints: number;
-  readonly filling: number;
+  readonly rebuilding: number;
   /** Peers that the member cannot reach. */
   readonly suspects: readonly NodeId[];
 }
@@ -273,7 +273,7 @@ export interface PartitionRound {
 export type GcMessage =
   | ({ readonly partition: Partition; readonly attempt: number } & GcRoundBody)
   /** Announces a GC watermark that all owners have confirmed. */
-  | { readonly kind: "floor"; readonly partition: Partition; readonly floor: WatermarkUpdate }
+  | { readonly kind: "floor"; readonly partition: Partition; readonly watermark: WatermarkUpdate }
   /** The sender's GC rounds. A receiver in a later round replies with its watermark. */
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionRound[] };
 
@@ -296,7 +296,7 @@ type GcRoundBody =
     }
   /** Asks a member whether it has hints or leftover data that an owner may lack. */
   | { readonly kind: "loose-ask"; readonly epoch: number }
-  | { readonly kind: "loose"; readonly isFree: boolean }
+  | { readonly kind: "loose"; readonly hasNoStrays: boolean }
   /** After anti-entropy, asks an owner to confirm the epoch and make its data durable. */
   | { readonly kind: "seal"; readonly epoch: number; readonly round: number }
   | { readonly kind: "sealed"; readonly isSealed: boolean };

@@ -13,7 +13,7 @@ export interface NodeContext {
   readonly self: NodeId;
   /** Start time of this process. Increases with each restart. */
   readonly started: Millis;
-  readonly out: EffectSink;
+  readonly effects: EffectSink;
   readonly random: Random;
   readonly liveness: LivenessView;
   /** Returns the ring of the installed epoch. */

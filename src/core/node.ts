@@ -42,7 +42,7 @@ export interface NodeOptions {
   readonly r: number;
   readonly w: number;
   /** Overrides tombstone GC timing, so that tests need not wait ten minutes for a round. */
-  readonly cleanup?: Partial<GcTuning> | undefined;
+  readonly gcTuning?: Partial<GcTuning> | undefined;
 }
 
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
@@ -67,14 +67,14 @@ export class Node implements EffectSink {
   readonly #tombstoneGc: TombstoneGc;
   readonly #budget = new BackgroundBudget();
 
-  constructor({ self, started, ring, random, r, w, cleanup }: NodeOptions) {
+  constructor({ self, started, ring, random, r, w, gcTuning }: NodeOptions) {
     this.#self = self;
     this.#ring = new Ring(ring, self);
     this.#liveness = new Liveness(self);
     const context = {
       self,
       started,
-      out: this,
+      effects: this,
       random,
       liveness: this.#liveness,
       ring: () => this.#ring,
@@ -95,7 +95,10 @@ export class Node implements EffectSink {
     });
     this.#replicaState = replicaState;
     this.#gossip = new Gossip({
-      report: () => ({ hints: this.#handoff.pending(), filling: replicaState.rebuildingCount() }),
+      report: () => ({
+        hints: this.#handoff.pending(),
+        rebuilding: replicaState.rebuildingCount(),
+      }),
       heartbeatMax: () => this.#incarnations.heartbeatMax,
       onHeartbeat: (heartbeat, now) => this.#onHeartbeat(heartbeat, now),
       ...context,
@@ -130,14 +133,14 @@ export class Node implements EffectSink {
     this.#tombstoneGc = new TombstoneGc({
       formerOwnerCleanup: this.#rebalancer.formerOwnerCleanup,
       exchanges: this.#antiEntropy,
-      tuning: { ...gcDefaults, ...cleanup },
+      tuning: { ...gcDefaults, ...gcTuning },
       replicaState,
       ...context,
     });
-    this.#coordinator = new Coordinator({ standing: replicaState, r, w, ...context });
+    this.#coordinator = new Coordinator({ replicaState, r, w, ...context });
     this.#replica = new ReplicaHandler({
-      cleanup: this.#tombstoneGc,
-      standing: replicaState,
+      tombstoneGc: this.#tombstoneGc,
+      replicaState,
       ...context,
     });
     this.#admin = new Admin({
@@ -148,7 +151,7 @@ export class Node implements EffectSink {
       hasForgottenVotes: () => this.#epochs.hasForgottenVotes,
       expectForced: (generation) => this.#epochs.expectForced(generation),
       transfers: () => this.#rebalancer.transfers.report(),
-      cleanup: () => this.#tombstoneGc.report(),
+      gcReport: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
       repair: (done) => this.#antiEntropy.exchangeNow(done),
       replicaState,
@@ -323,8 +326,8 @@ export class Node implements EffectSink {
     const isMember = (node: NodeId): boolean => this.#ring.isMember(node);
     const nodes = this.#liveness.suspects().filter(isMember);
     const isUp = (node: NodeId): boolean => isMember(node) && !nodes.includes(node);
-    const filling = this.#liveness.rebuildingNodes().filter(isUp);
-    this.#effects.push({ kind: "down", nodes, filling });
+    const rebuilding = this.#liveness.rebuildingNodes().filter(isUp);
+    this.#effects.push({ kind: "down", nodes, rebuilding });
   }
 
   #checkLocalRebuild(): void {
@@ -347,8 +350,8 @@ export class Node implements EffectSink {
 
   #onHeartbeat(heartbeat: Heartbeat, now: Millis): void {
     this.#incarnations.onHeartbeat(heartbeat);
-    const { node, filling } = heartbeat;
-    if (this.#updateRebuildCount(node, filling)) this.#publishDownNodes();
+    const { node, rebuilding } = heartbeat;
+    if (this.#updateRebuildCount(node, rebuilding)) this.#publishDownNodes();
     this.#epochs.onPeerEpoch(now, heartbeat.node, heartbeat.epoch);
   }
 

@@ -150,7 +150,7 @@ export class Driver {
           this.#deps.ringChanged(effect.state);
           break;
         case "down":
-          this.#deps.downChanged([...effect.nodes, ...effect.filling]);
+          this.#deps.downChanged([...effect.nodes, ...effect.rebuilding]);
           break;
         case "notice":
           this.#logNotice(effect.notice);

@@ -157,10 +157,10 @@ export class NodeServer implements RunningNode {
     const { r = majority, w = majority } = settings;
     const { id: self, started } = identity;
     const random = seededRandom(randomBytes(4).readUInt32LE());
-    const cleanup = extractTuning("cleanup", gcDefaults, settings.tuning);
+    const gcTuning = extractTuning("cleanup", gcDefaults, settings.tuning);
     this.#driver = new Driver({
       self,
-      core: new Node({ self, started, ring, random, r, w, cleanup }),
+      core: new Node({ self, started, ring, random, r, w, gcTuning }),
       counters,
       clock,
       log,

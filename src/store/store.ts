@@ -54,8 +54,8 @@ export interface StoreOptions {
 
 /** Kinds of work that `#run` handles with callbacks instead of promises. */
 type CallbackWorkKind =
-  | ("read" | "write" | "merge" | "keep-hints" | "drop-hints")
-  | ("tree" | "occupied" | "renew-actor" | "survey-rounds" | "read-floor");
+  | ("read" | "write" | "merge" | "store-hints" | "drop-hints")
+  | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
 const hintBytesDefault = 1 << 30;
 const dropBatchSize = 256;
@@ -155,7 +155,7 @@ export class Store {
       case "merge":
         this.#writes.merge(work, done);
         return;
-      case "keep-hints":
+      case "store-hints":
         this.#writes.storeHints(work, done);
         return;
       case "drop-hints":
@@ -173,10 +173,10 @@ export class Store {
       case "occupied":
         this.#outcomes.deliver(done, trees.occupiedLeaves(work.partition));
         return;
-      case "survey-rounds":
+      case "read-gc-states":
         this.#outcomes.deliver(done, this.#gc.listGcStates());
         return;
-      case "read-floor":
+      case "read-watermark":
         this.#outcomes.deliver(done, this.#gc.readWatermark(work));
         return;
       default:
@@ -210,13 +210,13 @@ export class Store {
         return this.#saveMeta(work);
       case "drop-partition":
         return this.#dropPartition(work.partition);
-      case "cut":
+      case "actor-counters":
         return this.#gc.readCut(work);
-      case "loose":
-        return this.#gc.checkPendingHandoff(work);
-      case "promise":
+      case "stray-data":
+        return this.#gc.checkStrays(work);
+      case "promise-round":
         return this.#gc.promiseRound(work);
-      case "raise-floor":
+      case "install-watermark":
         return this.#gc.installWatermark(work);
       default:
         return unreachable(work);

@@ -75,7 +75,7 @@ export class StoreGc {
    * Reports each actor's newest counter. Syncs local writes first, because the round's anti-entropy
    * step must be able to find every write in the cut.
    */
-  async readCut({ partition }: StoreWorkOf<"cut">): Promise<StoreOutcome> {
+  async readCut({ partition }: StoreWorkOf<"actor-counters">): Promise<StoreOutcome> {
     const { gcStats, watermarks, trees } = this.#deps;
     const events = new Map<Actor, number>(watermarks.get(partition).events);
     for (const [actor, counter] of gcStats.get(partition).newestCounters) {
@@ -86,19 +86,19 @@ export class StoreGc {
     const ready = trees.isReady(partition);
     // Saving the unchanged promise syncs the WAL, which makes all earlier writes durable.
     if (ready) await watermarks.promise(partition, promised);
-    return { kind: "cut", ready, round, promised, events: sortedEvents(events) };
+    return { kind: "actor-counters", ready, round, promised, events: sortedEvents(events) };
   }
 
-  async checkPendingHandoff({ partition, isHolder }: StoreWorkOf<"loose">): Promise<StoreOutcome> {
+  async checkStrays({ partition, hintsOnly }: StoreWorkOf<"stray-data">): Promise<StoreOutcome> {
     const { hints, hintsCounted, gcStats, trees } = this.#deps;
     await hintsCounted;
     const hasNoStrayData =
-      isHolder || (trees.isComplete(partition) && gcStats.get(partition).keys === 0);
-    return { kind: "loose", isFree: hasNoStrayData && !hints.hasHintsIn(partition) };
+      hintsOnly || (trees.isComplete(partition) && gcStats.get(partition).keys === 0);
+    return { kind: "stray-data", hasNoStrays: hasNoStrayData && !hints.hasHintsIn(partition) };
   }
 
   /** Promises each round at most once, so only one leader can collect all owners' promises. */
-  async promiseRound({ partition, round }: StoreWorkOf<"promise">): Promise<StoreOutcome> {
+  async promiseRound({ partition, round }: StoreWorkOf<"promise-round">): Promise<StoreOutcome> {
     const { watermarks } = this.#deps;
     if (round <= watermarks.promised(partition)) {
       const message = `GC round ${round} or a later one is already promised for partition ${partition}`;
@@ -108,19 +108,22 @@ export class StoreGc {
     return { kind: "durable" };
   }
 
-  readWatermark({ partition }: StoreWorkOf<"read-floor">): StoreOutcome {
+  readWatermark({ partition }: StoreWorkOf<"read-watermark">): StoreOutcome {
     const { watermarks } = this.#deps;
     const promised = watermarks.promised(partition);
-    return { kind: "floor", floor: toWatermarkUpdate(watermarks.get(partition)), promised };
+    return { kind: "watermark", watermark: toWatermarkUpdate(watermarks.get(partition)), promised };
   }
 
-  installWatermark(work: StoreWorkOf<"raise-floor">): Promise<StoreOutcome> {
+  installWatermark(work: StoreWorkOf<"install-watermark">): Promise<StoreOutcome> {
     const installed = this.#installQueue.then(() => this.#install(work));
     this.#installQueue = installed.catch(() => {});
     return installed.then(() => ({ kind: "durable" }));
   }
 
-  async #install({ partition, floor: update }: StoreWorkOf<"raise-floor">): Promise<void> {
+  async #install({
+    partition,
+    watermark: update,
+  }: StoreWorkOf<"install-watermark">): Promise<void> {
     const { watermarks, trees, gcStats } = this.#deps;
     const before = watermarks.get(partition);
     if (update.round <= before.round) return;

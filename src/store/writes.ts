@@ -75,7 +75,7 @@ export class StoreWriter {
     }
   }
 
-  storeHints({ targets, entry }: StoreWorkOf<"keep-hints">, done: OutcomeCallback): void {
+  storeHints({ targets, entry }: StoreWorkOf<"store-hints">, done: OutcomeCallback): void {
     const { records } = this.#deps;
     const onCommit = this.#deliverAfter(1, done, () => ({ kind: "durable" }));
     records.enqueue({

@@ -84,7 +84,7 @@ const versions: fc.Arbitrary<Versions> = fc.record({ vector, dots, operations, s
 const entries = fc.array(fc.record({ key: anyKey, versions }), { maxLength: 3 });
 const nodes = fc.array(fc.integer({ min: 1, max: 400 }), { maxLength: 4 });
 const failure = fc.option(text, { nil: undefined });
-const standing = fc.constantFrom("current", "catching-up", "rebuilding");
+const replicaState = fc.constantFrom("current", "catching-up", "rebuilding");
 
 const weight = fc.double({ min: 0.001, max: 100, noNaN: true });
 const member = fc.record(
@@ -219,7 +219,7 @@ const heartbeats = fc.array(
     heartbeat: safeInteger,
     epoch: safeInteger,
     hints: safeInteger,
-    filling: safeInteger,
+    rebuilding: safeInteger,
     suspects: nodes,
   }),
   { maxLength: 4 },
@@ -235,7 +235,7 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
   read: { request: safeInteger, key: anyKey, full: fc.boolean(), deadlineMs: safeInteger },
   "read-reply": {
     request: safeInteger,
-    standing,
+    replicaState,
     round: safeInteger,
     digest: hash,
     versions: fc.option(versions, { nil: undefined }),
@@ -264,7 +264,7 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
     after: fc.option(anyKey, { nil: undefined }),
     limit: safeInteger,
   },
-  "list-reply": { request: safeInteger, standing, entries, isEnd: fc.boolean(), failure },
+  "list-reply": { request: safeInteger, replicaState, entries, isEnd: fc.boolean(), failure },
   hints: {
     request: safeInteger,
     entries,
@@ -323,12 +323,12 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
     events,
   },
   "loose-ask": { partition: safeInteger, attempt: safeInteger, epoch: safeInteger },
-  loose: { partition: safeInteger, attempt: safeInteger, isFree: fc.boolean() },
+  loose: { partition: safeInteger, attempt: safeInteger, hasNoStrays: fc.boolean() },
   seal: { partition: safeInteger, attempt: safeInteger, epoch: safeInteger, round: safeInteger },
   sealed: { partition: safeInteger, attempt: safeInteger, isSealed: fc.boolean() },
   floor: {
     partition: safeInteger,
-    floor: fc.record({ round: safeInteger, expiredBefore: safeInteger, events }),
+    watermark: fc.record({ round: safeInteger, expiredBefore: safeInteger, events }),
   },
   rounds: {
     rounds: fc.array(fc.record({ partition: safeInteger, round: safeInteger }), { maxLength: 5 }),

@@ -47,7 +47,7 @@ function startNode(third: Partial<Member>): Node {
 
 /** Returns the lists of rebuilding nodes published to clients, oldest first. */
 function rebuildingUpdates(effects: readonly Effect[]): readonly (readonly number[])[] {
-  return effects.flatMap((effect) => (effect.kind === "down" ? [effect.filling] : []));
+  return effects.flatMap((effect) => (effect.kind === "down" ? [effect.rebuilding] : []));
 }
 
 function storeWorkKinds(effects: readonly Effect[]): readonly StoreWork["kind"][] {
@@ -82,11 +82,11 @@ test("corruption renews the partition's actor, because writes may have been lost
 
 test("clients are notified when a peer starts and finishes rebuilding", () => {
   const node = startNode({});
-  const sendHeartbeat = (heartbeat: number, filling: number) => {
+  const sendHeartbeat = (heartbeat: number, rebuilding: number) => {
     const defaults = { started: 1, epoch: 5, hints: 0, suspects: [] };
     const message: Message = {
       kind: "gossip",
-      heartbeats: [{ node: 2, heartbeat, filling, ...defaults }],
+      heartbeats: [{ node: 2, heartbeat, rebuilding, ...defaults }],
     };
     return rebuildingUpdates(node.step({ kind: "message", now: 2, from: 3, message }));
   };
@@ -98,7 +98,7 @@ test("clients are notified when a peer starts and finishes rebuilding", () => {
 test("an unreachable rebuilding node is reported only as down", () => {
   const node = startNode({});
   const heartbeats = [
-    { node: 2, started: 1, heartbeat: 1, epoch: 5, hints: 0, filling: 7, suspects: [] },
+    { node: 2, started: 1, heartbeat: 1, epoch: 5, hints: 0, rebuilding: 7, suspects: [] },
   ];
   node.step({ kind: "link", now: 2, peer: 2, up: true });
   node.step({ kind: "message", now: 2, from: 2, message: { kind: "gossip", heartbeats } });
@@ -108,12 +108,12 @@ test("an unreachable rebuilding node is reported only as down", () => {
   ];
   const update = effects.flatMap((effect) => (effect.kind === "down" ? [effect] : [])).at(-1);
   expect(update?.nodes).toContain(2);
-  expect(update?.filling).not.toContain(2);
+  expect(update?.rebuilding).not.toContain(2);
 });
 
 test("a node that rebuilds at most half of its partitions is not reported to clients", () => {
   const defaults = { started: 1, epoch: 5, hints: 0, suspects: [] };
-  const heartbeats = [{ node: 2, heartbeat: 1, filling: 1, ...defaults }];
+  const heartbeats = [{ node: 2, heartbeat: 1, rebuilding: 1, ...defaults }];
   const event = {
     kind: "message",
     now: 2,

@@ -30,14 +30,14 @@ function answerOf(state: Member["state"], moves: readonly Move[]): readonly Mess
   const replica = new ReplicaHandler({
     ...stubContext(),
     self: 3,
-    out: {
+    effects: {
       send: (_to, message) => sent.push(message),
       store: (_work, then) => then({ kind: "durable" }, 0),
       notice: () => {},
     },
     ring: () => ring,
-    standing: { of: () => "current" },
-    cleanup: { isWatermarkCurrent: () => true },
+    replicaState: { of: () => "current" },
+    tombstoneGc: { isWatermarkCurrent: () => true },
   });
   const key = keyOf("", Uint8Array.of(1));
   replica.receive(0, 1, {

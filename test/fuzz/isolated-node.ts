@@ -89,7 +89,7 @@ export class IsolatedNode {
     if ("partition" in work && !(work.partition >= 0 && work.partition < partitions)) {
       throw new Error(`store operation ${work.kind} on invalid partition ${work.partition}`);
     }
-    const floor = { round: 0, expiredBefore: 0, events: [] };
+    const watermark = { round: 0, expiredBefore: 0, events: [] };
     switch (work.kind) {
       case "read":
         return { kind: "versions", versions: this.#store.versionsOf(work.key), round: 0 };
@@ -99,17 +99,17 @@ export class IsolatedNode {
         return { kind: "measured", bytes: 5, diskFull: false };
       case "checkpoint":
         return { kind: "checkpointed", path: work.name, bytes: 1, keys: 1 };
-      case "survey-rounds":
+      case "read-gc-states":
         return { kind: "rounds", rounds: [] };
-      case "cut":
-        return { kind: "cut", ready: true, round: 0, promised: 0, events: [] };
-      case "loose":
-        return { kind: "loose", isFree: true };
-      case "read-floor":
-        return { kind: "floor", floor, promised: 0 };
+      case "actor-counters":
+        return { kind: "actor-counters", ready: true, round: 0, promised: 0, events: [] };
+      case "stray-data":
+        return { kind: "stray-data", hasNoStrays: true };
+      case "read-watermark":
+        return { kind: "watermark", watermark, promised: 0 };
       case "renew-actor":
-      case "promise":
-      case "raise-floor":
+      case "promise-round":
+      case "install-watermark":
         return { kind: "durable" };
       default:
         return this.#store.run(work);

@@ -149,8 +149,8 @@ describe("a last-write-wins bucket", () => {
   });
 
   test("returns no concurrent older value after the newest expires", async () => {
-    const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200, skewMs: 1_000 };
-    const cluster = await startWithBucket({ resolver: "lww" }, 3, { cleanup });
+    const gcTuning = { intervalMs: 2_000, retryMs: 500, restMs: 200, skewMs: 1_000 };
+    const cluster = await startWithBucket({ resolver: "lww" }, 3, { gcTuning });
     for (const id of [2, 3]) cluster.network.cut(1, id);
     await put(cluster, 1, "logged in", { w: 1 });
     await cluster.run(100);

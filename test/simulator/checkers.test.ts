@@ -201,7 +201,7 @@ describe("the invariant monitor", () => {
     const monitor = createMonitor();
     const versions = reportWrite(monitor, 1, "milk");
     const entry = { key: cart, versions };
-    const keeping = { kind: "keep-hints", targets: [3], entry } as const;
+    const keeping = { kind: "store-hints", targets: [3], entry } as const;
     monitor.onStoreResult(2, keeping, { kind: "durable" });
     const merged = { kind: "merged", changed: 1, stale: 0 } as const;
     monitor.onStoreResult(3, { kind: "merge", entries: [entry], round: 0 }, merged);

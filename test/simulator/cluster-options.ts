@@ -27,7 +27,7 @@ export interface SimClusterOptions {
   /** Default: 50. Real nodes use 10, but ticks dominate the cost of simulating an idle cluster. */
   readonly tickMs?: number;
   /** Overrides the timing of tombstone GC. */
-  readonly cleanup?: Partial<GcTuning>;
+  readonly gcTuning?: Partial<GcTuning>;
   /** The data centre of each initial node. Default: the same for all. */
   readonly dcOf?: (id: NodeId) => string;
 }
@@ -36,7 +36,7 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
   const dcOf = (): string => "dc1";
   const defaults = { n: 3, r: 2, w: 2, partitions: 16, conditions: healthyNetwork, diskMsMax: 0 };
   const engine = { memtableBytes: 256 << 10, tickMs: 50 };
-  return { ...defaults, ...engine, cleanup: {}, protocol: protocolVersionMax, dcOf, ...options };
+  return { ...defaults, ...engine, gcTuning: {}, protocol: protocolVersionMax, dcOf, ...options };
 }
 
 /** Builds a ring that already contains all nodes, so that tests need no joins. */

@@ -110,7 +110,7 @@ export class DurabilityChecker {
         for (const { key, versions } of work.entries)
           this.#recordStored(node, "own", key, versions);
         break;
-      case "keep-hints":
+      case "store-hints":
         if (outcome.kind !== "durable") break;
         for (const target of work.targets) {
           this.#recordStored(node, target, work.entry.key, work.entry.versions);
@@ -127,9 +127,9 @@ export class DurabilityChecker {
         if (outcome.kind !== "durable") break;
         for (const entry of work.entries) this.#onHintDropped(node, work.target, entry);
         break;
-      case "raise-floor":
+      case "install-watermark":
         if (outcome.kind === "durable")
-          this.#untrackBelowWatermark(work.partition, work.floor.events);
+          this.#untrackBelowWatermark(work.partition, work.watermark.events);
         break;
       default:
     }

@@ -10,7 +10,7 @@ export async function readGcStates(
   node: NodeId,
 ): Promise<readonly PartitionGcState[]> {
   let rounds: readonly PartitionGcState[] | undefined;
-  cluster.storeOf(node).run({ kind: "survey-rounds" }, (outcome) => {
+  cluster.storeOf(node).run({ kind: "read-gc-states" }, (outcome) => {
     if (outcome.kind === "rounds") rounds = outcome.rounds;
   });
   await cluster.timeline.runUntil(cluster.timeline.now + 10_000, () => rounds !== undefined);

@@ -65,7 +65,7 @@ export interface IncarnationDeps {
   readonly memtableBytes: number;
   readonly r: number;
   readonly w: number;
-  readonly cleanup: Partial<GcTuning>;
+  readonly gcTuning: Partial<GcTuning>;
   /** Used if the directory has no stored ring. */
   readonly ring: RingState;
   onDamage(partition: Partition | undefined): void;
@@ -154,8 +154,8 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   host.image = { disk, nodeId, started };
   const random = seededRandom(seed * 1_000_003 + deps.incarnation);
   const ring = storedRing ?? deps.ring;
-  const { cleanup } = deps;
-  const node = new Node({ self: host.id, started, ring, random, r, w, cleanup });
+  const { gcTuning } = deps;
+  const node = new Node({ self: host.id, started, ring, random, r, w, gcTuning });
   return { node, store, engine, engineClock, clock, pendingReplies: new Map() };
 }
 

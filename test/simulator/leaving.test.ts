@@ -59,8 +59,8 @@ const names = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 
 /** Grows a cluster from three nodes to four. Former owners still store the moved partitions. */
 async function startAndGrow(seed: number) {
-  const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
-  const cluster = new SimCluster({ seed, nodes: 3, cleanup, diskMsMax: 5 });
+  const gcTuning = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
+  const cluster = new SimCluster({ seed, nodes: 3, gcTuning, diskMsMax: 5 });
   await cluster.start();
   for (const name of names) await put(cluster, 1, name, `of ${name}`);
   // Let every partition finish its only GC round.

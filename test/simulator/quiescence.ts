@@ -85,9 +85,9 @@ async function checkPartitions(
   const ring = new Ring(cluster.ring, id);
   for (let partition = 0; partition < ring.partitions; partition++) {
     if (!ring.replicas(partition).includes(id)) {
-      const work = { kind: "loose", partition, isHolder: false } as const;
-      const { isFree } = await queryStore(cluster, id, work, "loose");
-      if (!isFree) reasons.push(`node ${id} has data of partition ${partition} left over`);
+      const work = { kind: "stray-data", partition, hintsOnly: false } as const;
+      const { hasNoStrays } = await queryStore(cluster, id, work, "stray-data");
+      if (!hasNoStrays) reasons.push(`node ${id} has data of partition ${partition} left over`);
       continue;
     }
     const tree = await treeOf(cluster, id, partition);

@@ -15,9 +15,9 @@ const keys = Array.from({ length: 80 }, (_, i) => `key ${i}`);
 /** Whether the effect is a "not found" reply that counts towards the read quorum. */
 function isNotFoundReply(effect: Effect): boolean {
   if (effect.kind !== "send" || effect.message.kind !== "read-reply") return false;
-  const { standing, digest, failure } = effect.message;
+  const { replicaState, digest, failure } = effect.message;
   const isEmpty = digest.high === emptyDigest.high && digest.low === emptyDigest.low;
-  return standing !== "rebuilding" && failure === undefined && isEmpty;
+  return replicaState !== "rebuilding" && failure === undefined && isEmpty;
 }
 
 test("a wiped node reports no key as missing while it rebuilds", async () => {
@@ -92,8 +92,8 @@ test("a node that was down for ten minutes resurrects no deleted value", async (
 });
 
 test("a rolled-back node returns no deleted value if its first messages are lost", async () => {
-  const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
-  const cluster = new SimCluster({ seed: 64, nodes: 3, cleanup, tickMs: 10 });
+  const gcTuning = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
+  const cluster = new SimCluster({ seed: 64, nodes: 3, gcTuning, tickMs: 10 });
   await cluster.start();
   for (const key of keys) await put(cluster, 1, key, "before");
   await cluster.run(2_000);

@@ -112,7 +112,7 @@ async function simulate(cluster: SimCluster, options: RunOptions): Promise<SimRe
 function createCluster({ seed, nodes }: RunOptions): SimCluster {
   const memtableBytes = memtableSizes[seed % memtableSizes.length] ?? 8 << 10;
   const disk = { diskMsMax: 5, memtableBytes, tickMs };
-  const overrides = { ...disk, ...(seed % 4 < 2 ? { cleanup: fastGc } : {}) };
+  const overrides = { ...disk, ...(seed % 4 < 2 ? { gcTuning: fastGc } : {}) };
   if (nodes !== undefined || seed % 3 !== 0)
     return new SimCluster({ seed, nodes: nodes ?? 5, ...overrides });
   return new SimCluster({

@@ -23,7 +23,7 @@ async function countTombstones(cluster: SimCluster): Promise<number> {
 }
 
 test("a late hinted tombstone does not delete a recreated key", async () => {
-  const cluster = new SimCluster({ seed: 401, nodes: 5, cleanup: fastGc });
+  const cluster = new SimCluster({ seed: 401, nodes: 5, gcTuning: fastGc });
   await cluster.start();
   const [first, , absent] = ownersOf(cluster, "a") as [NodeId, NodeId, NodeId];
   await put(cluster, first, "a", "old");
@@ -106,7 +106,7 @@ test("deletes during a move reach the new owners", async () => {
 });
 
 test("a context older than a collected tombstone resurrects no value", async () => {
-  const cluster = new SimCluster({ seed: 405, nodes: 3, cleanup: fastGc });
+  const cluster = new SimCluster({ seed: 405, nodes: 3, gcTuning: fastGc });
   await cluster.start();
   for (const key of ["a", "b"]) await put(cluster, 1, key, "old");
   const [a, b] = [await get(cluster, 2, "a"), await get(cluster, 2, "b")];

@@ -89,7 +89,7 @@ test("cutting and restoring links in random order loses no write", async () => {
 
 test("a clock skew of one hour in either direction does not reorder writes", async () => {
   const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 5_000 };
-  const cluster = new SimCluster({ seed: 454, nodes: 3, cleanup: fastGc });
+  const cluster = new SimCluster({ seed: 454, nodes: 3, gcTuning: fastGc });
   await cluster.start();
   const overwrite = async (at: NodeId, key: string, value: string | undefined): Promise<void> => {
     const { context } = await get(cluster, at, key);

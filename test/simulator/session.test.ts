@@ -120,8 +120,8 @@ class SessionClient {
 }
 
 test.each([seed, seed + 1])("session reads are monotonic, seed %i", async (runSeed) => {
-  const cleanup = { intervalMs: 1e9 };
-  const cluster = new SimCluster({ seed: runSeed, nodes: 5, w: 2, r: 1, diskMsMax: 3, cleanup });
+  const gcTuning = { intervalMs: 1e9 };
+  const cluster = new SimCluster({ seed: runSeed, nodes: 5, w: 2, r: 1, diskMsMax: 3, gcTuning });
   await cluster.start();
   cluster.network.conditions = lossyNetwork;
   const until = cluster.timeline.now + 12_000;

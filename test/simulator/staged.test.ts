@@ -9,7 +9,7 @@ const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const candidate = { address: "somewhere:1", dc: "dc1", rack: "rack1", weight: 1, stage: true };
 
 test("a staged node that is down does not block tombstone GC", async () => {
-  const cluster = new SimCluster({ seed: 41, nodes: 3, cleanup: fastGc });
+  const cluster = new SimCluster({ seed: 41, nodes: 3, gcTuning: fastGc });
   await cluster.start();
   await cluster.admin(1, "join", { ...candidate, protocol: 2 });
   expect(cluster.ringOf(1).staged).toHaveLength(1);

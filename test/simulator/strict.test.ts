@@ -42,8 +42,8 @@ async function readAndMaybeWrite(
 /** Starts five nodes and four clients that send strict requests for 20 s. */
 async function startWorkload(runSeed: number) {
   // Disable tombstone GC. It strips dots from contexts, which would look like missed writes.
-  const cleanup = { intervalMs: 1e9 };
-  const cluster = new SimCluster({ seed: runSeed, nodes: 5, diskMsMax: 3, cleanup });
+  const gcTuning = { intervalMs: 1e9 };
+  const cluster = new SimCluster({ seed: runSeed, nodes: 5, diskMsMax: 3, gcTuning });
   await cluster.start();
   cluster.network.conditions = lossyNetwork;
   const counts = { read: 0, wrote: 0, no: 0 };

@@ -27,7 +27,7 @@ const seeds = Array.from(
 const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
 const faultPhaseMs = 90_000;
 /** The grace period must exceed a client's retry time, because GC removes operation IDs. */
-const cleanup = {
+const gcTuning = {
   intervalMs: 1_000,
   retryMs: 500,
   restMs: 3_000,
@@ -106,7 +106,7 @@ function brief(kind: SimFaultKind): SimFaultKind {
 
 for (const seed of seeds) {
   test(`seed ${seed}: tombstone GC neither resurrects nor loses values`, async () => {
-    const cluster = new SimCluster({ seed, nodes: 5, partitions: 4, cleanup, tickMs: 10 });
+    const cluster = new SimCluster({ seed, nodes: 5, partitions: 4, gcTuning, tickMs: 10 });
     await cluster.start();
     cluster.network.conditions = lossyNetwork;
     const history: ObservedWrite[] = [];

@@ -25,7 +25,7 @@ async function remove(cluster: SimCluster, at: NodeId, key: string): Promise<voi
 }
 
 test("GC removes all tombstones, version vectors and operation IDs in an idle cluster", async () => {
-  const cluster = new SimCluster({ seed: 1, nodes: 5, cleanup: fastGc });
+  const cluster = new SimCluster({ seed: 1, nodes: 5, gcTuning: fastGc });
   await cluster.start();
   for (const key of keys) await put(cluster, 1, key, `of ${key}`);
   for (const key of keys.slice(0, 12)) await remove(cluster, 2, key);
@@ -50,7 +50,7 @@ test("GC removes all tombstones, version vectors and operation IDs in an idle cl
 });
 
 test("GC waits for a member that is down, and its return resurrects no value", async () => {
-  const cluster = new SimCluster({ seed: 2, nodes: 3, cleanup: fastGc });
+  const cluster = new SimCluster({ seed: 2, nodes: 3, gcTuning: fastGc });
   await cluster.start();
   for (const key of keys) await put(cluster, 1, key, "old");
   await cluster.run(2_000);
@@ -67,7 +67,7 @@ test("GC waits for a member that is down, and its return resurrects no value", a
 });
 
 test("a rolled-back data directory resurrects no value after GC", async () => {
-  const cluster = new SimCluster({ seed: 3, nodes: 3, cleanup: fastGc });
+  const cluster = new SimCluster({ seed: 3, nodes: 3, gcTuning: fastGc });
   await cluster.start();
   for (const key of keys) await put(cluster, 1, key, "old");
   await cluster.run(2_000);

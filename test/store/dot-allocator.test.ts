@@ -68,12 +68,16 @@ test("a GC watermark renews the actor only if its round was not promised", async
   const { store } = opened;
   await store.ready();
   const before = await writeAndGetActor(store);
-  const floor = { round: 3, events: [], expiredBefore: 0 };
-  await runWork(store, { kind: "raise-floor", partition, floor });
+  const watermark = { round: 3, events: [], expiredBefore: 0 };
+  await runWork(store, { kind: "install-watermark", partition, watermark });
   expect(await writeAndGetActor(store)).not.toBe(before);
   const actor = await writeAndGetActor(store);
-  await runWork(store, { kind: "promise", partition, round: 4 });
-  await runWork(store, { kind: "raise-floor", partition, floor: { ...floor, round: 4 } });
+  await runWork(store, { kind: "promise-round", partition, round: 4 });
+  await runWork(store, {
+    kind: "install-watermark",
+    partition,
+    watermark: { ...watermark, round: 4 },
+  });
   expect(await writeAndGetActor(store)).toBe(actor);
   await closeStore(opened);
 });

@@ -115,7 +115,7 @@ test("hints are recounted after reopening and limited in bytes per target", asyn
 });
 
 function keepHintWork(entry: Entry) {
-  return { kind: "keep-hints", targets: [target], entry } as const;
+  return { kind: "store-hints", targets: [target], entry } as const;
 }
 
 function dropHintsWork(entries: readonly Entry[]) {

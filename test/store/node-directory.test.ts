@@ -87,7 +87,7 @@ async function createNodeDirectory(
   const store = await Store.open({ engine, partitions, newActor });
   if (hints) {
     const entry = { key: keyFrom("absent"), versions: remoteWrite("hint", noVersions) };
-    await runWork(store, { kind: "keep-hints", targets: [9], entry });
+    await runWork(store, { kind: "store-hints", targets: [9], entry });
     await runWork(store, { kind: "save-meta", name: "vote", bytes: Uint8Array.of(1) });
     await runWork(store, {
       kind: "write",

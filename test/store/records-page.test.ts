@@ -79,15 +79,15 @@ test("a GC watermark is saved as documented and survives reopening", async () =>
     { actor: actor1, counter: 3 },
     { actor: actor2, counter: 300 },
   ];
-  const floor = { round: 65_537, events, expiredBefore: timestamp };
-  await runWork(store, { kind: "promise", partition: 2, round: 65_538 });
-  await runWork(store, { kind: "raise-floor", partition: 2, floor });
+  const watermark = { round: 65_537, events, expiredBefore: timestamp };
+  await runWork(store, { kind: "promise-round", partition: 2, round: 65_538 });
+  await runWork(store, { kind: "install-watermark", partition: 2, watermark });
   const saved = (await engine.get(metaKey("floor.2"))) ?? new Uint8Array(0);
   expect(hex(saved)).toBe(hex(bytesInPage("floor", path)));
   await closeStore(opened);
   const again = await openStore(opened.disk);
-  const read = await runWork(again.store, { kind: "read-floor", partition: 2 });
-  expect(read).toEqual({ kind: "floor", floor, promised: 65_538 });
+  const read = await runWork(again.store, { kind: "read-watermark", partition: 2 });
+  expect(read).toEqual({ kind: "watermark", watermark, promised: 65_538 });
   await closeStore(again);
 });
 

@@ -137,7 +137,7 @@ export class StoreModel {
 
   keepHints(key: Key, targets: readonly NodeId[], versions: Versions): void {
     const steps = targets.map((target) => this.#addMergeStep(key, target, versions));
-    this.#run({ kind: "keep-hints", targets, entry: { key, versions } }, "durable", steps);
+    this.#run({ kind: "store-hints", targets, entry: { key, versions } }, "durable", steps);
   }
 
   /** Simulates hinted handoff: the peer merges one page of hints, and the store deletes them. */

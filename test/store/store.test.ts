@@ -215,7 +215,7 @@ describe("a full disk", () => {
     const bytes = new Uint8Array(9);
     const vote = { kind: "save-meta", name: "vote", bytes } as const;
     expect(await runWork(store, vote)).toEqual({ kind: "durable" });
-    const round = { kind: "promise", partition: 1, round: 1 } as const;
+    const round = { kind: "promise-round", partition: 1, round: 1 } as const;
     expect(await runWork(store, round)).toEqual({ kind: "durable" });
     await writeDurably(store, cart, change(undefined), { context: contextOf(held.versions) });
     expect(valuesIn(await readVersions(store, cart))).toEqual([]);

@@ -23,12 +23,12 @@ import {
 const cart = keyFrom("cart");
 const partition = partitionOf(cart, partitions);
 
-type Cut = Extract<StoreOutcome, { kind: "cut" }>;
-type Watermark = Extract<StoreWork, { kind: "raise-floor" }>["floor"];
+type Cut = Extract<StoreOutcome, { kind: "actor-counters" }>;
+type Watermark = Extract<StoreWork, { kind: "install-watermark" }>["watermark"];
 
 async function readCut(store: Store, target = partition): Promise<Cut> {
-  const outcome = await runWork(store, { kind: "cut", partition: target });
-  if (outcome.kind !== "cut") throw new Error(JSON.stringify(outcome));
+  const outcome = await runWork(store, { kind: "actor-counters", partition: target });
+  if (outcome.kind !== "actor-counters") throw new Error(JSON.stringify(outcome));
   return outcome;
 }
 
@@ -42,18 +42,18 @@ async function runGcRound(store: Store, round: number, expiredBefore = 0, target
 
 async function promiseAndInstall(
   store: Store,
-  floor: Watermark,
+  watermark: Watermark,
   target = partition,
 ): Promise<void> {
-  await runWork(store, { kind: "promise", partition: target, round: floor.round });
-  await runWork(store, { kind: "raise-floor", partition: target, floor });
+  await runWork(store, { kind: "promise-round", partition: target, round: watermark.round });
+  await runWork(store, { kind: "install-watermark", partition: target, watermark });
 }
 
 async function readGcState(
   store: Store,
   target = partition,
 ): Promise<PartitionGcState | undefined> {
-  const outcome = await runWork(store, { kind: "survey-rounds" });
+  const outcome = await runWork(store, { kind: "read-gc-states" });
   if (outcome.kind !== "rounds") throw new Error(JSON.stringify(outcome));
   return outcome.rounds.find((state) => state.partition === target);
 }
@@ -182,14 +182,14 @@ describe("GC watermark", () => {
     await store.ready();
     await writeDurably(store, cart, change("milk"));
     const { events } = await readCut(store);
-    const floor = { round: 1, events, expiredBefore: 0 };
-    await promiseAndInstall(store, floor);
+    const watermark = { round: 1, events, expiredBefore: 0 };
+    await promiseAndInstall(store, watermark);
     // The crash keeps the synced watermark and loses all later writes.
     const again = await openStore(opened.disk.crash({ survival: 0 }));
     await again.store.ready();
     await waitForSweep(again.store);
-    expect(await runWork(again.store, { kind: "read-floor", partition })).toMatchObject({
-      floor,
+    expect(await runWork(again.store, { kind: "read-watermark", partition })).toMatchObject({
+      watermark,
       promised: 1,
     });
     expect((await readVersions(again.store, cart)).vector).toEqual([]);
@@ -232,8 +232,8 @@ describe("GC watermark", () => {
     const { events } = await readCut(store);
     const eggs = keyFrom("eggs of the same partition", "");
     await writeDurably(store, cart, change("later"));
-    const floor = { round: 3, events, expiredBefore: 0 };
-    await runWork(store, { kind: "raise-floor", partition, floor });
+    const watermark = { round: 3, events, expiredBefore: 0 };
+    await runWork(store, { kind: "install-watermark", partition, watermark });
     await waitForSweep(store);
     expect(valuesIn(await readVersions(store, cart))).toEqual(["later"]);
     expect(valuesIn(await readVersions(store, eggs))).toEqual([]);
@@ -247,9 +247,9 @@ describe("GC watermark", () => {
     const { events } = await readCut(first.store);
     await closeStore(first);
     const opened = await openStore(first.disk);
-    const floor = { round: 1, events, expiredBefore: 0 };
+    const watermark = { round: 1, events, expiredBefore: 0 };
     // A peer can send the watermark immediately after this node restarts.
-    await runWork(opened.store, { kind: "raise-floor", partition, floor });
+    await runWork(opened.store, { kind: "install-watermark", partition, watermark });
     await opened.store.ready();
     expect(valuesIn(await readVersions(opened.store, cart))).toEqual([]);
     await closeStore(opened);
@@ -259,10 +259,10 @@ describe("GC watermark", () => {
     const opened = await openStore();
     const { store } = opened;
     await store.ready();
-    expect(await runWork(store, { kind: "promise", partition, round: 7 })).toEqual({
+    expect(await runWork(store, { kind: "promise-round", partition, round: 7 })).toEqual({
       kind: "durable",
     });
-    const again = await runWork(store, { kind: "promise", partition, round: 7 });
+    const again = await runWork(store, { kind: "promise-round", partition, round: 7 });
     expect(again).toMatchObject({ kind: "failed", code: "CONFLICT" });
     expect(await readCut(store)).toMatchObject({ promised: 7, round: 0 });
     await closeStore(opened);
@@ -271,18 +271,18 @@ describe("GC watermark", () => {
   test("is blocked by hints for the partition or by data on a former owner", async () => {
     const opened = await openStore();
     const { store } = opened;
-    const handoffCheck = { kind: "loose", partition, isHolder: true } as const;
-    expect(await runWork(store, handoffCheck)).toEqual({ kind: "loose", isFree: true });
+    const handoffCheck = { kind: "stray-data", partition, hintsOnly: true } as const;
+    expect(await runWork(store, handoffCheck)).toEqual({ kind: "stray-data", hasNoStrays: true });
     const entry = { key: cart, versions: remoteWrite("milk") };
-    await runWork(store, { kind: "keep-hints", targets: [9], entry });
-    expect(await runWork(store, handoffCheck)).toEqual({ kind: "loose", isFree: false });
+    await runWork(store, { kind: "store-hints", targets: [9], entry });
+    expect(await runWork(store, handoffCheck)).toEqual({ kind: "stray-data", hasNoStrays: false });
     const entries = [{ key: cart, digest: digestOf(entry.versions) }];
     await runWork(store, { kind: "drop-hints", target: 9, entries });
     await runWork(store, { kind: "merge", entries: [entry], round: 0 });
-    expect(await runWork(store, handoffCheck)).toEqual({ kind: "loose", isFree: true });
-    expect(await runWork(store, { ...handoffCheck, isHolder: false })).toEqual({
-      kind: "loose",
-      isFree: false,
+    expect(await runWork(store, handoffCheck)).toEqual({ kind: "stray-data", hasNoStrays: true });
+    expect(await runWork(store, { ...handoffCheck, hintsOnly: false })).toEqual({
+      kind: "stray-data",
+      hasNoStrays: false,
     });
     await closeStore(opened);
   });

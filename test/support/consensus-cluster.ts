@@ -120,7 +120,7 @@ export class ConsensusCluster {
       ...stubContext(),
       isRollbackChecked: () => true,
       self: id,
-      out: this.#effectSinkFor(addNode),
+      effects: this.#effectSinkFor(addNode),
       random: seededRandom(this.#options.seed * 1_000 + id * 10 + addNode.incarnation),
       ring: () => new Ring(addNode.state, id),
       onDecided: (next) => this.#onDecided(addNode, next),

@@ -110,15 +110,15 @@ export class GcCluster {
             if (isAlive()) done(counts);
           }),
       },
-      out: {
+      effects: {
         send: (to, message) =>
           this.#inFlight.push({ kind: "cleanup", from: id, to, message: message as GcMessage }),
         notice: ({ kind }) => {
           this.rounds += Number(kind === "cleaned");
         },
         store: (work, then) => {
-          const isHolder = this.handedOver.has(id) || ringOf(id).replicas(0).includes(id);
-          const outcome = node.run(work, isHolder);
+          const isReplica = this.handedOver.has(id) || ringOf(id).replicas(0).includes(id);
+          const outcome = node.run(work, isReplica);
           this.#pending.push(() => {
             if (isAlive()) then(outcome, this.now);
           });

@@ -157,7 +157,7 @@ export class GcModel {
     if (id === undefined) return;
     const node = cluster.node(id);
     const holders = this.#ring.viewOf(id).replicas(0);
-    const isHolder = holders.includes(id);
+    const isReplica = holders.includes(id);
     const isDelete = this.#chance(45);
     const change = this.#change(isDelete);
     const {
@@ -165,7 +165,7 @@ export class GcModel {
       round,
       dot,
       context: after,
-    } = isHolder
+    } = isReplica
       ? node.coordinate(key, context, change)
       : node.coordinateAsFallback(key, context, change, holders);
     const quorum = this.#scenario.diskFault === "none" ? 1 + this.#random.below(2) : 2;
@@ -176,7 +176,7 @@ export class GcModel {
       if (to === id) continue;
       const envelope = { kind: "write", to, key, versions, round, operation } as const;
       if (this.#chance(25)) cluster.send(envelope, "late");
-      if (isIsolated && !isHolder) continue;
+      if (isIsolated && !isReplica) continue;
       if (!cluster.canReach(id, to)) this.#storeHint(envelope);
       else if (!this.#chance(20)) cluster.send(envelope, "soon");
     }

@@ -32,9 +32,9 @@ import {
 
 /** The watermark functions of the store. Mutants override them. */
 export interface WatermarkRules {
-  applyWatermark(versions: Versions, floor: GcWatermark): Versions;
-  dropStaleSiblings(incoming: Versions, stored: Versions, floor: GcWatermark): Versions;
-  dropBelowWatermark(versions: Versions, floor: GcWatermark): Versions;
+  applyWatermark(versions: Versions, watermark: GcWatermark): Versions;
+  dropStaleSiblings(incoming: Versions, stored: Versions, watermark: GcWatermark): Versions;
+  dropBelowWatermark(versions: Versions, watermark: GcWatermark): Versions;
 }
 
 export const realRules: WatermarkRules = {
@@ -201,35 +201,39 @@ export class ModelNode {
     this.#actor = this.behaviour.newActor();
   }
 
-  run(work: StoreWork, isHolder: boolean): StoreOutcome {
+  run(work: StoreWork, hintsOnly: boolean): StoreOutcome {
     switch (work.kind) {
-      case "survey-rounds":
+      case "read-gc-states":
         return { kind: "rounds", rounds: [this.#state()] };
-      case "cut": {
+      case "actor-counters": {
         this.sync();
         const events = new Map(this.watermark.events);
         for (const [actor, counter] of this.#seen) {
           if ((events.get(actor) ?? 0) < counter) events.set(actor, counter);
         }
         const about = { round: this.watermark.round, promised: this.promised };
-        return { kind: "cut", ready: true, ...about, events: sortedEvents(events) };
+        return { kind: "actor-counters", ready: true, ...about, events: sortedEvents(events) };
       }
-      case "loose": {
-        const isClear = work.isHolder || isHolder || this.data.size === 0;
+      case "stray-data": {
+        const isClear = work.hintsOnly || hintsOnly || this.data.size === 0;
         const hasNone = this.behaviour.looseIgnoresHints || this.hints.length === 0;
-        return { kind: "loose", isFree: isClear && hasNone };
+        return { kind: "stray-data", hasNoStrays: isClear && hasNone };
       }
-      case "promise":
+      case "promise-round":
         if (work.round <= this.promised) {
           return { kind: "failed", code: "CONFLICT", message: "", applied: "no" };
         }
         this.promised = work.round;
         this.sync();
         return { kind: "durable" };
-      case "read-floor":
-        return { kind: "floor", floor: toWatermarkUpdate(this.watermark), promised: this.promised };
-      case "raise-floor":
-        this.#raiseWatermark(work.floor);
+      case "read-watermark":
+        return {
+          kind: "watermark",
+          watermark: toWatermarkUpdate(this.watermark),
+          promised: this.promised,
+        };
+      case "install-watermark":
+        this.#raiseWatermark(work.watermark);
         return { kind: "durable" };
       default:
         throw new Error(`unsupported store operation in the GC model: ${work.kind}`);

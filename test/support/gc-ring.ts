@@ -141,8 +141,8 @@ export class ModelRing {
     if (before.state === this.#state) return;
     const ring = new Ring(this.#state, id);
     this.#rings.set(id, ring);
-    const isHolder = ring.replicas(0).includes(id);
-    if (!isHolder) this.#cluster.rebuilding.delete(id);
+    const isReplica = ring.replicas(0).includes(id);
+    if (!isReplica) this.#cluster.rebuilding.delete(id);
     else if (!before.replicas(0).includes(id)) {
       this.#cluster.node(id).renewActor();
       this.#cluster.rebuilding.set(id, new Set());

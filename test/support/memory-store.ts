@@ -92,7 +92,7 @@ export class MemoryStore {
 
   #runHints(work: StoreWork): StoreOutcome {
     switch (work.kind) {
-      case "keep-hints":
+      case "store-hints":
         for (const target of work.targets) this.storeHint(target, work.entry);
         return { kind: "durable" };
       case "count-hints": {

@@ -4,7 +4,7 @@ import { seededRandom } from "../../src/core/base/random.ts";
 import { Liveness } from "../../src/core/failure-detector/liveness.ts";
 import type { NodeContext } from "../../src/core/node-context.ts";
 
-export function stubContext(): Omit<NodeContext, "out" | "ring"> {
+export function stubContext(): Omit<NodeContext, "effects" | "ring"> {
   return {
     self: 1,
     started: 1,

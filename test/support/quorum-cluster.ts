@@ -48,7 +48,7 @@ export class QuorumNode {
   readonly silentPeers = new Set<NodeId>();
   /** Peers with an unknown current incarnation. */
   readonly unknownIncarnations = new Set<NodeId>();
-  standing: ReplicaStatus = "current";
+  replicaState: ReplicaStatus = "current";
   /** While true, the GC watermark is not synced with peers and the replica serves no data. */
   isStarting = false;
   readonly coordinator: Coordinator;
@@ -66,13 +66,13 @@ export class QuorumNode {
     };
     const deps = {
       self: id,
-      out: cluster.effectSinkFor(id, this),
+      effects: cluster.effectSinkFor(id, this),
       ring: () => ring,
       liveness,
       r,
       w,
-      standing: { of: () => this.standing },
-      cleanup: { isWatermarkCurrent: () => !this.isStarting },
+      replicaState: { of: () => this.replicaState },
+      tombstoneGc: { isWatermarkCurrent: () => !this.isStarting },
       random: seededRandom(id),
       started: cluster.started,
       startedOf: (node: NodeId) =>
@@ -323,10 +323,10 @@ function messageText(message: Message): string {
     case "read":
       return message.full ? "read" : "read digest";
     case "read-reply": {
-      const { failure, standing, versions } = message;
+      const { failure, replicaState, versions } = message;
       if (failure !== undefined) return `fails ${failure}`;
       const whole = versions === undefined ? "digest" : versionsText(versions);
-      return `has ${whole}${standing === "current" ? "" : `, ${standing}`}`;
+      return `has ${whole}${replicaState === "current" ? "" : `, ${replicaState}`}`;
     }
     case "write": {
       const hints = message.hintFor.map((node) => `n${node}`).join(" ");

@@ -66,8 +66,8 @@ const actions: Readonly<Record<string, (cluster: QuorumCluster, words: Words) =>
     else if (what === "resumes") store.resume();
     else store.failure = what === "fails" ? code : undefined;
   },
-  standing(cluster, [node, standing]) {
-    cluster.node(nodeId(node)).standing = standing as ReplicaStatus;
+  state(cluster, [node, state]) {
+    cluster.node(nodeId(node)).replicaState = state as ReplicaStatus;
   },
   latency(cluster, [node, other, ms]) {
     cluster.node(nodeId(node)).latencies.set(nodeId(other), Number(ms));

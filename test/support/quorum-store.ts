@@ -69,7 +69,7 @@ export class QuorumStore {
       done({ kind: "failed", code: this.failure, message: "injected failure", applied: "no" });
       return;
     }
-    if (work.kind === "keep-hints" && this.isFullOfHints) {
+    if (work.kind === "store-hints" && this.isFullOfHints) {
       done({ kind: "failed", code: "HINTS_FULL", message: "injected failure", applied: "no" });
       return;
     }
@@ -84,7 +84,7 @@ export class QuorumStore {
         for (const entry of work.entries) this.put(entry);
         this.#whenDurable(() => done({ kind: "merged", changed: 1, stale: 0 }));
         break;
-      case "keep-hints":
+      case "store-hints":
         this.storeHints(work.targets, work.entry);
         this.#whenDurable(() => done({ kind: "durable" }));
         break;

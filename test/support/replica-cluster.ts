@@ -205,7 +205,7 @@ export class ReplicaCluster {
 
   #createServices(host: ClusterNode): NodeServices {
     const { id } = host;
-    const out: EffectSink = {
+    const effects: EffectSink = {
       send: (to, message) => this.#send(host, to, message),
       store: (work, then) => this.#store(host, () => host.store.run(work), then),
       notice: (notice) => this.notices.push({ node: id, notice }),
@@ -218,7 +218,7 @@ export class ReplicaCluster {
       recordTimeout: () => {},
     };
     const random = seededRandom(this.#options.seed * 100 + id + this.now);
-    const common = { ...stubContext(), self: id, out, random, liveness, ring: () => host.ring };
+    const common = { ...stubContext(), self: id, effects, random, liveness, ring: () => host.ring };
     const share = (): number => this.share;
     const replicaState = new ReplicaState({
       ...common,

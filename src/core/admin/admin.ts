@@ -72,7 +72,7 @@ export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | 
   readonly w: number;
   /** Announces a forced generation, in which this node may vote without vote recovery. */
   expectForced(generation: number): void;
-  cleanup(): GcReport;
+  gcReport(): GcReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
   /** Runs anti-entropy on every local partition with all live replicas. */
   repair(done: (outcome: RepairReport) => void): void;
@@ -139,7 +139,7 @@ export class Admin {
     return (result) => {
       const outcome = result.kind === "failed" ? result.code : "ok";
       const detail = command.arguments.slice(0, auditCharactersMax);
-      this.#deps.out.notice({ kind: "audit", act: command.name, by, outcome, detail });
+      this.#deps.effects.notice({ kind: "audit", act: command.name, by, outcome, detail });
       reply(result);
     };
   }
@@ -290,7 +290,7 @@ export class Admin {
   #answer(question: SurveyQuestion | undefined, reply: (answer: unknown) => void): void {
     if (question === undefined) reply({ failure: "unknown question" });
     else if (question.ask === "repair") this.#deps.repair(reply);
-    else if (question.ask === "cleanup") reply(this.#deps.cleanup());
+    else if (question.ask === "cleanup") reply(this.#deps.gcReport());
     else if (question.ask === "checkpoint") answerCheckpoint(this.#deps, question, reply);
     else if (question.ask === "epoch") this.#epochWaiters.waitFor(question.epoch, reply);
     else if (question.ask === "force") {

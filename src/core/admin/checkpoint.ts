@@ -44,12 +44,12 @@ export function validateCheckpointName(name: string): string | undefined {
 }
 
 export function answerCheckpoint(
-  { self, out }: { readonly self: NodeId; readonly out: EffectSink },
+  { self, effects }: { readonly self: NodeId; readonly effects: EffectSink },
   { name, node }: CheckpointQuestion,
   answer: (report: CheckpointReport) => void,
 ): void {
   if (node !== 0 && node !== self) answer({ kind: "not-asked" });
-  else out.store({ kind: "checkpoint", name }, (outcome) => answer(toReport(outcome)));
+  else effects.store({ kind: "checkpoint", name }, (outcome) => answer(toReport(outcome)));
 }
 
 function toReport(outcome: StoreOutcome): CheckpointReport {

@@ -98,16 +98,16 @@ function reportState(
       roots,
     });
   };
-  deps.out.store({ kind: "count-hints" }, (outcome) => {
+  deps.effects.store({ kind: "count-hints" }, (outcome) => {
     if (outcome.kind === "counts") hints = outcome.hints;
     done();
   });
-  deps.out.store({ kind: "measure" }, (outcome) => {
+  deps.effects.store({ kind: "measure" }, (outcome) => {
     if (outcome.kind === "measured") measured = outcome;
     done();
   });
   for (const partition of reported) {
-    deps.out.store(rootQuery(partition), (outcome) => {
+    deps.effects.store(rootQuery(partition), (outcome) => {
       const root = rootOf(outcome);
       roots[partition] = root === undefined ? null : formatHash(root);
       done();
@@ -153,7 +153,7 @@ function reportVersions(
   const partition = ring.partitionOf(key);
   const isReplica = ring.replicas(partition).includes(ring.self);
   const targets = isReplica ? [] : ring.owners(partition);
-  deps.out.store({ kind: "read", key, targets }, (outcome) => {
+  deps.effects.store({ kind: "read", key, targets }, (outcome) => {
     if (outcome.kind === "versions") {
       const standing = deps.replicaState.of(partition);
       answer({ standing, versions: describeVersions(outcome.versions) });

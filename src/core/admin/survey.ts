@@ -43,7 +43,7 @@ export class Surveys {
     done: (answers: ReadonlyMap<NodeId, SurveyAnswers[Ask]>) => void,
   ): boolean {
     if (this.#pending.size >= surveysMax) return false;
-    const { out, liveness } = this.#deps;
+    const { effects, liveness } = this.#deps;
     const ask: Ask = question.ask;
     const present = currentMemberIds(this.#deps.ring().state);
     const waiting = new Set(present.filter((id) => liveness.isLive(id)));
@@ -58,7 +58,7 @@ export class Surveys {
       done: () => done(answers),
     });
     const text = JSON.stringify(question);
-    for (const node of waiting) out.send(node, { kind: "survey", request, question: text });
+    for (const node of waiting) effects.send(node, { kind: "survey", request, question: text });
     return true;
   }
 
@@ -85,7 +85,7 @@ export class Surveys {
     if (parsed === undefined) return;
     this.#onQuestion(parsed, (report) => {
       const answer = JSON.stringify(report);
-      this.#deps.out.send(from, { kind: "survey-reply", request, answer });
+      this.#deps.effects.send(from, { kind: "survey-reply", request, answer });
     });
   }
 

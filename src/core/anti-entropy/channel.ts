@@ -22,7 +22,7 @@ export type ExchangeResult =
 export interface ExchangeChannelDeps {
   readonly peer: NodeId;
   readonly partition: Partition;
-  readonly out: EffectSink;
+  readonly effects: EffectSink;
   readonly timeoutMs: Millis;
   nextRequestId(): number;
   /** Returns the fraction of time that the exchange may spend working. */
@@ -80,7 +80,7 @@ export class ExchangeChannel {
     else {
       pending.attempts += 1;
       pending.sentAt = now;
-      this.#deps.out.send(this.#deps.peer, pending.message);
+      this.#deps.effects.send(this.#deps.peer, pending.message);
     }
   }
 
@@ -99,10 +99,10 @@ export class ExchangeChannel {
   /** Sends a request that has more than one possible kind of reply. */
   requestAny(now: Millis, body: TreeBody, onReply: OutstandingRequest["onReply"]): void {
     if (this.#hasEnded) return;
-    const { peer, partition, out } = this.#deps;
+    const { peer, partition, effects } = this.#deps;
     const message: TreeMessage = { exchange: this.#deps.nextRequestId(), partition, ...body };
     this.#pending = { message, onReply, sentAt: now, attempts: 1 };
-    out.send(peer, message);
+    effects.send(peer, message);
   }
 
   store<Kind extends StoreOutcome["kind"]>(
@@ -110,7 +110,7 @@ export class ExchangeChannel {
     kind: Kind,
     then: (outcome: OfKind<StoreOutcome, Kind>, now: Millis) => void,
   ): void {
-    this.#deps.out.store(work, (outcome, now) => {
+    this.#deps.effects.store(work, (outcome, now) => {
       if (this.#hasEnded) return;
       if (isOfKind(outcome, kind)) then(outcome, now);
       else this.fail(now, "store");

@@ -208,7 +208,7 @@ export class Exchanges {
 
   /** Returns false if the exchange cannot start now. */
   #tryStart(now: Millis, pair: ExchangePair, options: ExchangeOptions): boolean {
-    const { out, random, liveness } = this.#deps;
+    const { effects, random, liveness } = this.#deps;
     const { partition, peer } = pair;
     const name = pairKey(pair);
     if (!liveness.isLive(peer) || this.#running.has(name) || this.#backoffUntil.has(name)) {
@@ -223,7 +223,7 @@ export class Exchanges {
       partition,
       isExhaustive,
       isPushOnly,
-      out,
+      effects,
       random,
       timeoutMs: tuning.timeoutMs,
       recheckMs: tuning.recheckMs,
@@ -270,7 +270,7 @@ export class Exchanges {
     }
     if (end.kind === "repaired" && end.sent + end.received > 0) {
       const { sent, received } = end;
-      this.#deps.out.notice({ kind: "exchanged", partition, peer, sent, received });
+      this.#deps.effects.notice({ kind: "exchanged", partition, peer, sent, received });
     }
     options.done?.(end);
   }

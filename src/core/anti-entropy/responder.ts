@@ -39,7 +39,7 @@ export class Responder {
     const reply: Reply = (answer) => {
       const body: TreeBody =
         typeof answer === "string" ? { kind: "tree-close", outcome: answer } : answer;
-      this.#deps.out.send(from, { exchange, partition, ...body });
+      this.#deps.effects.send(from, { exchange, partition, ...body });
     };
     const ring = this.#deps.ring();
     const isHeld = partition < ring.partitions && ring.replicas(partition).includes(ring.self);
@@ -109,7 +109,7 @@ export class Responder {
 
   #store(work: StoreWork, done: (outcome: StoreOutcome, now: Millis) => void): void {
     this.#inFlight += 1;
-    this.#deps.out.store(work, (outcome, now) => {
+    this.#deps.effects.store(work, (outcome, now) => {
       this.#inFlight -= 1;
       done(outcome, now);
     });

@@ -40,7 +40,7 @@ export class Acceptor {
   }
 
   start(): void {
-    this.#deps.out.store({ kind: "load-meta", name: voteRecordName }, (outcome) => {
+    this.#deps.effects.store({ kind: "load-meta", name: voteRecordName }, (outcome) => {
       if (outcome.kind !== "meta") this.#logError("cannot read the vote record");
       else if (outcome.bytes === undefined) this.#isLoaded = true;
       else this.#load(outcome.bytes);
@@ -90,10 +90,10 @@ export class Acceptor {
    * the node still honours the vote, which at worst wastes a ballot.
    */
   #save(vote: Vote, done: (now: Millis) => void, onError: () => void = () => {}): void {
-    const { out } = this.#deps;
+    const { effects } = this.#deps;
     this.#saved = vote;
     const bytes = encodeVote(vote);
-    out.store({ kind: "save-meta", name: voteRecordName, bytes }, (outcome, now) => {
+    effects.store({ kind: "save-meta", name: voteRecordName, bytes }, (outcome, now) => {
       if (outcome.kind !== "failed") done(now);
       else {
         this.#logError(outcome.message);
@@ -114,6 +114,6 @@ export class Acceptor {
   }
 
   #logError(why: string): void {
-    this.#deps.out.notice({ kind: "refused", what: "vote", why });
+    this.#deps.effects.notice({ kind: "refused", what: "vote", why });
   }
 }

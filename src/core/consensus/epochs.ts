@@ -159,7 +159,7 @@ export class Epochs {
 
   #handleVoteRequest(now: Millis, from: NodeId, message: VoteRequest): void {
     const { epoch, ballot } = message;
-    const { out } = this.#deps;
+    const { effects } = this.#deps;
     const state = message.kind === "accept" ? message.state : undefined;
     const current = this.#deps.ring().state;
     const problem = state && (checkRing(state)[0] ?? checkSuccessor(current, state)[0]);
@@ -168,9 +168,10 @@ export class Epochs {
       return;
     }
     this.#acceptor.vote(now, ballot, state, (reply) => {
-      if (reply.kind === "rejected") out.send(from, { kind: "rejected", epoch, ballot: reply.by });
-      else if (state !== undefined) out.send(from, { kind: "accepted", epoch, ballot });
-      else out.send(from, { kind: "promise", epoch, ballot, accepted: reply.accepted });
+      if (reply.kind === "rejected")
+        effects.send(from, { kind: "rejected", epoch, ballot: reply.by });
+      else if (state !== undefined) effects.send(from, { kind: "accepted", epoch, ballot });
+      else effects.send(from, { kind: "promise", epoch, ballot, accepted: reply.accepted });
     });
   }
 
@@ -206,10 +207,10 @@ export class Epochs {
     }
     this.#saving = state;
     const bytes = encodeRing(state);
-    this.#deps.out.store({ kind: "save-meta", name: "ring", bytes }, (outcome, later) => {
+    this.#deps.effects.store({ kind: "save-meta", name: "ring", bytes }, (outcome, later) => {
       if (this.#saving === state) this.#saving = undefined;
       if (outcome.kind === "failed") {
-        this.#deps.out.notice({ kind: "refused", what: "ring", why: outcome.message });
+        this.#deps.effects.notice({ kind: "refused", what: "ring", why: outcome.message });
         this.#proposer.onSaveFailed(later);
         done(failed("LOG_FAILED", `cannot save the ring: ${outcome.message}`));
       } else {
@@ -242,16 +243,16 @@ export class Epochs {
   }
 
   #send(node: NodeId, state: RingState): void {
-    if (node !== this.#deps.self) this.#deps.out.send(node, { kind: "ring", state });
+    if (node !== this.#deps.self) this.#deps.effects.send(node, { kind: "ring", state });
   }
 
   #requestRing(now: Millis, node: NodeId): void {
     if (passesRateLimit(this.#ringRequestedAt, node, now))
-      this.#deps.out.send(node, { kind: "ring-ask" });
+      this.#deps.effects.send(node, { kind: "ring-ask" });
   }
 
   #logRejection(what: string, from: NodeId, why: string): void {
-    this.#deps.out.notice({ kind: "refused", what: `${what} of node ${from}`, why });
+    this.#deps.effects.notice({ kind: "refused", what: `${what} of node ${from}`, why });
   }
 }
 

@@ -182,7 +182,7 @@ export class Proposer {
     if (next === undefined) return;
     const [problem] = [...checkRing(next), ...checkSuccessor(state, next)];
     if (problem !== undefined) {
-      this.#deps.out.notice({ kind: "refused", what: "ring", why: problem });
+      this.#deps.effects.notice({ kind: "refused", what: "ring", why: problem });
       this.#attempt = undefined;
       this.#backOff(now);
       const [proposal] = this.#queue;
@@ -236,13 +236,13 @@ export class Proposer {
   #send(now: Millis, attempt: BallotAttempt): void {
     const { epoch, ballot, phase, value, promises, accepts } = attempt;
     attempt.resendAt = now + resendMs;
-    const { self, out } = this.#deps;
+    const { self, effects } = this.#deps;
     for (const node of this.#voters()) {
       if (node === self) continue;
       if (phase === "promising" && !promises.has(node)) {
-        out.send(node, { kind: "prepare", epoch, ballot });
+        effects.send(node, { kind: "prepare", epoch, ballot });
       } else if (phase === "accepting" && !accepts.has(node) && value !== undefined) {
-        out.send(node, { kind: "accept", epoch, ballot, state: value });
+        effects.send(node, { kind: "accept", epoch, ballot, state: value });
       }
     }
   }

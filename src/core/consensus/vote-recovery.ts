@@ -57,7 +57,7 @@ export class VoteRecovery {
   }
 
   start(): void {
-    this.#deps.out.store({ kind: "load-meta", name: voteRecoveryRecordName }, (outcome) => {
+    this.#deps.effects.store({ kind: "load-meta", name: voteRecoveryRecordName }, (outcome) => {
       this.#lastAffectedEpoch = Math.max(this.#lastAffectedEpoch, decodeLastAffectedEpoch(outcome));
       this.#isLoaded = true;
     });
@@ -94,7 +94,7 @@ export class VoteRecovery {
   tick(now: Millis): void {
     if (!this.#isLoaded || this.isDone || this.#isRestoring || now < this.#resendAt) return;
     this.#resendAt = now + resendIntervalMs;
-    const { self, out, random } = this.#deps;
+    const { self, effects, random } = this.#deps;
     const epoch = this.#deps.ring().state.epoch + 1;
     if (!votersOf(this.#deps.ring().state).includes(self)) return;
     if (this.#round?.epoch !== epoch) {
@@ -103,7 +103,7 @@ export class VoteRecovery {
     }
     const { ballot, promises } = this.#round;
     for (const node of this.#otherVoters()) {
-      if (!promises.has(node)) out.send(node, { kind: "prepare", epoch, ballot });
+      if (!promises.has(node)) effects.send(node, { kind: "prepare", epoch, ballot });
     }
     this.#tryRestore(this.#round);
   }
@@ -148,7 +148,7 @@ export class VoteRecovery {
       Number.isFinite(this.#lastAffectedEpoch) ? this.#lastAffectedEpoch : unknownEpoch,
     );
     const bytes = writer.bytes.slice(0, writer.at);
-    this.#deps.out.store({ kind: "save-meta", name: voteRecoveryRecordName, bytes }, () => {});
+    this.#deps.effects.store({ kind: "save-meta", name: voteRecoveryRecordName, bytes }, () => {});
   }
 }
 

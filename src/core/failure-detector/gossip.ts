@@ -31,7 +31,7 @@ const probesMax = 8;
 export interface GossipDeps extends NodeContext {
   readonly liveness: Liveness;
   /** Returns the hint and rebuild counts for this node's heartbeat. */
-  report(): { readonly hints: number; readonly filling: number };
+  report(): { readonly hints: number; readonly rebuilding: number };
   /** Returns the highest heartbeat that may be sent, or 0 if none may be sent yet. */
   heartbeatMax(): number;
   /** Called for each newer heartbeat of a member, whether direct or relayed. */
@@ -70,20 +70,20 @@ export class Gossip {
   }
 
   receive(now: Millis, from: NodeId, message: GossipMessage): void {
-    const { out, self } = this.#deps;
+    const { effects, self } = this.#deps;
     switch (message.kind) {
       case "gossip": {
         const own = this.#publishableHeartbeat();
         const newer = this.#heartbeats.selectForReply(message.heartbeats, own);
         this.#mergeHeartbeats(message.heartbeats, from, now);
-        out.send(from, { kind: "gossip-reply", heartbeats: newer });
+        effects.send(from, { kind: "gossip-reply", heartbeats: newer });
         return;
       }
       case "gossip-reply":
         this.#mergeHeartbeats(message.heartbeats, from, now);
         return;
       case "ping":
-        out.send(from, { kind: "pong", sequence: message.sequence });
+        effects.send(from, { kind: "pong", sequence: message.sequence });
         return;
       case "pong":
         this.#onPong(from, message.sequence, now);
@@ -91,7 +91,7 @@ export class Gossip {
       case "ping-for":
         // Reply from local liveness state instead of sending another probe.
         if (message.target === self || this.#deps.liveness.isLive(message.target)) {
-          out.send(from, { ...message, kind: "pong-for" });
+          effects.send(from, { ...message, kind: "pong-for" });
         }
         return;
       case "pong-for": {
@@ -144,7 +144,7 @@ export class Gossip {
 
   #sendGossip(peer: NodeId): void {
     const heartbeats = this.#heartbeats.selectForGossip(this.#publishableHeartbeat());
-    this.#deps.out.send(peer, { kind: "gossip", heartbeats });
+    this.#deps.effects.send(peer, { kind: "gossip", heartbeats });
   }
 
   #publishableHeartbeat(): Heartbeat | undefined {
@@ -180,7 +180,7 @@ export class Gossip {
   }
 
   #probe(now: Millis): void {
-    const { self, liveness, out } = this.#deps;
+    const { self, liveness, effects } = this.#deps;
     const peers = this.#peers();
     const after = peers.filter((peer) => peer > self);
     const successors = [...after, ...peers.filter((peer) => peer < self)];
@@ -199,7 +199,7 @@ export class Gossip {
       const sent = this.#pendingProbes.get(peer) ?? [];
       sent.push({ sequence: this.#sequence, at: now });
       this.#pendingProbes.set(peer, sent.slice(-probesMax));
-      out.send(peer, { kind: "ping", sequence: this.#sequence });
+      effects.send(peer, { kind: "ping", sequence: this.#sequence });
     }
   }
 
@@ -224,7 +224,7 @@ export class Gossip {
 
   /** Marks a suspect as down once a second observer cannot reach it either. */
   #confirmSuspects(now: Millis): void {
-    const { liveness, out } = this.#deps;
+    const { liveness, effects } = this.#deps;
     const suspects = liveness.suspects();
     if (suspects.length + this.#indirectProbes.size === 0) return;
     const peers = this.#peers();
@@ -244,7 +244,11 @@ export class Gossip {
         if (indirect !== undefined && !indirect.answered) liveness.confirmDown(node);
         this.#indirectProbes.set(node, { since: now, answered: false });
         for (let i = 0; i < gossipDefaults.indirectProbes && observers.length > 0; i++) {
-          out.send(this.#takeRandom(observers), { kind: "ping-for", sequence: 0, target: node });
+          effects.send(this.#takeRandom(observers), {
+            kind: "ping-for",
+            sequence: 0,
+            target: node,
+          });
         }
       }
     }

@@ -118,7 +118,7 @@ function hasSameStatus(a: Heartbeat, b: Heartbeat): boolean {
     a.started === b.started &&
     a.epoch === b.epoch &&
     a.hints > 0 === b.hints > 0 &&
-    a.filling > 0 === b.filling > 0 &&
+    a.rebuilding > 0 === b.rebuilding > 0 &&
     a.suspects.length === b.suspects.length &&
     a.suspects.every((node, i) => node === b.suspects[i])
   );

@@ -74,12 +74,12 @@ export class Incarnations {
   }
 
   start(): void {
-    const { out } = this.#deps;
-    out.store({ kind: "load-meta", name: ownIncarnationsRecordName }, (outcome) => {
+    const { effects } = this.#deps;
+    effects.store({ kind: "load-meta", name: ownIncarnationsRecordName }, (outcome) => {
       this.#own = decodeIncarnations(outcome.kind === "meta" ? outcome.bytes : undefined);
       this.#saveOwn();
     });
-    out.store({ kind: "load-meta", name: peerIncarnationsRecordName }, (outcome) => {
+    effects.store({ kind: "load-meta", name: peerIncarnationsRecordName }, (outcome) => {
       this.#seen = decodePeerIncarnations(outcome.kind === "meta" ? outcome.bytes : undefined);
     });
   }
@@ -127,10 +127,10 @@ export class Incarnations {
   }
 
   #queryPeers(): void {
-    const { self, started, out, liveness } = this.#deps;
+    const { self, started, effects, liveness } = this.#deps;
     const isDue = (id: NodeId) => id !== self && !this.#answered.has(id) && liveness.isLive(id);
     for (const id of currentMemberIds(this.#deps.ring().state).filter(isDue).slice(0, queriesMax)) {
-      out.send(id, { kind: "lives-ask", started, lives: this.#own ?? [] });
+      effects.send(id, { kind: "lives-ask", started, lives: this.#own ?? [] });
     }
   }
 
@@ -146,7 +146,7 @@ export class Incarnations {
       this.#seen.set(from, kept);
       this.#hasUnsavedHeartbeat = true;
     }
-    this.#deps.out.send(from, { kind: "lives", started, forgotten });
+    this.#deps.effects.send(from, { kind: "lives", started, forgotten });
   }
 
   #onReply(now: Millis, from: NodeId, forgotten: readonly Incarnation[]): void {
@@ -159,7 +159,7 @@ export class Incarnations {
     if (first === undefined) return;
     for (const incarnation of newlyLost)
       this.#lost = withIncarnation(this.#lost, incarnation, ownIncarnationsMax);
-    this.#deps.out.notice({ kind: "forgotten", teller: from, started: first.started });
+    this.#deps.effects.notice({ kind: "forgotten", teller: from, started: first.started });
     // All lost data predates this process, so one rebuild covers later reports too.
     if (this.#isRollbackDetected) return;
     this.#isRollbackDetected = true;
@@ -178,21 +178,24 @@ export class Incarnations {
   /** Raises the heartbeat ceiling. The new ceiling applies once it is durable. */
   #saveOwn(): void {
     if (this.#own === undefined || this.#isSavingOwn) return;
-    const { started, out } = this.#deps;
+    const { started, effects } = this.#deps;
     const heartbeat = this.#deps.heartbeat() + tuning.heartbeatReservation;
     this.#own = withIncarnation(this.#own, { started, heartbeat }, ownIncarnationsMax);
     this.#isSavingOwn = true;
     const bytes = encodeIncarnations(this.#own);
-    out.store({ kind: "save-meta", name: ownIncarnationsRecordName, bytes }, (outcome, later) => {
-      this.#isSavingOwn = false;
-      if (outcome.kind === "failed") this.#retryAt = later + tuning.retryMs;
-      else this.#heartbeatCeiling = Math.max(this.#heartbeatCeiling, heartbeat);
-    });
+    effects.store(
+      { kind: "save-meta", name: ownIncarnationsRecordName, bytes },
+      (outcome, later) => {
+        this.#isSavingOwn = false;
+        if (outcome.kind === "failed") this.#retryAt = later + tuning.retryMs;
+        else this.#heartbeatCeiling = Math.max(this.#heartbeatCeiling, heartbeat);
+      },
+    );
   }
 
   #saveSeen(now: Millis): void {
     if (this.#seen === undefined || this.#isSavingSeen) return;
-    const { out, ring } = this.#deps;
+    const { effects, ring } = this.#deps;
     const members = currentMemberIds(ring().state);
     for (const node of this.#seen.keys()) if (!members.includes(node)) this.#seen.delete(node);
     this.#hasUnsavedIncarnation = false;
@@ -200,7 +203,7 @@ export class Incarnations {
     this.#isSavingSeen = true;
     this.#saveAt = now + tuning.saveMs;
     const bytes = encodePeerIncarnations(this.#seen);
-    out.store({ kind: "save-meta", name: peerIncarnationsRecordName, bytes }, (outcome) => {
+    effects.store({ kind: "save-meta", name: peerIncarnationsRecordName, bytes }, (outcome) => {
       this.#isSavingSeen = false;
       if (outcome.kind === "failed") this.#hasUnsavedHeartbeat = true;
     });

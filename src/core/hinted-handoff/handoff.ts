@@ -154,7 +154,7 @@ export class HintedHandoff {
     this.#isCounting = true;
     this.#nextCountAt = now + tuning.countIntervalMs;
     const ring = this.#deps.ring();
-    this.#deps.out.store({ kind: "count-hints" }, (outcome, at) => {
+    this.#deps.effects.store({ kind: "count-hints" }, (outcome, at) => {
       this.#isCounting = false;
       if (outcome.kind !== "counts") return;
       this.#ringAtLastCount = ring;
@@ -176,7 +176,7 @@ export class HintedHandoff {
     if (noHintsSent >= noHintsSendsMax || now < nextNoHintsAt) return;
     target.noHintsSent += 1;
     target.nextNoHintsAt = now + noHintsIntervalMs;
-    this.#deps.out.send(node, { kind: "no-hints", since: started });
+    this.#deps.effects.send(node, { kind: "no-hints", since: started });
   }
 
   #readBatch(now: Millis, node: NodeId, target: TargetState): void {
@@ -184,7 +184,7 @@ export class HintedHandoff {
     const pages = isInRemoteDc(this.#deps.ring(), node) ? remoteBatchPages : 1;
     const bytes = pages * pageBytesTarget;
     const work = { kind: "read-hints", target: node, bytes } as const;
-    this.#deps.out.store(work, (outcome, at) => {
+    this.#deps.effects.store(work, (outcome, at) => {
       if (outcome.kind !== "hints") {
         this.#backOff(at, target);
       } else if (outcome.entries.length === 0) {
@@ -220,7 +220,7 @@ export class HintedHandoff {
     const keepFor = recipient === undefined ? node : undefined;
     const request = ++this.#lastRequest;
     target.inFlight = { to, request, entries, at: now };
-    this.#deps.out.send(to, { kind: "hints", request, entries, keepFor });
+    this.#deps.effects.send(to, { kind: "hints", request, entries, keepFor });
   }
 
   #onBatchReply(now: Millis, from: NodeId, request: RequestId, stored: boolean): void {
@@ -234,13 +234,13 @@ export class HintedHandoff {
       this.#backOff(now, target);
       return;
     }
-    this.#deps.out.notice({ kind: "hints-delivered", target: node, keys: sent.entries.length });
+    this.#deps.effects.notice({ kind: "hints-delivered", target: node, keys: sent.entries.length });
     this.#deleteHints(sent.at, node, target, sent.entries);
   }
 
   /** Stores the hints for the keys' current owners, merging locally if this node is an owner. */
   #reassignHints(now: Millis, node: NodeId, target: TargetState, entries: readonly Entry[]): void {
-    const { out, self } = this.#deps;
+    const { effects, self } = this.#deps;
     const ring = this.#deps.ring();
     const reassigned: Entry[] = [];
     let waiting = entries.length;
@@ -252,14 +252,14 @@ export class HintedHandoff {
       else this.#backOff(at, target);
     };
     for (const entry of entries) {
-      const holders = newOwnersOf(ring, node, entry.key);
-      const targets = holders.filter((holder) => holder !== self && holder !== node);
+      const replicas = newOwnersOf(ring, node, entry.key);
+      const targets = replicas.filter((holder) => holder !== self && holder !== node);
       const writes: StoreWork[] = [];
-      if (targets.length > 0) writes.push({ kind: "keep-hints", targets, entry });
-      if (holders.includes(self)) writes.push({ kind: "merge", entries: [entry], round: 0 });
+      if (targets.length > 0) writes.push({ kind: "store-hints", targets, entry });
+      if (replicas.includes(self)) writes.push({ kind: "merge", entries: [entry], round: 0 });
       let [remaining, isKept] = [writes.length, true];
       for (const write of writes) {
-        out.store(write, ({ kind }, at) => {
+        effects.store(write, ({ kind }, at) => {
           isKept &&= kind === "durable" || kind === "merged";
           remaining -= 1;
           if (remaining === 0) onEntryDone(at, entry, isKept);
@@ -273,7 +273,7 @@ export class HintedHandoff {
   #deleteHints(since: Millis, node: NodeId, target: TargetState, entries: readonly Entry[]): void {
     const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
     const work = { kind: "drop-hints", target: node, entries: dropped } as const;
-    this.#deps.out.store(work, (outcome, now) => {
+    this.#deps.effects.store(work, (outcome, now) => {
       if (outcome.kind === "failed") {
         this.#backOff(now, target);
         return;
@@ -301,7 +301,7 @@ export class HintedHandoff {
    * centre is also stored as hints for the other local owners before it is acknowledged.
    */
   #receiveBatch(from: NodeId, message: MessageOf<"hints">): void {
-    const { liveness, out } = this.#deps;
+    const { liveness, effects } = this.#deps;
     const { request, entries, keepFor } = message;
     const ring = this.#deps.ring();
     const held = new Set(ring.heldPartitions());
@@ -312,7 +312,7 @@ export class HintedHandoff {
         : canStoreHints(ring) && ring.isMember(keepFor) && !liveness.isLive(keepFor);
     const isAccepted = isValidRecipient && this.#inboundBatches < tuning.inboundBatchesMax;
     if (!isAccepted) {
-      out.send(from, { kind: "hints-reply", request, stored: false });
+      effects.send(from, { kind: "hints-reply", request, stored: false });
       return;
     }
     this.#inboundBatches += 1;
@@ -322,14 +322,14 @@ export class HintedHandoff {
       stored &&= isDone;
       if (remaining > 0) return;
       this.#inboundBatches -= 1;
-      out.send(from, { kind: "hints-reply", request, stored });
+      effects.send(from, { kind: "hints-reply", request, stored });
     };
     const isRelayed = keepFor !== undefined || isInRemoteDc(ring, from);
     for (const entry of isRelayed ? entries : []) {
       const targets = keepFor === undefined ? localPeerReplicasOf(ring, entry.key) : [keepFor];
       if (targets.length === 0) continue;
       remaining += 1;
-      out.store({ kind: "keep-hints", targets, entry }, (outcome) => {
+      effects.store({ kind: "store-hints", targets, entry }, (outcome) => {
         // If a local peer's hint quota is full, anti-entropy delivers the write to it instead.
         const isFull = outcome.kind === "failed" && outcome.code === "HINTS_FULL";
         step(outcome.kind === "durable" || (isFull && keepFor === undefined));
@@ -340,7 +340,7 @@ export class HintedHandoff {
       return;
     }
     // Stale entries are already superseded, so they count as delivered.
-    out.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
+    effects.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
   }
 
   #target(node: NodeId): TargetState {

@@ -25,11 +25,11 @@ export function canStoreHints(ring: RingView): boolean {
 
 /** Nodes that can accept a hint for `target`, the target first. If empty, use `newOwnersOf`. */
 export function hintRecipientsOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
-  const holders = ring.replicas(ring.partitionOf(key));
-  const isReplica = ring.isMember(target) && holders.includes(target);
+  const replicas = ring.replicas(ring.partitionOf(key));
+  const isReplica = ring.isMember(target) && replicas.includes(target);
   if (!isInRemoteDc(ring, target)) return isReplica ? [target] : [];
   const dc = ring.dcOf(target);
-  const others = holders.filter((node) => node !== target && ring.dcOf(node) === dc);
+  const others = replicas.filter((node) => node !== target && ring.dcOf(node) === dc);
   return isReplica ? [target, ...others] : others;
 }
 
@@ -40,9 +40,9 @@ export function hintRecipientsOf(ring: RingView, target: NodeId, key: Key): read
 export function hintFallbacksOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   if (canStoreHints(ring)) return [];
   const partition = ring.partitionOf(key);
-  const holders = isInRemoteDc(ring, target) ? [] : ring.replicas(partition);
+  const replicas = isInRemoteDc(ring, target) ? [] : ring.replicas(partition);
   const others = ring.preferenceList(partition).filter((node) => node !== ring.self);
-  return others.filter((node) => !holders.includes(node));
+  return others.filter((node) => !replicas.includes(node));
 }
 
 /**
@@ -55,13 +55,13 @@ export function newOwnersOf(ring: RingView, target: NodeId, key: Key): readonly 
   const inTargetDc = ring.replicas(partition).filter((node) => ring.dcOf(node) === dc);
   if (inTargetDc.length > 0)
     return isInRemoteDc(ring, target) ? inTargetDc.slice(0, 1) : inTargetDc;
-  const remote = ring.remoteReplicas(partition).flatMap((holders) => holders.slice(0, 1));
+  const remote = ring.remoteReplicas(partition).flatMap((replicas) => replicas.slice(0, 1));
   const local = unionOf(ring.localOwners(partition), ring.localPendingOwners(partition) ?? []);
   return unionOf(local, remote);
 }
 
 /** The other replicas of the key in this data centre. */
 export function localPeerReplicasOf(ring: RingView, key: Key): readonly NodeId[] {
-  const holders = ring.replicas(ring.partitionOf(key));
-  return holders.filter((node) => node !== ring.self && !isInRemoteDc(ring, node));
+  const replicas = ring.replicas(ring.partitionOf(key));
+  return replicas.filter((node) => node !== ring.self && !isInRemoteDc(ring, node));
 }

@@ -98,7 +98,7 @@ function writeHeartbeat(writer: WireWriter, heartbeat: Heartbeat): void {
   writer.varint(heartbeat.heartbeat);
   writer.varint(heartbeat.epoch);
   writer.varint(heartbeat.hints);
-  writer.varint(heartbeat.filling);
+  writer.varint(heartbeat.rebuilding);
   writeNodes(writer, heartbeat.suspects);
 }
 
@@ -109,7 +109,7 @@ function readHeartbeat(reader: WireReader): Heartbeat {
     heartbeat: reader.varint(),
     epoch: reader.varint(),
     hints: reader.varint(),
-    filling: reader.varint(),
+    rebuilding: reader.varint(),
     suspects: readNodes(reader),
   };
 }

@@ -52,7 +52,7 @@ export function writeReplica(writer: WireWriter, message: ReplicaMessage): void 
       writer.varint(message.limit);
       break;
     case "list-reply":
-      writer.u8(replicaStates.indexOf(message.standing));
+      writer.u8(replicaStates.indexOf(message.replicaState));
       writer.u8(Number(message.isEnd) | (message.failure === undefined ? 0 : 2));
       writeEntries(writer, message.entries);
       if (message.failure !== undefined) writer.text(message.failure);
@@ -109,12 +109,12 @@ export function readReplica(reader: WireReader, code: number): ReplicaMessage {
       };
     }
     case kinds["list-reply"]: {
-      const standing = replicaStates[reader.u8Below(3, "replica state")]!;
+      const replicaState = replicaStates[reader.u8Below(3, "replica state")]!;
       const flags = reader.u8Below(4, "list-reply flags");
       const entries = readEntries(reader);
       const isEnd = (flags & 1) !== 0;
       const failure = (flags & 2) === 0 ? undefined : reader.text();
-      return { kind: "list-reply", request, standing, entries, isEnd, failure };
+      return { kind: "list-reply", request, replicaState, entries, isEnd, failure };
     }
     default:
       return reader.fail(`unknown message kind ${code}`);
@@ -143,7 +143,7 @@ function readRelay(reader: WireReader): readonly NodeId[] {
 function writeReadReply(writer: WireWriter, message: MessageOf<"read-reply">): void {
   const { versions, failure } = message;
   const flags = (versions === undefined ? 0 : 4) | (failure === undefined ? 0 : 8);
-  writer.u8(replicaStates.indexOf(message.standing) | flags);
+  writer.u8(replicaStates.indexOf(message.replicaState) | flags);
   writer.varint(message.round);
   writeHash(writer, message.digest);
   if (versions !== undefined) writeVersions(writer, versions);
@@ -152,12 +152,12 @@ function writeReadReply(writer: WireWriter, message: MessageOf<"read-reply">): v
 
 function readReadReply(reader: WireReader, request: number): ReplicaMessage {
   const flags = reader.u8Below(16, "read-reply flags");
-  const standing = replicaStates[flags & 3];
-  if (standing === undefined) return reader.fail("invalid replica state: 3");
+  const replicaState = replicaStates[flags & 3];
+  if (replicaState === undefined) return reader.fail("invalid replica state: 3");
   return {
     kind: "read-reply",
     request,
-    standing,
+    replicaState,
     round: reader.varint(),
     digest: readHash(reader),
     versions: (flags & 4) === 0 ? undefined : readVersions(reader),

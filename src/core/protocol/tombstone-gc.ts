@@ -19,9 +19,9 @@ export function writeGcMessage(writer: WireWriter, message: GcMessage): void {
   }
   writer.varint(message.partition);
   if (message.kind === "floor") {
-    writer.varint(message.floor.round);
-    writer.varint(message.floor.expiredBefore);
-    writeDots(writer, message.floor.events);
+    writer.varint(message.watermark.round);
+    writer.varint(message.watermark.expiredBefore);
+    writeDots(writer, message.watermark.events);
     return;
   }
   writer.varint(message.attempt);
@@ -40,7 +40,7 @@ export function writeGcMessage(writer: WireWriter, message: GcMessage): void {
       writer.varint(message.epoch);
       break;
     case "loose":
-      writer.u8(Number(message.isFree));
+      writer.u8(Number(message.hasNoStrays));
       break;
     case "seal":
       writer.varint(message.epoch);
@@ -62,8 +62,8 @@ export function readGcMessage(reader: WireReader, code: number): GcMessage {
   const partition = reader.varint();
   if (code === kinds.floor) {
     const [round, expiredBefore] = [reader.varint(), reader.varint()];
-    const floor = { round, expiredBefore, events: readDots(reader) };
-    return { kind: "floor", partition, floor };
+    const watermark = { round, expiredBefore, events: readDots(reader) };
+    return { kind: "floor", partition, watermark };
   }
   const header = { partition, attempt: reader.varint() };
   switch (code) {
@@ -77,7 +77,11 @@ export function readGcMessage(reader: WireReader, code: number): GcMessage {
     case kinds["loose-ask"]:
       return { kind: "loose-ask", ...header, epoch: reader.varint() };
     case kinds.loose:
-      return { kind: "loose", ...header, isFree: reader.u8Below(2, "leftover data flag") === 1 };
+      return {
+        kind: "loose",
+        ...header,
+        hasNoStrays: reader.u8Below(2, "leftover data flag") === 1,
+      };
     case kinds.seal:
       return { kind: "seal", ...header, epoch: reader.varint(), round: reader.varint() };
     case kinds.sealed:

@@ -112,7 +112,7 @@ export class FormerOwnerCleanup {
       // After a failure, wait for the next check instead of continuing at once.
       if (isHandedOver) this.#startHandovers();
     };
-    this.#deps.out.store(rootQuery(partition), (outcome) => {
+    this.#deps.effects.store(rootQuery(partition), (outcome) => {
       const localRoot = rootOf(outcome);
       if (localRoot === undefined) done(false);
       else if (isSameHash(localRoot, zeroHash)) {
@@ -136,7 +136,7 @@ export class FormerOwnerCleanup {
   /** Drops one partition at a time, to limit the effect on requests. */
   #dropNext(now: Millis): void {
     if (this.#isDropping) return;
-    const { out, tuning } = this.#deps;
+    const { effects, tuning } = this.#deps;
     const due = [...this.#replicas].filter(
       ([, { since, isHandedOver }]) => isHandedOver && now - since >= tuning.graceMs,
     );
@@ -148,7 +148,7 @@ export class FormerOwnerCleanup {
     }
     const [partition, replica] = safe;
     this.#isDropping = true;
-    out.store({ kind: "drop-partition", partition }, (outcome, later) => {
+    effects.store({ kind: "drop-partition", partition }, (outcome, later) => {
       this.#isDropping = false;
       // The node may have regained the partition. A failed drop waits for another grace period.
       if (this.#replicas.get(partition) !== replica) return;

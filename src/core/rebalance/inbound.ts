@@ -91,8 +91,8 @@ export class InboundTransfer {
   probe(source: NodeId): void {
     this.source = source;
     this.#attempts = 0;
-    const { partition, out } = this.#deps;
-    out.store({ kind: "occupied", partition }, (outcome, now) => {
+    const { partition, effects } = this.#deps;
+    effects.store({ kind: "occupied", partition }, (outcome, now) => {
       if (this.source !== source) return;
       if (outcome.kind !== "occupied" || !outcome.ready) {
         this.#end(now, "store");
@@ -164,13 +164,13 @@ export class InboundTransfer {
   #sendRequest(now: Millis): void {
     const { source, partition, after } = this;
     if (source === undefined) return;
-    const { out, tuning } = this.#deps;
+    const { effects, tuning } = this.#deps;
     const transfer = this.#deps.nextRequestId();
     this.#request = { transfer, lastActivityAt: now, index: 0, buffered: new Map() };
     this.#busySince = now;
     const [root, skip] = [this.#root, this.#occupiedLeaves];
     const chunks = this.#isProbed ? tuning.chunks : 0;
-    out.send(source, { kind: "transfer-ask", transfer, partition, root, skip, chunks, after });
+    effects.send(source, { kind: "transfer-ask", transfer, partition, root, skip, chunks, after });
   }
 
   #mergeNext(now: Millis, request: ChunkRequest): void {
@@ -185,7 +185,7 @@ export class InboundTransfer {
     }
     this.#isMerging = true;
     const { entries, round } = chunk;
-    this.#deps.out.store({ kind: "merge", entries, round }, (outcome, later) => {
+    this.#deps.effects.store({ kind: "merge", entries, round }, (outcome, later) => {
       this.#isMerging = false;
       if (outcome.kind === "merged") {
         this.keys += outcome.changed;

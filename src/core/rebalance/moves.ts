@@ -156,7 +156,7 @@ export class MoveCoordinator {
     } else if (now - this.#progress.since >= tuning.stuckMs) {
       this.#progress = { moves: moves.length, since: now };
       const nodes = [...new Set(activeMoves.flatMap((move) => this.#blockingNodes(now, move)))];
-      this.#deps.out.notice({ kind: "moves-stuck", moves: moves.length, nodes });
+      this.#deps.effects.notice({ kind: "moves-stuck", moves: moves.length, nodes });
     }
   }
 }

@@ -78,7 +78,7 @@ export class OutboundTransfers {
 
   /** Skips the transfer if the Merkle roots match. */
   #compareRoots(from: NodeId, request: TransferRequest): void {
-    this.#deps.out.store(rootQuery(request.partition), (outcome, now) => {
+    this.#deps.effects.store(rootQuery(request.partition), (outcome, now) => {
       const localRoot = rootOf(outcome);
       if (localRoot !== undefined && isSameHash(localRoot, request.root))
         this.#close(from, request, "equal");
@@ -103,12 +103,12 @@ export class OutboundTransfers {
 
   #readChunk(now: Millis, leaseKey: string, task: SendTask): void {
     if (this.#leases.get(leaseKey)?.task !== task) return;
-    const { tuning, out } = this.#deps;
+    const { tuning, effects } = this.#deps;
     const { partition } = task.request;
     const { after } = task;
     task.isReading = true;
     const bounds = { limit: tuning.chunkKeys, bytes: pageBytesTarget };
-    out.store({ kind: "list", partition, after, ...bounds }, (outcome, later) => {
+    effects.store({ kind: "list", partition, after, ...bounds }, (outcome, later) => {
       task.isReading = false;
       const lease = this.#leases.get(leaseKey);
       if (lease?.task !== task) return;
@@ -137,7 +137,7 @@ export class OutboundTransfers {
     task.index += 1;
     task.after = last;
     const header = { transfer, partition, index, round } as const;
-    this.#deps.out.send(task.to, { kind: "transfer-chunk", ...header, entries, next });
+    this.#deps.effects.send(task.to, { kind: "transfer-chunk", ...header, entries, next });
   }
 
   /** Delays the next chunk according to the background budget, at least until the next tick. */
@@ -147,6 +147,6 @@ export class OutboundTransfers {
   }
 
   #close(to: NodeId, { transfer, partition }: TransferRequest, outcome: Outcome): void {
-    this.#deps.out.send(to, { kind: "transfer-close", transfer, partition, outcome });
+    this.#deps.effects.send(to, { kind: "transfer-close", transfer, partition, outcome });
   }
 }

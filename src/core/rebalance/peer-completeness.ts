@@ -31,14 +31,14 @@ export class PeerCompleteness {
   query(node: NodeId, partitions: readonly Partition[]): void {
     if (node === this.#deps.self || partitions.length === 0) return;
     const { epoch } = this.#deps.ring().state;
-    this.#deps.out.send(node, { kind: "filled-ask", epoch, partitions });
+    this.#deps.effects.send(node, { kind: "filled-ask", epoch, partitions });
   }
 
   receive(now: Millis, from: NodeId, { kind, epoch, partitions }: CompletenessMessage): void {
     const { state } = this.#deps.ring();
     if (kind === "filled-ask") {
       const complete = partitions.filter((partition) => this.#isLocallyComplete(partition));
-      this.#deps.out.send(from, { kind: "filled", epoch: state.epoch, partitions: complete });
+      this.#deps.effects.send(from, { kind: "filled", epoch: state.epoch, partitions: complete });
     } else if (epoch === state.epoch) {
       this.#clearOnRingChange();
       const reportedAt = this.#reportedAt.get(from) ?? new Map<Partition, Millis>();

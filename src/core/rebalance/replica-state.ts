@@ -90,10 +90,13 @@ export class ReplicaState implements ReplicaStateView {
 
   start(now: Millis): void {
     this.#catchUp.start(now);
-    this.#deps.out.store({ kind: "load-meta", name: replicaStateRecordName }, (outcome, later) => {
-      const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
-      this.#load(later, bytes);
-    });
+    this.#deps.effects.store(
+      { kind: "load-meta", name: replicaStateRecordName },
+      (outcome, later) => {
+        const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
+        this.#load(later, bytes);
+      },
+    );
   }
 
   of(partition: Partition): ReplicaStatus {
@@ -317,7 +320,7 @@ export class ReplicaState implements ReplicaStateView {
 
   #logState(partition: Partition): void {
     const standing = this.of(partition);
-    this.#deps.out.notice({ kind: "standing", partition, standing });
+    this.#deps.effects.notice({ kind: "standing", partition, standing });
   }
 
   #save(now: Millis): void {
@@ -329,8 +332,8 @@ export class ReplicaState implements ReplicaStateView {
     this.#nextSaveAt = now + saveIntervalMs;
     this.#isSaving = true;
     const bytes = encodeReplicaState(this.#state.epoch, this.#complete);
-    const { out } = this.#deps;
-    out.store({ kind: "save-meta", name: replicaStateRecordName, bytes }, (outcome, later) => {
+    const { effects } = this.#deps;
+    effects.store({ kind: "save-meta", name: replicaStateRecordName, bytes }, (outcome, later) => {
       this.#isSaving = false;
       if (outcome.kind !== "failed") return;
       this.#isDirty = true;

@@ -222,7 +222,7 @@ export class Transfers {
       case "streamed":
       case "here":
         task.isStreamed = true;
-        this.#deps.out.notice({ kind: "streamed", partition, source, keys, bytes });
+        this.#deps.effects.notice({ kind: "streamed", partition, source, keys, bytes });
         break;
       case "differs":
         task.isProbed = true;

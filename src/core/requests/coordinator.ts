@@ -172,7 +172,7 @@ export class Coordinator {
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
     const isOwner = ring.owners(partition).includes(ring.self);
-    return isOwner && this.#deps.standing.of(partition) !== "rebuilding";
+    return isOwner && this.#deps.replicaState.of(partition) !== "rebuilding";
   }
 
   #isOverloaded(now: Millis, deadlineMs: Millis): boolean {

@@ -84,9 +84,9 @@ export class PendingForward extends PendingCommand<PutCommand> {
       this.#sentAt = now;
       this.#trace?.add(now, target, "asked to coordinate");
       const command = { ...this.#commandForAttempt(), deadlineMs };
-      const { started, startedOf, out } = this.deps;
+      const { started, startedOf, effects } = this.deps;
       const receiver = startedOf(target) ?? 0;
-      out.send(target, { kind: "forward", request: this.id, started, receiver, command });
+      effects.send(target, { kind: "forward", request: this.id, started, receiver, command });
     } else if (this.#lastFailure === undefined || this.#lastFailure.code === "NOT_READY")
       this.#coordinateLocally(now, deadlineMs);
     else this.#finish(now, this.deps.self, this.#lastFailure);
@@ -173,7 +173,7 @@ export class ForwardReceiver {
     const answer: ResultCallback = (result) => {
       if (result.kind === "failed" && result.applied === "no")
         this.#cacheRejection(cacheKey, result);
-      this.#context.out.send(from, { kind: "forward-reply", request, result });
+      this.#context.effects.send(from, { kind: "forward-reply", request, result });
     };
     const rejection =
       this.#rejections.get(cacheKey) ??

@@ -65,7 +65,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
   #answeredAt: Millis = 0;
 
   start(now: Millis): Millis {
-    const { liveness, standing, tuning, hedgeBudget } = this.deps;
+    const { liveness, replicaState, tuning, hedgeBudget } = this.deps;
     const { key, strict, trace, deadlineMs } = this.command;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
@@ -76,7 +76,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     this.#owners = owners;
     const r = this.command.r ?? requestDefaultsOf(this.deps, key.bucket).r;
     this.#quorum = Math.min(r, owners.length);
-    const isSelfLast = standing.of(partition) === "rebuilding";
+    const isSelfLast = replicaState.of(partition) === "rebuilding";
     const options = { ring, partition, liveness, strict, isSelfLast, keyHash: key.low };
     this.#candidates = readCandidatesOf(options);
     if (trace) this.#trace = new Trace(now);
@@ -184,7 +184,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
       return;
     }
     read.state = "answered";
-    read.standing = message.standing;
+    read.replicaState = message.replicaState;
     read.digest = message.digest;
     read.versions = message.versions;
     if (read.isOwner) this.#fastest ??= read.node;
@@ -263,7 +263,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
         sentAt: now,
         state: "waiting",
         isOverdue: false,
-        standing: "current",
+        replicaState: "current",
         digest: emptyDigest,
         versions: undefined,
         failure: undefined,
@@ -290,7 +290,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
   #send(to: NodeId, full: boolean, now: Millis): void {
     const { key } = this.command;
     const deadlineMs = Math.max(1, this.startedAt + this.command.deadlineMs - now);
-    this.deps.out.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
+    this.deps.effects.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
   }
 
   /** Replaces replicas that are down or overdue, and retries those that were starting. */
@@ -336,7 +336,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const node = this.#candidates.nodes[this.#nextCandidate];
     if (node === undefined || this.#nextCandidate >= this.#candidates.owners) return;
     if (this.deps.hedgeBudget.tryAcquire() || (wasSilent && this.#sawSilentReplica)) {
-      if (this.#queryNext(now, true)) this.deps.out.notice({ kind: "hedged", node });
+      if (this.#queryNext(now, true)) this.deps.effects.notice({ kind: "hedged", node });
     } else if (this.#sawSilentReplica) this.#hedgeAt = now + timeoutCheckIntervalMs;
   }
 
@@ -372,8 +372,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
   #repair(node: NodeId): void {
     if (isEmpty(this.#merged)) return;
     const { key } = this.command;
-    this.deps.out.notice({ kind: "read-repair", key, node });
-    this.deps.out.send(node, {
+    this.deps.effects.notice({ kind: "read-repair", key, node });
+    this.deps.effects.send(node, {
       kind: "write",
       request: this.id,
       key,
@@ -389,10 +389,10 @@ export class PendingGet extends PendingCommand<GetCommand> {
   #failQuorum(code: string, condition: string, owners: readonly NodeId[]): void {
     const isDead = (node: NodeId): boolean => !this.deps.liveness.isLive(node);
     const reasons = owners.filter(isDead).map((node) => `node ${node} down`);
-    for (const { node, state, failure, isOwner, standing } of this.#reads) {
+    for (const { node, state, failure, isOwner, replicaState } of this.#reads) {
       if (failure !== undefined) reasons.push(`node ${node} ${failure}`);
       else if (state === "waiting") reasons.push(`node ${node} no answer`);
-      else if (isOwner && standing !== "current") reasons.push(`node ${node} ${standing}`);
+      else if (isOwner && replicaState !== "current") reasons.push(`node ${node} ${replicaState}`);
     }
     const { strong, weak } = this.#countVotes();
     const got = owners.length > 0 ? this.#candidates.reachable : strong + weak;
@@ -409,7 +409,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
   }
 }
 
-function describeReply({ standing, versions }: ReadReply): string {
+function describeReply({ replicaState, versions }: ReadReply): string {
   const content = versions === undefined ? "a digest" : `${versions.siblings.length} values`;
-  return standing === "current" ? `answers ${content}` : `answers ${content}, ${standing}`;
+  return replicaState === "current" ? `answers ${content}` : `answers ${content}, ${replicaState}`;
 }

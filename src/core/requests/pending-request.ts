@@ -35,7 +35,7 @@ export const quorumDefaults = {
 export type QuorumTuning = Readonly<typeof quorumDefaults>;
 
 export interface CoordinatorDeps extends NodeContext {
-  readonly standing: ReplicaStateView;
+  readonly replicaState: ReplicaStateView;
   /** Default read and write quorums. */
   readonly r: number;
   readonly w: number;

@@ -20,7 +20,7 @@ export const pendingOwnersBit = 2;
 export interface ReplicaWrite {
   readonly node: NodeId;
   /** The node is an owner or a pending owner of the partition. */
-  readonly isHolder: boolean;
+  readonly isReplica: boolean;
   /** Owners for which the node stores a hint. */
   readonly hintFor: NodeId[];
   /** The quorums that this write counts towards: `currentOwnersBit` and `pendingOwnersBit`. */
@@ -32,7 +32,7 @@ export interface ReplicaWrite {
 
 export interface WritePlacement {
   /** The first element is the coordinator's local write. */
-  readonly copies: ReplicaWrite[];
+  readonly writes: ReplicaWrite[];
   /** Owners that have no fallback node, so the coordinator stores their hints. */
   readonly localHintTargets: NodeId[];
   /** Owner sets in which the local write counts once the local hints are durable. */
@@ -68,10 +68,10 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
   const { self } = ring;
   const currentOwners = ring.localOwners(partition);
   const pendingOwners = ring.localPendingOwners(partition) ?? [];
-  const holders =
+  const replicas =
     pendingOwners.length === 0 ? currentOwners : unionOf(currentOwners, pendingOwners);
   const placement: WritePlacement = {
-    copies: [],
+    writes: [],
     localHintTargets: [],
     localHintSets: 0,
     unusedFallbacks: undefined,
@@ -79,26 +79,26 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
     currentOwners,
     pendingOwners,
   };
-  const local = newReplicaWrite(placement, self, holders.includes(self));
-  placement.copies.push(local);
+  const local = newReplicaWrite(placement, self, replicas.includes(self));
+  placement.writes.push(local);
   const dead: NodeId[] = [];
-  for (const node of holders) {
+  for (const node of replicas) {
     if (node === self) continue;
-    if (liveness.isLive(node)) placement.copies.push(newReplicaWrite(placement, node, true));
+    if (liveness.isLive(node)) placement.writes.push(newReplicaWrite(placement, node, true));
     else dead.push(node);
   }
-  if (local.isHolder && dead.length === 0) return placement;
+  if (local.isReplica && dead.length === 0) return placement;
   // A coordinator that is not an owner is the fallback node for all unreachable owners. If all
   // owners are live, its hints do not count towards the quorum, because no read would query it.
-  if (!local.isHolder) local.hintFor.push(...(dead.length === 0 ? holders : dead));
+  if (!local.isReplica) local.hintFor.push(...(dead.length === 0 ? replicas : dead));
   if (strict) {
     placement.localHintTargets.push(...dead);
     return placement;
   }
-  if (!local.isHolder) for (const node of dead) local.ownerSets |= ownerSetsOf(placement, node);
-  for (const node of local.isHolder ? dead : dead.slice(1)) {
-    const copy = assignFallback(placement, node) ?? shareFallback(placement, node);
-    if (copy === undefined && local.isHolder) {
+  if (!local.isReplica) for (const node of dead) local.ownerSets |= ownerSetsOf(placement, node);
+  for (const node of local.isReplica ? dead : dead.slice(1)) {
+    const write = assignFallback(placement, node) ?? shareFallback(placement, node);
+    if (write === undefined && local.isReplica) {
       placement.localHintTargets.push(node);
       placement.localHintSets |= ownerSetsOf(placement, node);
     }
@@ -116,19 +116,20 @@ export function hasSameQuorums(a: RingView, b: RingView, partition: Partition): 
 }
 
 /**
- * Switches a strict write to the owner sets of `ring`. Copies on former owners stop counting.
- * Returns the copies added for new owners, which the caller must send.
+ * Switches a strict write to the owner sets of `ring`. Writes on former owners stop counting.
+ * Returns the writes added for new owners, which the caller must send.
  */
 export function updateOwners(placement: WritePlacement, ring: RingView): readonly ReplicaWrite[] {
-  const { copies, options } = placement;
+  const { writes, options } = placement;
   const { partition } = options;
   placement.currentOwners = ring.localOwners(partition);
   placement.pendingOwners = ring.localPendingOwners(partition) ?? [];
-  for (const copy of copies) if (copy.isHolder) copy.ownerSets = ownerSetsOf(placement, copy.node);
+  for (const write of writes)
+    if (write.isReplica) write.ownerSets = ownerSetsOf(placement, write.node);
   const added = unionOf(placement.currentOwners, placement.pendingOwners)
-    .filter((node) => !copies.some((copy) => copy.node === node))
+    .filter((node) => !writes.some((write) => write.node === node))
     .map((node) => newReplicaWrite(placement, node, true));
-  copies.push(...added);
+  writes.push(...added);
   return added;
 }
 
@@ -136,7 +137,7 @@ export function updateOwners(placement: WritePlacement, ring: RingView): readonl
 export function addOwners(placement: WritePlacement, nodes: readonly NodeId[]): void {
   for (const node of nodes) {
     const isKnown = [...placement.currentOwners, ...placement.pendingOwners].includes(node);
-    if (!isKnown) placement.copies.push(newReplicaWrite(placement, node, true));
+    if (!isKnown) placement.writes.push(newReplicaWrite(placement, node, true));
   }
 }
 
@@ -147,11 +148,11 @@ export function assignFallback(placement: WritePlacement, owner: NodeId): Replic
     const node = placement.unusedFallbacks.shift();
     if (node === undefined) return undefined;
     if (!placement.options.liveness.isLive(node)) continue;
-    const copy = newReplicaWrite(placement, node, false);
-    copy.hintFor.push(owner);
-    copy.ownerSets = ownerSetsOf(placement, owner);
-    placement.copies.push(copy);
-    return copy;
+    const write = newReplicaWrite(placement, node, false);
+    write.hintFor.push(owner);
+    write.ownerSets = ownerSetsOf(placement, owner);
+    placement.writes.push(write);
+    return write;
   }
 }
 
@@ -175,20 +176,20 @@ export function tallyOf(
   set: number,
   w: number,
 ): QuorumTally | undefined {
-  const { copies, localHintSets, currentOwners, pendingOwners } = placement;
+  const { writes, localHintSets, currentOwners, pendingOwners } = placement;
   const size = set === currentOwnersBit ? currentOwners.length : pendingOwners.length;
   if (size === 0 && set === pendingOwnersBit) return undefined;
   let asked = 0;
   let acked = 0;
   let failed = 0;
-  for (const copy of copies) {
-    if ((copy.ownerSets & set) === 0) {
-      if (copy === copies[0] && (localHintSets & set) !== 0) asked += 1;
+  for (const write of writes) {
+    if ((write.ownerSets & set) === 0) {
+      if (write === writes[0] && (localHintSets & set) !== 0) asked += 1;
       continue;
     }
     asked += 1;
-    if (copy.state === "acked") acked += 1;
-    else if (copy.state === "failed") failed += 1;
+    if (write.state === "acked") acked += 1;
+    else if (write.state === "failed") failed += 1;
   }
   return { need: Math.min(w, size), asked, acked, failed };
 }
@@ -268,26 +269,30 @@ function ranksBefore(node: NodeId, other: NodeId, self: NodeId, liveness: Livene
   return other !== self && liveness.latencyMs(node) < liveness.latencyMs(other);
 }
 
-function newReplicaWrite(placement: WritePlacement, node: NodeId, isHolder: boolean): ReplicaWrite {
-  const ownerSets = isHolder ? ownerSetsOf(placement, node) : 0;
-  return { node, isHolder, hintFor: [], ownerSets, state: "waiting", isReplaced: false };
+function newReplicaWrite(
+  placement: WritePlacement,
+  node: NodeId,
+  isReplica: boolean,
+): ReplicaWrite {
+  const ownerSets = isReplica ? ownerSetsOf(placement, node) : 0;
+  return { node, isReplica, hintFor: [], ownerSets, state: "waiting", isReplaced: false };
 }
 
 /** Adds the owner's hint to the write with the fewest hints, once fallback nodes run out. */
 function shareFallback(placement: WritePlacement, owner: NodeId): ReplicaWrite | undefined {
   const ownerSets = ownerSetsOf(placement, owner);
   let best: ReplicaWrite | undefined;
-  for (const copy of placement.copies) {
-    if (copy.node === placement.copies[0]?.node) continue;
+  for (const write of placement.writes) {
+    if (write.node === placement.writes[0]?.node) continue;
     // An owner is useful only if it does not already count in these owner sets.
-    if (copy.isHolder && (copy.ownerSets & ownerSets) === ownerSets) continue;
-    if (best === undefined || hintLoad(copy) < hintLoad(best)) best = copy;
+    if (write.isReplica && (write.ownerSets & ownerSets) === ownerSets) continue;
+    if (best === undefined || hintLoad(write) < hintLoad(best)) best = write;
   }
   best?.hintFor.push(owner);
   if (best !== undefined) best.ownerSets |= ownerSets;
   return best;
 }
 
-function hintLoad(copy: ReplicaWrite): number {
-  return copy.hintFor.length + (copy.isHolder ? 100 : 0);
+function hintLoad(write: ReplicaWrite): number {
+  return write.hintFor.length + (write.isReplica ? 100 : 0);
 }

@@ -50,7 +50,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
     const placement = placeWrite({ ring, partition, liveness, strict });
-    const [local] = placement.copies;
+    const [local] = placement.writes;
     if (local === undefined) return now;
     this.#replicas = new WriteReplicas(this.deps, local, {
       id: this.id,
@@ -70,7 +70,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     this.#trace?.add(now, self, `coordinates: ${describePlacement(placement)} w=${this.#w}`);
     // Fail before writing, so that a rejected write has no effect (see Jepsen on Riak's PW).
     if (this.#replicas.quorumStatus() === "impossible") this.#failUnavailable(placement);
-    else if (!local.isHolder && !canStoreHints(ring)) {
+    else if (!local.isReplica && !canStoreHints(ring)) {
       const message = `node ${self} is leaving and no longer stores hints`;
       this.#fail(failed("QUORUM_UNAVAILABLE", `${message}; retry on another node`));
     } else {
@@ -114,7 +114,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     this.end();
   }
 
-  #writeLocally(now: Millis, targets: readonly NodeId[], isOwnerAway: boolean): void {
+  #writeLocally(now: Millis, targets: readonly NodeId[], isOwnerDown: boolean): void {
     const { key, context = emptyContext, operation, value, olderSiblings } = this.command;
     const ttlMs = this.command.ttlMs ?? this.#defaults.ttlMs;
     const expiresAt = this.command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(now + ttlMs));
@@ -124,9 +124,9 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const replacesAll =
       isFirstBlindWrite && this.#defaults.resolver === "lww" && !olderSiblings?.length;
     const time = Math.floor(now);
-    const change = { operation, time, expiresAt, value, isOwnerAway, replacesAll };
+    const change = { operation, time, expiresAt, value, isOwnerDown, replacesAll };
     const olderChanges = olderSiblings && changesBefore(change, olderSiblings);
-    this.deps.out.store(
+    this.deps.effects.store(
       { kind: "write", key, context, change, olderChanges, targets, siblingsMax, siblingBytesMax },
       (outcome, at) => this.#onStoreOutcome(at, outcome),
     );
@@ -134,17 +134,17 @@ export class PendingPut extends PendingCommand<PutCommand> {
 
   /** Called twice for a successful local write: with `written`, then with `durable`. */
   #onStoreOutcome(now: Millis, outcome: StoreOutcome): void {
-    const copies = this.#replicas;
-    if (this.isDone || copies === undefined) return;
+    const replicas = this.#replicas;
+    if (this.isDone || replicas === undefined) return;
     if (outcome.kind === "written") {
       const action = outcome.isDuplicate ? "duplicate operation: resends" : "sends";
       this.#trace?.add(now, this.deps.self, `${action} the version`);
-      if (copies.written !== undefined) return;
+      if (replicas.written !== undefined) return;
       this.#context = outcome.context;
-      copies.send(now, outcome);
+      replicas.send(now, outcome);
       this.#remoteReplicas?.send(now, outcome);
     } else if (outcome.kind === "durable") {
-      copies.acknowledge(now, this.deps.self, undefined);
+      replicas.acknowledge(now, this.deps.self, undefined);
     } else if (outcome.kind === "too-many-siblings") {
       const problem = `key would have ${outcome.siblings} siblings of ${outcome.bytes} bytes`;
       const reason = `${problem}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes in total`;
@@ -152,9 +152,9 @@ export class PendingPut extends PendingCommand<PutCommand> {
       return;
     } else if (outcome.kind === "failed") {
       const { code, message, applied } = outcome;
-      if (copies.written !== undefined) {
+      if (replicas.written !== undefined) {
         this.#replicaErrors += `, node ${this.deps.self} refused ${code}`;
-        copies.markFailed(copies.local);
+        replicas.markFailed(replicas.local);
       } else {
         this.#fail(failed(code, message, { applied }));
         return;
@@ -164,22 +164,22 @@ export class PendingPut extends PendingCommand<PutCommand> {
   }
 
   #checkQuorum(now: Millis): void {
-    const copies = this.#replicas;
-    if (copies === undefined || this.isDone) return;
+    const replicas = this.#replicas;
+    if (replicas === undefined || this.isDone) return;
     if (!this.isAnswered) {
-      if (this.isStrict) copies.reroute();
-      const verdict = copies.quorumStatus();
-      if (verdict === "met") this.#succeed(now, copies);
+      if (this.isStrict) replicas.reroute();
+      const verdict = replicas.quorumStatus();
+      if (verdict === "met") this.#succeed(now, replicas);
       else if (verdict === "impossible")
         this.#failWithTimeout("and no other replica can be reached");
     }
     const hasPendingAcks =
-      copies.hasPendingAcks() || (this.#remoteReplicas?.hasPendingAcks() ?? false);
+      replicas.hasPendingAcks() || (this.#remoteReplicas?.hasPendingAcks() ?? false);
     if (this.isAnswered && !hasPendingAcks) this.end();
   }
 
-  #succeed(now: Millis, copies: WriteReplicas): void {
-    const acks = copies.acks();
+  #succeed(now: Millis, replicas: WriteReplicas): void {
+    const acks = replicas.acks();
     this.#trace?.add(now, this.deps.self, `answers after ${acks} acks`);
     const trace = this.#trace?.text();
     this.reply({ kind: "stored", context: this.#context, fastest: this.deps.self, acks, trace });
@@ -199,7 +199,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const details =
       dead.length === 0 ? "" : ` (down: ${dead.map((node) => `node ${node}`).join(", ")})`;
     const kind = this.command.strict ? "owners" : "replicas";
-    const live = placement.copies.filter(({ ownerSets }) => ownerSets !== 0).length;
+    const live = placement.writes.filter(({ ownerSets }) => ownerSets !== 0).length;
     const message = `w=${this.#w}, but only ${live} of the key's ${kind} can be reached${details}`;
     this.#fail(failed("QUORUM_UNAVAILABLE", message));
   }
@@ -230,8 +230,8 @@ function changesBefore(newest: Change, siblings: readonly ExpiringValue[]): Chan
 }
 
 function describePlacement(placement: WritePlacement): string {
-  const { currentOwners, copies, localHintTargets, options } = placement;
-  const fallbacks = copies.filter(({ hintFor }) => hintFor.length > 0);
+  const { currentOwners, writes, localHintTargets, options } = placement;
+  const fallbacks = writes.filter(({ hintFor }) => hintFor.length > 0);
   const lines = [`partition ${options.partition}, owners ${currentOwners.join(" ")}`];
   for (const { node, hintFor } of fallbacks)
     lines.push(`${node} is the fallback for ${hintFor.join(" ")}`);

@@ -18,7 +18,7 @@ export interface ReplicaRead {
   state: "waiting" | "answered" | "starting" | "failed";
   /** The replica timed out and was replaced. A late reply still counts. */
   isOverdue: boolean;
-  standing: ReplicaStatus;
+  replicaState: ReplicaStatus;
   digest: Hash;
   versions: Versions | undefined;
   failure: string | undefined;
@@ -34,13 +34,13 @@ export const emptyDigest = digestOf(noVersions);
  */
 export type ReadVote = "strong" | "weak" | "none";
 
-export function voteOf({ isOwner, isRemote, standing, digest }: ReplicaRead): ReadVote {
+export function voteOf({ isOwner, isRemote, replicaState, digest }: ReplicaRead): ReadVote {
   const hasData = !isSameHash(digest, emptyDigest);
   if (!isOwner) return hasData ? "strong" : "weak";
   // An acknowledged write may not have reached the remote data centre yet.
-  if (isRemote && !hasData) return standing === "rebuilding" ? "none" : "weak";
-  if (standing === "current") return "strong";
-  if (standing === "catching-up") return hasData ? "strong" : "weak";
+  if (isRemote && !hasData) return replicaState === "rebuilding" ? "none" : "weak";
+  if (replicaState === "current") return "strong";
+  if (replicaState === "catching-up") return hasData ? "strong" : "weak";
   return hasData ? "weak" : "none";
 }
 
@@ -84,7 +84,7 @@ export function countStrictVotes(
 ): VoteCount {
   return countVotes(reads, (read) => {
     if (!read.isOwner) return "none";
-    if (read.standing !== "rebuilding") return voteOf(read);
+    if (read.replicaState !== "rebuilding") return voteOf(read);
     return countReplies(reads, owners) === owners.length ? voteOf(read) : "none";
   });
 }

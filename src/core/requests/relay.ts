@@ -29,13 +29,13 @@ export class PendingRelay extends PendingRequest {
   }
 
   start(now: Millis): Millis {
-    const { liveness, out } = this.deps;
+    const { liveness, effects } = this.deps;
     const { key, versions, round, relay, deadlineMs } = this.#message;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
     const placement = placeWrite({ ring, partition, liveness, strict: false });
-    const [local] = placement.copies;
-    if (local === undefined || !local.isHolder) {
+    const [local] = placement.writes;
+    if (local === undefined || !local.isReplica) {
       this.#reply("not-owner", undefined);
       this.end();
       return now;
@@ -46,13 +46,13 @@ export class PendingRelay extends PendingRequest {
     this.#replicas = new WriteReplicas(this.deps, local, {
       id: this.id,
       key,
-      w: placement.copies.length,
+      w: placement.writes.length,
       deadlineMs,
       placement,
       trace: undefined,
       onHintOutcome: () => this.#finishIfDone(),
     });
-    out.store({ kind: "merge", entries: [{ key, versions }], round }, (outcome) =>
+    effects.store({ kind: "merge", entries: [{ key, versions }], round }, (outcome) =>
       this.#onStoreOutcome(outcome),
     );
     this.#replicas.send(now, { versions, round });
@@ -93,11 +93,11 @@ export class PendingRelay extends PendingRequest {
   }
 
   #finishIfDone(): void {
-    const copies = this.#replicas;
-    if (this.isDone || copies === undefined) return;
-    if (copies.local.state === "waiting" || copies.hasPendingAcks() || copies.hasPendingHints)
+    const replicas = this.#replicas;
+    if (this.isDone || replicas === undefined) return;
+    if (replicas.local.state === "waiting" || replicas.hasPendingAcks() || replicas.hasPendingHints)
       return;
-    if (copies.local.state === "acked") this.#reply("stored", undefined);
+    if (replicas.local.state === "acked") this.#reply("stored", undefined);
     this.end();
   }
 
@@ -105,6 +105,6 @@ export class PendingRelay extends PendingRequest {
     if (this.#hasReplied) return;
     this.#hasReplied = true;
     const { request } = this.#message;
-    this.deps.out.send(this.#from, { kind: "write-reply", request, outcome, failure });
+    this.deps.effects.send(this.#from, { kind: "write-reply", request, outcome, failure });
   }
 }

@@ -22,7 +22,7 @@ export interface RemoteReplicasOptions {
 }
 
 interface RemoteDc {
-  readonly holders: readonly NodeId[];
+  readonly replicas: readonly NodeId[];
   /** Relay nodes tried so far. The last one is current. */
   readonly tried: NodeId[];
   sentAt: Millis;
@@ -39,7 +39,7 @@ export class RemoteReplicas {
     this.#deps = deps;
     this.#options = options;
     const { groups } = options;
-    this.#groups = groups.map((holders) => ({ holders, tried: [], sentAt: 0, isDone: false }));
+    this.#groups = groups.map((replicas) => ({ replicas, tried: [], sentAt: 0, isDone: false }));
   }
 
   send(now: Millis, written: WritePayload): void {
@@ -90,7 +90,7 @@ export class RemoteReplicas {
     const { versions, round } = this.#written;
     group.tried.push(target);
     group.sentAt = now;
-    this.#deps.out.send(target, {
+    this.#deps.effects.send(target, {
       kind: "write",
       request: id,
       key,
@@ -98,16 +98,16 @@ export class RemoteReplicas {
       round,
       hintFor: [],
       repair: false,
-      relay: group.holders.filter((node) => node !== target),
+      relay: group.replicas.filter((node) => node !== target),
       deadlineMs,
     });
   }
 
   /** Rotates by request ID to spread relay traffic over the owners. */
-  #chooseRelay({ holders, tried }: RemoteDc): NodeId | undefined {
+  #chooseRelay({ replicas, tried }: RemoteDc): NodeId | undefined {
     const { liveness } = this.#deps;
-    for (let i = 0; i < holders.length; i++) {
-      const node = holders[(this.#options.id + i) % holders.length];
+    for (let i = 0; i < replicas.length; i++) {
+      const node = replicas[(this.#options.id + i) % replicas.length];
       if (node !== undefined && !tried.includes(node) && liveness.isLive(node)) return node;
     }
     return undefined;
@@ -116,14 +116,17 @@ export class RemoteReplicas {
   /** If the hint cannot be stored, anti-entropy delivers the write later. */
   #storeHint(now: Millis, group: RemoteDc): void {
     group.isDone = true;
-    const [target] = group.holders;
+    const [target] = group.replicas;
     if (this.#written === undefined || target === undefined) return;
     const { key, trace } = this.#options;
     const { versions } = this.#written;
-    const { out, self } = this.#deps;
+    const { effects, self } = this.#deps;
     trace?.add(now, self, `stores a hint for the data centre of ${target}`);
-    out.store({ kind: "keep-hints", targets: [target], entry: { key, versions } }, ({ kind }) => {
-      if (kind === "durable") out.notice({ kind: "hint-kept", target });
-    });
+    effects.store(
+      { kind: "store-hints", targets: [target], entry: { key, versions } },
+      ({ kind }) => {
+        if (kind === "durable") effects.notice({ kind: "hint-kept", target });
+      },
+    );
   }
 }

@@ -19,7 +19,7 @@ const listKeysMax = 1_000;
 /** Sent until this node knows whether it missed a tombstone GC round while it was down. */
 const notReadyReply = {
   kind: "read-reply",
-  standing: "rebuilding",
+  replicaState: "rebuilding",
   round: 0,
   digest: zeroHash,
   versions: undefined,
@@ -30,8 +30,8 @@ type Write = MessageOf<"write">;
 type WriteOutcome = MessageOf<"write-reply">["outcome"];
 
 export interface ReplicaDeps extends NodeContext {
-  readonly standing: ReplicaStateView;
-  readonly cleanup: { isWatermarkCurrent(partition: Partition): boolean };
+  readonly replicaState: ReplicaStateView;
+  readonly tombstoneGc: { isWatermarkCurrent(partition: Partition): boolean };
 }
 
 export class ReplicaHandler {
@@ -49,26 +49,26 @@ export class ReplicaHandler {
   }
 
   #read(now: Millis, from: NodeId, { key, request, full, deadlineMs }: MessageOf<"read">): void {
-    const { out, self, standing, cleanup } = this.#deps;
+    const { effects, self, replicaState, tombstoneGc } = this.#deps;
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
-    const holders = ring.replicas(partition);
-    const isHolder = holders.includes(self);
-    if (isHolder && !cleanup.isWatermarkCurrent(partition)) {
-      out.send(from, { ...notReadyReply, request });
+    const replicas = ring.replicas(partition);
+    const isReplica = replicas.includes(self);
+    if (isReplica && !tombstoneGc.isWatermarkCurrent(partition)) {
+      effects.send(from, { ...notReadyReply, request });
       return;
     }
     this.#pendingStoreOps += 1;
-    out.store({ kind: "read", key, targets: isHolder ? [] : holders }, (outcome, at) => {
+    effects.store({ kind: "read", key, targets: isReplica ? [] : replicas }, (outcome, at) => {
       this.#pendingStoreOps -= 1;
       // The coordinator's deadline has passed.
       if (at - now > deadlineMs) return;
       const isFound = outcome.kind === "versions";
-      out.send(from, {
+      effects.send(from, {
         kind: "read-reply",
         request,
         // A fallback node has only hints, so its "not found" is not authoritative.
-        standing: isHolder ? standing.of(partition) : "rebuilding",
+        replicaState: isReplica ? replicaState.of(partition) : "rebuilding",
         round: isFound ? outcome.round : 0,
         digest: isFound ? digestOf(outcome.versions) : zeroHash,
         versions: isFound && full ? outcome.versions : undefined,
@@ -78,24 +78,24 @@ export class ReplicaHandler {
   }
 
   #write(from: NodeId, message: Write): void {
-    const { out, self } = this.#deps;
+    const { effects, self } = this.#deps;
     const { key, versions, round, repair } = message;
     const ring = this.#deps.ring();
-    const isHolder = ring.replicas(ring.partitionOf(key)).includes(self);
+    const isReplica = ring.replicas(ring.partitionOf(key)).includes(self);
     const acceptsHints = message.hintFor.length > 0 && canStoreHints(ring);
     const targets = acceptsHints ? message.hintFor.filter((node) => node !== self) : [];
     const entry = { key, versions };
-    if (!isHolder && targets.length === 0) {
+    if (!isReplica && targets.length === 0) {
       this.#sendWriteReply(from, message, "not-owner");
       return;
     }
     if (repair && this.#pendingStoreOps >= repairBacklogMax) return;
-    const answer = this.#ackAfter(from, message, Number(isHolder) + Number(targets.length > 0));
-    if (isHolder) out.store({ kind: "merge", entries: [entry], round }, answer);
+    const answer = this.#ackAfter(from, message, Number(isReplica) + Number(targets.length > 0));
+    if (isReplica) effects.store({ kind: "merge", entries: [entry], round }, answer);
     if (targets.length === 0) return;
-    out.store({ kind: "keep-hints", targets, entry }, (outcome) => {
+    effects.store({ kind: "store-hints", targets, entry }, (outcome) => {
       if (outcome.kind === "durable") {
-        for (const target of targets) out.notice({ kind: "hint-kept", target });
+        for (const target of targets) effects.notice({ kind: "hint-kept", target });
       }
       answer(outcome);
     });
@@ -121,24 +121,34 @@ export class ReplicaHandler {
   #sendWriteReply(from: NodeId, message: Write, outcome: WriteOutcome, failure?: string): void {
     if (message.repair) return;
     const { request } = message;
-    this.#deps.out.send(from, { kind: "write-reply", request, outcome, failure });
+    this.#deps.effects.send(from, { kind: "write-reply", request, outcome, failure });
   }
 
   #list(from: NodeId, { request, partition, after, limit: requested }: MessageOf<"list">): void {
-    const { out, standing, cleanup } = this.#deps;
+    const { effects, replicaState, tombstoneGc } = this.#deps;
     const reply = (failure?: string, entries: readonly Entry[] = [], isEnd = true): void => {
-      const state = this.#isReplicaOf(partition) ? standing.of(partition) : "rebuilding";
-      out.send(from, { kind: "list-reply", request, standing: state, entries, isEnd, failure });
+      const state = this.#isReplicaOf(partition) ? replicaState.of(partition) : "rebuilding";
+      effects.send(from, {
+        kind: "list-reply",
+        request,
+        replicaState: state,
+        entries,
+        isEnd,
+        failure,
+      });
     };
     if (!this.#isReplicaOf(partition)) reply("not-owner");
-    else if (!cleanup.isWatermarkCurrent(partition)) reply("NOT_READY");
+    else if (!tombstoneGc.isWatermarkCurrent(partition)) reply("NOT_READY");
     else {
       const limit = Math.min(Math.max(1, requested), listKeysMax);
       const bytes = pageBytesTarget;
-      out.store({ kind: "list", partition, after, limit, bytes, isAwaited: true }, (outcome) => {
-        if (outcome.kind === "entries") reply(undefined, outcome.entries, outcome.isEnd);
-        else reply(errorCodeOf(outcome));
-      });
+      effects.store(
+        { kind: "list", partition, after, limit, bytes, isAwaited: true },
+        (outcome) => {
+          if (outcome.kind === "entries") reply(undefined, outcome.entries, outcome.isEnd);
+          else reply(errorCodeOf(outcome));
+        },
+      );
     }
   }
 

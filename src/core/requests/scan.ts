@@ -126,7 +126,7 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     scan.sentAt = now;
     scan.isStarting = false;
     const request = this.id;
-    this.deps.out.send(scan.node, { kind: "list", request, partition, after, limit });
+    this.deps.effects.send(scan.node, { kind: "list", request, partition, after, limit });
   }
 
   #failQuorum(code: string, condition: string): void {
@@ -148,7 +148,7 @@ export class PendingScan extends PendingCommand<ScanCommand> {
 
 /** A rebuilding owner's entries are merged, but its page may be incomplete. */
 function countsTowardsQuorum(reply: ListReply | undefined): boolean {
-  return isUsable(reply) && reply.standing !== "rebuilding";
+  return isUsable(reply) && reply.replicaState !== "rebuilding";
 }
 
 function isUsable(reply: ListReply | undefined): reply is ListReply {

@@ -72,7 +72,8 @@ export class WriteReplicas {
     const ring = this.#deps.ring();
     if (ring === this.#ring || this.written === undefined) return;
     this.#ring = ring;
-    for (const copy of updateOwners(this.#options.placement, ring)) this.#send(copy, this.written);
+    for (const write of updateOwners(this.#options.placement, ring))
+      this.#send(write, this.written);
   }
 
   /** Describes the owner set that lacks a quorum, for example "1 of 2 acks". */
@@ -87,32 +88,32 @@ export class WriteReplicas {
   /** Returns the number of nodes on which the write is durable. */
   acks(): number {
     let acks = 0;
-    for (const { state } of this.#options.placement.copies) if (state === "acked") acks += 1;
+    for (const { state } of this.#options.placement.writes) if (state === "acked") acks += 1;
     return acks;
   }
 
   /** Sends the write to the other replicas without waiting for local durability. */
   send(now: Millis, written: WritePayload): void {
-    const { copies, localHintTargets } = this.#options.placement;
+    const { writes, localHintTargets } = this.#options.placement;
     this.written = written;
     this.#sentAt = now;
     // Share one message object between owners, so that it is encoded once.
     const plain = this.#messageFor(noHints, written);
-    for (const copy of copies) {
-      if (copy === this.local) continue;
-      if (copy.hintFor.length === 0) this.#deps.out.send(copy.node, plain);
-      else this.#send(copy, written);
+    for (const write of writes) {
+      if (write === this.local) continue;
+      if (write.hintFor.length === 0) this.#deps.effects.send(write.node, plain);
+      else this.#send(write, written);
     }
     if (localHintTargets.length > 0)
       this.#storeHints(localHintTargets, this.#options.placement.localHintSets);
   }
 
   acknowledge(now: Millis, from: NodeId, refusal: string | undefined): void {
-    const copy = this.#options.placement.copies.find(({ node }) => node === from);
-    if (copy === undefined || copy.state === "acked") return;
+    const write = this.#options.placement.writes.find(({ node }) => node === from);
+    if (write === undefined || write.state === "acked") return;
     this.#options.trace?.add(now, from, refusal ?? "durable");
-    if (refusal === undefined) copy.state = "acked";
-    else this.markFailed(copy);
+    if (refusal === undefined) write.state = "acked";
+    else this.markFailed(write);
   }
 
   /** Replaces replicas that are down or slow. A slow replica's late ack still counts. */
@@ -120,26 +121,26 @@ export class WriteReplicas {
     if (this.written === undefined) return;
     const { liveness } = this.#deps;
     const isSlow = now - this.#sentAt >= slowAfterMs;
-    for (const copy of [...this.#options.placement.copies]) {
-      if (copy.state !== "waiting" || copy === this.local) continue;
-      if (!liveness.isLive(copy.node)) {
-        this.#options.trace?.add(now, copy.node, "is down");
-        this.markFailed(copy);
-      } else if (isSlow && !copy.isReplaced && !this.#isClosed) {
-        liveness.recordTimeout(copy.node, now);
-        const targets = targetsOf(copy);
-        copy.isReplaced =
+    for (const write of [...this.#options.placement.writes]) {
+      if (write.state !== "waiting" || write === this.local) continue;
+      if (!liveness.isLive(write.node)) {
+        this.#options.trace?.add(now, write.node, "is down");
+        this.markFailed(write);
+      } else if (isSlow && !write.isReplaced && !this.#isClosed) {
+        liveness.recordTimeout(write.node, now);
+        const targets = targetsOf(write);
+        write.isReplaced =
           targets.filter((owner) => this.#sendToFallback(owner)).length === targets.length;
       }
     }
   }
 
   /** Redirects a failed write to a fallback node, or stores it as a local hint. */
-  markFailed(copy: ReplicaWrite): void {
-    copy.state = "failed";
-    if (copy.isReplaced) return;
-    copy.isReplaced = true;
-    const uncovered = targetsOf(copy).filter((owner) => !this.#sendToFallback(owner));
+  markFailed(write: ReplicaWrite): void {
+    write.state = "failed";
+    if (write.isReplaced) return;
+    write.isReplaced = true;
+    const uncovered = targetsOf(write).filter((owner) => !this.#sendToFallback(owner));
     const targets = uncovered.filter((owner) => owner !== this.#deps.self);
     this.#storeHints(targets, 0);
   }
@@ -150,8 +151,8 @@ export class WriteReplicas {
   }
 
   hasPendingAcks(): boolean {
-    return this.#options.placement.copies.some(
-      (copy) => copy.state === "waiting" && copy !== this.local,
+    return this.#options.placement.writes.some(
+      (write) => write.state === "waiting" && write !== this.local,
     );
   }
 
@@ -167,15 +168,15 @@ export class WriteReplicas {
   convertPendingToHints(now: Millis): void {
     this.close();
     if (this.written === undefined) return;
-    for (const copy of this.#options.placement.copies) {
-      if (copy.state !== "waiting" || copy === this.local) continue;
-      this.#deps.liveness.recordTimeout(copy.node, now);
-      this.markFailed(copy);
+    for (const write of this.#options.placement.writes) {
+      if (write.state !== "waiting" || write === this.local) continue;
+      this.#deps.liveness.recordTimeout(write.node, now);
+      this.markFailed(write);
     }
   }
 
   #send({ node, hintFor }: ReplicaWrite, written: WritePayload): void {
-    this.#deps.out.send(node, this.#messageFor(hintFor, written));
+    this.#deps.effects.send(node, this.#messageFor(hintFor, written));
   }
 
   #messageFor(hintFor: readonly NodeId[], { versions, round }: WritePayload): ReplicaMessage {
@@ -195,9 +196,9 @@ export class WriteReplicas {
 
   #sendToFallback(owner: NodeId): boolean {
     if (this.written === undefined || this.#isClosed) return false;
-    const copy = assignFallback(this.#options.placement, owner);
-    if (copy !== undefined) this.#send(copy, this.written);
-    return copy !== undefined;
+    const write = assignFallback(this.#options.placement, owner);
+    if (write !== undefined) this.#send(write, this.written);
+    return write !== undefined;
   }
 
   /** The local write counts in the owner sets `sets` once these hints are durable. */
@@ -206,10 +207,10 @@ export class WriteReplicas {
     const { placement, key, trace } = this.#options;
     const entry = { key, versions: this.written.versions };
     this.#pendingHints += 1;
-    this.#deps.out.store({ kind: "keep-hints", targets, entry }, (outcome, now) => {
+    this.#deps.effects.store({ kind: "store-hints", targets, entry }, (outcome, now) => {
       this.#pendingHints -= 1;
       if (outcome.kind === "durable") {
-        for (const target of targets) this.#deps.out.notice({ kind: "hint-kept", target });
+        for (const target of targets) this.#deps.effects.notice({ kind: "hint-kept", target });
         trace?.add(now, this.#deps.self, `stores a hint for ${targets.join(", ")}`);
         this.local.ownerSets |= sets;
       } else if (outcome.kind === "failed") {
@@ -222,8 +223,8 @@ export class WriteReplicas {
 }
 
 /** The owners that a write covers: its node, if that is an owner, and its hint targets. */
-function targetsOf({ node, isHolder, hintFor }: ReplicaWrite): NodeId[] {
-  return isHolder ? [node, ...hintFor] : [...hintFor];
+function targetsOf({ node, isReplica, hintFor }: ReplicaWrite): NodeId[] {
+  return isReplica ? [node, ...hintFor] : [...hintFor];
 }
 
 function formatAcks({ acked, need }: QuorumTally): string {

@@ -207,8 +207,8 @@ function validateOwners(
     const dc = allowed.get(node);
     if (dc === undefined) return `node ${node}, which is not an eligible owner`;
     if (row.indexOf(node) !== index) return `[${row}], which lists a node twice`;
-    const copies = row.filter((other) => allowed.get(other) === dc).length;
-    if (copies > n) return `${copies} nodes of a data centre, more than n = ${n}`;
+    const replicas = row.filter((other) => allowed.get(other) === dc).length;
+    if (replicas > n) return `${replicas} nodes of a data centre, more than n = ${n}`;
   }
   return undefined;
 }

@@ -9,8 +9,8 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 /** Partitions, nodes and racks are identified by index. */
 export interface PlacementProblem {
   readonly partitions: number;
-  readonly copies: number;
-  /** Target replica count of each node. The sum is partitions × copies. */
+  readonly replicas: number;
+  /** Target replica count of each node. The sum is partitions × replicas. */
   readonly shares: readonly number[];
   /** The rack of each node. */
   readonly racks: readonly number[];
@@ -62,14 +62,14 @@ class PlacementSolver {
   readonly #isQueued: Uint8Array;
 
   constructor(problem: PlacementProblem) {
-    const { partitions, copies, shares, racks, rackMax, present, pending } = problem;
+    const { partitions, replicas, shares, racks, rackMax, present, pending } = problem;
     this.#problem = problem;
     this.#nodeCount = shares.length;
     this.#rackCount = rackMax.length;
     this.#holds = new Uint8Array(partitions * this.#nodeCount);
     this.#costs = new Int32Array(partitions * this.#nodeCount).fill(newMoveCost);
     this.#inRack = new Uint8Array(partitions * this.#rackCount);
-    this.#unplaced = new Int32Array(partitions).fill(copies);
+    this.#unplaced = new Int32Array(partitions).fill(replicas);
     this.#deficit = Int32Array.from(shares);
     this.#nodesOfRack = rackMax.map((_, rack) =>
       racks.flatMap((of, node) => (of === rack ? [node] : [])),

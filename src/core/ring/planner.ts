@@ -71,10 +71,10 @@ function planDataCentre(
   const held = staying.map(() => 0);
   for (const row of kept) for (const index of row) held[index] = (held[index] ?? 0) + 1;
   const partitions = present.length;
-  const copies = Math.min(n, staying.length);
-  const shares = roundShares(fairShares(staying, partitions, copies), held, partitions, copies);
+  const replicas = Math.min(n, staying.length);
+  const shares = roundShares(fairShares(staying, partitions, replicas), held, partitions, replicas);
   const { racks, rackMax } = rackLimits(staying, shares, partitions);
-  const problem = { partitions, copies, shares, racks, rackMax, present: kept, pending };
+  const problem = { partitions, replicas, shares, racks, rackMax, present: kept, pending };
   const rows = placeReplicas(problem).map((row, partition) =>
     orderOwners(row, kept[partition] ?? [], partition),
   );
@@ -115,9 +115,9 @@ const tolerance = 1e-6;
  * Rounds each member's fair share by largest remainder. `held` is its current replica count.
  * Ties favour the member that already holds more, so that breaking a tie moves no data.
  */
-function roundShares(fair: number[], held: number[], partitions: number, copies: number) {
+function roundShares(fair: number[], held: number[], partitions: number, replicas: number) {
   const shares = fair.map((share) => Math.floor(share + tolerance));
-  const left = partitions * copies - shares.reduce((sum, share) => sum + share, 0);
+  const left = partitions * replicas - shares.reduce((sum, share) => sum + share, 0);
   const remainder = (i: number): number =>
     Math.max(0, Math.round(((fair[i] ?? 0) - (shares[i] ?? 0)) / tolerance));
   const surplus = (i: number): number => (held[i] ?? 0) - (shares[i] ?? 0);
@@ -130,10 +130,10 @@ function roundShares(fair: number[], held: number[], partitions: number, copies:
 }
 
 /** Divides the replicas by weight, redistributing any excess over one replica per partition. */
-function fairShares(members: readonly Member[], partitions: number, copies: number): number[] {
+function fairShares(members: readonly Member[], partitions: number, replicas: number): number[] {
   const fair = members.map(() => 0);
   let uncapped = members.map((_, i) => i);
-  let rest = partitions * copies;
+  let rest = partitions * replicas;
   for (;;) {
     const weight = uncapped.reduce((sum, i) => sum + (members[i]?.weight ?? 0), 0);
     const shareOf = (i: number): number => (rest * (members[i]?.weight ?? 0)) / weight;

@@ -8,7 +8,6 @@
  * in the round must then rebuild the partition.
  */
 
-import type { Exchanges } from "../anti-entropy/exchange.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { PartitionGcState } from "../events.ts";
 import type { GcMessage, MessageOf, PartitionRound } from "../messages.ts";
@@ -45,7 +44,10 @@ export const gcDefaults: GcTuning = {
 };
 
 export interface TombstoneGcDeps extends WatermarkSyncDeps {
-  readonly exchanges: Pick<Exchanges, "exchangeNow">;
+  /** Runs two-way exchanges with every live replica of the given partitions. */
+  readonly exchanges: {
+    exchangeNow(done: (counts: { partitions: number }) => void, partitions: Partition[]): void;
+  };
   /** Reports whether the owners have all local data of a partition that this node gave up. */
   readonly formerOwnerCleanup: { isHandedOver(partition: Partition): boolean };
   readonly tuning: GcTuning;
@@ -165,7 +167,7 @@ export class TombstoneGc {
   #pollStore(now: Millis): void {
     this.#isPolling = true;
     this.#nextPollAt = now + this.#deps.tuning.surveyMs;
-    this.#deps.out.store({ kind: "survey-rounds" }, (outcome, later) => {
+    this.#deps.effects.store({ kind: "read-gc-states" }, (outcome, later) => {
       this.#isPolling = false;
       if (outcome.kind !== "rounds") return;
       this.#states = outcome.rounds;
@@ -225,18 +227,19 @@ export class TombstoneGc {
   }
 
   #onRoundEnd(now: Millis, partition: Partition, end: GcRoundResult): void {
-    const { self, tuning, out } = this.#deps;
+    const { self, tuning, effects } = this.#deps;
     this.#running.delete(partition);
     const pauseMs = end.kind === "proven" ? tuning.intervalMs : tuning.retryMs;
     this.#nextRoundAt.set(partition, now + pauseMs);
     this.#lastFailure = end.kind === "failed" ? end.why : "";
     if (end.kind === "failed") return;
     this.#completedRounds += 1;
-    this.#watermarks.install(partition, end.floor);
+    this.#watermarks.install(partition, end.watermark);
     for (const owner of this.#deps.ring().owners(partition)) {
-      if (owner !== self) out.send(owner, { kind: "floor", partition, floor: end.floor });
+      if (owner !== self)
+        effects.send(owner, { kind: "floor", partition, watermark: end.watermark });
     }
-    out.notice({ kind: "cleaned", partition, round: end.floor.round });
+    effects.notice({ kind: "cleaned", partition, round: end.watermark.round });
   }
 
   #compare(partition: Partition, done: (succeeded: boolean) => void): void {
@@ -246,42 +249,42 @@ export class TombstoneGc {
 
   #answerCut(now: Millis, from: NodeId, message: MessageOf<"cut-ask">): void {
     const { partition, attempt, epoch, expiredBefore } = message;
-    const { out } = this.#deps;
+    const { effects } = this.#deps;
     const isSameEpoch = epoch === this.#deps.ring().state.epoch;
     // Reject a cutoff in the future: a leader with a fast clock would expire values early.
     const canTakePart = isSameEpoch && this.#isStable(partition) && expiredBefore <= now;
     const header = { kind: "cut", partition, attempt } as const;
     const round = this.#watermarks.roundOf(partition);
     if (!canTakePart) {
-      out.send(from, { ...header, isReady: false, round, promised: 0, events: [] });
+      effects.send(from, { ...header, isReady: false, round, promised: 0, events: [] });
       return;
     }
-    out.store({ kind: "cut", partition }, (outcome) => {
-      if (outcome.kind !== "cut") return;
+    effects.store({ kind: "actor-counters", partition }, (outcome) => {
+      if (outcome.kind !== "actor-counters") return;
       const { ready, round, promised, events } = outcome;
       this.#cuts.set(partition, { leader: from, attempt });
-      out.send(from, { ...header, isReady: ready, round, promised, events });
+      effects.send(from, { ...header, isReady: ready, round, promised, events });
     });
   }
 
   #answerStrayCheck(from: NodeId, message: MessageOf<"loose-ask">): void {
     const { partition, attempt, epoch } = message;
-    const { out, self, formerOwnerCleanup } = this.#deps;
+    const { effects, self, formerOwnerCleanup } = this.#deps;
     const ring = this.#deps.ring();
     if (epoch !== ring.state.epoch || partition >= ring.partitions) return;
-    const isHolder =
+    const hintsOnly =
       ring.replicas(partition).includes(self) || formerOwnerCleanup.isHandedOver(partition);
-    out.store({ kind: "loose", partition, isHolder }, (outcome) => {
-      const isFree = outcome.kind === "loose" && outcome.isFree;
-      out.send(from, { kind: "loose", partition, attempt, isFree });
+    effects.store({ kind: "stray-data", partition, hintsOnly }, (outcome) => {
+      const hasNoStrays = outcome.kind === "stray-data" && outcome.hasNoStrays;
+      effects.send(from, { kind: "loose", partition, attempt, hasNoStrays });
     });
   }
 
   #answerSeal(from: NodeId, message: MessageOf<"seal">): void {
     const { partition, attempt, epoch, round } = message;
-    const { out } = this.#deps;
+    const { effects } = this.#deps;
     const answer = (isSealed: boolean): void =>
-      out.send(from, { kind: "sealed", partition, attempt, isSealed });
+      effects.send(from, { kind: "sealed", partition, attempt, isSealed });
     const cut = this.#cuts.get(partition);
     const matchesCut = cut?.leader === from && cut.attempt === attempt;
     // An unchanged epoch with no move means that no new replica has appeared since the cut.
@@ -290,6 +293,8 @@ export class TombstoneGc {
       return;
     }
     this.#cuts.delete(partition);
-    out.store({ kind: "promise", partition, round }, ({ kind }) => answer(kind === "durable"));
+    effects.store({ kind: "promise-round", partition, round }, ({ kind }) =>
+      answer(kind === "durable"),
+    );
   }
 }

@@ -48,11 +48,11 @@ export interface GcRoundDeps extends NodeContext {
 }
 
 export type GcRoundResult =
-  | { readonly kind: "proven"; readonly floor: WatermarkUpdate }
+  | { readonly kind: "proven"; readonly watermark: WatermarkUpdate }
   | { readonly kind: "failed"; readonly why: string };
 
 type Step = "cut" | "rest" | "strays" | "compare" | "spread" | "seal" | "done";
-type Cut = StoreOutcome & { readonly kind: "cut" };
+type Cut = StoreOutcome & { readonly kind: "actor-counters" };
 type RoundReply = MessageOf<"cut" | "loose" | "sealed">;
 
 /** Enough for one round every ten minutes for over a year. */
@@ -87,16 +87,16 @@ export class GcRound {
   }
 
   start(now: Millis): void {
-    const { self, partition, attempt, out, expiredBefore } = this.#deps;
+    const { self, partition, attempt, effects, expiredBefore } = this.#deps;
     this.#startedAt = now;
     this.#enterStep(now, "cut", this.#owners);
     const { epoch } = this.#ring.state;
     for (const owner of this.#owners) {
       if (owner === self) continue;
-      out.send(owner, { kind: "cut-ask", partition, attempt, epoch, expiredBefore });
+      effects.send(owner, { kind: "cut-ask", partition, attempt, epoch, expiredBefore });
     }
-    out.store({ kind: "cut", partition }, (outcome, later) => {
-      if (outcome.kind === "cut" && outcome.ready) this.#onCut(later, self, outcome);
+    effects.store({ kind: "actor-counters", partition }, (outcome, later) => {
+      if (outcome.kind === "actor-counters" && outcome.ready) this.#onCut(later, self, outcome);
       else this.#fail(later, "this node is not ready");
     });
   }
@@ -112,7 +112,7 @@ export class GcRound {
         }
         return;
       case "loose":
-        if (this.#step === "strays" && message.isFree) this.#onNoStrays(now, from);
+        if (this.#step === "strays" && message.hasNoStrays) this.#onNoStrays(now, from);
         return;
       case "sealed":
         if (this.#step !== "seal") return;
@@ -168,16 +168,16 @@ export class GcRound {
   }
 
   #sendStrayCheck(now: Millis): void {
-    const { self, partition, attempt, out } = this.#deps;
+    const { self, partition, attempt, effects } = this.#deps;
     const { epoch } = this.#ring.state;
     this.#strayCheckSentAt = now;
     for (const node of this.#waiting) {
       if (node === self) {
-        out.store({ kind: "loose", partition, isHolder: true }, (outcome, later) => {
+        effects.store({ kind: "stray-data", partition, hintsOnly: true }, (outcome, later) => {
           if (this.#step !== "strays") return;
-          if (outcome.kind === "loose" && outcome.isFree) this.#onNoStrays(later, self);
+          if (outcome.kind === "stray-data" && outcome.hasNoStrays) this.#onNoStrays(later, self);
         });
-      } else out.send(node, { kind: "loose-ask", partition, attempt, epoch });
+      } else effects.send(node, { kind: "loose-ask", partition, attempt, epoch });
     }
   }
 
@@ -216,9 +216,9 @@ export class GcRound {
 
   /** Makes the collected writes durable before distributing them. */
   #promise(now: Millis): void {
-    const { partition, out, self } = this.#deps;
+    const { partition, effects, self } = this.#deps;
     this.#enterStep(now, "seal", [self]);
-    out.store({ kind: "promise", partition, round: this.#round }, (outcome, later) => {
+    effects.store({ kind: "promise-round", partition, round: this.#round }, (outcome, later) => {
       if (this.#step !== "seal") return;
       if (outcome.kind === "durable") this.#compare(later, "spread");
       else this.#fail(later, "this node could not persist the GC round");
@@ -226,12 +226,13 @@ export class GcRound {
   }
 
   #seal(now: Millis): void {
-    const { self, partition, attempt, out } = this.#deps;
+    const { self, partition, attempt, effects } = this.#deps;
     const { epoch } = this.#ring.state;
     const others = this.#owners.filter((owner) => owner !== self);
     this.#enterStep(now, "seal", others);
     const round = this.#round;
-    for (const owner of others) out.send(owner, { kind: "seal", partition, attempt, epoch, round });
+    for (const owner of others)
+      effects.send(owner, { kind: "seal", partition, attempt, epoch, round });
     if (others.length === 0) this.#succeed(now);
   }
 
@@ -242,8 +243,12 @@ export class GcRound {
   #succeed(now: Millis): void {
     this.#step = "done";
     const { expiredBefore } = this.#deps;
-    const floor = { round: this.#round, events: sortedEvents(this.#maxCounters), expiredBefore };
-    this.#deps.onEnd(now, { kind: "proven", floor });
+    const watermark = {
+      round: this.#round,
+      events: sortedEvents(this.#maxCounters),
+      expiredBefore,
+    };
+    this.#deps.onEnd(now, { kind: "proven", watermark });
   }
 
   #timeoutMessage(): string {

@@ -68,7 +68,7 @@ export class WatermarkSync {
   }
 
   receive(now: Millis, from: NodeId, message: MessageOf<"floor" | "rounds">): void {
-    if (message.kind === "floor") this.install(message.partition, message.floor);
+    if (message.kind === "floor") this.install(message.partition, message.watermark);
     else {
       for (const theirs of message.rounds) {
         this.reconcile(now, from, theirs);
@@ -103,25 +103,25 @@ export class WatermarkSync {
     const own = this.roundOf(partition);
     if (round > own) this.#requestWatermark(now, peer, partition);
     if (round >= own) return;
-    this.#deps.out.store({ kind: "read-floor", partition }, (outcome) => {
-      if (outcome.kind !== "floor" || outcome.floor.round <= round) return;
-      this.#deps.out.send(peer, { kind: "floor", partition, floor: outcome.floor });
+    this.#deps.effects.store({ kind: "read-watermark", partition }, (outcome) => {
+      if (outcome.kind !== "watermark" || outcome.watermark.round <= round) return;
+      this.#deps.effects.send(peer, { kind: "floor", partition, watermark: outcome.watermark });
     });
   }
 
   install(partition: Partition, watermark: WatermarkUpdate): void {
-    const { out } = this.#deps;
+    const { effects } = this.#deps;
     const known = Math.max(this.roundOf(partition), this.#installing.get(partition) ?? 0);
     if (watermark.round <= known || partition >= this.#deps.ring().partitions) return;
     this.#installing.set(partition, watermark.round);
-    out.store({ kind: "read-floor", partition }, (outcome, later) => {
-      if (outcome.kind !== "floor") {
+    effects.store({ kind: "read-watermark", partition }, (outcome, later) => {
+      if (outcome.kind !== "watermark") {
         this.#installing.delete(partition);
         return;
       }
       const hasMissed = outcome.promised < watermark.round;
       if (hasMissed) this.#onMissedRound(later, partition, watermark.round);
-      out.store({ kind: "raise-floor", partition, floor: watermark }, ({ kind }, at) => {
+      effects.store({ kind: "install-watermark", partition, watermark }, ({ kind }, at) => {
         if (this.#installing.get(partition) === watermark.round) this.#installing.delete(partition);
         if (kind === "durable") this.#advanceRound(partition, watermark.round);
         this.#pendingChecks.delete(partition);
@@ -194,7 +194,7 @@ export class WatermarkSync {
       .heldPartitions()
       .filter((partition) => ring.replicas(partition).includes(peer))
       .map((partition) => ({ partition, round: this.roundOf(partition) }));
-    if (rounds.length > 0) this.#deps.out.send(peer, { kind: "rounds", rounds });
+    if (rounds.length > 0) this.#deps.effects.send(peer, { kind: "rounds", rounds });
   }
 
   #requestWatermark(now: Millis, peer: NodeId, partition: Partition): void {
@@ -203,7 +203,7 @@ export class WatermarkSync {
     if (requestedAt !== undefined && now - requestedAt < retryMs) return;
     this.#requestedAt.set(partition, now);
     const rounds = [{ partition, round: this.roundOf(partition) }];
-    this.#deps.out.send(peer, { kind: "rounds", rounds });
+    this.#deps.effects.send(peer, { kind: "rounds", rounds });
   }
 
   #advanceRound(partition: Partition, round: number): void {
@@ -211,18 +211,18 @@ export class WatermarkSync {
   }
 
   #onMissedRound(now: Millis, partition: Partition, round: number): void {
-    const { replicaState, out } = this.#deps;
+    const { replicaState, effects } = this.#deps;
     // A replica that is already rebuilding is expected to have missed the round.
     const isRolledBack = replicaState.of(partition) !== "rebuilding";
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);
     this.#missedRounds.add(partition);
-    if (isRolledBack && isHeld) out.notice({ kind: "rolled-back", partition, round });
+    if (isRolledBack && isHeld) effects.notice({ kind: "rolled-back", partition, round });
     if (isHeld) replicaState.markLost(now, partition);
   }
 
   /** Promises the round once the rebuild has restored the data below the watermark. */
   #promiseIfRebuilt(partition: Partition, round: number, promised: number): void {
-    const { replicaState, out } = this.#deps;
+    const { replicaState, effects } = this.#deps;
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);
     if (!isHeld || replicaState.of(partition) === "rebuilding" || this.#promising.has(partition))
       return;
@@ -233,7 +233,7 @@ export class WatermarkSync {
       return;
     }
     this.#promising.add(partition);
-    out.store({ kind: "promise", partition, round }, ({ kind }) => {
+    effects.store({ kind: "promise-round", partition, round }, ({ kind }) => {
       this.#promising.delete(partition);
       if (kind === "durable") this.#missedRounds.delete(partition);
     });

@@ -65,7 +65,7 @@ export interface Change {
   readonly expiresAt: Millis;
   readonly value: Uint8Array | undefined;
   /** An owner is down and may hold duplicates, so keep the key's operation IDs longer. */
-  readonly isOwnerAway?: boolean;
+  readonly isOwnerDown?: boolean;
   /** Supersede all siblings on the coordinator, for a blind last-write-wins write. */
   readonly replacesAll?: boolean;
 }
@@ -124,7 +124,7 @@ export function applyWrite(
   dot: Dot,
   change: Change,
 ): AppliedWrite {
-  const { operation, time, expiresAt, value, isOwnerAway = false, replacesAll = false } = change;
+  const { operation, time, expiresAt, value, isOwnerDown = false, replacesAll = false } = change;
   const earlier = current.siblings.find((s) => isOperationOf(s, operation));
   if (earlier !== undefined || containsOperation(current.operations, operation)) {
     const seen = contextAfterWrite(clientContext, current, { dot: earlier?.dot, operation });
@@ -153,7 +153,7 @@ export function applyWrite(
     current.operations,
     superseded.length === 0 ? context.operations : [...superseded, ...context.operations],
   );
-  const operations = isOwnerAway ? markAllRetried(known) : known;
+  const operations = isOwnerDown ? markAllRetried(known) : known;
   const versions = normalize(
     vector,
     [...current.dots, ...context.dots, ...supersededDots],

@@ -28,7 +28,7 @@ class AdminHarness {
     this.state = state;
     this.#deps = {
       ...stubContext(),
-      out: { send: () => {}, store: () => {}, notice: () => {} },
+      effects: { send: () => {}, store: () => {}, notice: () => {} },
       ring: () => new Ring(this.state, self),
       liveness: {
         isLive: (node) => node === self || !this.down.has(node),

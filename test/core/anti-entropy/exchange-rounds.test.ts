@@ -31,7 +31,7 @@ function createResponder(hash = root) {
   const ring = new Ring(state, 1);
   const machine = new Responder({
     ...stubContext(),
-    out: {
+    effects: {
       send: (_to, message) => sent.push(message),
       store: (_work, then) => then(tree, 0),
       notice: () => {},

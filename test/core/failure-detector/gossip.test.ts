@@ -48,7 +48,7 @@ class GossipCluster {
     for (let id = 1; id <= count; id++) {
       const liveness = new Liveness(id);
       const ring = ringOf(count, id);
-      const out: EffectSink = {
+      const effects: EffectSink = {
         send: (to, message) => {
           this.messages += 1;
           if ("heartbeats" in message) {
@@ -68,11 +68,11 @@ class GossipCluster {
         ...stubContext(),
         self: id,
         started: 1,
-        out,
+        effects,
         random: seededRandom(seed * 1000 + id),
         liveness,
         ring: () => ring,
-        report: () => ({ hints: this.hints[id - 1] ?? 0, filling: 0 }),
+        report: () => ({ hints: this.hints[id - 1] ?? 0, rebuilding: 0 }),
         heartbeatMax: () => Number.POSITIVE_INFINITY,
         onHeartbeat: () => {},
       });

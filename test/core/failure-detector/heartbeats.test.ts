@@ -8,7 +8,7 @@ const self = 100;
 const relayNode = 99;
 
 function heartbeatOf(node: number, more: Partial<Heartbeat> = {}): Heartbeat {
-  const defaults = { started: 1, heartbeat: 1, epoch: 1, hints: 0, filling: 0, suspects: [] };
+  const defaults = { started: 1, heartbeat: 1, epoch: 1, hints: 0, rebuilding: 0, suspects: [] };
   return { node, ...defaults, ...more };
 }
 

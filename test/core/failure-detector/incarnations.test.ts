@@ -62,7 +62,7 @@ class IncarnationCluster {
     host.started = Math.max(this.now, host.started + 1);
     const pending: (() => void)[] = [];
     const { disk, started } = host;
-    const out: EffectSink = {
+    const effects: EffectSink = {
       send: (to, message) => this.#send(id, to, message),
       store: (work, then) => {
         pending.push(() => {
@@ -82,7 +82,7 @@ class IncarnationCluster {
         ...stubContext(),
         self: id,
         started,
-        out,
+        effects,
         liveness: { isLive: (node: NodeId) => this.host(node).running !== undefined } as never,
         ring: () => ({ state: { members } }) as unknown as RingView,
         heartbeat: () => running.heartbeat,

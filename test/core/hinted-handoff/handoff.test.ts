@@ -175,7 +175,7 @@ describe("hints", () => {
     cluster.start(1, 3, 4);
     storeHints(cluster, 50);
     cluster.run(2_000);
-    cluster.store(4).failing.add("keep-hints");
+    cluster.store(4).failing.add("store-hints");
     cluster.change((state) => ({ owners: state.owners.map(() => [1, 3]) }));
     cluster.start(2);
     cluster.run(30_000);
@@ -209,7 +209,7 @@ describe("hints", () => {
       cluster.start(1, 3, 4, 5);
       storeHints(cluster, 50);
       cluster.run(2_000);
-      cluster.store(full).failing.add("keep-hints");
+      cluster.store(full).failing.add("store-hints");
       cluster.change((state) => ({
         members: state.members.map((one) => (one.id === 4 ? { ...one, state: "leaving" } : one)),
         owners: state.owners.map(() => [2, 3]),
@@ -281,7 +281,7 @@ test("a hint count that began before the target came up does not trigger no-hint
   const handoff = new HintedHandoff({
     ...stubContext(),
     self: 4,
-    out: {
+    effects: {
       send: (_to, message) => sent.push(message),
       store: (_work, then) => counts.push(then),
       notice: () => {},

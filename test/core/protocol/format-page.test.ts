@@ -122,7 +122,7 @@ const examples: Readonly<Record<string, Message>> = {
   "read-reply": {
     kind: "read-reply",
     request: 300,
-    standing: "catching-up",
+    replicaState: "catching-up",
     round: 0,
     digest: { high: 0x01020304, low: 0x05060708 },
     versions: undefined,
@@ -131,7 +131,15 @@ const examples: Readonly<Record<string, Message>> = {
   gossip: {
     kind: "gossip",
     heartbeats: [
-      { node: 1, started: timestamp, heartbeat: 41, epoch: 7, hints: 0, filling: 0, suspects: [3] },
+      {
+        node: 1,
+        started: timestamp,
+        heartbeat: 41,
+        epoch: 7,
+        hints: 0,
+        rebuilding: 0,
+        suspects: [3],
+      },
     ],
   },
   put: {

@@ -30,7 +30,7 @@ function run(outcome: StoreOutcome, isAccepted: boolean) {
     tuning: formerOwnerDefaults,
     ring: () => ring,
     liveness: { isLive: () => true },
-    out: {
+    effects: {
       store: (_: unknown, then: (outcome: StoreOutcome, now: number) => void) => {
         counts.treeReads += 1;
         due.push(() => then(outcome, now));

@@ -52,7 +52,7 @@ class MoveHarness {
         recordReply: () => {},
         recordTimeout: () => {},
       },
-      out: {
+      effects: {
         send: () => {},
         notice: (notice: Notice) => this.notices.push(notice),
         store: (work: StoreWork, then: (outcome: StoreOutcome, now: number) => void) =>

@@ -29,7 +29,7 @@ function createTracker(status: ReplicaStatus) {
   const tracker = new PeerCompleteness({
     ...stubContext(),
     self: 1,
-    out: { send: (_to, message) => sent.push(message), store: () => {}, notice: () => {} },
+    effects: { send: (_to, message) => sent.push(message), store: () => {}, notice: () => {} },
     replicaState: { of: () => status },
     ring: () => env.ring,
     isHandedOver: () => env.isHandedOver,

@@ -36,7 +36,7 @@ function answersOf(status: ReplicaStatus, partition = 0): readonly Message[] {
   const ring = new Ring(state, 1);
   const outbound = new OutboundTransfers({
     ...stubContext(),
-    out: {
+    effects: {
       send: (_to, message) => sent.push(message),
       store: (work, then) => then(answerTo(work), 0),
       notice: () => {},

@@ -85,7 +85,7 @@ describe("a scan", () => {
     cluster.link(1, 2, "lost");
     expect(scanAll(cluster, 50)).toHaveLength(60);
     cluster.link(1, 2, "open");
-    cluster.node(2).standing = "rebuilding";
+    cluster.node(2).replicaState = "rebuilding";
     expect(scanAll(cluster, 50)).toHaveLength(60);
     cluster.down(3);
     expect(() => scanAll(cluster, 50)).toThrow(/QUORUM_UNAVAILABLE/);
@@ -96,7 +96,7 @@ describe("a read at a node that is rebuilding", () => {
   function createRebuildingCluster(): QuorumCluster {
     const cluster = new QuorumCluster({ ...threeNodes, w: 3 });
     cluster.request(2, cluster.put(cart, "milk"));
-    cluster.node(1).standing = "rebuilding";
+    cluster.node(1).replicaState = "rebuilding";
     cluster.log.length = 0;
     return cluster;
   }

@@ -295,7 +295,7 @@ describe("replies", () => {
     const reply = {
       kind: "read-reply" as const,
       request,
-      standing: "current" as const,
+      replicaState: "current" as const,
       round: 0,
       digest: digestOf(noVersions),
       versions: undefined,

@@ -67,24 +67,24 @@ describe("placement", () => {
       const topology = { self, nodes, owners, dead, strict };
       const given = placementInput(future === undefined ? topology : { ...topology, future });
       const label = `seed ${seed}, round ${round}: ${JSON.stringify({ ...topology, future })}`;
-      const { copies, localHintTargets } = placeWrite(given);
-      const [own, ...others] = copies;
-      const asked = copies.map(({ node }) => node);
+      const { writes, localHintTargets } = placeWrite(given);
+      const [own, ...others] = writes;
+      const asked = writes.map(({ node }) => node);
       expect(own?.node, label).toBe(self);
       expect(new Set(asked).size, label).toBe(asked.length);
       expect(
         others.filter(({ node }) => dead.includes(node)),
         label,
       ).toEqual([]);
-      const hinted = [...localHintTargets, ...copies.flatMap(({ hintFor }) => hintFor)];
+      const hinted = [...localHintTargets, ...writes.flatMap(({ hintFor }) => hintFor)];
       const holders = new Set([...owners, ...(future ?? [])]);
       for (const holder of holders) {
-        const isThere = copies.some(({ node, isHolder }) => node === holder && isHolder);
+        const isThere = writes.some(({ node, isReplica }) => node === holder && isReplica);
         expect(isThere || hinted.includes(holder), label).toBe(true);
       }
       if (strict)
         expect(
-          others.every(({ isHolder }) => isHolder),
+          others.every(({ isReplica }) => isReplica),
           label,
         ).toBe(true);
     }
@@ -108,9 +108,9 @@ describe("placement", () => {
 
   test("a non-owner coordinator does not count towards the quorum while all owners are live", () => {
     const topology = { self: 4, nodes: 4, owners: [1, 2, 3], dead: [] };
-    const { copies } = placeWrite(placementInput(topology));
-    expect(copies[0]).toMatchObject({ node: 4, ownerSets: 0, hintFor: [1, 2, 3] });
-    expect(copies.slice(1).map(({ ownerSets }) => ownerSets)).toEqual([
+    const { writes } = placeWrite(placementInput(topology));
+    expect(writes[0]).toMatchObject({ node: 4, ownerSets: 0, hintFor: [1, 2, 3] });
+    expect(writes.slice(1).map(({ ownerSets }) => ownerSets)).toEqual([
       currentOwnersBit,
       currentOwnersBit,
       currentOwnersBit,

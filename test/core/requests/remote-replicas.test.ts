@@ -141,7 +141,7 @@ describe("a hint for another data centre", () => {
     const cluster = createCluster();
     cluster.start();
     for (const id of allOwners) runUntilCurrent(cluster, id);
-    for (const id of [4, 5, 6]) cluster.store(id).failing.add("keep-hints");
+    for (const id of [4, 5, 6]) cluster.store(id).failing.add("store-hints");
     const entries = storeHints(cluster, 50);
     cluster.run(6_000);
     expect(cluster.store(1).hints.get(4)?.size).toBe(50);

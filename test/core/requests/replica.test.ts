@@ -98,7 +98,7 @@ describe("a read", () => {
   test("returns the replica state and digest, plus the versions on request", () => {
     const cluster = createCluster();
     cluster.node(2).store.put({ key: cart, versions });
-    cluster.node(2).standing = "catching-up";
+    cluster.node(2).replicaState = "catching-up";
     expect(deliver(cluster, 2, read)).toEqual(["n2 > n1 has milk {n1:1}, catching-up"]);
     expect(deliver(cluster, 2, { ...read, full: false })).toEqual([
       "n2 > n1 has digest, catching-up",

@@ -33,14 +33,14 @@ function answersTo(stale: number): readonly Message[] {
   const replica = new ReplicaHandler({
     ...stubContext(),
     self: 1,
-    out: {
+    effects: {
       send: (_to, message) => sent.push(message),
       store: (_work, then) => then({ kind: "merged", changed: 0, stale }, 0),
       notice: () => {},
     },
     ring: () => ring,
-    standing: { of: () => "current" },
-    cleanup: { isWatermarkCurrent: () => true },
+    replicaState: { of: () => "current" },
+    tombstoneGc: { isWatermarkCurrent: () => true },
   });
   replica.receive(0, 2, {
     kind: "write",

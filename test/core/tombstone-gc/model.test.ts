@@ -69,14 +69,14 @@ test("a disk rollback between a round's cut and its seal loses no data", () => {
 /** Strips entries below the watermark even if the key has other entries above it. */
 const entryStrip: Mutant = {
   rules: {
-    applyWatermark: (versions, floor) => {
-      const whole = applyWatermark(versions, floor);
+    applyWatermark: (versions, watermark) => {
+      const whole = applyWatermark(versions, watermark);
       if (whole !== versions) return whole;
-      const vector = versions.vector.filter((entry) => !isBelowWatermark(floor, entry));
+      const vector = versions.vector.filter((entry) => !isBelowWatermark(watermark, entry));
       return {
         ...versions,
         vector,
-        dots: versions.dots.filter((dot) => !isBelowWatermark(floor, dot)),
+        dots: versions.dots.filter((dot) => !isBelowWatermark(watermark, dot)),
       };
     },
   },

@@ -11,7 +11,7 @@ import { memberOf } from "../../support/replica-cluster.ts";
 
 interface Scenario {
   readonly moves?: readonly { readonly partition: number; readonly to: readonly number[] }[];
-  readonly standing?: ReplicaStatus;
+  readonly replicaState?: ReplicaStatus;
   /** Whether the store refuses to promise the round. */
   readonly isRefused?: boolean;
   /** The attempt that received this node's cut before the scenario took effect. */
@@ -28,19 +28,19 @@ const cutAsk: GcMessage & { readonly kind: "cut-ask" } = {
 
 /** Returns the reply to node 2 from node 1, which owns partition 0 in epoch 5. */
 function answerOf(message: GcMessage, scenario: Scenario = {}): Message | undefined {
-  const { moves = [], standing = "current", isRefused = false, cutAttempt } = scenario;
+  const { moves = [], replicaState = "current", isRefused = false, cutAttempt } = scenario;
   const sent: Message[] = [];
-  const env = { ring: ringWith([]), standing: "current" as ReplicaStatus };
+  const env = { ring: ringWith([]), replicaState: "current" as ReplicaStatus };
   const answer = ({ kind }: StoreWork): StoreOutcome => {
-    if (kind === "cut") return { kind, ready: true, round: 2, promised: 2, events: [] };
-    if (kind === "loose") return { kind, isFree: true };
+    if (kind === "actor-counters") return { kind, ready: true, round: 2, promised: 2, events: [] };
+    if (kind === "stray-data") return { kind, hasNoStrays: true };
     if (!isRefused) return { kind: "durable" };
     return { kind: "failed", code: "CONFLICT", message: "promised before", applied: "no" };
   };
   const gc = new TombstoneGc({
     ...stubContext(),
     self: 1,
-    out: {
+    effects: {
       send: (_to, reply) => sent.push(reply),
       store: (work, then) => then(answer(work), 1_000),
       notice: () => {},
@@ -53,7 +53,7 @@ function answerOf(message: GcMessage, scenario: Scenario = {}): Message | undefi
       recordReply: () => {},
       recordTimeout: () => {},
     },
-    replicaState: { of: () => env.standing, markLost: () => {} },
+    replicaState: { of: () => env.replicaState, markLost: () => {} },
     exchanges: { exchangeNow: () => {} },
     formerOwnerCleanup: { isHandedOver: () => false },
     tuning: gcDefaults,
@@ -62,7 +62,7 @@ function answerOf(message: GcMessage, scenario: Scenario = {}): Message | undefi
   if (cutAttempt !== undefined) gc.receive(900, 2, { ...cutAsk, attempt: cutAttempt });
   sent.length = 0;
   env.ring = ringWith(moves);
-  env.standing = standing;
+  env.replicaState = replicaState;
   gc.receive(1_000, 2, message);
   return sent[0];
 }
@@ -96,8 +96,8 @@ describe("a seal", () => {
     ["for an earlier epoch", { ...seal, epoch: 4 }, {}],
     ["for a later epoch", { ...seal, epoch: 6 }, {}],
     ["while the partition moves", seal, moving],
-    ["while the replica is rebuilding", seal, { standing: "rebuilding" }],
-    ["while the replica is catching up", seal, { standing: "catching-up" }],
+    ["while the replica is rebuilding", seal, { replicaState: "rebuilding" }],
+    ["while the replica is catching up", seal, { replicaState: "catching-up" }],
     ["for a round that was already promised", seal, { isRefused: true }],
     ["for an attempt that received no cut", seal, { cutAttempt: 8 }],
   ])("is refused %s", (_when, message, scenario) => {
@@ -116,7 +116,7 @@ describe("a cut", () => {
   test.each<[string, GcMessage, Scenario]>([
     ["in another epoch", { ...request, epoch: 4 }, {}],
     ["while the partition moves", request, moving],
-    ["while the replica is rebuilding", request, { standing: "rebuilding" }],
+    ["while the replica is rebuilding", request, { replicaState: "rebuilding" }],
     ["if the leader's clock is ahead", { ...request, expiredBefore: 1_001 }, {}],
   ])("is refused %s", (_when, message, scenario) => {
     expect(answerOf(message, scenario)).toMatchObject({ kind: "cut", isReady: false });
@@ -125,6 +125,6 @@ describe("a cut", () => {
 
 test("a query for pending hints is answered only in the same epoch", () => {
   const request: GcMessage = { kind: "loose-ask", ...header };
-  expect(answerOf(request)).toEqual({ kind: "loose", ...roundId, isFree: true });
+  expect(answerOf(request)).toEqual({ kind: "loose", ...roundId, hasNoStrays: true });
   expect(answerOf({ ...request, epoch: 4 })).toBeUndefined();
 });

@@ -60,7 +60,7 @@ class RoundHarness {
         recordReply: () => {},
         recordTimeout: () => {},
       },
-      out: {
+      effects: {
         send: (to, { kind }) => this.sent.push({ to, kind }),
         store: (work, then) => {
           this.works.push(work.kind);
@@ -88,8 +88,8 @@ class RoundHarness {
     this.wait(tuning.restMs);
   }
 
-  replyDrained(from: readonly NodeId[] = [2, 3, 4], isFree = true): void {
-    for (const node of from) this.receive(node, { kind: "loose", isFree });
+  replyDrained(from: readonly NodeId[] = [2, 3, 4], hasNoStrays = true): void {
+    for (const node of from) this.receive(node, { kind: "loose", hasNoStrays });
   }
 
   /** Completes the pending anti-entropy exchange. */
@@ -113,8 +113,8 @@ class RoundHarness {
 
   #answer({ kind }: StoreWork): StoreOutcome {
     const events = [{ actor: leaderActor, counter: this.counter }];
-    if (kind === "cut") return { kind, ready: true, round: 0, promised: 0, events };
-    return kind === "loose" ? { kind, isFree: true } : { kind: "durable" };
+    if (kind === "actor-counters") return { kind, ready: true, round: 0, promised: 0, events };
+    return kind === "stray-data" ? { kind, hasNoStrays: true } : { kind: "durable" };
   }
 }
 
@@ -150,7 +150,7 @@ describe("a round", () => {
       { actor: leaderActor, counter: 7 },
       { actor: peerActor, counter: 3 },
     ];
-    expect(round.results).toMatchObject([{ kind: "proven", floor: { events } }]);
+    expect(round.results).toMatchObject([{ kind: "proven", watermark: { events } }]);
   });
 
   test("polls members until none has undelivered data for the partition", () => {

@@ -11,7 +11,7 @@ import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-cluster.ts";
 
 const partition = 0;
-const floor: WatermarkUpdate = { round: 9, events: [], expiredBefore: 0 };
+const watermark: WatermarkUpdate = { round: 9, events: [], expiredBefore: 0 };
 const noWatermark: WatermarkUpdate = { round: 0, events: [], expiredBefore: 0 };
 
 function ringOf(epoch: number, owners: readonly number[], moves: readonly Move[] = []): Ring {
@@ -37,7 +37,7 @@ class SyncHarness {
   ring = ringOf(1, [1, 2, 3]);
   now = 1_000;
   status: ReplicaStatus = "current";
-  stored = { floor: noWatermark, promised: 0 };
+  stored = { watermark: noWatermark, promised: 0 };
   readonly lost: string[] = [];
   readonly sent: Message[] = [];
   /** Store operations deferred while `isSlow` is set. */
@@ -46,11 +46,11 @@ class SyncHarness {
   readonly sync = new WatermarkSync({
     ...stubContext(),
     self: 3,
-    out: {
+    effects: {
       send: (_to, message) => void this.sent.push(message),
       store: (work, then) => {
         const act = (): void => then(this.#answer(work), this.now);
-        if (work.kind === "raise-floor" && this.isSlow) this.waiting.push(act);
+        if (work.kind === "install-watermark" && this.isSlow) this.waiting.push(act);
         else act();
       },
       notice: () => {},
@@ -64,16 +64,16 @@ class SyncHarness {
     },
     replicaState: {
       of: () => this.status,
-      markLost: () => void this.lost.push(`at ${this.stored.floor.round}`),
+      markLost: () => void this.lost.push(`at ${this.stored.watermark.round}`),
     },
     ring: () => this.ring,
   });
 
   pollStore(): void {
-    const { floor, promised } = this.stored;
+    const { watermark, promised } = this.stored;
     const counts = { reapable: 0, tombstones: 0, expiresFrom: 0, isSweeping: false };
-    const state: PartitionGcState = { partition, round: floor.round, promised, ...counts };
-    this.sync.onStorePolled(this.now, floor.round === 0 ? [] : [state]);
+    const state: PartitionGcState = { partition, round: watermark.round, promised, ...counts };
+    this.sync.onStorePolled(this.now, watermark.round === 0 ? [] : [state]);
   }
 
   /** Installs the ring and advances time by one second. */
@@ -89,10 +89,10 @@ class SyncHarness {
   }
 
   #answer(work: StoreWork): StoreOutcome {
-    if (work.kind === "read-floor") return { kind: "floor", ...this.stored };
-    if (work.kind === "promise") this.stored = { ...this.stored, promised: work.round };
-    if (work.kind === "raise-floor" && work.floor.round > this.stored.floor.round) {
-      this.stored = { ...this.stored, floor: work.floor };
+    if (work.kind === "read-watermark") return { kind: "watermark", ...this.stored };
+    if (work.kind === "promise-round") this.stored = { ...this.stored, promised: work.round };
+    if (work.kind === "install-watermark" && work.watermark.round > this.stored.watermark.round) {
+      this.stored = { ...this.stored, watermark: work.watermark };
     }
     return { kind: "durable" };
   }
@@ -101,16 +101,16 @@ class SyncHarness {
 describe("a partition that is dropped and regained", () => {
   test("installs the same watermark again", () => {
     const harness = new SyncHarness();
-    harness.stored = { floor, promised: 9 };
+    harness.stored = { watermark, promised: 9 };
     harness.pollStore();
     harness.sync.tick(harness.now);
     harness.installRing(ringOf(2, [1, 2]));
     // The store resets the watermark when it drops a partition.
-    harness.stored = { floor: noWatermark, promised: 0 };
+    harness.stored = { watermark: noWatermark, promised: 0 };
     harness.installRing(ringOf(3, [1, 2], [{ partition, to: [1, 2, 3] }]));
     expect(harness.sync.roundOf(partition)).toBe(0);
-    harness.sync.install(partition, floor);
-    expect(harness.stored.floor.round).toBe(9);
+    harness.sync.install(partition, watermark);
+    expect(harness.stored.watermark.round).toBe(9);
   });
 });
 
@@ -153,7 +153,7 @@ describe("a partition regained before its old data was dropped", () => {
     harness.advance(10);
     expect(harness.sync.isCurrent(partition)).toBe(false);
     harness.isSlow = true;
-    harness.sync.receive(harness.now, 1, { kind: "floor", partition, floor });
+    harness.sync.receive(harness.now, 1, { kind: "floor", partition, watermark });
     expect(harness.sync.isCurrent(partition)).toBe(false);
     for (const act of harness.waiting.splice(0)) act();
     expect(harness.sync.isCurrent(partition)).toBe(true);
@@ -171,6 +171,6 @@ test("a watermark that the node did not seal triggers a rebuild before and after
   const harness = new SyncHarness();
   harness.pollStore();
   harness.sync.tick(harness.now);
-  harness.sync.install(partition, floor);
+  harness.sync.install(partition, watermark);
   expect(harness.lost).toEqual(["at 0", "at 9"]);
 });

@@ -302,7 +302,7 @@ describe("an operation's retried flag", () => {
   test("is set preemptively while an owner is down", () => {
     const withOwnerDown = applyWrite(first, contextOf(first), dot(2), {
       ...next,
-      isOwnerAway: true,
+      isOwnerDown: true,
     }).versions;
     expect(withOwnerDown.operations).toEqual([retried]);
   });
@@ -316,7 +316,7 @@ describe("an operation's retried flag", () => {
     }
     return last;
   };
-  const away = { isOwnerAway: true };
+  const away = { isOwnerDown: true };
 
   test("is merged before the operation list is trimmed to its limit", () => {
     const marked = applyWrite(first, emptyContext, dot(3), {

@@ -7,7 +7,7 @@ import type { SimCluster } from "../cluster.ts";
 import { Traffic } from "./traffic.ts";
 
 /** Store operations that client requests cause on owners and fallback nodes. */
-const keyOperations: ReadonlySet<string> = new Set(["read", "write", "merge", "keep-hints"]);
+const keyOperations: ReadonlySet<string> = new Set(["read", "write", "merge", "store-hints"]);
 
 export class Observer {
   readonly traffic = new Traffic();
