@@ -138,11 +138,8 @@ export class Node implements EffectSink {
       ...context,
     });
     this.#coordinator = new Coordinator({ replicaState, r, w, ...context });
-    this.#replica = new ReplicaHandler({
-      tombstoneGc: this.#tombstoneGc,
-      replicaState,
-      ...context,
-    });
+    const tombstoneGc = this.#tombstoneGc;
+    this.#replica = new ReplicaHandler({ tombstoneGc, replicaState, ...context });
     this.#admin = new Admin({
       r,
       w,

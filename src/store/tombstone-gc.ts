@@ -120,10 +120,8 @@ export class StoreGc {
     return installed.then(() => ({ kind: "durable" }));
   }
 
-  async #install({
-    partition,
-    watermark: update,
-  }: StoreWorkOf<"install-watermark">): Promise<void> {
+  async #install(work: StoreWorkOf<"install-watermark">): Promise<void> {
+    const { partition, watermark: update } = work;
     const { watermarks, trees, gcStats } = this.#deps;
     const before = watermarks.get(partition);
     if (update.round <= before.round) return;

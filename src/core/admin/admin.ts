@@ -24,12 +24,13 @@ import {
 import { type MembershipDeps, membershipCommands } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import {
-  answerQuestion,
   estimateRebalanceTime,
   estimateTransferTime,
   formatHash,
   keyFromHex,
   type ReportDeps,
+  reportState,
+  reportVersions,
 } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
 import { buildStatus } from "./status.ts";
@@ -289,6 +290,8 @@ export class Admin {
 
   #answer(question: SurveyQuestion | undefined, reply: (answer: unknown) => void): void {
     if (question === undefined) reply({ failure: "unknown question" });
+    else if (question.ask === "state") reportState(this.#deps, question.partitions, reply);
+    else if (question.ask === "transfers") reply({ transfers: this.#deps.transfers() });
     else if (question.ask === "repair") this.#deps.repair(reply);
     else if (question.ask === "cleanup") reply(this.#deps.gcReport());
     else if (question.ask === "checkpoint") answerCheckpoint(this.#deps, question, reply);
@@ -296,7 +299,7 @@ export class Admin {
     else if (question.ask === "force") {
       this.#deps.expectForced(question.generation);
       reply({ generation: question.generation });
-    } else answerQuestion(this.#deps, question, reply);
+    } else reportVersions(this.#deps, keyFromHex(question.bucket, question.key), reply);
   }
 }
 

@@ -20,7 +20,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
-import type { NodeContext } from "../node-context.ts";
+import type { NodeContext, RingCallback } from "../node-context.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { StateReport } from "./report.ts";
 
@@ -33,7 +33,7 @@ export interface ForceDeps extends NodeContext {
   ): void;
   /** Announces the next generation to every live node. */
   announceGeneration(generation: number, done: () => void): void;
-  force(lost: readonly NodeId[], done: (outcome: RingState | Failed) => void): void;
+  force(lost: readonly NodeId[], done: RingCallback): void;
 }
 
 type Reports = ReadonlyMap<NodeId, StateReport>;
@@ -48,7 +48,7 @@ export function forceRing(
   deps: ForceDeps,
   lost: readonly NodeId[],
   timeoutMs: Millis,
-  done: (outcome: RingState | Failed) => void,
+  done: RingCallback,
 ): void {
   deps.collectReports(timeoutMs, done, (reports) => {
     const { state } = deps.ring();

@@ -57,17 +57,7 @@ export interface ReportDeps extends NodeContext {
   transfers(): readonly TransferReport[];
 }
 
-export function answerQuestion(
-  deps: ReportDeps,
-  question: ReportQuestion,
-  answer: (report: object) => void,
-): void {
-  if (question.ask === "state") reportState(deps, question.partitions, answer);
-  else if (question.ask === "transfers") answer({ transfers: deps.transfers() });
-  else reportVersions(deps, keyFromHex(question.bucket, question.key), answer);
-}
-
-function reportState(
+export function reportState(
   deps: ReportDeps,
   partitions: readonly Partition[] | undefined,
   answer: (report: StateReport) => void,
@@ -144,7 +134,7 @@ export function estimateRebalanceTime(
   return Math.round((leftMs * ring.moves.length) / selectActiveMoves(ring).length);
 }
 
-function reportVersions(
+export function reportVersions(
   deps: ReportDeps,
   key: Key,
   answer: (report: VersionsReport | { readonly failure: string }) => void,

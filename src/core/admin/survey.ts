@@ -115,19 +115,15 @@ export class EpochWaiters {
   waitFor(epoch: number, reply: EpochWaiter["reply"]): void {
     this.#waiting.push({ epoch, reply });
     if (this.#waiting.length > epochWaitersMax)
-      this.#waiting.shift()?.reply({ epoch: this.#epoch });
+      this.#waiting.shift()?.reply({ epoch: this.#ring().state.epoch });
     this.tick();
   }
 
   tick(): void {
     if (this.#waiting.length === 0) return;
-    const epoch = this.#epoch;
+    const epoch = this.#ring().state.epoch;
     const reached = this.#waiting.filter((waiter) => waiter.epoch <= epoch);
     this.#waiting = this.#waiting.filter((waiter) => waiter.epoch > epoch);
     for (const { reply } of reached) reply({ epoch });
-  }
-
-  get #epoch(): number {
-    return this.#ring().state.epoch;
   }
 }

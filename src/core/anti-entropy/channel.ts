@@ -17,7 +17,7 @@ export type ExchangeResult =
    * `busy`: the peer or the local tree is not ready. `refused`: the peer is not a replica, sent an
    * invalid reply, or the exchange was cancelled.
    */
-  | { readonly kind: "failed"; readonly why: "busy" | "refused" | "silent" | "store" };
+  | { readonly kind: "failed"; readonly why: "busy" | "refused" | "timeout" | "store" };
 
 export interface ExchangeChannelDeps {
   readonly peer: NodeId;
@@ -44,6 +44,7 @@ const pauseMsMax = 1_000;
 
 export class ExchangeChannel {
   readonly #deps: ExchangeChannelDeps;
+  readonly partition: Partition;
   #pending: OutstandingRequest | undefined;
   #timer: { readonly at: Millis; readonly then: (now: Millis) => void } | undefined;
   #hasEnded = false;
@@ -51,10 +52,7 @@ export class ExchangeChannel {
 
   constructor(deps: ExchangeChannelDeps) {
     this.#deps = deps;
-  }
-
-  get partition(): Partition {
-    return this.#deps.partition;
+    this.partition = deps.partition;
   }
 
   /** Handles the reply to the pending request. The caller has already matched the request ID. */
@@ -76,7 +74,7 @@ export class ExchangeChannel {
     }
     const pending = this.#pending;
     if (pending === undefined || now - pending.sentAt < this.#deps.timeoutMs) return;
-    if (pending.attempts >= attemptsMax) this.fail(now, "silent");
+    if (pending.attempts >= attemptsMax) this.fail(now, "timeout");
     else {
       pending.attempts += 1;
       pending.sentAt = now;

@@ -57,10 +57,8 @@ export interface RepairTotals {
   readonly failed: number;
 }
 
-interface RunningExchange {
+interface RunningExchange extends QueuedExchange {
   readonly comparison: TreeComparison;
-  readonly pair: ExchangePair;
-  readonly options: ExchangeOptions;
   requestId: number | undefined;
 }
 
@@ -70,13 +68,13 @@ interface ExchangeOptions {
   readonly isRebuild?: boolean;
   /** This node is a former owner, so it sends keys and pulls none. */
   readonly isPushOnly?: boolean;
-  readonly done?: (end: ExchangeResult) => void;
+  /** Called without a result if the peer goes down before the exchange starts. */
+  readonly done?: (end?: ExchangeResult) => void;
 }
 
 interface QueuedExchange {
   readonly pair: ExchangePair;
   readonly options: ExchangeOptions;
-  readonly onPeerDown: () => void;
 }
 
 export class Exchanges {
@@ -139,15 +137,15 @@ export class Exchanges {
       if (counts.partitions + counts.failed === pairs.length) done(counts);
     };
     const options = { isExhaustive: true, done: count };
-    for (const pair of pairs) this.#queue.push({ pair, options, onPeerDown: count });
+    for (const pair of pairs) this.#queue.push({ pair, options });
     if (pairs.length === 0) done(counts);
   }
 
   /** Sends the peer the keys that it lacks from a partition that this node no longer holds. */
   handOver(pair: ExchangePair, done: (succeeded: boolean) => void): void {
-    const ended = ({ kind }: ExchangeResult): void => done(kind !== "failed");
+    const ended = (end?: ExchangeResult): void => done(end !== undefined && end.kind !== "failed");
     const options = { isExhaustive: true, isPushOnly: true, done: ended };
-    this.#queue.push({ pair, options, onPeerDown: () => done(false) });
+    this.#queue.push({ pair, options });
   }
 
   tick(now: Millis): void {
@@ -192,7 +190,7 @@ export class Exchanges {
     if (this.#queue.length === 0) return;
     // Requeue exchanges that cannot start yet.
     for (const queued of this.#queue.splice(0)) {
-      if (!this.#deps.liveness.isLive(queued.pair.peer)) queued.onPeerDown();
+      if (!this.#deps.liveness.isLive(queued.pair.peer)) queued.options.done?.();
       else if (!this.#tryStart(now, queued.pair, queued.options)) this.#queue.push(queued);
     }
   }
@@ -264,7 +262,7 @@ export class Exchanges {
     if (end.kind === "failed") {
       const { retryMs } = tuning;
       this.#backoffUntil.set(name, now + retryMs / 2 + this.#deps.random.below(retryMs));
-      if (end.why === "silent") this.#deps.liveness.recordTimeout(peer, now);
+      if (end.why === "timeout") this.#deps.liveness.recordTimeout(peer, now);
     } else if (end.kind === "equal" || options.isExhaustive) {
       this.#deps.replicaState.recordExchange(partition, peer, comparison.startedAt);
     }

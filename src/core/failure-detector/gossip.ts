@@ -244,11 +244,8 @@ export class Gossip {
         if (indirect !== undefined && !indirect.answered) liveness.confirmDown(node);
         this.#indirectProbes.set(node, { since: now, answered: false });
         for (let i = 0; i < gossipDefaults.indirectProbes && observers.length > 0; i++) {
-          effects.send(this.#takeRandom(observers), {
-            kind: "ping-for",
-            sequence: 0,
-            target: node,
-          });
+          const observer = this.#takeRandom(observers);
+          effects.send(observer, { kind: "ping-for", sequence: 0, target: node });
         }
       }
     }

@@ -101,10 +101,8 @@ export class Incarnations {
     const incarnations = this.#seen.get(node) ?? [];
     const known = incarnations.find((incarnation) => incarnation.started === started);
     if (known !== undefined && known.heartbeat >= heartbeat) return;
-    this.#seen.set(
-      node,
-      withIncarnation(incarnations, { started, heartbeat }, peerIncarnationsMax),
-    );
+    const updated = withIncarnation(incarnations, { started, heartbeat }, peerIncarnationsMax);
+    this.#seen.set(node, updated);
     if (known === undefined) this.#hasUnsavedIncarnation = true;
     else this.#hasUnsavedHeartbeat = true;
   }
@@ -183,14 +181,12 @@ export class Incarnations {
     this.#own = withIncarnation(this.#own, { started, heartbeat }, ownIncarnationsMax);
     this.#isSavingOwn = true;
     const bytes = encodeIncarnations(this.#own);
-    effects.store(
-      { kind: "save-meta", name: ownIncarnationsRecordName, bytes },
-      (outcome, later) => {
-        this.#isSavingOwn = false;
-        if (outcome.kind === "failed") this.#retryAt = later + tuning.retryMs;
-        else this.#heartbeatCeiling = Math.max(this.#heartbeatCeiling, heartbeat);
-      },
-    );
+    const work = { kind: "save-meta", name: ownIncarnationsRecordName, bytes } as const;
+    effects.store(work, (outcome, later) => {
+      this.#isSavingOwn = false;
+      if (outcome.kind === "failed") this.#retryAt = later + tuning.retryMs;
+      else this.#heartbeatCeiling = Math.max(this.#heartbeatCeiling, heartbeat);
+    });
   }
 
   #saveSeen(now: Millis): void {

@@ -138,10 +138,9 @@ export class Liveness implements LivenessView {
   onRequestSent(node: NodeId, now: Millis): void {
     const peer = this.#peer(node);
     if (peer.silentSince !== undefined) return;
-    const { priorSilenceMs } = tuning;
-    peer.silentSince = Math.max(peer.lastMessageAt, now - priorSilenceMs);
+    peer.silentSince = Math.max(peer.lastMessageAt, now - tuning.priorSilenceMs);
     // Idle time must not raise phi, or rarely probed peers would be suspected sooner.
-    peer.phi.resetSilence(now - priorSilenceMs);
+    peer.phi.resetSilence(now - tuning.priorSilenceMs);
   }
 
   /** Shortens the wait for a peer that other nodes already suspect. */

@@ -63,11 +63,8 @@ export function readTree(reader: WireReader, code: number): TreeMessage {
     }
     case kinds["tree-leaves"]: {
       const leaves = readNumbers(reader);
-      const digests = reader.list(
-        () => ({ token: readHash(reader), digest: readHash(reader) }),
-        16,
-      );
-      return { kind: "tree-leaves", ...header, leaves, digests };
+      const readDigest = () => ({ token: readHash(reader), digest: readHash(reader) });
+      return { kind: "tree-leaves", ...header, leaves, digests: reader.list(readDigest, 16) };
     }
     case kinds["tree-pull"]:
       return { kind: "tree-pull", ...header, tokens: reader.list(readHash, 8) };

@@ -12,14 +12,12 @@ import type { WireWriter } from "./writer.ts";
 export function writeClient(writer: WireWriter, message: ClientMessage): void {
   switch (message.kind) {
     case "request":
-      writer.varint(message.request);
-      writeToken(writer, message.token);
-      writeCommand(writer, message.command);
-      break;
     case "result":
       writer.varint(message.request);
-      writeToken(writer, message.token);
-      writeResult(writer, message.result);
+      writer.u8(message.token === undefined ? 0 : 1);
+      if (message.token !== undefined) writer.block(message.token);
+      if (message.kind === "request") writeCommand(writer, message.command);
+      else writeResult(writer, message.result);
       break;
     case "watch-ring":
     case "go-away":
@@ -54,11 +52,6 @@ export function readClient(reader: WireReader, code: number): ClientMessage {
     default:
       return reader.fail(`unknown message kind ${code}`);
   }
-}
-
-function writeToken(writer: WireWriter, token: Uint8Array | undefined): void {
-  writer.u8(token === undefined ? 0 : 1);
-  if (token !== undefined) writer.block(token);
 }
 
 function readToken(reader: WireReader): Uint8Array | undefined {

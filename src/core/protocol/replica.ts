@@ -100,13 +100,8 @@ export function readReplica(reader: WireReader, code: number): ReplicaMessage {
       return { kind: "forward-reply", request, result: readResult(reader) };
     case kinds.list: {
       const partition = reader.varint();
-      return {
-        kind: "list",
-        request,
-        partition,
-        after: readCursor(reader),
-        limit: reader.varint(),
-      };
+      const after = readCursor(reader);
+      return { kind: "list", request, partition, after, limit: reader.varint() };
     }
     case kinds["list-reply"]: {
       const replicaState = replicaStates[reader.u8Below(3, "replica state")]!;

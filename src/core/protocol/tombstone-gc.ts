@@ -77,11 +77,7 @@ export function readGcMessage(reader: WireReader, code: number): GcMessage {
     case kinds["loose-ask"]:
       return { kind: "loose-ask", ...header, epoch: reader.varint() };
     case kinds.loose:
-      return {
-        kind: "loose",
-        ...header,
-        hasNoStrays: reader.u8Below(2, "leftover data flag") === 1,
-      };
+      return { kind: "loose", ...header, hasNoStrays: reader.u8Below(2, "stray data flag") === 1 };
     case kinds.seal:
       return { kind: "seal", ...header, epoch: reader.varint(), round: reader.varint() };
     case kinds.sealed:

@@ -16,11 +16,11 @@ import type { Entry } from "../versions/versions.ts";
 import { countSetLeaves } from "./leaves.ts";
 
 /**
- * `here`: the local replica is nearly complete. `differs`: the probe found that a stream is needed.
- * `busy`, `refused` and `silent` are failures of the source, and `store` is a local failure.
+ * `skipped`: the local replica is nearly complete. `differs`: a stream is needed.
+ * `busy`, `refused` and `timeout` are failures of the source, and `store` is a local failure.
  */
-export type InboundResult = "streamed" | "here" | "differs" | InboundFailure;
-type InboundFailure = "busy" | "refused" | "silent" | "store";
+export type InboundResult = "streamed" | "skipped" | "differs" | InboundFailure;
+type InboundFailure = "busy" | "refused" | "timeout" | "store";
 
 export interface InboundTuning {
   /** Chunks per request. */
@@ -61,6 +61,7 @@ const shareMin = 0.01;
 
 export class InboundTransfer {
   readonly #deps: InboundTransferDeps;
+  readonly partition: Partition;
   source: NodeId | undefined;
   startedAt: Millis | undefined;
   /** All keys up to this one are durable locally. */
@@ -81,10 +82,7 @@ export class InboundTransfer {
 
   constructor(deps: InboundTransferDeps) {
     this.#deps = deps;
-  }
-
-  get partition(): Partition {
-    return this.#deps.partition;
+    this.partition = deps.partition;
   }
 
   /** Checks whether the partition needs a stream, without fetching keys. */
@@ -101,7 +99,7 @@ export class InboundTransfer {
       this.#root = outcome.root;
       this.#occupiedLeaves = outcome.leaves;
       const empty = leavesPerTree - countSetLeaves(this.#occupiedLeaves);
-      if (empty < emptyLeavesMin) this.#end(now, "here");
+      if (empty < emptyLeavesMin) this.#end(now, "skipped");
       else this.#sendRequest(now);
     });
   }
@@ -126,7 +124,7 @@ export class InboundTransfer {
     const request = this.#request;
     if (request?.transfer !== message.transfer || from !== this.source) return;
     if (message.kind === "transfer-close") {
-      this.#end(now, message.outcome === "equal" ? "here" : message.outcome);
+      this.#end(now, message.outcome === "equal" ? "skipped" : message.outcome);
       return;
     }
     const ring = this.#deps.ring();
@@ -151,7 +149,7 @@ export class InboundTransfer {
     if (request === undefined || this.#isMerging) return;
     if (now - request.lastActivityAt < this.#deps.tuning.timeoutMs) return;
     this.#attempts += 1;
-    if (this.#attempts >= attemptsMax) this.#end(now, "silent");
+    if (this.#attempts >= attemptsMax) this.#end(now, "timeout");
     else this.#sendRequest(now);
   }
 

@@ -90,13 +90,9 @@ export class ReplicaState implements ReplicaStateView {
 
   start(now: Millis): void {
     this.#catchUp.start(now);
-    this.#deps.effects.store(
-      { kind: "load-meta", name: replicaStateRecordName },
-      (outcome, later) => {
-        const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
-        this.#load(later, bytes);
-      },
-    );
+    this.#deps.effects.store({ kind: "load-meta", name: replicaStateRecordName }, (outcome, at) => {
+      this.#load(at, outcome.kind === "meta" ? outcome.bytes : undefined);
+    });
   }
 
   of(partition: Partition): ReplicaStatus {
@@ -332,8 +328,8 @@ export class ReplicaState implements ReplicaStateView {
     this.#nextSaveAt = now + saveIntervalMs;
     this.#isSaving = true;
     const bytes = encodeReplicaState(this.#state.epoch, this.#complete);
-    const { effects } = this.#deps;
-    effects.store({ kind: "save-meta", name: replicaStateRecordName, bytes }, (outcome, later) => {
+    const work = { kind: "save-meta", name: replicaStateRecordName, bytes } as const;
+    this.#deps.effects.store(work, (outcome, later) => {
       this.#isSaving = false;
       if (outcome.kind !== "failed") return;
       this.#isDirty = true;

@@ -220,7 +220,7 @@ export class Transfers {
     const pause = retryMs / 2 + this.#deps.random.below(retryMs);
     switch (end) {
       case "streamed":
-      case "here":
+      case "skipped":
         task.isStreamed = true;
         this.#deps.effects.notice({ kind: "streamed", partition, source, keys, bytes });
         break;
@@ -231,7 +231,7 @@ export class Transfers {
         task.refusedBy.set(source, now);
         task.isStreamed = owners.every((id) => id === this.#deps.self || task.refusedBy.has(id));
         break;
-      case "silent":
+      case "timeout":
         this.#deps.liveness.recordTimeout(source, now);
         this.#backoffUntil.set(source, now + pause);
         break;

@@ -3,22 +3,16 @@
  * If that owner fails, another is tried. After that, this node stores one hint for the whole data
  * centre, addressed to its first owner; hinted handoff delivers it through a relay too.
  */
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import type { Key } from "../base/key.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
 import type { RequestDeps } from "./pending-request.ts";
-import type { Trace } from "./trace.ts";
-import type { WritePayload } from "./write-replicas.ts";
+import type { WritePayload, WriteRequest } from "./write-replicas.ts";
 
 /** Relay attempts per data centre before the write is stored as a hint. */
 const attemptsMax = 2;
 
-export interface RemoteReplicasOptions {
-  readonly id: RequestId;
-  readonly key: Key;
-  readonly deadlineMs: Millis;
+export interface RemoteReplicasOptions extends WriteRequest {
   /** The key's replicas, grouped by remote data centre. */
   readonly groups: readonly (readonly NodeId[])[];
-  readonly trace: Trace | undefined;
 }
 
 interface RemoteDc {

@@ -188,15 +188,12 @@ export function mergePages(lists: readonly ReplicaPage[], options: MergePagesOpt
   let at = 0;
   let last: Key | undefined;
   while (at < all.length) {
-    const first = all[at];
-    if (first === undefined) break;
+    const first = all[at]!;
     if (endKey !== undefined && compareKeys(first.key, endKey) > 0) break;
     if (merged.length === options.limit) return { entries: merged, next: last };
     let { versions } = first;
-    for (at += 1; at < all.length; at++) {
-      const duplicate = all[at];
-      if (duplicate === undefined || compareKeys(duplicate.key, first.key) !== 0) break;
-      versions = merge(versions, duplicate.versions);
+    for (at += 1; at < all.length && compareKeys(all[at]!.key, first.key) === 0; at++) {
+      versions = merge(versions, all[at]!.versions);
     }
     last = first.key;
     const resolver = options.resolverOf?.(first.key.bucket) ?? options.resolver;

@@ -30,13 +30,16 @@ export interface WritePayload {
 const noHints: readonly NodeId[] = [];
 const emptyTally: QuorumTally = { need: 0, asked: 0, acked: 0, failed: 0 };
 
-export interface WriteReplicasOptions {
+export interface WriteRequest {
   readonly id: RequestId;
   readonly key: Key;
-  readonly w: number;
   readonly deadlineMs: Millis;
-  readonly placement: WritePlacement;
   readonly trace: Trace | undefined;
+}
+
+export interface WriteReplicasOptions extends WriteRequest {
+  readonly w: number;
+  readonly placement: WritePlacement;
   /** Called after a local hint is stored or fails, which may change the quorum status. */
   onHintOutcome(now: Millis): void;
 }

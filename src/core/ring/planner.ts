@@ -28,12 +28,10 @@ export function planOwners(
 ): Owners {
   const staying = members.filter(({ state }) => state === "member").sort((a, b) => a.id - b.id);
   assert(staying.length > 0, "a placement needs at least one member");
-  const plans = namesOfDataCentres(staying).map((name) =>
-    planDataCentre(
-      staying.filter(({ dc }) => dc === name),
-      { n, present, moves },
-    ),
-  );
+  const plans = namesOfDataCentres(staying).map((name) => {
+    const inDc = staying.filter(({ dc }) => dc === name);
+    return planDataCentre(inDc, n, present, moves);
+  });
   return present.map((_, partition) => plans.flatMap((rows) => rows[partition] ?? []));
 }
 
@@ -58,10 +56,7 @@ function namesOfDataCentres(members: readonly Member[]): readonly string[] {
 }
 
 /** Ignores owners in other data centres. */
-function planDataCentre(
-  staying: readonly Member[],
-  { n, present, moves }: { n: number; present: Owners; moves: readonly Move[] },
-): Owners {
+function planDataCentre(staying: Member[], n: number, present: Owners, moves: readonly Move[]) {
   const indexOf = new Map(staying.map(({ id }, index) => [id, index]));
   const indexesOf = (nodes: readonly NodeId[]): number[] =>
     nodes.map((node) => indexOf.get(node)).filter((index) => index !== undefined);
@@ -83,11 +78,7 @@ function planDataCentre(
   return owners;
 }
 
-function rackLimits(
-  members: readonly Member[],
-  shares: readonly number[],
-  partitions: number,
-): { readonly racks: readonly number[]; readonly rackMax: readonly number[] } {
+function rackLimits(members: readonly Member[], shares: readonly number[], partitions: number) {
   const names = [...new Set(members.map(({ rack }) => rack))];
   const racks = members.map(({ rack }) => names.indexOf(rack));
   const totals = names.map((_, rack) =>
@@ -97,11 +88,7 @@ function rackLimits(
 }
 
 /** Current owners keep their order. New owners follow, in an order that varies by partition. */
-function orderOwners(
-  row: readonly number[],
-  present: readonly number[],
-  partition: number,
-): readonly number[] {
+function orderOwners(row: number[], present: number[], partition: number): number[] {
   const kept = present.filter((index) => row.includes(index));
   const added = row.filter((index) => !present.includes(index));
   added.sort((a, b) => tieBreakHash(partition, a) - tieBreakHash(partition, b));

@@ -143,13 +143,9 @@ export class TombstoneGc {
       reapable += state.reapable;
       tombstones += state.tombstones;
     }
-    return {
-      reapable,
-      tombstones,
-      rounds: this.#completedRounds,
-      running: this.#running.size,
-      lastFailure: this.#lastFailure,
-    };
+    const rounds = this.#completedRounds;
+    const running = this.#running.size;
+    return { reapable, tombstones, rounds, running, lastFailure: this.#lastFailure };
   }
 
   tick(now: Millis): void {

@@ -133,7 +133,9 @@ export class GcRound {
       if (now - this.#startedAt >= tuning.restMs && hasFreeSlot) this.#startStrayCheck(now);
     } else if (this.#step === "strays") this.#tickStrayCheck(now);
     else if (this.#step === "compare" || this.#step === "spread") this.#tickExchange(now);
-    else if (now - this.#stepStartedAt >= tuning.answerMs) this.#fail(now, this.#timeoutMessage());
+    else if (now - this.#stepStartedAt >= tuning.answerMs) {
+      this.#fail(now, `no answer from node ${[...this.#waiting].join(", ")}`);
+    }
   }
 
   #enterStep(now: Millis, step: Step, waiting: readonly NodeId[]): void {
@@ -243,16 +245,9 @@ export class GcRound {
   #succeed(now: Millis): void {
     this.#step = "done";
     const { expiredBefore } = this.#deps;
-    const watermark = {
-      round: this.#round,
-      events: sortedEvents(this.#maxCounters),
-      expiredBefore,
-    };
+    const events = sortedEvents(this.#maxCounters);
+    const watermark = { round: this.#round, events, expiredBefore };
     this.#deps.onEnd(now, { kind: "proven", watermark });
-  }
-
-  #timeoutMessage(): string {
-    return `no answer from node ${[...this.#waiting].join(", ")}`;
   }
 
   #fail(now: Millis, why: string): void {
