@@ -1,3 +1,4 @@
+/** Encodes and decodes Paxos and ring messages. */
 import type { Ballot, EpochMessage } from "../messages.ts";
 import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";

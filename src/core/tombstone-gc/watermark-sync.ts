@@ -228,7 +228,6 @@ export class WatermarkSync {
       return;
     if (this.#installing.has(partition)) return;
     if (promised >= round) {
-      // The store has already promised this round, so no write is needed.
       this.#missedRounds.delete(partition);
       return;
     }

@@ -275,7 +275,7 @@ describe("a ring is invalid when", () => {
       /its current owners/,
     ],
     ["a move names an unknown partition", { moves: [{ partition: 8, to: [1] }] }, /does not exist/],
-    ["moves are out of order", { moves: [...valid.moves].reverse() }, /effects of order/],
+    ["moves are out of order", { moves: [...valid.moves].reverse() }, /out of order/],
     ["there are no members", { members: [], owners: valid.owners, moves: [] }, /has no members/],
   ];
   for (const [name, change, expectedError] of cases) {

@@ -170,9 +170,9 @@ describe("a round", () => {
     const round = new RoundHarness();
     round.replyCuts();
     round.replyDrained();
-    expect(round.works).not.toContain("promise");
+    expect(round.works).not.toContain("promise-round");
     round.compare();
-    expect(round.works).toContain("promise");
+    expect(round.works).toContain("promise-round");
     expect(round.count("seal")).toBe(0);
     expect(round.pendingExchanges).toHaveLength(1);
     round.compare();
