@@ -1,3 +1,4 @@
+/** Batched iteration over an engine scan. */
 import type { Pair, Scan } from "../../native-free-engine/index.ts";
 
 /** Yields batches of up to `size` entries. Closes the scan when iteration ends. */
