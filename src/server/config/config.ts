@@ -3,6 +3,7 @@
  * Validation reports all problems together. zod is loaded only when a node starts.
  */
 
+import { cacheBytesMax, memtableBytesMax } from "../../../native-free-engine/base/limits.ts";
 import { deadlineMsMax, nMax } from "../../core/base/limits.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import { isWildcard, parseAddress } from "../../transport/address.ts";
@@ -184,8 +185,8 @@ const validValues: Readonly<Record<Field, string>> = {
   tokenFile: "the path of a file",
   insecure: "true or false",
   stage: "true or false",
-  memtableBytes: "a whole number of bytes from 65536 to 2^30",
-  cacheBytes: "a whole number of bytes from 0 to 2^40",
+  memtableBytes: `a whole number of bytes from 65536 to ${memtableBytesMax}`,
+  cacheBytes: `a whole number of bytes from 0 to ${cacheBytesMax}`,
   vectorEntriesMax: "a whole number from 1 to 1000",
   joinMsMax: "a whole number of milliseconds from 0 to 3600000",
   backups: "the path of a directory",
@@ -250,8 +251,8 @@ export async function checkConfig(input: unknown): Promise<Settings> {
     tokenFile: z.string().min(1).optional(),
     insecure: z.boolean().default(false),
     stage: z.boolean().default(false),
-    memtableBytes: integer(65_536, 2 ** 30).optional(),
-    cacheBytes: integer(0, 2 ** 40).optional(),
+    memtableBytes: integer(65_536, memtableBytesMax).optional(),
+    cacheBytes: integer(0, cacheBytesMax).optional(),
     vectorEntriesMax: integer(1, 1000).optional(),
     joinMsMax: integer(0, 3_600_000).default(deadlineMsMax),
     backups: z.string().min(1).optional(),
