@@ -7,7 +7,7 @@ import {
   type ReportRow,
   rowLabel,
 } from "../lib/measurement.ts";
-import { type BenchMetric, type ScenarioReport } from "../lib/scenario.ts";
+import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";
 import type { BenchReport } from "./report.ts";
 
 export const everwriteName = "everwrite";

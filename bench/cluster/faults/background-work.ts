@@ -67,6 +67,7 @@ export async function measureAntiEntropy(request: FaultOptions): Promise<BenchMe
 /** Runs the same load on a default cluster and on one that flushes and compacts continuously. */
 export async function measureCompaction(request: FaultOptions): Promise<BenchMetric[]> {
   const p99: number[] = [];
+  let failed = 0;
   for (const settings of [{}, { memtableBytes: busyMemtableBytes }]) {
     const directory = join(request.directory, String(p99.length));
     mkdirSync(directory);
@@ -84,13 +85,15 @@ export async function measureCompaction(request: FaultOptions): Promise<BenchMet
         to = clock();
       });
       await client.close();
-      p99.push(recording.window(from, to).latency.p99Ms);
+      const window = recording.window(from, to);
+      p99.push(window.latency.p99Ms);
+      failed += window.failed;
     } finally {
       await stopAll(nodes.map(({ server }) => server));
     }
   }
   const [baseline = Number.NaN, during = Number.NaN] = p99;
-  return latencyMetrics("compaction works", { baseline, during, failed: 0 });
+  return latencyMetrics("compaction works", { baseline, during, failed });
 }
 
 interface ClusterChange {
