@@ -76,8 +76,12 @@ describe("the tarball", () => {
   test("keeps the client and engine chunks independent", () => {
     const importsOfChunk = (name: string) => {
       const text = readFileSync(join(root, "dist", "chunks", `${name}.js`), "utf8");
-      return [...text.matchAll(/^(?:import|export) .*"\.\/(.+)\.js";$/gm)].map(([, file]) => file);
+      return [...text.matchAll(/^(?:import|export) .*"\.\/(.+)\.js";$/gm)]
+        .map(([, file]) => file)
+        .filter((file) => file !== "shared");
     };
+    // Any chunk may import `shared`, which holds the error codes and limits.
+    expect(importsOfChunk("shared")).toEqual([]);
     expect(importsOfChunk("kvctl")).toEqual([]);
     expect(importsOfChunk("base")).toEqual([]);
     expect(importsOfChunk("client")).toEqual(["base"]);

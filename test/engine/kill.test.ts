@@ -91,11 +91,12 @@ function runAndKill(
       running.kill("SIGKILL");
     };
     if (killPlan.isEarly === true) setTimeout(kill, 30 + (killPlan.killDelayMs ?? 0));
-    let timer: NodeJS.Timeout | undefined;
+    let isKillScheduled = false;
     const scheduleKill = (): void => {
       const written = Math.max(0, result.lastAcknowledged + 1 - (result.recovered ?? 0));
       if (killPlan.killDelayMs === undefined || written < writesMin) return;
-      timer ??= setTimeout(kill, killPlan.killDelayMs);
+      if (!isKillScheduled) setTimeout(kill, killPlan.killDelayMs);
+      isKillScheduled = true;
     };
     let line = "";
     running.stdout.setEncoding("utf8").on("data", (chunk: string) => {

@@ -21,8 +21,6 @@ import { readGcMessage, writeGcMessage } from "./tombstone-gc.ts";
 import { readTransfer, writeTransfer } from "./transfer.ts";
 import { TooLongError, WireWriter } from "./writer.ts";
 
-export { laneOf } from "./kinds.ts";
-
 /** The sender's cluster and epoch. Clients send zeros. */
 export interface FrameHeader {
   /** The first 32 bits of the cluster's id. */

@@ -108,7 +108,10 @@ describe("a context is refused", () => {
 
   test("with a message that states the remedy", () => {
     const verified = verifyContext(token.slice(1), scope, keys);
-    expect(verified).toMatchObject({ applied: "no", message: /read the key again/ });
+    expect(verified).toMatchObject({
+      applied: "no",
+      message: expect.stringContaining("read the key again"),
+    });
   });
 });
 
