@@ -1,7 +1,4 @@
-/**
- * Every mutant still fits the sources that it breaks. Whether its test kills it is for
- * `npm run mutants` to show, which takes minutes.
- */
+/** Checks that every mutant applies to the current sources. `npm run mutants` runs them. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
@@ -9,22 +6,22 @@ import { root } from "../support/sources.ts";
 import { applyPatch, readPatches } from "./patches.mjs";
 
 const patches = readPatches();
-/** What a mutant may be asked for by: `npm run mutants -- --set storage`. */
+/** Groups of mutants, as in `npm run mutants -- --set storage`. */
 const sets = [
   "storage",
   "versions",
   "quorum",
-  "far",
+  "data-centres",
   "handoff",
-  "sync",
+  "anti-entropy",
   "ring",
   "transfer",
-  "cleanup",
+  "tombstone-gc",
   "access",
   "client",
 ];
 
-describe("the deliberately broken sources", () => {
+describe("mutants", () => {
   test.each(patches)("$name applies", (patch) => {
     expect(applyPatch(patch, root, { check: true })).toEqual({ applies: true, stderr: "" });
     expect(patch.promise).toMatch(/^[A-Z`].*\.$/);
@@ -34,17 +31,16 @@ describe("the deliberately broken sources", () => {
     for (const path of patch.touches) expect(path).toMatch(/^(src|native-free-engine)\/.+\.ts$/);
   });
 
-  test("there are at least sixty, and some of each set", () => {
+  test("there are at least 60, and no set is empty", () => {
     expect(patches.length).toBeGreaterThanOrEqual(60);
     expect(new Set(patches.map(({ set }) => set))).toEqual(new Set(sets));
   });
 
-  test("those that are judged in every run name the test that fails of them", () => {
-    const often = patches.filter(({ set }) => set === "storage" || set === "versions");
-    expect(often.filter(({ title }) => title === "").map(({ name }) => name)).toEqual([]);
+  test("each names the test that kills it", () => {
+    expect(patches.filter(({ title }) => title === "").map(({ name }) => name)).toEqual([]);
   });
 
-  test("each breaks a promise of its own", () => {
+  test("each breaks a different guarantee", () => {
     expect(new Set(patches.map(({ promise }) => promise)).size).toBe(patches.length);
   });
 });
