@@ -144,8 +144,10 @@ export class DurabilityChecker {
     const lost = attempts.reduce((sum, one) => sum + one.lost, 0);
     // `acks` can exceed the number of permanent copies: a slow owner and its fallback node may both
     // reply, and so may the current and pending owners during a move.
-    const owners = new Set(attempts.flatMap(({ locations }) => [...locations].flatMap(ownersIn)));
-    first.requiredCopies = Math.min(acks, owners.size + lost, this.#ownersOf(first.partition));
+    const lasting = lastingCopies(
+      attempts.flatMap(({ locations }) => [...locations].map(ownersIn)),
+    );
+    first.requiredCopies = Math.min(acks, lasting + lost, this.#ownersOf(first.partition));
     const delivered = attempts.reduce((sum, one) => sum + one.delivered, 0);
     if (nodes.size + lost + delivered < acks) {
       this.violations.push(
@@ -261,6 +263,17 @@ function isSameDot(a: Dot, b: Dot): boolean {
 /** The owners on behalf of which a node stores a write. */
 function ownersIn([node, slots]: readonly [NodeId, ReadonlySet<Slot>]): readonly NodeId[] {
   return [...slots].map((slot) => (slot === "own" ? node : slot));
+}
+
+/**
+ * Counts the copies that stay on separate nodes in any order of hint delivery: the largest matching
+ * of copies to distinct owners. Each element of `copies` lists the owners that one node covers.
+ */
+export function lastingCopies(copies: readonly (readonly NodeId[])[]): number {
+  const [first, ...rest] = copies;
+  if (first === undefined) return 0;
+  const without = (owner: NodeId) => rest.map((owners) => owners.filter((id) => id !== owner));
+  return Math.max(lastingCopies(rest), ...first.map((owner) => 1 + lastingCopies(without(owner))));
 }
 
 function hintId(node: NodeId, target: NodeId, entry: { key: Key; digest: Hash }): string {
