@@ -3,6 +3,6 @@
 import { runProgram } from "./program.ts";
 
 void runProgram(process.argv.slice(2), process).then((code) => {
-  // process.exit could truncate output that is still buffered for a pipe.
+  // Set exitCode instead of calling process.exit, which could truncate buffered output.
   process.exitCode = code;
 });

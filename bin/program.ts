@@ -99,12 +99,13 @@ export const commands: readonly CommandSpec[] = [
 
 type Request = Omit<Invocation, "onInterrupt">;
 
-// require() saves 6 ms, because import scans a whole CommonJS file to detect its exports.
+// Load commander with require(). An import takes 6 ms longer, because Node scans the whole CommonJS
+// file to detect its exports.
 const { Command, CommanderError, Option } = createRequire(import.meta.url)(
   "commander",
 ) as typeof Commander;
 
-/** Resolves with the exit code. */
+/** Runs kvctl with the given arguments and returns the exit code. */
 export async function runProgram(argv: readonly string[], streams: Streams): Promise<number> {
   const line = tokenize(argv, commands);
   // Detect --json before commander runs, because parse errors must also be printed as JSON.
@@ -143,7 +144,7 @@ function makeProgram(output: Output): Commander.Command {
     .configureOutput({
       writeOut: (text) => void output.write(text),
       writeErr: (text) => output.note(text.trimEnd()),
-      // reportFailure prints usage errors, so that they respect --json.
+      // Suppress commander's error output. reportFailure prints the error, as JSON if requested.
       outputError: () => {},
     });
   for (const [flags, description] of globalOptions) {
@@ -163,7 +164,7 @@ function addCommand(program: Commander.Command, spec: CommandSpec): Commander.Co
   return command.addHelpText("after", `\nExamples:\n${examples}`);
 }
 
-/** A flag overrides both environment variables: --db also overrides KVCTL_ENDPOINTS. */
+/** Chooses the database or cluster. Either flag overrides both KVCTL_DB and KVCTL_ENDPOINTS. */
 function resolveTarget(program: Commander.Command): Pick<Request, "db" | "endpoints"> {
   const { db, endpoints } = program.opts();
   const dbSource = program.getOptionValueSource("db");
@@ -191,7 +192,7 @@ async function run(spec: CommandSpec, request: Request): Promise<number> {
     },
   };
   rejectInvalidUtf8(invocation);
-  // The engine is crash-safe, so most commands can exit without cleanup.
+  // On SIGINT, exit at once unless the command registered a handler. The engine is crash-safe.
   const interrupt = (): void => {
     if (stop === undefined) process.exit(exitCodes.interrupted);
     stop();
@@ -228,7 +229,7 @@ async function codeRegistryFor(error: unknown): Promise<Record<string, { exit: n
 function fromCommander(error: unknown): unknown {
   if (!(error instanceof CommanderError)) return error;
   const message = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");
-  const hint = "kvctl COMMAND --help shows examples";
+  const hint = '"kvctl COMMAND --help" shows examples';
   const mayBeData = /unknownOption|missingArgument/i.test(error.code);
   return usageError(message, mayBeData ? `${hint}; ${separatorHint}` : hint);
 }

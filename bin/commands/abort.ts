@@ -5,7 +5,7 @@ import { runMembershipChange } from "../lib/membership.ts";
 
 export const abortCommand: CommandSpec = {
   name: "abort",
-  summary: "cancel staged membership changes and unfinished moves",
+  summary: "cancel staged membership changes and unfinished partition moves",
   options: [flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 abort"],
   run: abort,

@@ -30,7 +30,7 @@ const credentialFlags = {
   "tls-key": stringOption,
   tls: { type: "boolean" },
 } as const;
-/** Parsed here and also passed on to the benchmark. */
+/** The -e option. kvctl reads it to load credentials, and also passes it to the benchmark. */
 const endpointsFlag = { endpoints: { type: "string", short: "e" } } as const;
 
 async function bench(invocation: Invocation): Promise<number> {

@@ -75,7 +75,7 @@ function parseProperties({ options }: Invocation): BucketProperties {
   };
 }
 
-/** 0 resets the quorum to the cluster default. */
+/** Parses the value of --r or --w. A value of 0 resets the quorum to the cluster default. */
 function parseBucketQuorum(text: unknown, name: string): number | undefined {
   if (text === undefined) return undefined;
   if (/^\d+$/.test(String(text))) return Number(text);

@@ -45,7 +45,7 @@ async function cert(invocation: Invocation): Promise<void> {
   if (action === "create-client") return createClient(invocation);
   throw usageError(
     `unknown cert action ${JSON.stringify(action)}`,
-    "kvctl cert create-ca, create-node HOST,IP or create-client NAME",
+    "use create-ca, create-node or create-client",
   );
 }
 
@@ -62,8 +62,8 @@ async function createCa(invocation: Invocation): Promise<void> {
   await writePair(files, pair);
   return printCreated(invocation, { files, pair }, [
     `Keep ${files.key} offline: it can issue node and client certificates for this cluster.`,
-    "next: create a node certificate with every host name and IP address of the nodes",
-    `  kvctl cert create-node localhost,127.0.0.1 --dir ${directory}`,
+    "next: create one certificate per node, listing that node's host names and IP addresses",
+    `  kvctl cert create-node HOST,IP --name NODE --dir ${directory}`,
   ]);
 }
 
@@ -140,7 +140,7 @@ function refuseExisting({ certificate, key }: CertificatePair): void {
   }
 }
 
-/** Writes both files or neither, because a leftover file would block a retry. */
+/** Writes the key and the certificate, or neither: a leftover file would make a retry fail. */
 async function writePair(files: CertificatePair, pair: CertificatePair): Promise<void> {
   await writeNewFile(files.key, pair.key, 0o600);
   try {

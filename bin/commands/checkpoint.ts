@@ -11,7 +11,12 @@ import { count, plural, size } from "../lib/units.ts";
 export const checkpointCommand: CommandSpec = {
   name: "checkpoint",
   summary: "create a consistent backup of a database, or of each node, using hard links",
-  arguments: [["<directory>", "new directory on the same file system; -e: checkpoint name"]],
+  arguments: [
+    [
+      "<directory>",
+      "with --db: a new directory on the same file system; with -e: a checkpoint name",
+    ],
+  ],
   options: [["--node <id>", "-e: checkpoint only this node"], flags.timeout],
   examples: [
     "kvctl --db data checkpoint backup",
@@ -21,7 +26,7 @@ export const checkpointCommand: CommandSpec = {
   run: checkpoint,
 };
 
-/** A checkpoint writes out the WAL of every memtable, which can be slow. */
+/** The default timeout is long because a node must write out the WAL of every memtable. */
 const defaultTimeoutMs = 60_000;
 
 interface CheckpointReply {

@@ -27,9 +27,9 @@ interface CleanupReply {
 function cleanupText(reply: CleanupReply): string {
   return formatTable(reply.nodes, {
     node: (row) => row.node,
-    "keys awaiting GC": (row) => count(row.reapable),
+    "keys with GC metadata": (row) => count(row.reapable),
     tombstones: (row) => count(row.tombstones),
-    "rounds led": (row) => count(row.rounds),
+    "GC rounds coordinated": (row) => count(row.rounds),
     running: (row) => count(row.running),
     "last failure": (row) => row.lastFailure || "-",
   });

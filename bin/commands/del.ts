@@ -46,7 +46,8 @@ async function delOnCluster(invocation: Invocation): Promise<void> {
   const explicitContext = await parseContextOption(invocation);
   const stored = await withClient(invocation, async (client) => {
     const bucket = selectBucket(client, invocation);
-    // delete() reads a missing context itself, but always with the default read quorum.
+    // Without a causal context, delete() reads the key first, using the default read quorum. To
+    // honour --r, read the context here instead.
     const readsFirst = explicitContext === undefined && r !== undefined;
     const context = readsFirst ? (await bucket.get(key, { r, strict })).context : explicitContext;
     return bucket.delete(key, { context, w, strict });

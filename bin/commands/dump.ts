@@ -33,7 +33,7 @@ async function dump(invocation: Invocation): Promise<number> {
   return isDamaged ? exitCodes.failure : exitCodes.ok;
 }
 
-/** Tries the path as given, then relative to --db. */
+/** Finds the file to dump. Tries the path as given, then relative to the --db directory. */
 function resolvePath({ args, db }: Invocation): string {
   const path = args[0] ?? "";
   if (exists(path)) return path;
@@ -73,14 +73,14 @@ function formatList(items: readonly unknown[], indent: string): string {
   return `${items.length}\n${lines.join("")}`;
 }
 
-/** Returns undefined for a nested value, which needs its own lines. */
+/** Formats a value that fits on one line. Returns undefined for a nested object or array. */
 function formatScalar(value: unknown): string | undefined {
   if (typeof value === "string") {
     // Quote only strings that are empty or contain spaces, control or non-ASCII characters.
     return /^[\x21-\x7e]+$/.test(value) ? value : JSON.stringify(value);
   }
   if (typeof value !== "object" || value === null) return String(value);
-  // Keys and values are {"text": …} or {"hex": …}.
+  // describeFile() wraps each key and value as {"text": …} or {"hex": …}. Print only the content.
   const [only, ...others] = Object.entries(value);
   if (only === undefined || others.length > 0 || typeof only[1] !== "string") return undefined;
   if (only[0] === "text") return quote(only[1]);

@@ -64,7 +64,7 @@ async function exportEntries(invocation: Invocation): Promise<void> {
     });
     progress.finish();
   };
-  // Replicas that agree produce identical lines.
+  // Exports a node's data directory. Nodes with equal data produce byte-identical output.
   const exportNode = async (directory: NodeDirectory): Promise<void> => {
     if (options["allBuckets"]) await output.write(directory.buckets.map(settingsLine).join(""));
     const entries = scanNodeEntries(invocation, directory);
@@ -110,18 +110,23 @@ async function exportCluster(invocation: Invocation): Promise<void> {
     formatter.warnOfLosses();
     if (!allBuckets) await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
   };
-  // With "any" the named nodes coordinate, so one upgraded node is enough for --all-buckets.
+  // --all-buckets needs a coordinator newer than 0.1.0. With "any" routing, only the nodes listed
+  // in -e coordinate, so the user can pick an upgraded node during a rolling upgrade.
   await withClient(invocation, run, allBuckets ? "any" : "aware");
 }
 
-/** The remedy for a missed quorum. export has no --r, so it suggests lowering the bucket's r. */
+/**
+ * Builds the hint for an export that missed its read quorum. The export command has no --r option,
+ * so the hint suggests lowering the read quorum of the buckets.
+ */
 async function quorumHint(
   invocation: Invocation,
   client: Client,
   exported: readonly BucketRecord[],
 ): Promise<string> {
   const restart = "start the nodes that kvctl status shows as down";
-  // If the cluster's r is unavailable, name every bucket that needs more than one replica.
+  // If the status request fails, assume a default read quorum of 1, so that the hint lists every
+  // bucket with a larger quorum.
   const status = sendAdminRequest<Status>(invocation, client, "status");
   const cluster = await status.catch(() => ({ r: 1 }));
   const stricter = exported.filter(({ r }) => r > cluster.r);
@@ -134,8 +139,9 @@ async function quorumHint(
 }
 
 /**
- * An export of one bucket has no settings, so it applies the bucket's resolver. Siblings stay
- * separate if merging would lose an expiry time or produce a value too large to import.
+ * Merges siblings with the bucket's resolver, because a single-bucket export does not record the
+ * resolver. Siblings stay separate if merging would lose an expiry time or produce a value too
+ * large to import.
  */
 function resolveForExport(
   siblings: readonly ExportedSibling[],
@@ -161,7 +167,8 @@ async function warnOfOmittedBuckets(
   const { options, output } = invocation;
   const names = new Set(created.map(({ name }) => name));
   try {
-    // Finding buckets that were never created takes a full scan, which --limit asks to avoid.
+    // A bucket can hold data without having been created explicitly. Finding such buckets takes a
+    // full scan, so skip the search when --limit is set.
     if (options["limit"] === undefined) {
       const found = await client.bucketsWithData({ timeoutMs: timeoutOption(invocation) });
       for (const name of found) names.add(name);

@@ -87,7 +87,7 @@ async function getFromCluster(invocation: Invocation): Promise<number> {
   return printResult(invocation, key, found, skipsResolver ? found.values : values);
 }
 
-/** `values` holds the siblings that remain after resolution. */
+/** Prints a cluster read and returns the exit code. `values` are the siblings after merging. */
 async function printResult(
   { output, options }: Invocation,
   key: Uint8Array,
@@ -123,7 +123,7 @@ function notFoundError(key: Uint8Array): CommandError {
   return new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
 }
 
-/** Adds a newline only on a terminal, so that redirected output is exactly the value. */
+/** Prints a value. Adds a newline only on a terminal, so that redirected output is exact. */
 async function printValue(output: Output, value: Uint8Array): Promise<number> {
   await output.write(value);
   if (output.isTerminal) await output.write("\n");
@@ -135,7 +135,10 @@ function parseResolverName(text: unknown): ResolverName | undefined {
   throw usageError(`--resolve must be lww, union or counter, got ${String(text)}`);
 }
 
-/** Returns the siblings unmerged if the resolver cannot parse one of them. */
+/**
+ * Merges siblings with the resolver `name`, or by default with the bucket's resolver. Returns the
+ * siblings unmerged if the resolver cannot parse them.
+ */
 async function resolvedValues(found: Found, name?: ResolverName): Promise<readonly Uint8Array[]> {
   const { mergedValues, writtenValues } = await import("../../src/client/results.ts");
   if (name === undefined || found.values.length < 2) return mergedValues(found);

@@ -57,9 +57,9 @@ class ImportProgress {
   lines = 0;
   imported = 0;
   skipped = 0;
-  /** Imported entries with only expired values. Their keys end up absent. */
+  /** Number of imported entries whose values had all expired. Such keys read as absent. */
   expired = 0;
-  /** Entries from a node's directory that were written outside the bucket they name. */
+  /** Number of entries written to a different bucket than their input line names. */
   redirected = 0;
   bytes = 0;
   interrupted = false;
@@ -85,7 +85,7 @@ async function importEntries(invocation: Invocation): Promise<number> {
     await withWriter(invocation, progress, (writer) => copyLines(writer, job, progress, output));
   } catch (error) {
     const entries = plural(progress.imported, "entry", "entries");
-    // With --json, stderr must contain only JSON.
+    // Skip this plain-text note with --json, where stderr must contain only JSON.
     if (progress.imported > 0 && !output.json)
       output.note(`kept ${entries} imported before the error`);
     throw error;
@@ -99,11 +99,14 @@ async function importEntries(invocation: Invocation): Promise<number> {
 
 /** The import destination: batched writes to a database, or individual puts to a cluster. */
 interface ImportWriter {
-  /** Set if all entries go to one key space: the name given to --bucket, or "" for --db. */
+  /**
+   * The bucket that receives every entry: the value of --bucket, or "" for an embedded database.
+   * Undefined if each input line chooses its own bucket.
+   */
   readonly onlyBucket: string | undefined;
   checkBucketName?(name: string): LineProblem | undefined;
   createBucket?(line: SettingsLine): Promise<LineProblem | undefined>;
-  /** Returns true if the caller must await `waitForCapacity` before adding more. */
+  /** Queues an entry. Returns true if the caller must await `waitForCapacity` before the next. */
   add(entry: EntryLine): boolean;
   waitForCapacity(): Promise<void>;
   finish(): Promise<void>;
@@ -141,7 +144,10 @@ function engineWriter(engine: Engine, progress: ImportProgress): ImportWriter {
   };
 }
 
-/** Refuses to merge buckets into one key space, where equal keys would overwrite each other. */
+/**
+ * Reports a problem if the line names a bucket other than the import's target. Merging buckets
+ * would make equal keys overwrite each other.
+ */
 function checkTargetBucket(
   line: EntryLine | SettingsLine,
   writer: ImportWriter,
@@ -152,7 +158,8 @@ function checkTargetBucket(
   if (bucket === undefined || bucket === onlyBucket) return undefined;
   if (onlyBucket === undefined) return writer.checkBucketName?.(bucket);
   if ("key" in line && line.isFromNode) {
-    // 0.1.0 exported such lines and imported them this way, so they only get a warning.
+    // Release 0.1.0 ignored the bucket name in lines exported from a node's directory. For
+    // compatibility, accept these lines and count them for a warning.
     progress.redirected += 1;
     return undefined;
   }
@@ -164,7 +171,7 @@ function checkTargetBucket(
   return { problem: `cannot import ${what}: ${reason}` };
 }
 
-/** A cluster has lower key and value size limits than the engine, and rejects empty keys. */
+/** Returns the key and value size limits of the target. A cluster is stricter than the engine. */
 async function limitsFor(invocation: Invocation): Promise<EntryLimits> {
   if (isForCluster(invocation)) {
     return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
@@ -188,7 +195,7 @@ async function copyLines(
 ): Promise<void> {
   const indicator = createProgress(output);
   const started = performance.now();
-  // JSON escaping expands one byte to at most six, as in \u0000.
+  // Allow lines six times the largest entry: JSON can escape one byte as six, as in \u0000.
   const { keyBytesMax, valueBytesMax, siblingBytesMax = valueBytesMax } = job.limits;
   const lineBytesMax = 6 * (keyBytesMax + siblingBytesMax) + 1024;
   try {
@@ -209,7 +216,7 @@ async function copyLines(
       if (progress.interrupted) break;
     }
   } catch (error) {
-    // An interrupt destroys the input stream, which then throws.
+    // Ignore the error after Ctrl-C, because destroying the input stream makes the read throw.
     if (!progress.interrupted) throw error;
   } finally {
     indicator.finish();

@@ -20,11 +20,14 @@ export const putCommand: CommandSpec = {
   summary: "store a value under a key",
   arguments: [
     ["<key>", "the key"],
-    ["[value]", "the value; omit it or use - to read standard input; literal after --"],
+    ["[value]", "the value; omit it or use - to read standard input (after --, - is stored as is)"],
   ],
   options: [
     ["--file <f>", "read the value from this file"],
-    ["--ttl <time>", "expire the value after this time, such as 30s, 1h or 7d (-e: or never)"],
+    [
+      "--ttl <time>",
+      "expire the value after this time, such as 30s or 7d; a cluster also accepts never",
+    ],
     flags.sync,
     flags.context,
     flags.blind,
@@ -62,7 +65,7 @@ async function put(invocation: Invocation): Promise<void> {
 async function putOnCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
-  // `never` overrides the bucket's default TTL.
+  // `--ttl never` stores the value without expiry, even if the bucket has a default TTL.
   const ttlMs = options["ttl"] === "never" ? Number.POSITIVE_INFINITY : parseTtl(options["ttl"]);
   const value = await readValue(invocation, valueBytesMax);
   const { r, w, strict } = parseQuorumOptions(invocation);

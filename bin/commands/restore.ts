@@ -9,7 +9,11 @@ export const restoreCommand: CommandSpec = {
   arguments: [["<checkpoint>", "a node-ID directory created by kvctl checkpoint"]],
   options: [
     ["--data <dir>", "destination directory; must be empty or not exist"],
-    ["--whole <label>", "restore the whole cluster; use the same new label on every node"],
+    [
+      "--whole <label>",
+      "restore the whole cluster under a new cluster ID; stop all nodes first and use the same " +
+        "new label on each; writes made after the checkpoint are lost",
+    ],
     ["--addresses <list>", "with --whole: new node addresses, as 1=HOST:PORT,2=HOST:PORT"],
   ],
   examples: [

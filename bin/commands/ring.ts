@@ -29,7 +29,8 @@ interface SizesReply {
 async function ring(invocation: Invocation): Promise<void> {
   const [verb] = invocation.args;
   if (verb === "force") return force(invocation);
-  if (verb !== undefined) throw usageError(`unknown ring action "${verb}"; use ring or ring force`);
+  if (verb !== undefined)
+    throw usageError(`unknown ring action "${verb}"; use "kvctl ring" or "kvctl ring force"`);
   return withClient(invocation, async (client) => {
     const state = await sendAdminRequest<RingState>(invocation, client, "ring");
     const { nodes } = await sendAdminRequest<SizesReply>(invocation, client, "sizes");
@@ -48,7 +49,8 @@ function ringText(state: RingState, sizes: ReadonlyMap<number, string>): string 
     dc: ({ dc }) => dc,
     weight: ({ weight }) => weight,
     partitions: ({ id }) => state.owners.filter((owners) => owners.includes(id)).length,
-    "first owner of": ({ id }) => state.owners.filter((owners) => owners[0] === id).length,
+    "partitions as first replica": ({ id }) =>
+      state.owners.filter((owners) => owners[0] === id).length,
     bytes: ({ id }) => sizes.get(id) ?? "-",
   });
   const title = `${state.owners.length} partitions, ${state.n} replicas, epoch ${state.epoch}\n`;
@@ -71,7 +73,7 @@ function balanceText({ members, owners }: RingState): string {
       });
       const percent = (value: number): string => `${(100 * value).toFixed(1)}%`;
       const range = `${percent(Math.min(...loads))} to ${percent(Math.max(...loads))}`;
-      return `${name}: nodes own ${range} of their target share\n`;
+      return `${name}: each node stores ${range} of the replicas expected for its weight\n`;
     })
     .join("");
 }
@@ -86,7 +88,7 @@ const voteResetWarning = [
   "if kvctl status reports no voter quorum, repeat the command with --yes",
 ] as const;
 
-/** Requires --yes even in scripts, because data stored only on the lost nodes is abandoned. */
+/** Runs `ring force`. Requires --yes even in scripts, because the command can lose data. */
 async function force(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const text = typeof options["lost"] === "string" ? options["lost"] : "";

@@ -74,7 +74,7 @@ async function scanNode(invocation: Invocation, directory: NodeDirectory): Promi
   });
 }
 
-/** Not a snapshot: concurrent writes may appear. */
+/** Scans a cluster. The scan is not a snapshot, so the output may include concurrent writes. */
 async function scanCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const format = entryFormatter(invocation);

@@ -38,10 +38,10 @@ export const serveCommand: CommandSpec = {
 
 async function serve(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
-  // The node's files contain data or secrets, so only their owner gets access.
+  // Create files that only the current user can access, because they contain data and secrets.
   process.umask(0o077);
   const { logSink, serveNode } = await import("../../src/server/serve.ts");
-  // A full or blocked stdout or stderr must not stop the node or delay its exit.
+  // Print through the log sink, so that a full or blocked stdout or stderr cannot stall the node.
   output.redirect(logSink);
   const { config, json: _, ...flags } = options;
   const file = typeof config === "string" ? config : undefined;
@@ -53,7 +53,9 @@ async function serve(invocation: Invocation): Promise<number> {
   if (node.state === "joining") {
     await output.result({ ready: false, address, id }, `node ${id} waits at ${address}\n`);
     const plan = `kvctl -e ${options["join"] ?? "NODE"} plan`;
-    output.note(`the join is staged: review it with ${plan}, then run kvctl commit or kvctl abort`);
+    output.note(
+      `the join is staged: review it with "${plan}", then run "kvctl commit" or "kvctl abort"`,
+    );
   }
   void node.joined.then(() =>
     output.result({ ready: true, address, id }, `node ${id} is ready at ${address}\n`),
@@ -72,7 +74,10 @@ async function serve(invocation: Invocation): Promise<number> {
   return signal === "SIGINT" ? exitCodes.interrupted : exitCodes.ok;
 }
 
-/** A second signal exits immediately, which is safe because recovery handles a torn WAL. */
+/**
+ * Resolves on the first SIGINT or SIGTERM. A second signal exits the process immediately, which is
+ * safe because recovery handles a partly written WAL record.
+ */
 function waitForStopSignal(invocation: Invocation): Promise<"SIGINT" | "SIGTERM"> {
   return new Promise((resolve) => {
     const stop = (signal: "SIGINT" | "SIGTERM"): void => {

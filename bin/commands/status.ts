@@ -88,7 +88,7 @@ export function statusText(cluster: Status): string {
     weight: (node) => node.weight,
     owns: (node) => (owned === 0 ? "-" : `${((100 * node.partitions) / owned).toFixed(1)}%`),
     "pending hints": (node) => count(node.hints),
-    // Nodes of release 0.1.0 answer `status` without versions.
+    // Nodes running release 0.1.0 do not report a software version.
     version: (node) => node.version ?? "-",
   });
   return `${head}${table}${healthLines(cluster).join("\n")}\n`;

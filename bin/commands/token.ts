@@ -55,7 +55,7 @@ async function token(invocation: Invocation): Promise<void> {
   if (action === "secret") return createPeerSecret(invocation, subject);
   throw usageError(
     `unknown token action ${JSON.stringify(action)}`,
-    "kvctl token create, list, revoke NAME or secret FILE",
+    "use create, list, revoke or secret",
   );
 }
 
@@ -77,7 +77,8 @@ async function create(invocation: Invocation): Promise<void> {
   const expires = parseExpiry(options["expires"]);
   const sha256 = createHash("sha256").update(secretText).digest("hex");
   const record: TokenRecord = { name: String(name), sha256, role, prefixes, expires };
-  // Write --out first, so that a token is never registered unless it was saved.
+  // Save the token to the --out file before registering its hash. Otherwise a failed save would
+  // leave a registered token that the user never received.
   if (typeof out === "string") await writeNewFile(out, `${secretText}\n`, 0o600);
   try {
     await writeTokenFile(path, [...records, record]);

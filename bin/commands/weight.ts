@@ -9,7 +9,7 @@ export const weightCommand: CommandSpec = {
   summary: "change a node's share of the data",
   arguments: [
     ["<node>", "node ID or address"],
-    ["<weight>", "above 0, at most 100; nodes default to 1"],
+    ["<weight>", "new relative weight, above 0 and at most 100 (a node's default is 1)"],
   ],
   options: [flags.stage, flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 weight 3 2"],

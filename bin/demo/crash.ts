@@ -7,7 +7,7 @@ import { recordKey, recordValue } from "./records.ts";
 export interface WriterCrashResult {
   /** Record numbers of the acknowledged puts. */
   readonly acknowledged: number[];
-  /** False if the writer exited by itself or timed out. */
+  /** True if the writer was killed mid-write as planned; false if it exited early or timed out. */
   readonly isKilled: boolean;
 }
 

@@ -87,7 +87,7 @@ async function importCities(reporter: DemoReporter, engine: Engine, cities: read
   });
 }
 
-/** The reported rate excludes the time spent verifying values. */
+/** Times random point reads and verifies the values. Verification is not timed. */
 async function readCities(reporter: DemoReporter, engine: Engine, cities: readonly City[]) {
   let wrong = 0;
   let ms = 0;
@@ -130,7 +130,7 @@ async function scanCountry(reporter: DemoReporter, engine: Engine, cities: reado
   });
 }
 
-/** Returns the record numbers of the acknowledged puts. */
+/** Kills one writer and verifies recovery. Returns the record numbers of the acknowledged puts. */
 async function crashOnce(reporter: DemoReporter, directory: string, kill: number) {
   // Unacknowledged puts may also survive, so each writer uses a separate range of record numbers.
   const crash = await writeAndKill(directory, kill * 1_000_000);

@@ -7,14 +7,15 @@ export const advice: Readonly<Record<string, string>> = {
   ABORTED: "a write may have been applied; read the key before retrying",
   ADDRESS_UNAVAILABLE: "the port may be in use; choose another with --listen",
   AUTH_FAILED: "check for expired credentials; create new ones with kvctl token or kvctl cert",
-  AUTH_REQUIRED: "pass --token-file, or --tls-cert and --tls-key",
+  AUTH_REQUIRED:
+    "pass a token with --token-file, or a client certificate with --tls-cert and --tls-key",
   BAD_LINE: "use --on-error skip to ignore invalid lines",
   CLOCK_SKEW: "synchronize the clocks of all nodes with NTP",
   CLUSTER_MISMATCH: "check that all addresses belong to the same cluster",
   CONFIG_INVALID: "see kvctl serve --help; flags override EVERWRITE_* variables and --config",
   BUCKET_EXISTS: "view the bucket with kvctl bucket list, or change it with kvctl bucket set",
   BUCKET_UNKNOWN: "check the name with kvctl bucket list, or run kvctl bucket create",
-  CHECKPOINT_EXISTS: "use a different checkpoint name",
+  CHECKPOINT_EXISTS: "to reuse the name, first delete the old checkpoint directory on each node",
   CHECKPOINT_INVALID: "pass a node-ID directory created by kvctl checkpoint",
   CONFLICT: "print all values with --siblings, or merge them with --resolve lww|union|counter",
   CONNECTION_LOST: "read the key before retrying a write; check the nodes with kvctl status",
@@ -55,7 +56,8 @@ export const advice: Readonly<Record<string, string>> = {
   PLAN_CHANGED: "review the current plan with kvctl plan",
   QUORUM_INVALID: "set --r and --w between 1 and n; kvctl status shows n",
   QUORUM_UNAVAILABLE:
-    "start the nodes that kvctl status shows as down; if most are permanently lost, see ring force",
+    'start the nodes that "kvctl status" shows as down; if most are permanently lost, ' +
+    'see "kvctl ring force"',
   READ_TIMEOUT: "retry, or start the nodes that kvctl status shows as down",
   RESOURCE_EXHAUSTED: "raise the limit named in the error message, then restart the node",
   SEED_UNREACHABLE: "start one of the seed nodes, or check the addresses in --join",
@@ -63,7 +65,7 @@ export const advice: Readonly<Record<string, string>> = {
   TLS_FAILED:
     "pass the cluster's CA with --tls-ca, and your certificate with --tls-cert and --tls-key",
   TOO_MANY_SIBLINGS:
-    "inspect the values with get KEY --siblings, then replace them using put without --blind",
+    'inspect the values with "get KEY --siblings", then replace them using put without --blind',
   TTL_INVALID: "use a positive duration of at most ten years, such as 500ms, 1h or 7d",
   WRITE_TIMEOUT: "read the key before retrying the write",
 };

@@ -31,7 +31,8 @@ export async function readValue(
   const fileBytes = stdinFileBytes();
   const value = await readAll("-", valueBytesMax);
   const word = valueSyntax?.ambiguousWord;
-  // In `while read …; done < file`, the shell has already consumed the start of the file.
+  // If an argument may have been meant as the value, accept stdin only if it is non-empty and was
+  // read from its start. A partly read file suggests a shell loop: `while read …; done < file`.
   if (word === undefined || (value.length > 0 && value.length >= fileBytes)) return value;
   const state = value.length === 0 ? "empty" : "a partly read file";
   throw usageError(
@@ -41,14 +42,15 @@ export async function readValue(
 }
 
 /**
- * Node replaces invalid UTF-8 in arguments and environment variables with U+FFFD, so two different
- * directories or buckets would get the same name. Messages omit the text, which may be a token.
+ * Rejects arguments and environment variables that contain U+FFFD. Node substitutes that character
+ * for invalid UTF-8, so two different names could collide. The error omits the rejected text, which
+ * may be a secret token.
  */
 export function rejectInvalidUtf8({ db, endpoints, args, options }: Invocation): void {
   const check = (name: string, value: unknown): void => {
     if (!String(value).includes("\ufffd")) return;
     throw new CommandError("KEY_ENCODING", `${name} is not valid UTF-8, or contains U+FFFD`, {
-      hint: "convert it to UTF-8; give binary keys and values with --hex or --base64",
+      hint: "use UTF-8 text, or pass binary keys and values with --hex or --base64",
     });
   };
   check("--db or KVCTL_DB", db);

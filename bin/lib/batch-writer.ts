@@ -22,7 +22,7 @@ export class BatchWriter {
     this.#counts = counts;
   }
 
-  /** Returns true if the caller must await `waitForCapacity` before adding more. */
+  /** Queues an operation. Returns true if the caller must await `waitForCapacity` next. */
   add(operation: BatchOperation): boolean {
     this.#operations.push(operation);
     this.#characters += operation.key.length;
@@ -33,7 +33,7 @@ export class BatchWriter {
     return this.#inFlight.size >= batchesInFlight || this.#failure !== undefined;
   }
 
-  /** Rejects if an earlier batch failed. */
+  /** Waits until another batch may be sent. Rejects if an earlier batch failed. */
   async waitForCapacity(): Promise<void> {
     while (this.#inFlight.size >= batchesInFlight) await Promise.race(this.#inFlight);
     if (this.#failure !== undefined) throw this.#failure.error;

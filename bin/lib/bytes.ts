@@ -8,7 +8,7 @@ import { CommandError, usageError } from "./exit.ts";
 
 export type Encoding = "text" | "hex" | "base64";
 
-/** Latin-1 maps each byte to one character, so distinct byte strings give distinct keys. */
+/** Converts bytes to a string for use as a Map key. Latin-1 keeps distinct inputs distinct. */
 export function toMapKey(bytes: string | Uint8Array): string {
   return (typeof bytes === "string" ? Buffer.from(bytes) : asBuffer(bytes)).toString("latin1");
 }
@@ -19,7 +19,7 @@ export function parseEncoding(options: { hex?: unknown; base64?: unknown }): Enc
   return options.base64 ? "base64" : "text";
 }
 
-/** `label` names the argument in error messages, such as "key" or "value". */
+/** Decodes a command-line argument to bytes. `label` ("key", "value") names it in errors. */
 export function decodeArgument(text: string, encoding: Encoding, label: string): Uint8Array {
   if (encoding === "text") return encodeText(text, label);
   const bytes = decode(text, encoding);
@@ -30,7 +30,8 @@ export function decodeArgument(text: string, encoding: Encoding, label: string):
 /** Returns undefined unless the entire text is valid in the encoding. */
 export function decode(text: string, encoding: "hex" | "base64"): Uint8Array | undefined {
   if (encoding === "hex") {
-    // A repeated group would overflow the regular expression stack on the largest values.
+    // Search for an invalid character instead of matching digit pairs. A pattern with a repeated
+    // group would overflow the regular expression stack on the largest values.
     return text.length % 2 === 0 && !/[^0-9a-f]/i.test(text) ? Buffer.from(text, "hex") : undefined;
   }
   const bytes = Buffer.from(text, "base64");
@@ -60,7 +61,7 @@ export function escapeBytes(bytes: Uint8Array): string {
 /** Quotes and escapes a string for a message, truncating it to 64 characters. */
 export function quote(text: string): string {
   const short = text.length > 64 ? `${text.slice(0, 64)}…` : text;
-  // JSON has escaped the backslash and most control characters already.
+  // Escape the invisible characters that JSON.stringify leaves unchanged.
   return JSON.stringify(short).replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, escapeCharacter);
 }
 
@@ -83,8 +84,8 @@ function escapeCharacter(character: string): string {
 }
 
 /**
- * Rejects U+FFFD. Node substitutes it for invalid UTF-8 in arguments, so two different keys could
- * otherwise collide.
+ * Encodes an argument as UTF-8. Rejects U+FFFD, which Node substitutes for invalid UTF-8, because
+ * two different keys could otherwise collide.
  */
 function encodeText(text: string, label: string): Uint8Array {
   if (!text.includes("\ufffd")) return Buffer.from(text, "utf8");

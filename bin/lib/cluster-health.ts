@@ -18,8 +18,9 @@ function isComplete(status: Status): boolean {
 }
 
 /**
- * Arguments for the next status poll. Under continuous writes some replicas always differ briefly,
- * so each partition only has to match once after all replicas are complete.
+ * Returns the arguments for the next status poll. Under continuous writes, the replicas of all
+ * partitions never match at the same moment. Once all replicas are complete, each poll therefore
+ * rechecks only the partitions that differed in the previous poll.
  */
 export function nextPollArgs(status: Status): Partial<Status> {
   const { epoch, differing } = status;

@@ -12,9 +12,9 @@ import { describeKey, quote, toMapKey } from "./bytes.ts";
 import type { EntryLine, LineProblem, SettingsLine } from "./entry-lines.ts";
 
 const putsInFlight = 256;
-/** Bounds memory, and keeps large entries from timing out behind each other. */
+/** Limit on unacknowledged value bytes. Bounds memory use and the queueing delay of large puts. */
 const bytesInFlight = 8 << 20;
-/** Errors that mean the settings are unacceptable, rather than that the cluster failed. */
+/** Error codes that mean a line's bucket settings are invalid, not that the cluster failed. */
 const invalidSettingsCodes = ["BUCKET_EXISTS", "INVALID_ARGUMENT", "QUORUM_INVALID", "TTL_INVALID"];
 
 interface Sibling {
@@ -65,10 +65,14 @@ export class ClusterWriter {
     }
   }
 
-  /** Never changes an existing bucket: its other keys depend on its resolver and quorums. */
+  /**
+   * Creates the bucket that a settings line describes. Never changes an existing bucket, because
+   * the keys already stored there depend on the current resolver and quorums.
+   */
   async createBucket({ bucket, settings }: SettingsLine): Promise<LineProblem | undefined> {
     await this.finish();
-    // Creating needs the admin role. Comparing first lets a write token fill existing buckets.
+    // Skip creation if the bucket exists with the same settings. Creation needs the admin role, and
+    // importing into existing buckets should need only the write role.
     const known: Record<string, unknown> = { ...(await this.#settingsOf(bucket)) };
     const isSame = Object.entries(settings).every(([name, value]) => known[name] === value);
     if (known["name"] === bucket && isSame) return undefined;
@@ -85,7 +89,7 @@ export class ClusterWriter {
     return undefined;
   }
 
-  /** Returns true if the caller must await `waitForCapacity` before adding more. */
+  /** Starts a put. Returns true if the caller must await `waitForCapacity` before the next. */
   add(put: EntryLine): boolean {
     const bucket = this.onlyBucket ?? put.bucket ?? "";
     const name = `${bucket}\0${toMapKey(put.key)}`;
@@ -112,7 +116,7 @@ export class ClusterWriter {
     return this.#isFull || this.#failure !== undefined;
   }
 
-  /** Rejects if an earlier put failed. */
+  /** Waits until another put may start. Rejects if an earlier put failed. */
   async waitForCapacity(): Promise<void> {
     while (this.#isFull) {
       await new Promise<void>((resolve) => {
@@ -151,7 +155,8 @@ export class ClusterWriter {
     const settings = await this.#settingsOf(name);
     const siblings = liveSiblings(entry, settings, Date.now());
     if (siblings.length === 0) {
-      // The same outcome as importing the entry just before it expired.
+      // Every imported value has expired. Delete the key's current values, as if the entry had
+      // overwritten them and then expired.
       if (found !== undefined && found.values.length > 0) await bucket.delete(key, options);
       this.#counts.expired += 1;
       return;
@@ -160,7 +165,8 @@ export class ClusterWriter {
       await bucket.putSiblings(key, siblings, options);
     } catch (error) {
       if (!isClusterError(error, "PROTOCOL_UNSUPPORTED")) throw error;
-      // Separate puts get their coordinators' timestamps, which could change the lww winner.
+      // Older nodes lack putSiblings, so write each sibling separately. Each put gets a new
+      // timestamp, which could change the last-write-wins result, so for lww write only the winner.
       const kept = settings?.resolver === "lww" ? siblings.slice(-1) : siblings;
       await putSeparately(bucket, key, kept, options);
     }
@@ -181,7 +187,10 @@ function liveSiblings(entry: EntryLine, bucket: BucketRecord | undefined, now: n
   return live;
 }
 
-/** For clusters with 0.1.0 nodes. Refuses an oversized set before writing any of it. */
+/**
+ * Writes siblings with one put each, for clusters with 0.1.0 nodes. Checks the sibling limits
+ * first, so that an oversized set is not partly written.
+ */
 async function putSeparately(
   bucket: Bucket,
   key: string | Uint8Array,

@@ -22,7 +22,7 @@ export interface CommandLine {
 
 export const separatorHint = "write -- before arguments that begin with a dash";
 
-/** Commander treats these as operands. */
+/** Matches negative numbers, which commander treats as operands despite the leading dash. */
 const negativeNumber = /^-(\d+|\d*\.\d+)(e[+-]?\d+)?$/;
 
 export function tokenize(argv: readonly string[], commands: readonly CommandSpec[]): CommandLine {
@@ -55,11 +55,14 @@ export function startsWithVersion({ tokens }: CommandLine): boolean {
   return first?.kind === "option";
 }
 
-/** Rewrites `--prefix -e` as `--prefix=-e`, because commander extracts global options first. */
+/**
+ * Returns the arguments to pass to commander. Joins an option and a value that starts with a dash
+ * (`--prefix -e` becomes `--prefix=-e`), or commander would parse the value as a global option.
+ */
 export function normalizedArguments({ spec, tokens }: CommandLine): string[] {
   return tokens.flatMap(({ text, value }) => {
     if (value === undefined) return [text];
-    // The form with = would end a list of values after the first.
+    // Do not join an option that takes a list: `--name=value` accepts only one value.
     if (findOption(spec, text)?.[0].endsWith("...>")) return [text, value];
     return text.startsWith("--") && looksLikeOption(value) ? [`${text}=${value}`] : [text, value];
   });
@@ -75,9 +78,11 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
 
   for (const [index, token] of tokens.entries()) {
     if (tokens.slice(0, index).filter(isOperand).length >= forms.length) break;
-    // `del "$k" --bucket b` with k=--dc would delete the key "b".
+    // Reject an option whose value is another option. If $k is "--dc" in `del "$k" --bucket b`,
+    // --dc would consume "--bucket" and the command would delete the key "b".
     const consumesOption = token.value !== undefined && isKnownOption(spec, token.value);
-    // `put "$k" v` with k=--help would exit 0 without writing.
+    // Reject help and version flags among the arguments of a put. If $k is "--help", `put "$k" v`
+    // would exit 0 without writing.
     const skipsWrite = isPut && key !== undefined && (isHelp(token) || isVersion(token));
     if (consumesOption || skipsWrite) {
       throw usageError(`${quote(token.text)} could be an option or an argument`, separatorHint);
@@ -86,7 +91,8 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
 
   if (!isPut || key === undefined || operands.length >= forms.length) return;
   const next = tokens[tokens.indexOf(key) + 1];
-  // Two words, such as `--ttl 1h`, cannot come from one quoted variable.
+  // An option with a separate value, such as `--ttl 1h`, is unambiguous after the key, because a
+  // quoted shell variable expands to only one word.
   if (next === undefined || next.value !== undefined) return;
   if (tokens.some((token) => token !== next && /^--file(=|$)/.test(optionText(token)))) return;
   throw usageError(
@@ -118,7 +124,7 @@ function findOption(spec: CommandSpec | undefined, name: string): OptionSpec | u
   return options.find(([flags]) => flags.split(/,? /).includes(name));
 }
 
-/** Also recognizes the forms `--name=value` and `-eVALUE`, and the separator. */
+/** True if `word` is `--` or an option of the command, including `--name=value` and `-eVALUE`. */
 function isKnownOption(spec: CommandSpec | undefined, word: string): boolean {
   const name = /^(--[^=]*|-e(?=.*:)|-.$)/.exec(word)?.[0];
   return name !== undefined && (name === "--" || findOption(spec, name) !== undefined);
@@ -140,7 +146,7 @@ function isHelp(token: Token): boolean {
   return ["-h", "--help"].includes(optionText(token));
 }
 
-/** Includes groups of short options, such as -Vh. */
+/** True for --version, -V, and combined short options that start with -V, such as -Vh. */
 function isVersion(token: Token): boolean {
   return /^(-V|--version$)/.test(optionText(token));
 }

@@ -6,19 +6,22 @@ import type { Output } from "./output.ts";
 export interface CommandSpec {
   readonly name: string;
   readonly summary: string;
-  /** In commander syntax: `<required>` or `[optional]`. */
+  /** Positional arguments, each with its syntax (`<required>` or `[optional]`) and help text. */
   readonly arguments?: readonly (readonly [form: string, meaning: string])[];
   readonly options?: readonly OptionSpec[];
   readonly examples: readonly string[];
   /** The command parses all arguments after its name, including `-h` and `--json`. */
   readonly parsesOwnArguments?: true;
-  /** Returns the exit code (default 0). Imports the library dynamically, to keep help fast. */
+  /**
+   * Runs the command and returns the exit code (default 0). Implementations import the database
+   * code dynamically, so that --help starts quickly.
+   */
   run(invocation: Invocation): Promise<number> | Promise<void>;
 }
 
 export type OptionSpec = readonly [flags: string, meaning: string];
 
-/** Accepted before or after any command. */
+/** Options that every command accepts, before or after the command name. */
 export const globalOptions: readonly OptionSpec[] = [
   ["--db <dir>", "database directory"],
   ["-e, --endpoints <list>", "comma-separated HOST:PORT of cluster nodes"],
@@ -64,7 +67,10 @@ export const flags = {
 export interface ValueSyntax {
   /** The value follows `--`, so `-` is data and does not name stdin. */
   readonly isLiteral: boolean;
-  /** A word that makes put read stdin but may be meant as data: `put k -`, `put --sync v`. */
+  /**
+   * An argument that makes put read stdin, although the user may have meant it as a key or value.
+   * Examples are "-" in `put k -` and "--sync" in `put --sync v`.
+   */
   readonly ambiguousWord: string | undefined;
 }
 
@@ -98,7 +104,10 @@ const directoryOnlyOptions = ["sync", "gte", "lt", "reverse"];
 /** True if the target is a cluster. Throws USAGE if the options conflict with the target. */
 export function isForCluster({ db, endpoints, options }: Invocation): boolean {
   if (db && endpoints) {
-    throw usageError("--db and -e are mutually exclusive", "pass only one of them");
+    throw usageError(
+      "--db and -e are mutually exclusive",
+      "use --db for a local database, or -e for a cluster",
+    );
   }
   const unsupported = endpoints ? directoryOnlyOptions : db ? clusterOnlyOptions : [];
   const misplaced = unsupported.find((name) => options[name] !== undefined);

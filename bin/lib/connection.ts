@@ -36,7 +36,7 @@ export async function withClient<T>(
   }
 }
 
-/** Sends an admin request and trusts the shape of the reply. */
+/** Sends an admin request and casts the reply to `T` without validation. */
 export async function sendAdminRequest<T>(
   invocation: Invocation,
   client: Client,
@@ -59,7 +59,10 @@ export async function printAdminReply<T>(
   await invocation.output.result(reply, format(reply));
 }
 
-/** Validates the key locally, because the server's error would describe its hex encoding. */
+/**
+ * Builds the key and bucket arguments of an admin request. Validates the key locally, because a
+ * server error would describe the hex-encoded key instead of the key that the user typed.
+ */
 export async function keyArguments(invocation: Invocation): Promise<object> {
   const { checkBucket, checkedKey } = await import("../../src/client/input.ts");
   const { bucket: name } = invocation.options;
@@ -69,7 +72,7 @@ export async function keyArguments(invocation: Invocation): Promise<object> {
   return { key: Buffer.from(bytes).toString("hex"), bucket };
 }
 
-/** Prints nothing unless --json is set or stdout is a terminal. */
+/** Prints a write's acknowledgement count and causal context, with --json or on a terminal. */
 export async function printWriteResult(output: Output, fields: object, { acks, context }: Stored) {
   await output.result({ ...fields, acks, context }, "");
   if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  context=${context}`);
@@ -105,7 +108,7 @@ export async function parseContextOption({ options }: Invocation): Promise<Conte
   return typeof text === "string" ? Context.parse(text) : undefined;
 }
 
-/** The server checks the upper bound, because n is not known here. */
+/** Parses --r or --w. The server checks the upper bound, which is the replication factor. */
 function parseQuorum(text: unknown, name: string): number | undefined {
   if (text === undefined) return undefined;
   const number = /^\d+$/.test(String(text)) ? Number(text) : 0;
@@ -129,7 +132,7 @@ export async function loadClientCredentials({ options, endpoints, output }: Invo
   if ((cert === undefined) !== (key === undefined)) {
     throw usageError(
       cert === undefined ? "--tls-key needs --tls-cert" : "--tls-cert needs --tls-key",
-      "kvctl cert create-client writes both",
+      '"kvctl cert create-client" writes both the certificate and the key',
     );
   }
   const usesTls = options["tls"] === true || ca !== undefined || cert !== undefined;
@@ -152,7 +155,7 @@ function areAllLoopback(endpoints: string): boolean {
 
 async function readToken(path: string): Promise<string> {
   const text = (await readSecret(path, decodeSettings)).trim();
-  // A file of one word is the token, even if that word begins with #.
+  // Strip # comments only if the file has several words, because a token may itself begin with #.
   const token = /\s/.test(text) ? secretLines(text).join("\n") : text;
   if (/^[\x21-\x7e]{1,512}$/.test(token) && !token.startsWith("{")) return token;
   throw new CommandError("FILE", `${path} must contain exactly one token`, {

@@ -8,7 +8,10 @@ import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import type { Invocation } from "./command.ts";
 import { CommandError, usageError } from "./exit.ts";
 
-/** Rejects a node's data directory, because a direct write would bypass versioning. */
+/**
+ * Opens the --db directory for writing and runs `use`. Rejects a cluster node's data directory,
+ * because a direct write would bypass versioning.
+ */
 export function writeDirectory<T>(
   invocation: Invocation,
   mode: "write" | "create",
@@ -42,7 +45,10 @@ export function readDirectory<T>(
 /** `read` takes no lock and can run beside a writer. `create` creates a missing database. */
 type OpenMode = "read" | "write" | "create";
 
-/** `workers: false` skips loading the thread pool, which a single write does not need. */
+/**
+ * Opens the --db database, runs `use` and closes the database. `workers: false` skips loading the
+ * thread pool, which a single write does not need.
+ */
 export async function withDatabase<T>(
   invocation: Invocation,
   mode: OpenMode,

@@ -28,7 +28,7 @@ export interface LineOptions {
 }
 
 export interface EntryLimits {
-  /** Default 0. A cluster requires 1. */
+  /** Minimum key length. Defaults to 0; a cluster sets 1 because it rejects empty keys. */
   readonly keyBytesMin?: number;
   readonly keyBytesMax: number;
   readonly valueBytesMax: number;
@@ -43,7 +43,10 @@ export interface LineProblem {
 export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
   /** The values after the first, if the key has siblings. */
   readonly siblings?: readonly Data[];
-  /** For each value, Unix milliseconds or null for never. Absent: the bucket's TTL applies. */
+  /**
+   * Expiry time of each value in Unix milliseconds, or null if the value never expires. If the list
+   * is absent, the bucket's default TTL applies.
+   */
   readonly expiries?: readonly (number | null)[];
   readonly bucket?: string;
   /** The line was exported from a node's directory. Set only together with `bucket`. */
@@ -58,11 +61,12 @@ export interface SettingsLine {
 
 type LineParser = (line: string) => EntryLine | SettingsLine | LineProblem | undefined;
 
-/** The returned parser yields undefined for a blank line. */
+/** Creates a parser for import lines. The parser returns undefined for a blank line. */
 export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
   const { encoding } = form;
   const fields = form.format === "tsv" ? parseTsvFields : parseJsonFields;
-  // A UTF-16 code unit takes at most three bytes in UTF-8.
+  // Strings up to these lengths always fit the byte limits, because a UTF-16 code unit takes at
+  // most three bytes in UTF-8.
   const safeKeyLength = Math.floor(limits.keyBytesMax / 3);
   const safeValueLength = Math.floor(limits.valueBytesMax / 3);
   const keyMin = limits.keyBytesMin ?? 0;
@@ -253,7 +257,9 @@ function validateField(name: string, value: Data, max: number): LineProblem | un
   return { problem: `${name} contains a lone surrogate, which UTF-8 cannot encode` };
 }
 
-/** TSV has no escapes, so this rejects data that would not round-trip. */
+/**
+ * Formats a key or value for TSV, which has no escapes. Throws if import could not read it back.
+ */
 function formatTsvField(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
   if (encoding !== "text") return encode(bytes, encoding);
   const text = tryDecodeUtf8(bytes);

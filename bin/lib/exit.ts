@@ -75,7 +75,7 @@ export interface CommandFailure {
   readonly offset?: number | undefined;
 }
 
-/** `exitByCode` is the engine's or the cluster's code registry, depending on the error's type. */
+/** Converts a thrown error to a printable failure. `exitByCode` maps error codes to exit codes. */
 export function describeFailure(
   error: unknown,
   exitByCode: Readonly<Record<string, { readonly exit: number }>>,

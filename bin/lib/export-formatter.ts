@@ -12,7 +12,7 @@ import { plural } from "./units.ts";
 interface Entry {
   readonly key: Uint8Array;
   readonly siblings: readonly Pick<ExportedSibling, "value" | "expiresAt">[];
-  /** Written to the line unless it is the default bucket. */
+  /** The entry's bucket name. The output omits the name of the default bucket. */
   readonly bucket?: string;
   readonly hasBucketTtl?: boolean;
   /** Causal history, for entries read from a node's directory. */

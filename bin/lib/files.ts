@@ -58,7 +58,7 @@ export async function readAll(path: string, bytesMax: number): Promise<Uint8Arra
 /** The size of standard input if it is a regular file, otherwise 0. */
 export function stdinFileBytes(): number {
   const stat = fstatSync(0);
-  // Files in sysfs occupy no blocks and report a size larger than their content.
+  // Ignore the size of files without disk blocks, such as sysfs files, which overstate their size.
   return stat.isFile() && stat.blocks > 0 ? stat.size : 0;
 }
 
@@ -104,7 +104,7 @@ export async function makePrivateDirectory(path: string): Promise<void> {
   }
 }
 
-/** Fails if the file exists. The mode is set at creation, so a secret is never exposed. */
+/** Creates a file, or fails if it exists. Sets `mode` at creation, so secrets are never exposed. */
 export async function writeNewFile(path: string, content: string, mode: number): Promise<void> {
   try {
     await writeFile(path, content, { mode, flag: "wx" });
@@ -118,7 +118,8 @@ export async function writeSecret(path: string, content: string): Promise<void> 
   const tempPath = `${path}.${process.pid}.new`;
   await writeNewFile(tempPath, content, 0o600);
   try {
-    // A node that reads the file through its group would otherwise miss a token revocation.
+    // Preserve the old file's group read access. A node that relies on group access could otherwise
+    // not reload the file, and would keep accepting revoked tokens.
     const old = statSync(path, { throwIfNoEntry: false });
     if (old !== undefined && (old.mode & 0o040) !== 0) {
       await chown(tempPath, -1, old.gid);

@@ -72,7 +72,10 @@ class PendingLine {
   }
 }
 
-/** Appends the complete lines of one chunk. Chunks are smaller than the line length limit. */
+/**
+ * Splits `bytes` into lines and appends them to `lines`. No length check is needed, because a whole
+ * chunk is smaller than the line length limit.
+ */
 function appendLines(lines: InputLine[], bytes: Uint8Array): void {
   const block = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (isUtf8(block)) {
@@ -125,7 +128,7 @@ function converterFor(start: Uint8Array): ((chunk?: Uint8Array) => Uint8Array) |
   const [first, second] = start;
   if (first === 0x1f && second === 0x8b) {
     throw new CommandError("FILE", "the input is compressed with gzip", {
-      hint: "gunzip -c FILE | kvctl … import -",
+      hint: 'decompress the file first: "gunzip -c FILE | kvctl … import -"',
     });
   }
   const isLittleEndian = first === 0xff && second === 0xfe;

@@ -35,7 +35,7 @@ interface ChangeCommand {
   readonly planArgs: object | undefined;
   readonly name: string;
   args(preview: Plan | undefined): object;
-  /** `copies` is the number of replica transfers in the previewed plan. */
+  /** Formats the success message. `copies` is the number of replicas that the plan transfers. */
   formatResult(changed: ChangeReply, copies: number): string;
 }
 
@@ -69,8 +69,9 @@ async function confirm({ options, output }: Invocation, question: string): Promi
 }
 
 /**
- * Reports the plan's transfer count rather than the reply's `moves`. A removed owner is replaced
- * immediately, so its successor rebuilds without a pending move.
+ * Formats the result of an applied change. `copies` is the number of replicas that the plan
+ * transfers. The reply's `moves` would undercount, because it omits replicas that are rebuilt after
+ * a node is removed.
  */
 export function appliedChangeText(verb: string, { epoch }: ChangeReply, copies: number): string {
   if (copies === 0) return `${verb} in epoch ${epoch}; no data moves\n`;
@@ -139,7 +140,7 @@ export function promptYesNo(question: string, { input, output }: Terminal): Prom
       answer = "interrupted";
       terminal.close();
     });
-    // Ctrl-D also closes the interface.
+    // The close event follows an answer, Ctrl-C or Ctrl-D. Ctrl-D counts as "no".
     terminal.once("close", () => {
       // End the prompt line, because the user did not press Enter.
       if (answer !== "yes" && answer !== "no") output.write("\n");

@@ -22,10 +22,10 @@ export interface Output {
   note(text: string): void;
   /** Replaces the progress line on stderr. An empty string clears it. */
   redraw(text: string): void;
-  /** Replaces the lines of the previous call, if `canRedraw`. An empty list clears them. */
+  /** Draws lines on stderr over those drawn last, if `canRedraw`. An empty list clears them. */
   draw(lines: readonly string[]): void;
   fail(failure: CommandFailure): void;
-  /** Sends further data, notes and failures to the sink of each stream's descriptor. */
+  /** Redirects later output. `sinkOf` maps the stdout or stderr file descriptor to a new writer. */
   redirect(sinkOf: (descriptor: number) => Sink): void;
 }
 

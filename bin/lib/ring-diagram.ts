@@ -9,7 +9,7 @@ const symbols = "123456789abcdefghijklmnopqrstuvwxyz";
 const steps = 720;
 
 export interface RingDiagramOptions {
-  /** Down nodes are skipped. A partition with no live owner is drawn as a dot. */
+  /** Tells the diagram which nodes to skip. A partition with no live owner is drawn as a dot. */
   readonly isDown?: (node: number) => boolean;
   readonly colorize?: (memberIndex: number, mark: string) => string;
 }

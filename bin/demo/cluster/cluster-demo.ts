@@ -39,7 +39,7 @@ export async function clusterDemo(invocation: Invocation): Promise<number> {
     for (const node of nodes) void node.kill();
     if (!keep) scratch.remove();
   };
-  // The SIGINT handler calls process.exit, which skips the finally block.
+  // Also clean up on exit, because Ctrl-C calls process.exit and skips the finally block below.
   process.on("exit", cleanUp);
   process.once("SIGTERM", () => process.exit(exitCodes.interrupted));
   const reporter = createDemoReporter(output);
@@ -127,7 +127,7 @@ class ClusterDemo {
       pass:
         `${plural(stats.writes, "record")} through node 1 in ${duration(ms)}, ` +
         rate(stats.writes, ms),
-      fail: `only ${count(stats.writes)} of ${count(cities.length)}; ${errors}`,
+      fail: `only ${count(stats.writes)} of ${count(cities.length)} records were written; ${errors}`,
     });
   }
 
@@ -142,7 +142,9 @@ class ClusterDemo {
     await this.#reporter.check(passed, "read", {
       pass: `and verified all records through node 2 in ${duration(ms)}, ${rate(total, ms)}`,
       fail:
-        `${count(stats.mismatches)} wrong, ${count(stats.errors)} failed; ` +
+        `${count(stats.mismatches)} reads returned a wrong value and ` +
+        `${count(stats.errors)} reads failed; ` +
+        stats.errorSamples.join("; ") +
         stats.errorSamples.join("; "),
     });
   }
@@ -166,7 +168,9 @@ class ClusterDemo {
         `one node under load: ${count(stats.writes)} writes and ${count(stats.reads)} reads, ` +
         `no errors, in ${duration(ms)}`,
       fail:
-        `${count(stats.errors)} failed, ${count(stats.mismatches)} wrong; ` +
+        `${count(stats.errors)} requests failed and ` +
+        `${count(stats.mismatches)} reads returned a wrong value; ` +
+        stats.errorSamples.join("; ") +
         stats.errorSamples.join("; "),
     });
   }
@@ -192,7 +196,7 @@ class ClusterDemo {
     const isClean = codes.every((code) => code === 0);
     await this.#reporter.check(isClean, "stopped", {
       pass: "all nodes shut down cleanly with exit code 0",
-      fail: `exit codes ${codes.join(", ")}`,
+      fail: `the nodes exited with codes ${codes.join(", ")}; expected 0`,
     });
     const replicas = await Promise.all(this.#nodes.map((node) => exportReplica(node.directory)));
     const { unequal, wrong, keys } = compareReplicas(replicas, replicaCount, this.#expected);
@@ -236,7 +240,7 @@ class ClusterDemo {
     return status;
   }
 
-  /** Returns false on timeout. */
+  /** Polls the cluster status until `predicate` holds. Returns false on timeout. */
   async #waitUntil(client: Client, predicate: (status: Status) => boolean): Promise<boolean> {
     const deadline = performance.now() + convergenceTimeoutMs;
     while (performance.now() < deadline) {

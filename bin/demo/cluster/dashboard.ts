@@ -23,7 +23,7 @@ export interface DashboardState {
 const redrawMs = 100;
 const barWidth = 24;
 
-/** Returns a function that stops and clears the dashboard. */
+/** Starts redrawing the dashboard periodically. Returns a function that stops and clears it. */
 export function startDashboard(output: Output, dashboard: DashboardState): () => void {
   if (!output.canRedraw || output.json) return () => {};
   const timer = setInterval(() => output.draw(renderDashboard(dashboard)), redrawMs);

@@ -78,7 +78,9 @@ export class Workload {
       const found = only === undefined ? "nothing" : Buffer.from(only).toString("utf8");
       if (values.length === 1 && found === this.#expected.get(key)) return;
       this.#stats.mismatches += 1;
-      this.#sampleError(`${key}: ${values.length} values, ${found}`);
+      this.#sampleError(
+        `unexpected read of ${key}: got ${values.length} values, the first is ${found}`,
+      );
     });
   }
 

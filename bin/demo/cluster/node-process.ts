@@ -11,7 +11,7 @@ const stopTimeoutMs = 30_000;
 
 export class NodeProcess {
   readonly directory: string;
-  /** Assigned on the first start and reused on restarts. */
+  /** The node's HOST:PORT. The OS picks the port on the first start, and restarts reuse it. */
   address = "";
   #child: ChildProcess | undefined;
   #exited: Promise<number | null> = Promise.resolve(null);
@@ -21,7 +21,10 @@ export class NodeProcess {
     this.directory = directory;
   }
 
-  /** Resolves when the node is ready. Without `join`, creates a cluster or rejoins its own. */
+  /**
+   * Starts the node and waits until it is ready. `join` is the address of a seed node. Without
+   * `join`, a new node creates a cluster and a restarted node rejoins its previous cluster.
+   */
   async start(join?: string): Promise<void> {
     const listen = ["--listen", this.address === "" ? "127.0.0.1:0" : this.address];
     const joinArgs = join === undefined ? [] : ["--join", join];

@@ -27,7 +27,7 @@ export async function exportReplica(directory: string): Promise<ReplicaExport> {
 }
 
 export interface ReplicaComparison {
-  /** Distinct export lines that do not appear on exactly `copies` nodes. */
+  /** Number of distinct export lines found on more or fewer nodes than the replication factor. */
   readonly unequal: number;
   /** Keys that are missing, unexpected or have the wrong value. */
   readonly wrong: number;

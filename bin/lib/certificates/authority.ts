@@ -35,7 +35,7 @@ export interface Validity {
 
 const renewalHint = "run kvctl cert create-ca --dir NEW; the --tls-ca file can contain both CAs";
 const dayMs = 86_400_000;
-/** Backdating keeps a new certificate valid on machines with a slow clock. */
+/** Certificates become valid this long before creation, to allow for machines with slow clocks. */
 const backdateMs = 300_000;
 
 export function validFor(days: number, now = Date.now()): Validity {

@@ -127,7 +127,7 @@ function extension(id: string, value: Uint8Array, criticality?: "critical"): Uin
   return der.sequence(der.objectIdentifier(id), ...critical, der.octetString(value));
 }
 
-/** SHA-256 truncated to the customary 20 bytes. RFC 5280 allows any derivation. */
+/** Derives a key identifier: the first 20 bytes of the key's SHA-256. RFC 5280 allows any hash. */
 function keyIdentifier(key: KeyObject): Uint8Array {
   const bytes = key.export({ type: "spki", format: "der" });
   return createHash("sha256").update(bytes).digest().subarray(0, 20);
@@ -140,7 +140,7 @@ function encodeHostAltName(host: string): Uint8Array {
     : der.contextTag(7, address, "implicit");
 }
 
-/** Returns undefined if `host` is not an IP address. */
+/** Encodes an IP address as 4 or 16 bytes. Returns undefined if `host` is not an IP address. */
 function addressBytes(host: string): Uint8Array | undefined {
   if (isIPv4(host)) return Uint8Array.from(host.split(".").map(Number));
   if (!isIPv6(host)) return undefined;
