@@ -97,7 +97,7 @@ export const commands: readonly CommandSpec[] = [
   benchCommand,
 ];
 
-type Request = Omit<Invocation, "onInterrupt">;
+type CommandRequest = Omit<Invocation, "onInterrupt">;
 
 // Load commander with require(). An import takes 6 ms longer, because Node scans the whole CommonJS
 // file to detect its exports.
@@ -165,7 +165,7 @@ function addCommand(program: Commander.Command, spec: CommandSpec): Commander.Co
 }
 
 /** Chooses the database or cluster. Either flag overrides both KVCTL_DB and KVCTL_ENDPOINTS. */
-function resolveTarget(program: Commander.Command): Pick<Request, "db" | "endpoints"> {
+function resolveTarget(program: Commander.Command): Pick<CommandRequest, "db" | "endpoints"> {
   const { db, endpoints } = program.opts();
   const dbSource = program.getOptionValueSource("db");
   const endpointsSource = program.getOptionValueSource("endpoints");
@@ -183,7 +183,7 @@ function matchSelfParsingCommand(argv: readonly string[]) {
   return { spec, db: undefined, endpoints, options: {}, args: argv.slice(at + 1) };
 }
 
-async function run(spec: CommandSpec, request: Request): Promise<number> {
+async function run(spec: CommandSpec, request: CommandRequest): Promise<number> {
   let stop: (() => void) | undefined;
   const invocation: Invocation = {
     ...request,
@@ -211,7 +211,7 @@ async function reportFailure(error: unknown, output: Output, spec?: CommandSpec)
   if (error instanceof CommanderError && error.exitCode === 0) return exitCodes.ok;
   // No command was given, and commander has printed the help to stderr.
   if (error instanceof CommanderError && error.code === "commander.help") return exitCodes.usage;
-  const failure = describeFailure(fromCommander(error), await codeRegistryFor(error));
+  const failure = describeFailure(convertCommanderError(error), await codeRegistryFor(error));
   output.fail(withQuorumHint(failure, spec));
   if (process.env["KVCTL_DEBUG"] && error instanceof Error) output.note(error.stack ?? "");
   return failure.exit;
@@ -226,7 +226,7 @@ async function codeRegistryFor(error: unknown): Promise<Record<string, { exit: n
 }
 
 /** Converts commander's parse errors to USAGE errors. */
-function fromCommander(error: unknown): unknown {
+function convertCommanderError(error: unknown): unknown {
   if (!(error instanceof CommanderError)) return error;
   const message = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");
   const hint = '"kvctl COMMAND --help" shows examples';

@@ -35,7 +35,7 @@ const resolvers: readonly BucketRecord["resolver"][] = ["siblings", "lww", "unio
 
 async function bucket(invocation: Invocation): Promise<void> {
   const [verb = "", name] = invocation.args;
-  if (verb === "list") return list(invocation);
+  if (verb === "list") return listBuckets(invocation);
   if (verb !== "create" && verb !== "set") {
     throw usageError(`unknown bucket action "${verb}"; use create, set or list`);
   }
@@ -53,7 +53,7 @@ async function bucket(invocation: Invocation): Promise<void> {
   await invocation.output.result(records[0], bucketTable(records));
 }
 
-async function list(invocation: Invocation): Promise<void> {
+async function listBuckets(invocation: Invocation): Promise<void> {
   if (invocation.args[1] !== undefined) throw usageError("bucket list takes no name");
   const timeoutMs = timeoutOption(invocation);
   const buckets = await withClient(invocation, (client: Client) => client.buckets({ timeoutMs }));

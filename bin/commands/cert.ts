@@ -41,8 +41,8 @@ const roles: readonly CertificateRole[] = ["admin", "write", "read"];
 async function cert(invocation: Invocation): Promise<void> {
   const [action] = invocation.args;
   if (action === "create-ca") return createCa(invocation);
-  if (action === "create-node") return createNode(invocation);
-  if (action === "create-client") return createClient(invocation);
+  if (action === "create-node") return createNodeCertificate(invocation);
+  if (action === "create-client") return createClientCertificate(invocation);
   throw usageError(
     `unknown cert action ${JSON.stringify(action)}`,
     "use create-ca, create-node or create-client",
@@ -53,10 +53,10 @@ async function createCa(invocation: Invocation): Promise<void> {
   refuseOptions(invocation, ["role", "name"]);
   if (invocation.args[1] !== undefined) throw usageError("create-ca takes no name");
   const days = parseDays(invocation, defaultCaDays);
-  const directory = directoryOf(invocation);
+  const directory = certificateDirectory(invocation);
   await makePrivateDirectory(directory);
   const files = pairPaths(directory, "ca");
-  refuseExisting(files);
+  rejectExistingFiles(files);
   const { createAuthority, validFor } = await import("../lib/certificates/authority.ts");
   const pair = createAuthority(validFor(days));
   await writePair(files, pair);
@@ -67,7 +67,7 @@ async function createCa(invocation: Invocation): Promise<void> {
   ]);
 }
 
-async function createNode(invocation: Invocation): Promise<void> {
+async function createNodeCertificate(invocation: Invocation): Promise<void> {
   refuseOptions(invocation, ["role"]);
   const [, list] = invocation.args;
   if (list === undefined) {
@@ -77,7 +77,7 @@ async function createNode(invocation: Invocation): Promise<void> {
   const hosts = parseHosts(list);
   const given = invocation.options["name"];
   const name = validateCertificateName(typeof given === "string" ? given : "node");
-  const directory = directoryOf(invocation);
+  const directory = certificateDirectory(invocation);
   const { files, pair } = await issueAndWrite(invocation, name, { kind: "node", name, hosts });
   const tls = tlsFlags(directory, files);
   return printCreated(invocation, { files, pair }, [
@@ -88,7 +88,7 @@ async function createNode(invocation: Invocation): Promise<void> {
   ]);
 }
 
-async function createClient(invocation: Invocation): Promise<void> {
+async function createClientCertificate(invocation: Invocation): Promise<void> {
   refuseOptions(invocation, ["name"]);
   const [, given] = invocation.args;
   if (given === undefined)
@@ -96,7 +96,7 @@ async function createClient(invocation: Invocation): Promise<void> {
   const { validateCertificateName } = await import("../lib/certificates/authority.ts");
   const name = validateCertificateName(given);
   const role = parseRole(invocation);
-  const directory = directoryOf(invocation);
+  const directory = certificateDirectory(invocation);
   const stem = `client.${name}`;
   const { files, pair } = await issueAndWrite(invocation, stem, { kind: "client", name, role });
   const tls = tlsFlags(directory, files);
@@ -111,7 +111,7 @@ function tlsFlags(directory: string, { certificate, key }: CertificatePair): str
 }
 
 async function issueAndWrite(invocation: Invocation, stem: string, identity: CertificateIdentity) {
-  const directory = directoryOf(invocation);
+  const directory = certificateDirectory(invocation);
   const days = parseDays(invocation, defaultLeafDays);
   const files = pairPaths(directory, stem);
   const authority = pairPaths(directory, "ca");
@@ -120,7 +120,7 @@ async function issueAndWrite(invocation: Invocation, stem: string, identity: Cer
       hint: `create one with kvctl cert create-ca --dir ${directory}`,
     });
   }
-  refuseExisting(files);
+  rejectExistingFiles(files);
   const { issueCertificate, validFor } = await import("../lib/certificates/authority.ts");
   const certificate = await readText(authority.certificate, decodePem);
   const key = await readText(authority.key, decodePem);
@@ -133,7 +133,7 @@ function pairPaths(directory: string, stem: string): CertificatePair {
   return { certificate: join(directory, `${stem}.crt`), key: join(directory, `${stem}.key`) };
 }
 
-function refuseExisting({ certificate, key }: CertificatePair): void {
+function rejectExistingFiles({ certificate, key }: CertificatePair): void {
   const existing = [certificate, key].find(exists);
   if (existing !== undefined) {
     throw new CommandError("FILE_EXISTS", `${existing} already exists and will not be overwritten`);
@@ -166,7 +166,7 @@ async function printCreated(
   if (!output.json) for (const line of lines) output.note(line);
 }
 
-function directoryOf({ options }: Invocation): string {
+function certificateDirectory({ options }: Invocation): string {
   const { dir } = options;
   return typeof dir === "string" && dir !== "" ? dir : "certs";
 }

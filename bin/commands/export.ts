@@ -60,7 +60,7 @@ async function exportEntries(invocation: Invocation): Promise<void> {
         progress.update(() => progressLine(done, started));
       }
       const siblings = [{ value: pair[1], expiresAt: pair.expiresAtMs }];
-      return formatter.line({ key: pair[0], siblings });
+      return formatter.formatLine({ key: pair[0], siblings });
     });
     progress.finish();
   };
@@ -68,10 +68,10 @@ async function exportEntries(invocation: Invocation): Promise<void> {
   const exportNode = async (directory: NodeDirectory): Promise<void> => {
     if (options["allBuckets"]) await output.write(directory.buckets.map(settingsLine).join(""));
     const entries = scanNodeEntries(invocation, directory);
-    await printLines(output, entries, (entry) => formatter.line(toExportEntry(entry)));
+    await printLines(output, entries, (entry) => formatter.formatLine(toExportEntry(entry)));
   };
   await readDirectory(invocation, exportEngine, exportNode);
-  formatter.warnOfLosses();
+  formatter.warnOfOmittedFields();
 }
 
 function progressLine(done: number, started: number): string {
@@ -95,9 +95,13 @@ async function exportCluster(invocation: Invocation): Promise<void> {
     await printLines(output, client.exportEntries({ ...range, bucket, allBuckets }), (entry) => {
       done += 1;
       progress.update(() => progressLine(done, started));
-      if (allBuckets) return formatter.line(entry);
+      if (allBuckets) return formatter.formatLine(entry);
       const siblings = resolveForExport(entry.siblings, settings, resolvers, formatter.isTsv);
-      return formatter.line({ key: entry.key, siblings, hasBucketTtl: (settings?.ttlMs ?? 0) > 0 });
+      return formatter.formatLine({
+        key: entry.key,
+        siblings,
+        hasBucketTtl: (settings?.ttlMs ?? 0) > 0,
+      });
     })
       .catch(async (error: unknown) => {
         if (!isClusterError(error, "QUORUM_UNAVAILABLE") && !isClusterError(error, "READ_TIMEOUT"))
@@ -107,7 +111,7 @@ async function exportCluster(invocation: Invocation): Promise<void> {
       })
       .finally(() => progress.finish());
     if (output.isClosed) return;
-    formatter.warnOfLosses();
+    formatter.warnOfOmittedFields();
     if (!allBuckets) await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
   };
   // --all-buckets needs a coordinator newer than 0.1.0. With "any" routing, only the nodes listed

@@ -60,7 +60,7 @@ class ImportProgress {
   /** Number of imported entries whose values had all expired. Such keys read as absent. */
   expired = 0;
   /** Number of entries written to a different bucket than their input line names. */
-  redirected = 0;
+  redirectedEntryCount = 0;
   bytes = 0;
   interrupted = false;
 }
@@ -72,7 +72,7 @@ async function importEntries(invocation: Invocation): Promise<number> {
     throw usageError(`--on-error must be stop or skip, got ${String(onError)}`);
   }
   const form = { format: parseFormat(options), encoding: parseEncoding(options) };
-  const limits = await limitsFor(invocation);
+  const limits = await loadEntryLimits(invocation);
   const input = await openInput(args[0] ?? "-");
   const progress = new ImportProgress();
   invocation.onInterrupt(() => {
@@ -82,7 +82,7 @@ async function importEntries(invocation: Invocation): Promise<number> {
   const started = performance.now();
   const job = { input, parse: lineParser(form, limits), limits, skipsBadLines: onError === "skip" };
   try {
-    await withWriter(invocation, progress, (writer) => copyLines(writer, job, progress, output));
+    await withWriter(invocation, progress, (writer) => importLines(writer, job, progress, output));
   } catch (error) {
     const entries = plural(progress.imported, "entry", "entries");
     // Skip this plain-text note with --json, where stderr must contain only JSON.
@@ -160,7 +160,7 @@ function checkTargetBucket(
   if ("key" in line && line.isFromNode) {
     // Release 0.1.0 ignored the bucket name in lines exported from a node's directory. For
     // compatibility, accept these lines and count them for a warning.
-    progress.redirected += 1;
+    progress.redirectedEntryCount += 1;
     return undefined;
   }
   const what = "key" in line ? describeKey(line.key, bucket) : `bucket ${quote(bucket)}`;
@@ -172,7 +172,7 @@ function checkTargetBucket(
 }
 
 /** Returns the key and value size limits of the target. A cluster is stricter than the engine. */
-async function limitsFor(invocation: Invocation): Promise<EntryLimits> {
+async function loadEntryLimits(invocation: Invocation): Promise<EntryLimits> {
   if (isForCluster(invocation)) {
     return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
   }
@@ -187,7 +187,7 @@ interface ImportJob {
   readonly skipsBadLines: boolean;
 }
 
-async function copyLines(
+async function importLines(
   writer: ImportWriter,
   job: ImportJob,
   progress: ImportProgress,
@@ -208,7 +208,7 @@ async function copyLines(
         let bad = "problem" in entry ? entry : checkTargetBucket(entry, writer, progress);
         if (bad === undefined && "settings" in entry) bad = await writer.createBucket?.(entry);
         if (bad !== undefined) {
-          if (job.skipsBadLines) noteSkipped(progress, bad.problem, output);
+          if (job.skipsBadLines) reportSkippedLine(progress, bad.problem, output);
           else throw new CommandError("BAD_LINE", `line ${progress.lines}: ${bad.problem}`);
         } else if ("key" in entry && writer.add(entry)) await writer.waitForCapacity();
       }
@@ -224,7 +224,7 @@ async function copyLines(
   }
 }
 
-function noteSkipped(progress: ImportProgress, problem: string, output: Output): void {
+function reportSkippedLine(progress: ImportProgress, problem: string, output: Output): void {
   progress.skipped += 1;
   if (progress.skipped > reportedBadLinesMax) return;
   const { lines: line } = progress;
@@ -253,10 +253,10 @@ function progressLine(progress: ImportProgress, bytes: number | undefined, ms: n
 }
 
 async function printSummary(progress: ImportProgress, ms: number, output: Output): Promise<void> {
-  const { interrupted, lines, imported, skipped, expired, redirected, bytes } = progress;
-  if (redirected > 0) {
+  const { interrupted, lines, imported, skipped, expired, redirectedEntryCount, bytes } = progress;
+  if (redirectedEntryCount > 0) {
     const message =
-      `ignored the bucket name of ${plural(redirected, "entry", "entries")}, so equal keys ` +
+      `ignored the bucket name of ${plural(redirectedEntryCount, "entry", "entries")}, so equal keys ` +
       "overwrote each other; import with -e and without --bucket to keep buckets apart";
     warn(output, { code: "BUCKET_NAMES_OMITTED", message });
   }

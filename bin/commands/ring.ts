@@ -28,7 +28,7 @@ interface SizesReply {
 
 async function ring(invocation: Invocation): Promise<void> {
   const [verb] = invocation.args;
-  if (verb === "force") return force(invocation);
+  if (verb === "force") return forceRingChange(invocation);
   if (verb !== undefined)
     throw usageError(`unknown ring action "${verb}"; use "kvctl ring" or "kvctl ring force"`);
   return withClient(invocation, async (client) => {
@@ -89,7 +89,7 @@ const voteResetWarning = [
 ] as const;
 
 /** Runs `ring force`. Requires --yes even in scripts, because the command can lose data. */
-async function force(invocation: Invocation): Promise<void> {
+async function forceRingChange(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const text = typeof options["lost"] === "string" ? options["lost"] : "";
   const lost = text.split(",").flatMap((name) => (name.trim() === "" ? [] : [name.trim()]));

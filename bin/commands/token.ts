@@ -49,9 +49,9 @@ interface TokenRecord extends Readonly<Record<string, unknown>> {
 
 async function token(invocation: Invocation): Promise<void> {
   const [action, subject] = invocation.args;
-  if (action === "create") return create(invocation);
-  if (action === "list") return list(invocation);
-  if (action === "revoke") return revoke(invocation, subject);
+  if (action === "create") return createToken(invocation);
+  if (action === "list") return listTokens(invocation);
+  if (action === "revoke") return revokeToken(invocation, subject);
   if (action === "secret") return createPeerSecret(invocation, subject);
   throw usageError(
     `unknown token action ${JSON.stringify(action)}`,
@@ -59,7 +59,7 @@ async function token(invocation: Invocation): Promise<void> {
   );
 }
 
-async function create(invocation: Invocation): Promise<void> {
+async function createToken(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const role = roles.find((known) => known === options["role"]);
   if (role === undefined) {
@@ -95,9 +95,9 @@ async function create(invocation: Invocation): Promise<void> {
   }
 }
 
-async function list(invocation: Invocation): Promise<void> {
+async function listTokens(invocation: Invocation): Promise<void> {
   const path = requireFile(tokenFilePath(invocation));
-  const entries = await parse(path, await readSecret(path, decodeSettings));
+  const entries = await parseTokenFile(path, await readSecret(path, decodeSettings));
   const tokens = entries.map(({ name, role, scopes, expires, certificate }) => ({
     name,
     role,
@@ -115,7 +115,7 @@ async function list(invocation: Invocation): Promise<void> {
   await invocation.output.result({ tokens }, table);
 }
 
-async function revoke(invocation: Invocation, name: string | undefined): Promise<void> {
+async function revokeToken(invocation: Invocation, name: string | undefined): Promise<void> {
   if (name === undefined) throw usageError("missing token name", "see kvctl token list");
   const path = requireFile(tokenFilePath(invocation));
   const records = await readTokenFile(path);
@@ -157,18 +157,18 @@ function parseExpiry(given: unknown): string | undefined {
 async function readTokenFile(path: string): Promise<readonly TokenRecord[]> {
   if (!exists(path)) return [];
   const text = await readSecret(path, decodeSettings);
-  await parse(path, text);
+  await parseTokenFile(path, text);
   return (JSON.parse(text) as { readonly tokens: readonly TokenRecord[] }).tokens;
 }
 
 /** Validates the records with the server's parser before writing them. */
 async function writeTokenFile(path: string, records: readonly TokenRecord[]): Promise<void> {
   const text = `${JSON.stringify({ tokens: records }, undefined, 2)}\n`;
-  await parse(path, text);
+  await parseTokenFile(path, text);
   await writeSecret(path, text);
 }
 
-async function parse(path: string, text: string): Promise<readonly TokenEntry[]> {
+async function parseTokenFile(path: string, text: string): Promise<readonly TokenEntry[]> {
   const { parseTokens } = await import("../../src/server/auth/tokens.ts");
   return parseTokens(text, path).all;
 }

@@ -14,7 +14,7 @@ import { countCorruptRecords, findLostRecords, writeAndKill } from "./crash.ts";
 import { createDemoReporter, type DemoReporter } from "./reporter.ts";
 
 const killCount = 3;
-const readsMeasured = 100_000;
+const measuredReadCount = 100_000;
 const country = { name: "Iceland", code: "IS" };
 
 export async function embeddedDemo(invocation: Invocation): Promise<number> {
@@ -93,7 +93,7 @@ async function readCities(reporter: DemoReporter, engine: Engine, cities: readon
   let ms = 0;
   // A prime stride visits the cities in scattered order.
   let at = 0;
-  for (let done = 0; done < readsMeasured; done += 1000) {
+  for (let done = 0; done < measuredReadCount; done += 1000) {
     const batch = Array.from({ length: 1000 }, () => {
       at = (at + 70_001) % cities.length;
       return cities[at]!;
@@ -108,8 +108,8 @@ async function readCities(reporter: DemoReporter, engine: Engine, cities: readon
     }
   }
   await reporter.check(wrong === 0, "read", {
-    pass: `${count(readsMeasured)} scattered point reads, ${rate(readsMeasured, ms)}`,
-    fail: `${count(wrong)} of ${count(readsMeasured)} reads returned a wrong value`,
+    pass: `${count(measuredReadCount)} scattered point reads, ${rate(measuredReadCount, ms)}`,
+    fail: `${count(wrong)} of ${count(measuredReadCount)} reads returned a wrong value`,
   });
 }
 
@@ -131,9 +131,9 @@ async function scanCountry(reporter: DemoReporter, engine: Engine, cities: reado
 }
 
 /** Kills one writer and verifies recovery. Returns the record numbers of the acknowledged puts. */
-async function crashOnce(reporter: DemoReporter, directory: string, kill: number) {
+async function crashOnce(reporter: DemoReporter, directory: string, killNumber: number) {
   // Unacknowledged puts may also survive, so each writer uses a separate range of record numbers.
-  const crash = await writeAndKill(directory, kill * 1_000_000);
+  const crash = await writeAndKill(directory, killNumber * 1_000_000);
   const started = performance.now();
   await withEngine(directory, async (engine) => {
     const openMs = performance.now() - started;
@@ -142,12 +142,16 @@ async function crashOnce(reporter: DemoReporter, directory: string, kill: number
     const wrong = await countCorruptRecords(engine);
     const torn = droppedBytes === 0 ? "" : `, ${size(droppedBytes)} of a torn write dropped`;
     const recoveryText = `reopened in ${duration(openMs)} (${count(entries)} replayed${torn})`;
-    await reporter.check(crash.isKilled && lost.length === 0 && wrong === 0, `kill -9 #${kill}`, {
-      pass: `${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
-      fail: crash.isKilled
-        ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} wrong`
-        : "the writer exited early or timed out",
-    });
+    await reporter.check(
+      crash.isKilled && lost.length === 0 && wrong === 0,
+      `kill -9 #${killNumber}`,
+      {
+        pass: `${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
+        fail: crash.isKilled
+          ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} wrong`
+          : "the writer exited early or timed out",
+      },
+    );
   });
   return crash.acknowledged;
 }

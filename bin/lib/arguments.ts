@@ -22,7 +22,7 @@ export async function readValue(
     if (argument !== undefined) throw usageError("give either VALUE or --file, not both");
     return readAll(file, valueBytesMax);
   }
-  if (argument !== undefined && (argument !== "-" || valueSyntax?.isLiteral)) {
+  if (argument !== undefined && (argument !== "-" || valueSyntax?.followsDoubleDash)) {
     return decodeArgument(argument, parseEncoding(options), "value");
   }
   if (argument === undefined && process.stdin.isTTY) {
@@ -30,7 +30,7 @@ export async function readValue(
   }
   const fileBytes = stdinFileBytes();
   const value = await readAll("-", valueBytesMax);
-  const word = valueSyntax?.ambiguousWord;
+  const word = valueSyntax?.ambiguousArgument;
   // If an argument may have been meant as the value, accept stdin only if it is non-empty and was
   // read from its start. A partly read file suggests a shell loop: `while read …; done < file`.
   if (word === undefined || (value.length > 0 && value.length >= fileBytes)) return value;

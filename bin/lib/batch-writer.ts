@@ -5,16 +5,16 @@
 
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 
-const batchOperations = 1000;
-const batchCharacters = 4 << 20;
-const batchesInFlight = 4;
+const batchOperationsMax = 1000;
+const batchLengthMax = 4 << 20;
+const batchesInFlightMax = 4;
 
 export class BatchWriter {
   readonly #engine: Engine;
   readonly #counts: { imported: number };
-  readonly #inFlight = new Set<Promise<void>>();
-  #operations: BatchOperation[] = [];
-  #characters = 0;
+  readonly #batchesInFlight = new Set<Promise<void>>();
+  #pendingOperations: BatchOperation[] = [];
+  #pendingDataLength = 0;
   #failure: { readonly error: unknown } | undefined;
 
   constructor(engine: Engine, counts: { imported: number }) {
@@ -24,31 +24,35 @@ export class BatchWriter {
 
   /** Queues an operation. Returns true if the caller must await `waitForCapacity` next. */
   add(operation: BatchOperation): boolean {
-    this.#operations.push(operation);
-    this.#characters += operation.key.length;
-    if (operation.type === "put") this.#characters += operation.value.length;
-    if (this.#operations.length < batchOperations && this.#characters < batchCharacters)
+    this.#pendingOperations.push(operation);
+    this.#pendingDataLength += operation.key.length;
+    if (operation.type === "put") this.#pendingDataLength += operation.value.length;
+    if (
+      this.#pendingOperations.length < batchOperationsMax &&
+      this.#pendingDataLength < batchLengthMax
+    )
       return false;
-    this.#send();
-    return this.#inFlight.size >= batchesInFlight || this.#failure !== undefined;
+    this.#sendBatch();
+    return this.#batchesInFlight.size >= batchesInFlightMax || this.#failure !== undefined;
   }
 
   /** Waits until another batch may be sent. Rejects if an earlier batch failed. */
   async waitForCapacity(): Promise<void> {
-    while (this.#inFlight.size >= batchesInFlight) await Promise.race(this.#inFlight);
+    while (this.#batchesInFlight.size >= batchesInFlightMax)
+      await Promise.race(this.#batchesInFlight);
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
   async finish(): Promise<void> {
-    if (this.#operations.length > 0 && this.#failure === undefined) this.#send();
-    await Promise.all(this.#inFlight);
+    if (this.#pendingOperations.length > 0 && this.#failure === undefined) this.#sendBatch();
+    await Promise.all(this.#batchesInFlight);
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
-  #send(): void {
-    const operations = this.#operations;
-    this.#operations = [];
-    this.#characters = 0;
+  #sendBatch(): void {
+    const operations = this.#pendingOperations;
+    this.#pendingOperations = [];
+    this.#pendingDataLength = 0;
     const written = this.#engine.batch(operations).then(
       () => {
         this.#counts.imported += operations.length;
@@ -57,7 +61,7 @@ export class BatchWriter {
         this.#failure ??= { error };
       },
     );
-    this.#inFlight.add(written);
-    void written.then(() => this.#inFlight.delete(written));
+    this.#batchesInFlight.add(written);
+    void written.then(() => this.#batchesInFlight.delete(written));
   }
 }

@@ -9,10 +9,10 @@ export function isHealthy({ underReplicated, nodes }: Status): boolean {
 
 /** True if all replicas are complete and their Merkle roots match. */
 export function isConverged(status: Status): boolean {
-  return isComplete(status) && status.rootsAgree;
+  return areReplicasComplete(status) && status.rootsAgree;
 }
 
-function isComplete(status: Status): boolean {
+function areReplicasComplete(status: Status): boolean {
   const { rebuilding, transfers, hintsPending } = status;
   return isHealthy(status) && rebuilding + transfers + hintsPending === 0;
 }
@@ -24,5 +24,5 @@ function isComplete(status: Status): boolean {
  */
 export function nextPollArgs(status: Status): Partial<Status> {
   const { epoch, differing } = status;
-  return isComplete(status) ? { epoch, differing } : {};
+  return areReplicasComplete(status) ? { epoch, differing } : {};
 }

@@ -11,9 +11,9 @@ import type { BucketRecord } from "../../src/index.ts";
 import { describeKey, quote, toMapKey } from "./bytes.ts";
 import type { EntryLine, LineProblem, SettingsLine } from "./entry-lines.ts";
 
-const putsInFlight = 256;
+const putsInFlightMax = 256;
 /** Limit on unacknowledged value bytes. Bounds memory use and the queueing delay of large puts. */
-const bytesInFlight = 8 << 20;
+const bytesInFlightMax = 8 << 20;
 /** Error codes that mean a line's bucket settings are invalid, not that the cluster failed. */
 const invalidSettingsCodes = ["BUCKET_EXISTS", "INVALID_ARGUMENT", "QUORUM_INVALID", "TTL_INVALID"];
 
@@ -22,7 +22,7 @@ interface Sibling {
   readonly expiresAt: number | undefined;
 }
 
-interface Counts {
+interface ImportCounts {
   imported: number;
   expired: number;
 }
@@ -38,16 +38,16 @@ interface WriterOptions {
 export class ClusterWriter {
   readonly onlyBucket: string | undefined;
   readonly #client: Client;
-  readonly #counts: Counts;
+  readonly #counts: ImportCounts;
   readonly #options: WriterOptions;
   readonly #lastPutByKey = new Map<string, Promise<void>>();
   #buckets: Promise<readonly BucketRecord[]> | undefined;
-  #inFlight = 0;
-  #bytes = 0;
+  #putsInFlight = 0;
+  #bytesInFlight = 0;
   #onCapacity: (() => void) | undefined;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(client: Client, counts: Counts, options: WriterOptions) {
+  constructor(client: Client, counts: ImportCounts, options: WriterOptions) {
     if (options.onlyBucket !== undefined) checkBucket(options.onlyBucket);
     this.onlyBucket = options.onlyBucket;
     this.#client = client;
@@ -73,7 +73,7 @@ export class ClusterWriter {
     await this.finish();
     // Skip creation if the bucket exists with the same settings. Creation needs the admin role, and
     // importing into existing buckets should need only the write role.
-    const known: Record<string, unknown> = { ...(await this.#settingsOf(bucket)) };
+    const known: Record<string, unknown> = { ...(await this.#bucketSettings(bucket)) };
     const isSame = Object.entries(settings).every(([name, value]) => known[name] === value);
     if (known["name"] === bucket && isSame) return undefined;
     try {
@@ -95,8 +95,8 @@ export class ClusterWriter {
     const name = `${bucket}\0${toMapKey(put.key)}`;
     const bytes = totalBytes(valuesOf(put));
     const before = this.#lastPutByKey.get(name);
-    this.#inFlight += 1;
-    this.#bytes += bytes;
+    this.#putsInFlight += 1;
+    this.#bytesInFlight += bytes;
     const written = (before ?? Promise.resolve())
       .then(async () => {
         if (this.#failure !== undefined) return;
@@ -108,8 +108,8 @@ export class ClusterWriter {
       });
     const finished = written.then(() => {
       if (this.#lastPutByKey.get(name) === finished) this.#lastPutByKey.delete(name);
-      this.#inFlight -= 1;
-      this.#bytes -= bytes;
+      this.#putsInFlight -= 1;
+      this.#bytesInFlight -= bytes;
       this.#onCapacity?.();
     });
     this.#lastPutByKey.set(name, finished);
@@ -132,10 +132,10 @@ export class ClusterWriter {
   }
 
   get #isFull(): boolean {
-    return this.#inFlight >= putsInFlight || this.#bytes >= bytesInFlight;
+    return this.#putsInFlight >= putsInFlightMax || this.#bytesInFlight >= bytesInFlightMax;
   }
 
-  async #settingsOf(bucket: string): Promise<BucketRecord | undefined> {
+  async #bucketSettings(bucket: string): Promise<BucketRecord | undefined> {
     if (bucket === "") return undefined;
     this.#buckets ??= this.#client.buckets();
     return (await this.#buckets).find(({ name }) => name === bucket);
@@ -152,7 +152,7 @@ export class ClusterWriter {
       await bucket.put(key, value, { ...options, ttlMs });
       return;
     }
-    const settings = await this.#settingsOf(name);
+    const settings = await this.#bucketSettings(name);
     const siblings = liveSiblings(entry, settings, Date.now());
     if (siblings.length === 0) {
       // Every imported value has expired. Delete the key's current values, as if the entry had

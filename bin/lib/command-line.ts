@@ -71,7 +71,7 @@ export function normalizedArguments({ spec, tokens }: CommandLine): string[] {
 /** Throws USAGE if a word that would be parsed as an option could be an argument of the command. */
 export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void {
   const forms = spec?.arguments?.map(([form]) => form) ?? [];
-  const tokens = afterCommand(all);
+  const tokens = tokensAfterCommand(all);
   const operands = tokens.filter(isOperand);
   const key = operands[forms.indexOf("<key>")];
   const isPut = spec?.name === "put" || (spec?.name === "trace" && operands[0]?.text === "put");
@@ -102,20 +102,23 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
 }
 
 export function valueSyntaxOf({ tokens: all }: CommandLine): ValueSyntax {
-  const tokens = afterCommand(all);
+  const tokens = tokensAfterCommand(all);
   const last = tokens.findLastIndex(isOperand);
   if (tokens.slice(0, last).some(({ kind }) => kind === "separator")) {
-    return { isLiteral: true, ambiguousWord: undefined };
+    return { followsDoubleDash: true, ambiguousArgument: undefined };
   }
   if (tokens.filter(isOperand).length > 1) {
-    return { isLiteral: false, ambiguousWord: tokens[last]?.text === "-" ? "-" : undefined };
+    return {
+      followsDoubleDash: false,
+      ambiguousArgument: tokens[last]?.text === "-" ? "-" : undefined,
+    };
   }
   const beforeKey = tokens[last - 1];
-  const ambiguousWord = beforeKey?.value === undefined ? beforeKey?.text : undefined;
-  return { isLiteral: false, ambiguousWord };
+  const ambiguousArgument = beforeKey?.value === undefined ? beforeKey?.text : undefined;
+  return { followsDoubleDash: false, ambiguousArgument };
 }
 
-function afterCommand(tokens: readonly Token[]): readonly Token[] {
+function tokensAfterCommand(tokens: readonly Token[]): readonly Token[] {
   return tokens.slice(tokens.findIndex(isOperand) + 1);
 }
 

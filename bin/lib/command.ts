@@ -66,12 +66,12 @@ export const flags = {
 /** How to interpret the value of a put, based on its position on the command line. */
 export interface ValueSyntax {
   /** The value follows `--`, so `-` is data and does not name stdin. */
-  readonly isLiteral: boolean;
+  readonly followsDoubleDash: boolean;
   /**
    * An argument that makes put read stdin, although the user may have meant it as a key or value.
    * Examples are "-" in `put k -` and "--sync" in `put --sync v`.
    */
-  readonly ambiguousWord: string | undefined;
+  readonly ambiguousArgument: string | undefined;
 }
 
 export type Options = Readonly<Record<string, unknown>>;

@@ -19,7 +19,7 @@ import {
 } from "./bytes.ts";
 import { CommandError } from "./exit.ts";
 
-type Data = string | Uint8Array;
+type TextOrBytes = string | Uint8Array;
 export type LineFormat = "ndjson" | "tsv";
 
 export interface LineOptions {
@@ -42,7 +42,7 @@ export interface LineProblem {
 
 export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
   /** The values after the first, if the key has siblings. */
-  readonly siblings?: readonly Data[];
+  readonly siblings?: readonly TextOrBytes[];
   /**
    * Expiry time of each value in Unix milliseconds, or null if the value never expires. If the list
    * is absent, the bucket's default TTL applies.
@@ -85,7 +85,7 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
     const entry = "problem" in values ? values : withMetadata(values, found);
     return "problem" in entry ? { problem: `${entry.problem} (${describeKey(key)})` } : entry;
   };
-  const readValues = (key: Data, found: Fields): EntryLine | LineProblem => {
+  const readValues = (key: TextOrBytes, found: LineFields): EntryLine | LineProblem => {
     const value = read("value", found.value, found.valueBase64);
     if (isProblem(value)) return value;
     const others = found.siblings ?? [];
@@ -93,7 +93,7 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
     if (limits.siblingBytesMax === undefined) {
       return { problem: `found ${others.length + 1} siblings, but only a cluster can store them` };
     }
-    const siblings: Data[] = [];
+    const siblings: TextOrBytes[] = [];
     for (const other of others) {
       const sibling = read("value", other.value, other.valueBase64);
       if (isProblem(sibling)) return sibling;
@@ -103,7 +103,7 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
   };
   if (form.format === "tsv" || encoding !== "text") return parse;
   return (line) => {
-    const plain = plainLine.exec(line);
+    const plain = plainLinePattern.exec(line);
     if (plain === null) return parse(line);
     const key = plain[1]!;
     const value = plain[2]!;
@@ -117,7 +117,7 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
  * takes three times as long.
  */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: JSON strings must not contain them.
-const plainLine = /^\{"key": ?"([^"\\\x00-\x1f]*)", ?"value": ?"([^"\\\x00-\x1f]*)"\}\r?$/;
+const plainLinePattern = /^\{"key": ?"([^"\\\x00-\x1f]*)", ?"value": ?"([^"\\\x00-\x1f]*)"\}\r?$/;
 
 /** Formats one line, including its line feed. */
 export function formatEntry(key: Uint8Array, value: Uint8Array, options: LineOptions): string {
@@ -130,22 +130,22 @@ export function entryObject(key: Uint8Array, value: Uint8Array | undefined, enco
   return JSON.parse(entryLine(key, value && [value], encoding)) as Record<string, unknown>;
 }
 
-interface Value {
+interface ValueFields {
   readonly value?: string | undefined;
   readonly valueBase64?: string | undefined;
 }
 
-interface Fields extends Value {
+interface LineFields extends ValueFields {
   readonly key?: string | undefined;
   readonly keyBase64?: string | undefined;
-  readonly siblings?: readonly Value[];
+  readonly siblings?: readonly ValueFields[];
   readonly expiresAt?: unknown;
   readonly bucket?: unknown;
   readonly versions?: unknown;
 }
 
 /** Validates the line's bucket and expiry times, and adds them to the entry. */
-function withMetadata(plain: EntryLine, fields: Fields): EntryLine | LineProblem {
+function withMetadata(plain: EntryLine, fields: LineFields): EntryLine | LineProblem {
   const { bucket = "", expiresAt, versions } = fields;
   if (typeof bucket !== "string") return { problem: '"bucket" is not a string' };
   const entry = bucket === "" ? plain : { ...plain, bucket, isFromNode: versions !== undefined };
@@ -174,7 +174,7 @@ function parseSettingsLine(bucket: unknown, settings: unknown): SettingsLine | L
   return { problem: '"settings" must be an object with r, w, resolver and ttlMs' };
 }
 
-function parseTsvFields(line: string): Fields | LineProblem | undefined {
+function parseTsvFields(line: string): LineFields | LineProblem | undefined {
   const text = line.endsWith("\r") ? line.slice(0, -1) : line;
   if (text === "") return undefined;
   const tab = text.indexOf("\t");
@@ -182,7 +182,7 @@ function parseTsvFields(line: string): Fields | LineProblem | undefined {
   return { key: text.slice(0, tab), value: text.slice(tab + 1) };
 }
 
-function parseJsonFields(line: string): Fields | SettingsLine | LineProblem | undefined {
+function parseJsonFields(line: string): LineFields | SettingsLine | LineProblem | undefined {
   let parsed: unknown;
   try {
     parsed = JSON.parse(line);
@@ -211,7 +211,7 @@ function parseJsonFields(line: string): Fields | SettingsLine | LineProblem | un
       return { problem: `"${name}" must be a string, got ${quote(found)}` };
     }
   }
-  const fields = { key, keyBase64, valueBase64, expiresAt, bucket, versions } as Fields;
+  const fields = { key, keyBase64, valueBase64, expiresAt, bucket, versions } as LineFields;
   if (value === undefined && valueBase64 === undefined)
     return { ...fields, ...parseValueList(parsed) };
   if (value === undefined || typeof value === "string") return { ...fields, value };
@@ -219,12 +219,12 @@ function parseJsonFields(line: string): Fields | SettingsLine | LineProblem | un
 }
 
 /** Splits "values" or "valuesBase64" into the first value and its siblings. */
-function parseValueList(parsed: object): Value & Pick<Fields, "siblings"> {
+function parseValueList(parsed: object): ValueFields & Pick<LineFields, "siblings"> {
   const { values, valuesBase64 } = parsed as Record<string, unknown>;
   const list = values ?? valuesBase64;
   if (!Array.isArray(list) || !list.every((each) => typeof each === "string")) return {};
   const name = values === undefined ? "valueBase64" : "value";
-  const [first, ...siblings] = list.map((each): Value => ({ [name]: each }));
+  const [first, ...siblings] = list.map((each): ValueFields => ({ [name]: each }));
   return { ...first, siblings };
 }
 
@@ -234,7 +234,7 @@ function decodeField(
   text: string | undefined,
   base64: string | undefined,
   encoding: Encoding,
-): Data | LineProblem {
+): TextOrBytes | LineProblem {
   if (base64 !== undefined) {
     if (text !== undefined) return { problem: `use "${name}" or "${name}Base64", not both` };
     return decode(base64, "base64") ?? { problem: `"${name}Base64" is not base64` };
@@ -244,11 +244,11 @@ function decodeField(
   return decode(text, encoding) ?? { problem: `${name} is not ${encoding}: ${quote(text)}` };
 }
 
-function isProblem(value: Data | LineProblem): value is LineProblem {
+function isProblem(value: TextOrBytes | LineProblem): value is LineProblem {
   return typeof value === "object" && "problem" in value;
 }
 
-function validateField(name: string, value: Data, max: number): LineProblem | undefined {
+function validateField(name: string, value: TextOrBytes, max: number): LineProblem | undefined {
   const bytes = typeof value === "string" ? Buffer.byteLength(value, "utf8") : value.length;
   if (bytes > max) return { problem: `${name} is ${bytes} bytes, limit ${max}` };
   if (typeof value !== "string" || !/[\ud800-\udfff]/.test(value)) return undefined;

@@ -21,15 +21,15 @@ interface Entry {
 
 export class ExportFormatter {
   readonly isTsv: boolean;
-  readonly #form: LineOptions;
+  readonly #lineOptions: LineOptions;
   readonly #output: Output;
-  #lostExpiries = 0;
-  #lostBucketNames = 0;
+  #omittedExpiryCount = 0;
+  #omittedBucketNameCount = 0;
 
   constructor({ options, output }: Invocation) {
-    this.#form = { format: parseFormat(options), encoding: parseEncoding(options) };
+    this.#lineOptions = { format: parseFormat(options), encoding: parseEncoding(options) };
     this.#output = output;
-    this.isTsv = this.#form.format === "tsv";
+    this.isTsv = this.#lineOptions.format === "tsv";
     if (options["allBuckets"] !== true) return;
     if (this.isTsv)
       throw usageError("TSV cannot hold bucket names or settings", "use --format ndjson");
@@ -37,8 +37,8 @@ export class ExportFormatter {
       throw usageError("use --all-buckets or --bucket, not both");
   }
 
-  line(entry: Entry): string {
-    if (!this.isTsv) return jsonLine(entry, this.#form.encoding);
+  formatLine(entry: Entry): string {
+    if (!this.isTsv) return jsonLine(entry, this.#lineOptions.encoding);
     const { key, siblings, bucket = "", hasBucketTtl } = entry;
     const [only] = siblings;
     if (only === undefined || siblings.length > 1) {
@@ -48,15 +48,15 @@ export class ExportFormatter {
         { exit: exitCodes.conflict, hint: "use --format ndjson" },
       );
     }
-    if (only.expiresAt !== undefined || hasBucketTtl) this.#lostExpiries += 1;
-    if (bucket !== "") this.#lostBucketNames += 1;
-    return formatEntry(key, only.value, this.#form);
+    if (only.expiresAt !== undefined || hasBucketTtl) this.#omittedExpiryCount += 1;
+    if (bucket !== "") this.#omittedBucketNameCount += 1;
+    return formatEntry(key, only.value, this.#lineOptions);
   }
 
-  warnOfLosses(): void {
+  warnOfOmittedFields(): void {
     for (const [code, what, count] of [
-      ["EXPIRY_OMITTED", "expiry time (TTL)", this.#lostExpiries],
-      ["BUCKET_NAMES_OMITTED", "bucket name", this.#lostBucketNames],
+      ["EXPIRY_OMITTED", "expiry time (TTL)", this.#omittedExpiryCount],
+      ["BUCKET_NAMES_OMITTED", "bucket name", this.#omittedBucketNameCount],
     ] as const) {
       if (count === 0) continue;
       const entries = plural(count, "entry", "entries");

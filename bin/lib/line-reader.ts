@@ -42,32 +42,32 @@ const lineFeed = 10;
 class PendingLine {
   readonly #bytesMax: number;
   #parts: Uint8Array[] = [];
-  #bytes = 0;
+  #byteCount = 0;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
   get isEmpty(): boolean {
-    return this.#bytes === 0;
+    return this.#byteCount === 0;
   }
 
   add(part: Uint8Array): void {
-    this.#bytes += part.length;
+    this.#byteCount += part.length;
     // Discard an oversized line, but keep counting its length for the error message.
-    if (this.#bytes > this.#bytesMax) this.#parts = [];
+    if (this.#byteCount > this.#bytesMax) this.#parts = [];
     else if (part.length > 0) this.#parts.push(part);
   }
 
   finish(end: Uint8Array): InputLine {
     this.add(end);
-    const bytes = this.#bytes;
+    const bytes = this.#byteCount;
     const line =
       bytes > this.#bytesMax
         ? { problem: `line is ${bytes} bytes, limit ${this.#bytesMax}` }
         : decodeLine(Buffer.concat(this.#parts));
     this.#parts = [];
-    this.#bytes = 0;
+    this.#byteCount = 0;
     return line;
   }
 }
@@ -116,7 +116,7 @@ export async function* transcodeToUtf8(
   let toUtf8: ((chunk?: Uint8Array) => Uint8Array) | undefined;
   let isFirst = true;
   for await (const chunk of chunks) {
-    if (isFirst) toUtf8 = converterFor(chunk);
+    if (isFirst) toUtf8 = detectUtf16Converter(chunk);
     isFirst = false;
     yield toUtf8 === undefined ? chunk : toUtf8(chunk);
   }
@@ -124,7 +124,7 @@ export async function* transcodeToUtf8(
   toUtf8?.();
 }
 
-function converterFor(start: Uint8Array): ((chunk?: Uint8Array) => Uint8Array) | undefined {
+function detectUtf16Converter(start: Uint8Array): ((chunk?: Uint8Array) => Uint8Array) | undefined {
   const [first, second] = start;
   if (first === 0x1f && second === 0x8b) {
     throw new CommandError("FILE", "the input is compressed with gzip", {

@@ -113,13 +113,13 @@ export function planText(plan: Plan): string {
     state: (row) => row.state,
     owns: (row) => row.before,
     "will own": (row) => row.after,
-    change: (row) => signed(row.after - row.before),
+    change: (row) => formatSigned(row.after - row.before),
   });
   const warningText = warnings.map((warning) => `! ${warning}\n`).join("");
   return [`plan ${id} at epoch ${epoch}`, ...lines, moved, table + warningText].join("\n");
 }
 
-function signed(value: number): string {
+function formatSigned(value: number): string {
   if (value === 0) return "-";
   return value > 0 ? `+${value}` : String(value);
 }

@@ -84,8 +84,8 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
       const up = state.drawn === 0 ? "" : `\u001b[${state.drawn}A`;
       state.drawn = lines.length;
       // Truncate lines, because wrapping would break the row count used to move the cursor up.
-      const cut = lines.map((line) => `${truncateLine((stderr.columns ?? 80) - 1, line)}\n`);
-      stderr.write(`${up}\u001b[J${cut.join("")}`);
+      const truncated = lines.map((line) => `${truncateLine((stderr.columns ?? 80) - 1, line)}\n`);
+      stderr.write(`${up}\u001b[J${truncated.join("")}`);
     },
     redirect: (sinkOf) => {
       if (stdout.fd !== undefined) dataSink = sinkOf(stdout.fd);

@@ -2,11 +2,11 @@
 
 import type { RingState } from "../../src/index.ts";
 
-const rows = 11;
-const columns = 31;
+const rowCount = 11;
+const columnCount = 31;
 const symbols = "123456789abcdefghijklmnopqrstuvwxyz";
 /** Enough angle samples to reach every cell of the circle. */
-const steps = 720;
+const angleStepCount = 720;
 
 export interface RingDiagramOptions {
   /** Tells the diagram which nodes to skip. A partition with no live owner is drawn as a dot. */
@@ -17,14 +17,14 @@ export interface RingDiagramOptions {
 /** Returns lines padded to equal width, so that a panel can be printed beside them. */
 export function renderRing(state: RingState, options: RingDiagramOptions = {}): readonly string[] {
   const { isDown = () => false, colorize = (_index, mark) => mark } = options;
-  const grid = Array.from({ length: rows }, () => Array<string>(columns).fill(" "));
-  for (let step = 0; step < steps; step++) {
-    const angle = (2 * Math.PI * step) / steps;
-    const column = Math.round(((columns - 1) / 2) * (1 + Math.sin(angle)));
-    const row = Math.round(((rows - 1) / 2) * (1 - Math.cos(angle)));
+  const grid = Array.from({ length: rowCount }, () => Array<string>(columnCount).fill(" "));
+  for (let step = 0; step < angleStepCount; step++) {
+    const angle = (2 * Math.PI * step) / angleStepCount;
+    const column = Math.round(((columnCount - 1) / 2) * (1 + Math.sin(angle)));
+    const row = Math.round(((rowCount - 1) / 2) * (1 - Math.cos(angle)));
     const line = grid[row];
     if (line === undefined || line[column] !== " ") continue;
-    const partition = Math.floor((step * state.owners.length) / steps);
+    const partition = Math.floor((step * state.owners.length) / angleStepCount);
     const owner = state.owners[partition]?.find((node) => !isDown(node));
     const memberIndex = state.members.findIndex(({ id }) => id === owner);
     line[column] = memberIndex === -1 ? "·" : colorize(memberIndex, memberSymbol(memberIndex));

@@ -25,7 +25,7 @@ import { compareReplicas, exportReplica } from "./replicas.ts";
 const replicaCount = 3;
 const nodesMax = 9;
 const writesWithoutNodeMax = 20_000;
-const pollMs = 200;
+const pollIntervalMs = 200;
 const convergenceTimeoutMs = 60_000;
 
 export async function clusterDemo(invocation: Invocation): Promise<number> {
@@ -67,7 +67,7 @@ class ClusterDemo {
   readonly #reporter: DemoReporter;
   readonly #dashboard: DashboardState;
   readonly #nodes: readonly NodeProcess[];
-  readonly #expected: ExpectedValues = new Map();
+  readonly #expectedValues: ExpectedValues = new Map();
 
   constructor(reporter: DemoReporter, dashboard: DashboardState, nodes: readonly NodeProcess[]) {
     this.#reporter = reporter;
@@ -81,15 +81,15 @@ class ClusterDemo {
         "per record, no leader.",
     );
     const cities = await loadCities(records, this.#reporter);
-    await this.#start();
+    await this.#startCluster();
     const [first, second] = this.#nodes as [NodeProcess, NodeProcess];
     const last = this.#nodes.at(-1) as NodeProcess;
     await using client = await connect(first.address, { routing: "any" });
     const stopPolling = new AbortController();
-    const polling = this.#poll(client, stopPolling.signal);
+    const polling = this.#pollStatus(client, stopPolling.signal);
     try {
-      await this.#import(client, cities);
-      await this.#read(second);
+      await this.#importCities(client, cities);
+      await this.#verifyReads(second);
       await this.#killUnderLoad(last, cities);
       await this.#restartNode(client, last);
     } finally {
@@ -99,7 +99,7 @@ class ClusterDemo {
     await this.#compareReplicas();
   }
 
-  async #start(): Promise<void> {
+  async #startCluster(): Promise<void> {
     this.#dashboard.phase = "starting";
     const started = performance.now();
     const [first, ...others] = this.#nodes as [NodeProcess, ...NodeProcess[]];
@@ -117,10 +117,10 @@ class ClusterDemo {
     });
   }
 
-  async #import(client: Client, cities: readonly City[]) {
+  async #importCities(client: Client, cities: readonly City[]) {
     const stats = this.#beginPhase("importing through node 1", (now) => now.writes / cities.length);
     const started = performance.now();
-    await new Workload(client, this.#expected, stats).importAll(cities);
+    await new Workload(client, this.#expectedValues, stats).importAll(cities);
     const ms = performance.now() - started;
     const errors = stats.errorSamples.join("; ");
     await this.#reporter.check(stats.writes === cities.length, "imported", {
@@ -131,12 +131,12 @@ class ClusterDemo {
     });
   }
 
-  async #read(node: NodeProcess): Promise<void> {
-    const total = this.#expected.size;
+  async #verifyReads(node: NodeProcess): Promise<void> {
+    const total = this.#expectedValues.size;
     const stats = this.#beginPhase("reading through node 2", (now) => now.reads / total);
     await using client = await connect(node.address, { routing: "any" });
     const started = performance.now();
-    await new Workload(client, this.#expected, stats).readAll();
+    await new Workload(client, this.#expectedValues, stats).readAll();
     const ms = performance.now() - started;
     const passed = stats.reads === total && stats.mismatches + stats.errors === 0;
     await this.#reporter.check(passed, "read", {
@@ -155,7 +155,7 @@ class ClusterDemo {
     const stats = this.#beginPhase("writing with one node down", (now) => now.writes / total);
     await using client = await connect(this.#nodes.map(({ address }) => address));
     const started = performance.now();
-    const load = new Workload(client, this.#expected, stats).runMixed(cities, total);
+    const load = new Workload(client, this.#expectedValues, stats).runMixed(cities, total);
     while (stats.writes < total / 20 && stats.errors === 0) await sleep(1);
     const before = stats.writes;
     await node.kill();
@@ -199,7 +199,7 @@ class ClusterDemo {
       fail: `the nodes exited with codes ${codes.join(", ")}; expected 0`,
     });
     const replicas = await Promise.all(this.#nodes.map((node) => exportReplica(node.directory)));
-    const { unequal, wrong, keys } = compareReplicas(replicas, replicaCount, this.#expected);
+    const { unequal, wrong, keys } = compareReplicas(replicas, replicaCount, this.#expectedValues);
     const digests = new Set(replicas.map(({ digest }) => digest.slice(0, 16)));
     const same =
       this.#nodes.length === replicaCount
@@ -226,10 +226,10 @@ class ClusterDemo {
   }
 
   /** Polls the ring and cluster status for the dashboard. */
-  async #poll(client: Client, signal: AbortSignal): Promise<void> {
+  async #pollStatus(client: Client, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       await this.#refreshStatus(client).catch(() => {});
-      await sleep(pollMs);
+      await sleep(pollIntervalMs);
     }
   }
 
@@ -246,7 +246,7 @@ class ClusterDemo {
     while (performance.now() < deadline) {
       const status = await this.#refreshStatus(client).catch(() => undefined);
       if (status !== undefined && predicate(status)) return true;
-      await sleep(pollMs / 2);
+      await sleep(pollIntervalMs / 2);
     }
     return false;
   }

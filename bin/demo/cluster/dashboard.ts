@@ -20,13 +20,13 @@ export interface DashboardState {
   status?: Status | undefined;
 }
 
-const redrawMs = 100;
+const redrawIntervalMs = 100;
 const barWidth = 24;
 
 /** Starts redrawing the dashboard periodically. Returns a function that stops and clears it. */
 export function startDashboard(output: Output, dashboard: DashboardState): () => void {
   if (!output.canRedraw || output.json) return () => {};
-  const timer = setInterval(() => output.draw(renderDashboard(dashboard)), redrawMs);
+  const timer = setInterval(() => output.draw(renderDashboard(dashboard)), redrawIntervalMs);
   return () => {
     clearInterval(timer);
     output.draw([]);

@@ -28,12 +28,12 @@ export type ExpectedValues = Map<string, string>;
 
 export class Workload {
   readonly #client: Client;
-  readonly #expected: ExpectedValues;
+  readonly #expectedValues: ExpectedValues;
   readonly #stats: LoadStats;
 
   constructor(client: Client, expected: ExpectedValues, stats: LoadStats) {
     this.#client = client;
-    this.#expected = expected;
+    this.#expectedValues = expected;
     this.#stats = stats;
   }
 
@@ -41,14 +41,14 @@ export class Workload {
     await runConcurrently(cities.length, async (i) => {
       const { key, value } = cities[i]!;
       // The keys are new, so a blind put creates no siblings.
-      if (!(await this.#track("writes", () => this.#client.put(key, value)))) return;
-      this.#expected.set(key, value);
+      if (!(await this.#runAndCount("writes", () => this.#client.put(key, value)))) return;
+      this.#expectedValues.set(key, value);
     });
   }
 
   async readAll(): Promise<void> {
-    const keys = [...this.#expected.keys()];
-    await runConcurrently(keys.length, (i) => this.#verify(keys[i]!));
+    const keys = [...this.#expectedValues.keys()];
+    await runConcurrently(keys.length, (i) => this.#verifyKey(keys[i]!));
   }
 
   /** Alternates inserts and overwrites, and reads each key back after writing it. */
@@ -59,24 +59,24 @@ export class Workload {
       const isNew = i % 2 === 0;
       const key = isNew ? recordKey(i) : old.key;
       const value = isNew ? Buffer.from(recordValue(i)).toString("hex") : `${old.value} #${i}`;
-      const isWritten = await this.#track("writes", async () => {
+      const isWritten = await this.#runAndCount("writes", async () => {
         const context = isNew ? undefined : (await this.#client.get(key)).context;
         await this.#client.put(key, value, { context });
       });
       if (!isWritten) return;
-      this.#expected.set(key, value);
-      await this.#verify(key);
+      this.#expectedValues.set(key, value);
+      await this.#verifyKey(key);
       // Also read a city that has not changed since the import.
-      if (isNew) await this.#verify(old.key);
+      if (isNew) await this.#verifyKey(old.key);
     });
   }
 
-  async #verify(key: string): Promise<void> {
-    await this.#track("reads", async () => {
+  async #verifyKey(key: string): Promise<void> {
+    await this.#runAndCount("reads", async () => {
       const { values } = await this.#client.get(key);
       const [only] = values;
       const found = only === undefined ? "nothing" : Buffer.from(only).toString("utf8");
-      if (values.length === 1 && found === this.#expected.get(key)) return;
+      if (values.length === 1 && found === this.#expectedValues.get(key)) return;
       this.#stats.mismatches += 1;
       this.#sampleError(
         `unexpected read of ${key}: got ${values.length} values, the first is ${found}`,
@@ -84,7 +84,7 @@ export class Workload {
     });
   }
 
-  async #track(counter: "writes" | "reads", call: () => Promise<unknown>): Promise<boolean> {
+  async #runAndCount(counter: "writes" | "reads", call: () => Promise<unknown>): Promise<boolean> {
     try {
       await call();
       this.#stats[counter] += 1;

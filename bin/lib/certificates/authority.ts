@@ -45,7 +45,7 @@ export function validFor(days: number, now = Date.now()): Validity {
 export function createAuthority(validity: Validity): CertificatePair {
   // A unique name lets the old and new CA coexist during rotation.
   const commonName = `Everwrite CA ${randomBytes(4).toString("hex")}`;
-  const { publicKey, privateKey } = newKeys();
+  const { publicKey, privateKey } = newKeyPair();
   const signer = { name: encodeDistinguishedName({ commonName }), publicKey, privateKey };
   const template: CertificateTemplate = { commonName, use: "authority", ...validity };
   return { certificate: makeCertificate(template, { publicKey, signer }), key: toPem(privateKey) };
@@ -68,7 +68,7 @@ export function issueCertificate(
   if (end <= validity.from) {
     throw usageError(`the CA certificate expired at ${end.toISOString()}`, renewalHint);
   }
-  const { publicKey, privateKey } = newKeys();
+  const { publicKey, privateKey } = newKeyPair();
   const template: CertificateTemplate = {
     commonName: identity.name,
     organization: identity.kind === "client" ? identity.role : undefined,
@@ -107,7 +107,7 @@ export function parseHosts(list: string): readonly string[] {
   return [...new Set(hosts)];
 }
 
-function newKeys() {
+function newKeyPair() {
   return generateKeyPairSync("ec", { namedCurve: "P-256" });
 }
 
