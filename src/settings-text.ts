@@ -17,10 +17,12 @@ export function decodeSettings(bytes: Buffer): string {
   );
 }
 
-/** OpenSSL ignores text outside PEM blocks, so that text need not be UTF-8. */
+/**
+ * Decodes a PEM file. Text outside the PEM blocks need not be UTF-8, because OpenSSL ignores it.
+ */
 export function decodePem(bytes: Buffer): string {
   if (bytes.includes("-----BEGIN ")) {
-    // Concatenating files leaves BOMs inside a bundle, where they hide the next certificate.
+    // Remove all byte order marks. In concatenated files, OpenSSL skips a certificate after one.
     return bytes.toString("utf8").replaceAll("\ufeff", "").replace(/\r\n?/g, "\n");
   }
   const isDer = bytes[0] === 0x30 && !isUtf8(bytes);
@@ -29,9 +31,9 @@ export function decodePem(bytes: Buffer): string {
 }
 
 /**
- * `#` always starts a comment. The other markers do so only in a line that contains a space,
- * because a base64 secret can begin with `//` and a base64url secret with `--`. That rule also
- * covers `-----BEGIN PRIVATE KEY-----`, which is the same in every key file.
+ * Matches a comment line in a secret file. Markers other than `#` count only if the line contains
+ * whitespace, because a base64 or base64url secret can begin with `//` or `--`. The pattern also
+ * matches `-----BEGIN PRIVATE KEY-----`, so that this well-known line never becomes a secret.
  */
 const comment = /^(#|(\/\/|\/\*|<!--|--|;).*\s)/;
 

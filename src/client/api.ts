@@ -115,7 +115,7 @@ export interface DeleteOptions extends CallOptions {
 
 /** The result of a read: the key's current values and their causal context. */
 export interface Found {
-  /** Empty if the key is absent or deleted. Several values are siblings from concurrent writes. */
+  /** The key's values: none if it is absent or deleted, several after concurrent writes. */
   readonly values: readonly Uint8Array[];
   /** The causal context to pass to the next write of this key. Set even if the key is absent. */
   readonly context: Context;
@@ -138,7 +138,7 @@ export interface Found {
 }
 
 export interface Stored {
-  /** Covers this write and the context it was given. Pass it to the next write of the key. */
+  /** The causal context that covers this write and its input context. Use it for the next write. */
   readonly context: Context;
   /** The number of replicas that had acknowledged the write when the coordinator replied. */
   readonly acks: number;
@@ -158,23 +158,23 @@ export interface ScanOptions {
 }
 
 export interface ExportOptions extends ScanOptions {
-  /** The named bucket to read. Absent: the default bucket. */
+  /** The named bucket to read. Default: the default bucket. */
   readonly bucket?: string | undefined;
-  /** Read every bucket in one pass, including those never created. Excludes `bucket`. */
+  /** Reads all buckets, including those used without `createBucket`. Not allowed with `bucket`. */
   readonly allBuckets?: boolean | undefined;
 }
 
 export interface ExportedEntry {
-  /** "" is the default bucket. */
+  /** The name of the key's bucket, or "" for the default bucket. */
   readonly bucket: string;
   readonly key: Uint8Array;
-  /** Oldest first, as `putSiblings` takes them. No resolver is applied. */
+  /** The key's unmerged values, oldest first, which is the order that `putSiblings` expects. */
   readonly siblings: readonly ExportedSibling[];
 }
 
 export interface ExportedSibling {
   readonly value: Uint8Array;
-  /** Unix milliseconds; undefined if the value never expires. */
+  /** The expiry time in Unix milliseconds, or undefined if the value never expires. */
   readonly expiresAt: number | undefined;
   /** Write time and actor, as in `Found.written`. */
   readonly time: number;

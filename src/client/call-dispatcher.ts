@@ -39,7 +39,7 @@ export class CallDispatcher {
   readonly #connections: ConnectionSource;
   readonly #callsMax: number;
   readonly #hedging: Hedging;
-  /** Unordered. An array with swap removal costs less per call than a Set. */
+  /** All pending calls, unordered. An array with swap removal costs less per call than a Set. */
   readonly #calls: Call[] = [];
   /** Calls that wait for a usable connection, oldest first. */
   readonly #waiting = new Set<Call>();
@@ -66,7 +66,7 @@ export class CallDispatcher {
     if (this.#isClosed) return Promise.reject(new ClusterError("CLOSED", "the client was closed"));
     if (signal?.aborted) return Promise.reject(abortedError(signal, "no"));
     if (this.#calls.length >= this.#callsMax) {
-      const message = `${this.#callsMax} calls are pending; wait for some, or raise requestsMax`;
+      const message = `${this.#callsMax} calls are pending; wait for some to finish, or raise requestsMax`;
       return Promise.reject(new ClusterError("OVERLOADED", message));
     }
     return new Promise((resolve, reject) => {
@@ -106,7 +106,7 @@ export class CallDispatcher {
     for (const call of [...this.#calls]) this.#fail(call, clientClosedError(call));
   }
 
-  /** Returns false if the call must wait for a connection. */
+  /** Sends an attempt of the call. Returns false if the call must wait for a connection. */
   #start(call: Call, now: number): boolean {
     const connection = this.#connections.choose(call.request, call.tried);
     if (connection === undefined) {
@@ -189,7 +189,7 @@ export class CallDispatcher {
     if (this.#finish(call)) call.reject(error);
   }
 
-  /** Returns false if the call had already finished. */
+  /** Removes the call and cancels its attempts. Returns false if the call had already finished. */
   #finish(call: Call): boolean {
     if (this.#calls[call.index] !== call) return false;
     const last = this.#calls.pop();
@@ -217,6 +217,7 @@ export class CallDispatcher {
 
   #onTick(): void {
     const now = performance.now();
+    // After an event-loop stall, skip one tick so that unread replies are not treated as timeouts.
     // Never skip two ticks in a row, or calls in a constantly slow process would never time out.
     this.#isTickSkipped = !this.#isTickSkipped && now - this.#lastTickAt > stallMs;
     this.#hedging.budget.recordRead();
@@ -243,7 +244,8 @@ export class CallDispatcher {
   #onTimeout(call: Call, now: number): void {
     const { timeoutMs } = call.request;
     for (const { connection, sentAt } of call.attempts) {
-      // An attempt sent just before the deadline does not show that its node is slow.
+      // Lower a connection's in-flight limit only for an attempt that waited long. An attempt sent
+      // just before the deadline does not show that its node is slow.
       if (isLate(now - sentAt, timeoutMs)) connection.adjustWindow(now, now - sentAt, timeoutMs);
     }
     this.#fail(call, this.#timeoutError(call));

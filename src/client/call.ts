@@ -32,14 +32,14 @@ export interface NodeConnection {
   send(command: Command, token: Uint8Array | undefined, listener: ReplyListener): number;
   cancel(request: number): void;
   recordLatency(ms: number): void;
-  /** Adjusts the request window after a request succeeded or timed out. */
+  /** Adjusts the limit on in-flight requests after a request succeeded or timed out in `ms`. */
   adjustWindow(now: number, ms: number, timeoutMs: number): void;
 }
 
 export interface ConnectionSource {
   /** Picks the best usable connection, preferring untried ones. Undefined if none is usable. */
   choose(request: CallRequest, tried: readonly NodeConnection[]): NodeConnection | undefined;
-  /** Undefined if any node is reachable. */
+  /** Explains why no node is reachable. Returns undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
 }
 
@@ -48,7 +48,7 @@ export interface ConnectFailure {
   readonly code: ClusterCode;
   /** The address and last error of each node. */
   readonly reason: string;
-  /** Retrying cannot help, for example because authentication failed. */
+  /** True if retrying cannot help, for example because authentication failed. */
   readonly isPermanent: boolean;
 }
 
@@ -98,7 +98,7 @@ export function retryPolicyOf({ code }: Failed): RetryPolicy {
   return nodeLocalCodes.has(code) ? "elsewhere" : "none";
 }
 
-/** The node's deadline is up to this much earlier, so that its error arrives in time. */
+/** Maximum time by which a node's deadline precedes the client's, so its error arrives in time. */
 const replyMarginMsMax = 50;
 
 /**
@@ -150,7 +150,7 @@ export function connectionLostFailure(call: Call, message: string): Failed {
   return { kind: "failed", code: "CONNECTION_LOST", message, applied, retryAfterMs: 0 };
 }
 
-/** Converts a node's failure. "Not applied" becomes "maybe" if an earlier attempt is in doubt. */
+/** Converts a failure reply to an error, with `applied: "maybe"` if any attempt is in doubt. */
 export function callFailedError(call: Call, { code, message, applied }: Failed): ClusterError {
   const knownCode = isClusterCode(code) ? code : "INTERNAL";
   const text = knownCode === code ? message : `${code}: ${message}`;
@@ -171,7 +171,7 @@ export function clientClosedError(call: Call): ClusterError {
   return new ClusterError("CLOSED", "the client was closed", { applied: appliedOf(call) });
 }
 
-/** `unreachable` is undefined if at least one node is connected. */
+/** Builds the error for a timed-out call. `unreachable` is set only if no node is connected. */
 export function callTimeoutError(
   call: Call,
   unreachable: ConnectFailure | undefined,
@@ -180,7 +180,7 @@ export function callTimeoutError(
   const applied = appliedOf(call);
   const isWrite = command.kind === "put";
   if (call.attempts.length > 0) {
-    const message = `no reply within ${timeoutMs} ms`;
+    const message = `the node did not reply within ${timeoutMs} ms`;
     return isWrite
       ? new ClusterError("WRITE_TIMEOUT", `${message}; the write may still be applied`)
       : new ClusterError("READ_TIMEOUT", message, { applied });

@@ -22,10 +22,10 @@ export interface NodeReply {
   readonly token: Uint8Array | undefined;
 }
 
-/** Callbacks of one request. At most one of them is called, once. */
+/** The callbacks of one request. A request gets at most one callback. */
 export interface ReplyListener {
   onReply(reply: NodeReply): void;
-  /** The connection closed before the reply. The node may have executed the request. */
+  /** Called if the connection closes before the reply. The node may have executed the request. */
   onDisconnect(reason: string): void;
 }
 
@@ -33,7 +33,7 @@ export interface ConnectionDeps {
   readonly headers: Readonly<Record<string, string>>;
   readonly tls: DialTls | undefined;
   readonly keepAlive: KeepAlive;
-  /** `code` is the node's error code or TLS_FAILED, and undefined for a network failure. */
+  /** Reports a close. `code` is the node's error code, TLS_FAILED, or undefined (network error). */
   onClose(reason: string, code: string | undefined): void;
   onRingUpdate(state: RingState, down: readonly number[]): void;
 }
@@ -47,7 +47,7 @@ export class Connection {
   readonly address: string;
   readonly #deps: ConnectionDeps;
   readonly #pending = new NumberTable<ReplyListener>();
-  /** Replaced when the connection opens and its protocol version is known. */
+  /** Buffers outgoing messages. Replaced on open, when the protocol version is known. */
   #frame = new FrameWriter();
   readonly #socket: Socket;
   readonly #window = new RequestWindow();
@@ -56,7 +56,7 @@ export class Connection {
   #isOpen = false;
   #isClosed = false;
   #hasRing = false;
-  /** The node announced its shutdown or is no longer a member. */
+  /** True if the node announced its shutdown or is no longer a member. */
   #isLeaving = false;
   #isDraining = false;
   #latencyMs = 1;
@@ -102,7 +102,7 @@ export class Connection {
     return Math.max(this.#minRoundTripMs, this.#latencyMs);
   }
 
-  /** The fastest reply seen, as an estimate of network distance. */
+  /** The lowest reply latency seen, as an estimate of network distance. */
   get minRoundTripMs(): number {
     return this.#minRoundTripMs;
   }
@@ -114,14 +114,17 @@ export class Connection {
     return latencyMs * (1 + this.#pending.size);
   }
 
-  /** Returns the request ID, which `cancel` takes. */
+  /**
+   * Sends a command with its signed causal context, `token`. Returns the ID to pass to `cancel`.
+   */
   send(command: Command, token: Uint8Array | undefined, listener: ReplyListener): number {
     this.#lastRequestId = (this.#lastRequestId % 0xffffffff) + 1;
     const request = this.#lastRequestId;
     if (versionRequiredByCommand(command) <= this.#frame.version) {
       this.#enqueue({ kind: "request", request, command, token });
     } else {
-      // The node was rolled back while the cluster protocol rose. The call tries another node.
+      // The node's protocol is too old for this command, because the node was downgraded during a
+      // cluster upgrade. Fail the attempt with NOT_READY, so that the call tries another node.
       const result = failed("NOT_READY", `${this.address} runs an older Everwrite; upgrade it`);
       setImmediate(() => this.#onMessage({ kind: "result", request, result, token: undefined }));
     }

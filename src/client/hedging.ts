@@ -12,17 +12,17 @@ import type { Call, ConnectionSource, NodeConnection } from "./call.ts";
 /** A request is overdue after this multiple of its connection's mean latency. */
 const latencyFactor = 4;
 const hedgeDelayMsMin = 25;
-/** Bounds on the silence before a failover. Without hedging it is a quarter of the timeout. */
+/** Bounds on how long a node may send nothing before its calls fail over to another node. */
 const failoverDelayMsMin = 100;
 const failoverDelayMsMax = 1_000;
-/** A node is responsive if it sent anything this recently. */
+/** A node counts as responsive if the client received data from it within this time. */
 const responsiveMs = 2 * hedgeDelayMsMin;
 /** After a hedge, new calls avoid the slow node for at least this long. */
 const avoidMsMin = 500;
 const concurrentAttemptsMax = 3;
 
 export class Hedging {
-  /** Refilled by each call and each timer tick, so a client with no new calls can still hedge. */
+  /** Limits the hedge rate. Calls and timer ticks refill it, so hedging works without new calls. */
   readonly budget = new HedgeBudget(hedgeOneIn);
   readonly #connections: ConnectionSource;
   readonly #isEnabled: boolean;
@@ -36,7 +36,7 @@ export class Hedging {
   chooseTarget(call: Call, now: number): NodeConnection | undefined {
     const { command, timeoutMs } = call.request;
     const last = call.attempts.at(-1);
-    // Admin commands can run for long and are not idempotent.
+    // Never hedge admin commands: they can run for a long time and are not idempotent.
     if (last === undefined || command.kind === "admin") return undefined;
     if (call.attempts.length >= concurrentAttemptsMax || now < call.notBefore) return undefined;
 
@@ -52,8 +52,8 @@ export class Hedging {
     call.notBefore = now + hedgeDelayMsMin;
     const target = this.#connections.choose(call.request, call.tried);
     if (target === undefined || call.tried.includes(target)) return undefined;
-    // Failover from a silent node to a responsive one is free. Any other delay may be caused by
-    // overload, which unlimited hedges would make worse.
+    // Failover from a silent node to a responsive node does not use the hedge budget. Other hedges
+    // do, because the delay may come from overload, which unlimited hedges would make worse.
     const isFailover = isSilent && now - target.lastReceivedAt <= responsiveMs;
     if (!isFailover && !this.budget.tryAcquire()) return undefined;
     connection.avoidUntil = now + Math.max(avoidMsMin, 2 * delayMs);

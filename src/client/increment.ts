@@ -8,7 +8,7 @@ import { fromSiblings } from "./crdt/crdt.ts";
 import { type PnCounter, pnCounter } from "./crdt/pn-counter.ts";
 import type { Update } from "./update.ts";
 
-/** Counters remembered per client. Forgetting one only adds a writer entry to its value. */
+/** Maximum counters that a client tracks. An evicted counter stays exact but gains a writer. */
 const countersMax = 100_000;
 
 export class Incrementer {

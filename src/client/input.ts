@@ -35,7 +35,7 @@ import type {
 import { Context } from "./context.ts";
 import { checkedTlsOptions } from "./tls.ts";
 
-/** High because applications often start one call per item of a list that is already in memory. */
+/** Default limit on pending calls. It is high because callers often start a call per list item. */
 const callsMaxDefault = 32_768;
 
 type NamesOf<T> = Readonly<Record<keyof T, true>>;
@@ -78,7 +78,7 @@ const optionNamesByMethod = {
 
 const encoder = new TextEncoder();
 
-/** Always copies, so that the caller can reuse its buffer. `Buffer.slice` would return a view. */
+/** Returns a copy of the input as bytes. `label` names the argument in error messages. */
 export function copyInputBytes(input: BytesInput, label: string): Uint8Array {
   // `instanceof` fails for arrays from another realm, such as a test runner's VM context.
   if (input instanceof Uint8Array || types.isUint8Array(input)) return copyToSlab(input);
@@ -127,7 +127,9 @@ export function checkedPrefix(input: BytesInput | undefined): Uint8Array {
   throw new ClusterError("KEY_TOO_LARGE", message);
 }
 
-/** A node closes the connection on an oversized context, which would disrupt unrelated calls. */
+/**
+ * Validates a context locally. An oversized one would make the node close the shared connection.
+ */
 export function checkedContext(input: Context | undefined): Context | undefined {
   if (input === undefined) return undefined;
   if (!(input instanceof Context)) {
@@ -219,7 +221,7 @@ export function checkedQuorum(name: "r" | "w", input: number | undefined): numbe
   throw new ClusterError("QUORUM_INVALID", message);
 }
 
-/** On the wire, 0 means no expiry. A caller's 0 is rejected because it may be an elapsed TTL. */
+/** Converts a TTL to wire form (0 = no expiry). Rejects an input of 0, which may mean "expired". */
 export function toWireTtl(input: number | undefined): number | undefined {
   if (input === undefined) return undefined;
   if (input === Number.POSITIVE_INFINITY) return 0;
@@ -251,7 +253,7 @@ export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[]
   throw new ClusterError("TOO_MANY_SIBLINGS", `${problem}; merge some of them first`);
 }
 
-/** Shares one timeout between calls. The function returns the ms left, at least `deadlineMsMin`. */
+/** Returns a function that gives the ms left of `timeoutMs`, but at least `deadlineMsMin`. */
 export function deadlineAfter(timeoutMs: number): () => number {
   const deadline = performance.now() + timeoutMs;
   return () => Math.max(deadlineMsMin, deadline - performance.now());

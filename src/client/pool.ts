@@ -19,7 +19,7 @@ import {
   rankOwners,
 } from "./routing.ts";
 
-/** Clusters up to this size are connected eagerly. In larger ones, members connect on first use. */
+/** Up to this cluster size, the client connects to all members at once; above it, on first use. */
 const eagerMembersMax = 16;
 /** A connection that is silent for this long is pinged. */
 const keepAliveMs = 2_000;
@@ -44,7 +44,7 @@ interface EndpointState {
   reason: string;
   /** The error code of the last failure, if it had one. */
   code: string | undefined;
-  /** The members that this node reports as down. Undefined until it sends the ring. */
+  /** The members that this endpoint reports as down. Undefined until it has sent the ring. */
   down: readonly NodeId[] | undefined;
 }
 
@@ -52,7 +52,7 @@ export interface ConnectionPoolOptions {
   readonly endpoints: readonly string[];
   readonly isAware: boolean;
   readonly headers: Readonly<Record<string, string>>;
-  /** Undefined disables TLS. */
+  /** TLS settings for all connections, or undefined for plaintext. */
   readonly tls: DialTls | undefined;
   /** The preferred data centre. Undefined selects the nearest. */
   readonly dc: string | undefined;
@@ -66,7 +66,7 @@ export class ConnectionPool implements ConnectionSource {
   readonly #keepAlive = new KeepAlive(keepAliveMs);
   readonly #dcSelector: DataCentreSelector;
   #ring: RingState | undefined;
-  /** Members that have not left. */
+  /** The ring's members, except nodes that have left the cluster. */
   #members: readonly Member[] = [];
   #addresses: ReadonlyMap<NodeId, string> = new Map();
   #nodes: ReadonlyMap<string, NodeId> = new Map();
@@ -256,7 +256,8 @@ export class ConnectionPool implements ConnectionSource {
         onRingUpdate: (state, down) => this.#onRingUpdate(endpoint, state, down),
       });
     } catch (error) {
-      // The ring may contain an invalid address. Do not throw into the ring update handler.
+      // An invalid address in the ring throws here. Report the error as a closed connection, so
+      // that the exception does not reach the ring update handler.
       queueMicrotask(() => this.#onClose(endpoint, messageOf(error)));
     }
   }

@@ -7,7 +7,9 @@
  * the minimum latency of an interval, because one slow reply does not indicate a queue.
  */
 
-/** Slightly below the server's limit per connection, `clientLimits.inFlightMax`. */
+/**
+ * Maximum in-flight requests per connection: just below the server's `clientLimits.inFlightMax`.
+ */
 export const inFlightMax = 1_000;
 const inFlightMin = 64;
 const intervalMs = 100;
@@ -31,7 +33,7 @@ export class RequestWindow {
 
   /** Records a request that succeeded or timed out after `ms`. */
   record(now: number, ms: number, timeoutMs: number): void {
-    // Requests sent before the last resize do not show its effect.
+    // Ignore requests sent before the limit last changed: their latency reflects the old limit.
     if (now - ms < this.#intervalStart) return;
     this.#minFraction = Math.min(this.#minFraction, ms / timeoutMs);
     if (now - this.#intervalStart < intervalMs) return;

@@ -20,7 +20,7 @@ export function foundFromReply({ result, token }: NodeReply): Found {
   return new FoundValues(result, context);
 }
 
-/** The context is empty because scan pages carry no signed contexts. */
+/** Converts a scanned key's versions to a read result. Scans return an empty causal context. */
 export function foundFromScan({ siblings }: Versions): Found {
   const values = siblings.map(({ value }) => value);
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
@@ -37,7 +37,7 @@ export function applyCustomResolver(
   return new FoundValues(found, found.context, merged);
 }
 
-/** Returns `found` unchanged if the resolver cannot merge its siblings. */
+/** Merges siblings with the bucket's resolver. Returns `found` unchanged if the merge fails. */
 export function applyBucketResolver(found: Found, resolver: Resolver | undefined): Found {
   if (resolver === undefined || found.values.length < 2) return found;
   const merged = resolver(writtenValues(found));
@@ -78,7 +78,7 @@ class FoundValues implements Found {
   readonly #merged: Uint8Array | undefined;
 
   constructor(fields: Omit<Found, "context" | "value">, context: Context, merged?: Uint8Array) {
-    // Decoded values are unaligned views of a buffer that other replies share.
+    // Copy the values, because they are unaligned views of a buffer that other replies share.
     this.values = fields.values.map(copyAllOut);
     this.written = fields.written;
     this.degraded = fields.degraded === true;

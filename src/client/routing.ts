@@ -45,14 +45,14 @@ export function rankOwners(view: OwnersView): RankedOwners {
   return { live, down };
 }
 
-/** Exceeds any real cost, so remote owners always rank last. */
+/** Added to the routing cost of owners in other data centres, so that they always rank last. */
 const remotePenalty = 1e12;
 
 interface Candidate {
   readonly avoidUntil: number;
 }
 
-/** Prefers untried candidates, then those that are not being avoided, then list order. */
+/** Picks a connection. Prefers untried ones, then those not recently slow, then list order. */
 export function pickCandidate<T extends Candidate>(
   candidates: readonly T[],
   tried: readonly Candidate[],
@@ -80,14 +80,16 @@ export function pickPreferringLive<T extends Candidate>(
   return pickCandidate(hasUntried ? up : [...up, ...down], tried, now);
 }
 
-/** Returns the nodes that a majority reports as down. An isolated node reports all its peers. */
+/**
+ * Returns the nodes that most `views` list as down, so one isolated node cannot mislead routing.
+ */
 export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlySet<NodeId> {
   const votes = new Map<NodeId, number>();
   for (const view of views) for (const node of view) votes.set(node, (votes.get(node) ?? 0) + 1);
   return new Set([...votes].filter(([, count]) => 2 * count > views.length).map(([node]) => node));
 }
 
-/** The client switches only to a data centre that is twice as fast and saves this much. */
+/** Minimum round-trip saving for a switch of data centre. The round trip must also halve. */
 const switchMarginMs = 2;
 
 /**
@@ -112,7 +114,7 @@ export class DataCentreSelector {
     return members.some(({ dc }) => dc === this.#requested);
   }
 
-  /** `roundTripOf` returns a member's minimum round-trip time, or undefined if unreachable. */
+  /** Reselects the data centre. `roundTripOf` gives a member's ms, or undefined if unreachable. */
   update(members: readonly Member[], roundTripOf: (member: Member) => number | undefined): void {
     const distances = new Map<string, number>();
     for (const member of members) {

@@ -28,8 +28,8 @@ import {
 const keysPerPage = 500;
 const prefetchPartitions = 8;
 /**
- * A replica drops replies while its 8 MiB bulk queue is full, which one large sibling set can
- * cause. The pages requested alongside that set then time out, and must not fail a whole export.
+ * How often an export retries a page that timed out. One key with large siblings can fill a
+ * replica's 8 MiB send queue, and the replica then drops its replies for other pages.
  */
 const exportRetries = 2;
 
@@ -42,7 +42,7 @@ export interface ClientDeps {
 }
 
 interface ScanSpec {
-  /** Undefined: all buckets. */
+  /** The bucket to scan, or undefined for all buckets. */
   readonly bucket: string | undefined;
   /** When scanning all buckets, return one entry per bucket and page, without values. */
   readonly namesOnly?: boolean;
@@ -54,7 +54,7 @@ interface ScanSpec {
   readonly signal: AbortSignal | undefined;
 }
 
-/** Validates and copies the options before iteration starts, so the prefix buffer can be reused. */
+/** Scans a bucket. Copies the options before returning, so the caller can reuse `prefix`. */
 export function scanBucket(
   deps: ClientDeps,
   bucket: string,
@@ -115,7 +115,7 @@ function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: K
   return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };
 }
 
-/** A 0.1.0 node reports an unknown admin command as INVALID_ARGUMENT. */
+/** Rethrows a page error, translating a 0.1.0 node's "unknown command" to PROTOCOL_UNSUPPORTED. */
 function rethrowPageError(cause: unknown): never {
   if (!isClusterError(cause, "INVALID_ARGUMENT")) throw cause;
   if (!cause.message.includes("there is no command")) throw cause;
@@ -155,7 +155,8 @@ async function* scanEntries<T>(
     if (result.kind !== "page") throw unexpectedReplyError(result);
     return result;
   };
-  // Retries run when the page is needed, one at a time, so they do not fill the queue again.
+  // Reads a page, retrying on timeout. Retries are not prefetched, because concurrent pages could
+  // overflow the replica's send queue again.
   const read = async (partition: number, after?: Key, prefetched?: Promise<Page>) => {
     let pending = prefetched ?? fetchPage(partition, after);
     for (let retries = scan.retries ?? 0; retries > 0; retries--) {

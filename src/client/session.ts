@@ -42,7 +42,7 @@ export interface ClusterSessionDeps {
   /** The replication factor, which is the largest read quorum. */
   n(): number;
   readonly increments: Incrementer;
-  /** An update that reads and writes through `session`, so it never builds on an older value. */
+  /** Creates an update that goes through `session`, so that its reads get session guarantees. */
   newUpdate(session: ReadWriter, key: BytesInput, options: GetOptions & PutOptions): Update;
 }
 

@@ -10,7 +10,7 @@ import type { BytesInput, ConnectOptions } from "./api.ts";
 const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
 const optionNames = ["ca", "cert", "key", "servername"];
 
-/** Returns undefined if TLS is disabled. */
+/** Validates the `tls` option and returns its PEM texts, or undefined if TLS is disabled. */
 export function checkedTlsOptions(input: ConnectOptions["tls"]): DialTls | undefined {
   if (input === undefined) return undefined;
   if (input === true) return {};
@@ -32,7 +32,7 @@ export function checkedTlsOptions(input: ConnectOptions["tls"]): DialTls | undef
     throw invalidArgument(`tls.${cert ? "key" : "cert"} is missing; set both cert and key`);
   }
   try {
-    // OpenSSL silently skips malformed CA certificates, and would then trust no node.
+    // Parse each CA certificate here, because OpenSSL would silently skip a malformed one.
     for (const [block] of (ca ?? "").matchAll(certificatePattern)) new X509Certificate(block);
     createSecureContext({ ca, cert, key });
   } catch (cause) {

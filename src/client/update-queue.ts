@@ -14,7 +14,7 @@ interface QueuedUpdate {
 }
 
 export class UpdateQueue {
-  /** By key. `drained` settles when all updates queued so far have ended. */
+  /** The queue of each key. `drained` resolves when all updates queued so far have ended. */
   readonly #queues = new Map<string, { size: number; drained: Promise<void> }>();
   readonly #aborts = new AbortWatch<() => void>((wake) => wake());
 
@@ -27,7 +27,8 @@ export class UpdateQueue {
     const queue = this.#queues.get(update.name) ?? { size: 0, drained: Promise.resolve() };
     this.#queues.set(update.name, queue);
     const result = queue.size++ === 0 ? action() : this.#wait(update, queue.drained).then(action);
-    // An update that gives up waiting must not let its successor overtake earlier updates.
+    // The next update waits for all earlier updates too, because this update may time out or abort
+    // while they are still running.
     queue.drained = Promise.allSettled([queue.drained, result]).then(() => undefined);
     try {
       return await result;

@@ -22,9 +22,9 @@ import { findBucketResolver, mergedValues, writtenValues } from "./results.ts";
 import { type ClientDeps, scanForKey } from "./scan.ts";
 import type { UpdateQueue } from "./update-queue.ts";
 
-/** Writes after which an update stops merging the siblings that other clients keep creating. */
+/** Maximum read-merge-write rounds of one update while other clients keep creating siblings. */
 const roundsMax = 16;
-/** Upper bound of the random backoff, as a multiple of the duration of the last round. */
+/** Maximum random backoff, as a multiple of the duration of the last read-write round. */
 const backoffRoundsMax = 32;
 
 const crdts: readonly Crdt<unknown>[] = [pnCounter, gSet, orSet];
@@ -33,10 +33,10 @@ export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
 }
 
-/** A bucket, or a session on it. */
+/** The object that an update reads and writes through: a bucket or a session. */
 export type ReadWriter = Pick<Bucket, "get" | "put">;
 type Change = (values: Uint8Array[]) => BytesInput;
-/** Merges siblings without changing their content. Undefined if they cannot be merged. */
+/** Merges siblings without reapplying the update. Returns undefined if they cannot be merged. */
 type Merge = (found: Found) => Uint8Array | undefined;
 type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
 
@@ -61,7 +61,7 @@ export class Update {
     this.#remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, deps.timeoutMs));
   }
 
-  /** Whether reads keep one sibling and discard the others. */
+  /** Whether the bucket's last-write-wins resolver applies, which discards all siblings but one. */
   get isLww(): boolean {
     return this.#bucketResolver() === lww;
   }
@@ -76,18 +76,20 @@ export class Update {
     const queued = { name: this.name, waitMs: this.#remainingMs(), signal: checkedSignal(signal) };
     const { stored, value, merge } = await this.#deps.updateQueue.run(queued, async () => {
       const { stored, value } = await this.#apply(change);
-      // A bucket's resolver applies only to values in its format, such as JSON arrays for `union`.
+      // If the bucket's resolver accepts this value's format (JSON arrays for `union`, for
+      // example), reads will merge any siblings, so the update is complete.
       if (this.#bucketResolver()?.([{ value, time: 0, actor: "" }])) return { stored, value };
       const merge = resolve === undefined ? crdtMergeFor(value) : (found: Found) => found.value;
       if (merge !== undefined) return { stored, value, merge };
       const last = await this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
       return { stored: last, value };
     });
-    // The change is stored, so a failure to merge siblings must not make the caller repeat it.
+    // Ignore a failure to merge siblings. The change is already stored, and an error could make the
+    // caller apply it twice.
     return merge ? this.#mergeSiblings(stored, value, merge).catch(() => stored) : stored;
   }
 
-  /** Stores the change once. A write that lost to contention stored nothing and is repeated. */
+  /** Applies and stores the change once. Retries writes that were rejected for contention. */
   async #apply(change: Change): Promise<{ readonly stored: Stored; readonly value: Uint8Array }> {
     for (;;) {
       const startedAt = performance.now();
@@ -121,8 +123,8 @@ export class Update {
   }
 
   /**
-   * Leaves one value for readers that have no resolver. Stops once another update of the key is
-   * queued or has superseded `written`, because that update merges the siblings afterwards.
+   * Merges the siblings into one value, for readers without a resolver. Stops if another update of
+   * the key is queued or has replaced the value `written`, because that update will merge them.
    */
   async #mergeSiblings(first: Stored, written: Uint8Array, merge: Merge): Promise<Stored> {
     let stored = first;
@@ -165,7 +167,7 @@ export class Update {
   async #keptExpiry(found: Found): Promise<Expiry> {
     const { signal } = this.#options;
     const ring = this.#deps.ring();
-    // In protocol 1, only scan pages carry expiry times.
+    // A protocol 1 `get` returns no expiry times, so fall back to a scan, which does return them.
     const source = found.expiries
       ? found
       : await scanForKey(this.#deps, this.#key, this.#remainingMs, signal).catch(
@@ -194,7 +196,7 @@ function isContended(error: unknown): boolean {
   return error.code === "TOO_MANY_SIBLINGS" || error.code === "CONFLICT";
 }
 
-/** The winner's expiry under last-write-wins; otherwise the latest, so no data expires early. */
+/** Returns the latest expiry time of the siblings or, with `isLww`, that of the newest sibling. */
 function expiryOf(found: Found, isLww: boolean): number {
   const values = writtenValues(found);
   const isRelevant = (i: number): boolean =>

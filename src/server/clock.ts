@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import type { Actor, Millis } from "../core/base/ids.ts";
 
 const aheadMsMax = 250;
-/** Tolerance for reading the two clocks in sequence and for the wall clock's 1 ms resolution. */
+/** The wall clock may lag by this much without a correction, to allow for measurement error. */
 const behindMsMax = 5;
 const slowRate = 0.9;
 

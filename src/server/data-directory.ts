@@ -14,7 +14,7 @@ const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   CORRUPTION: "CORRUPTION",
   DISK_FULL: "DISK_FULL",
   IO: "IO",
-  // Opening can fail this way if the disk has space for the manifest but not for the WAL.
+  // Opening fails with LOG_FAILED if the disk has space for the manifest but not for the WAL.
   LOG_FAILED: "LOG_FAILED",
   WORKER: "IO",
   OPTION_INVALID: "CONFIG_INVALID",
@@ -37,7 +37,7 @@ export async function openNodeEngine(settings: Settings): Promise<Engine> {
   }
 }
 
-/** Returns undefined for a new directory. Rejects if the database does not belong to a node. */
+/** Reads the node's identity: undefined in a new directory. Rejects for an embedded database. */
 export async function readIdentity(engine: Engine, path: string): Promise<Identity | undefined> {
   await ensureStoreFormat(engine);
   const bytes = await engine.get(metaKey(identityRecordName));

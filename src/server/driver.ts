@@ -32,7 +32,7 @@ export interface DriverDeps {
   downChanged(nodes: readonly NodeId[]): void;
 }
 
-/** Schedules microtasks. `queueMicrotask` creates an async resource, which costs 1 µs per call. */
+/** Used to schedule microtasks with `then`, which avoids the 1 µs overhead of `queueMicrotask`. */
 const resolvedPromise = Promise.resolve();
 
 export class Driver {
@@ -61,7 +61,7 @@ export class Driver {
     this.#ticker.start();
   }
 
-  /** Later events are ignored. */
+  /** Stops the tick timer and ignores all later events. */
   stop(): void {
     this.#isStopped = true;
     this.#ticker.stop();
@@ -91,7 +91,7 @@ export class Driver {
     this.#dispatch({ kind: "tick", now: this.#now(), everyMs });
   }
 
-  /** Caches the time until the next microtask; a clock read costs as much as some events do. */
+  /** Returns the time, cached until the next microtask to avoid a clock read for every event. */
   #now(): Millis {
     if (!this.#isTimeCached) {
       this.#isTimeCached = true;
@@ -216,7 +216,7 @@ const idleTickMs = 50;
 /** Ticks without activity before switching to `idleTickMs`. */
 const idleTicks = 100;
 
-/** Messages that idle nodes also exchange. They do not count as activity. */
+/** Message kinds that idle nodes also exchange. Sending one does not shorten the tick interval. */
 const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
   "ping",
   "pong",
@@ -236,7 +236,7 @@ class Ticker {
   #everyMs = 0;
   #ticksSinceActivity = 0;
 
-  /** `everyMs` is the time until the next tick. */
+  /** `tick` is called on every tick, with the time until the next tick as `everyMs`. */
   constructor(tick: (everyMs: Millis) => void) {
     this.#tick = tick;
   }

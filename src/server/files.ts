@@ -6,9 +6,9 @@ import { ClusterError, messageOf } from "../errors.ts";
 import { decodeSettings } from "../settings-text.ts";
 import { invalidConfig, parseSettingsJson } from "./config/config.ts";
 
-/** Enough for the tables of the engine and a few hundred connections. */
+/** The lowest open-file limit accepted: enough for the SSTables and a few hundred connections. */
 const openFilesMin = 1024;
-/** Group read is allowed: Kubernetes mounts secrets with mode 0440 under `fsGroup`. */
+/** Forbidden on secret files. Group read is allowed, because Kubernetes mounts secrets as 0440. */
 const worldRead = 0o004;
 const othersWrite = 0o022;
 const groupAndWorldAccess = 0o077;
@@ -18,7 +18,7 @@ const fileBytesMax = 4 << 20;
 export function prepareDirectory(path: string): void {
   try {
     makeDirectory(path, 0o700);
-    // Restricting an empty directory cannot take away access to existing files.
+    // Change the mode only of an empty directory, so that no user loses access to existing files.
     if (readdirSync(path).length === 0) chmodSync(path, 0o700);
   } catch (cause) {
     const message = `cannot use ${path} as a data directory: ${messageOf(cause)}`;
@@ -37,7 +37,7 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
   throw invalidConfig([`${path} must contain one JSON object`]);
 }
 
-/** Throws CONFIG_INVALID if the file is unreadable, or INSECURE_PERMISSIONS. */
+/** Reads a file that must be private. Throws CONFIG_INVALID or INSECURE_PERMISSIONS. */
 export function readSecretFile(path: string, decode = decodeSettings): string {
   const text = readSettingFile(path, decode);
   checkPermissions(path, worldRead | othersWrite, "contains secrets");
@@ -71,11 +71,11 @@ function checkPermissions(path: string, forbiddenBits: number, reason: string, s
   const mode = statSync(path).mode & 0o777;
   if (process.platform === "win32" || (mode & forbiddenBits) === 0) return;
   const octal = mode.toString(8).padStart(4, "0");
-  const message = `${path} is mode ${octal}, but ${reason}; run chmod ${safeMode} ${path}`;
+  const message = `${path} is mode ${octal}, but ${reason}; run "chmod ${safeMode} ${path}"`;
   throw new ClusterError("INSECURE_PERMISSIONS", message);
 }
 
-/** Fails at startup, because running out of descriptors later would fail flushes and accepts. */
+/** Throws at startup if the open-file limit is so low that flushes or accepts could fail later. */
 export function checkOpenFileLimit(): void {
   let limits: string;
   try {
@@ -87,7 +87,7 @@ export function checkOpenFileLimit(): void {
   if (soft < openFilesMin) {
     throw new ClusterError(
       "RESOURCE_EXHAUSTED",
-      `the open-file limit is ${soft}; raise it with ulimit -n ${openFilesMin} or more`,
+      `the open-file limit is ${soft}; raise it to at least ${openFilesMin} with "ulimit -n ${openFilesMin}"`,
     );
   }
 }

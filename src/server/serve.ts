@@ -5,7 +5,7 @@ import { type RunningNode, startNode } from "./server.ts";
 
 export { logSink } from "./logging/log-sink.ts";
 
-/** `configPath` names a JSON settings file. Rejects with the same errors as `startNode`. */
+/** Starts a node, reading JSON settings from `configPath` if given. Rejects like `startNode`. */
 export async function serveNode(
   configPath: string | undefined,
   environment: Readonly<Record<string, string | undefined>>,

@@ -19,7 +19,7 @@ export class ActorTable implements ActorIndex {
   readonly #indices = new Map<Actor, number>();
   /** Indexes that are not yet known to be stored in the engine. */
   readonly #unsaved = new Set<number>();
-  /** Unsaved indexes that `indexOf` returned since the last `takeUnsaved`. */
+  /** Unsaved indexes that `indexOf` returned since the last `takeUnsavedIndices`. */
   readonly #referenced = new Set<number>();
 
   static async load(engine: Engine): Promise<ActorTable> {
@@ -34,7 +34,7 @@ export class ActorTable implements ActorIndex {
     return this.#actors.length;
   }
 
-  /** Assigns the next index if the actor is new. */
+  /** Returns the actor's index in the table, assigning the next index if the actor is new. */
   indexOf(actor: Actor): number {
     let index = this.#indices.get(actor);
     if (index === undefined) {

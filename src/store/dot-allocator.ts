@@ -13,13 +13,13 @@ import type { Dot } from "../core/versions/versions.ts";
 
 interface ActorCounters {
   readonly actor: Actor;
-  /** The last counter per partition. A Float64Array would put a boxed number in every dot. */
+  /** The last counter per partition. Not a Float64Array, whose values V8 would heap-allocate. */
   readonly counters: number[];
 }
 
 interface Role {
   readonly targets: readonly NodeId[];
-  /** The number of renewals per partition, which is the index into `actors`. */
+  /** How often each partition has switched to a new actor. The count indexes `actors`. */
   readonly renewals: Uint32Array;
   readonly actors: (ActorCounters | undefined)[];
 }
@@ -36,7 +36,7 @@ export class DotAllocator {
     this.#ownerRole = this.#createRole([]);
   }
 
-  /** Returns an unused dot. Empty `targets` means that the node writes as an owner. */
+  /** Returns an unused dot. `targets` lists the owners that a hint is for; empty on an owner. */
   next(partition: Partition, targets: readonly NodeId[]): Dot {
     const role = this.#roleOf(targets);
     const renewals = role.renewals[partition];
@@ -55,7 +55,7 @@ export class DotAllocator {
     this.#roleOf(targets).renewals[partition]! += 1;
   }
 
-  /** Renews every fallback role that includes `target`, after hints for it were deleted. */
+  /** Switches to new actors for hinted writes to `target`, after hints for it were deleted. */
   renewFallbacks(partition: Partition, target: NodeId): void {
     for (const role of this.#fallbackRoles.values()) {
       if (role.targets.includes(target)) role.renewals[partition]! += 1;

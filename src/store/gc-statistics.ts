@@ -28,11 +28,11 @@ export class GcStatistics {
 
   constructor(partitions: number) {
     this.#byPartition = Array.from({ length: partitions }, () => new PartitionGcStats());
-    // Used only to map keys to leaves. The mapping is the same in every partition.
+    // This tree only maps keys to Merkle leaves. The mapping is the same in every partition.
     this.#leafLayout = new MerkleTree({ partition: 0, partitions });
   }
 
-  /** `before` is undefined for a new key, and `after` for a removed key. */
+  /** Counts a write. `before` is undefined for a new key, and `after` for a removed key. */
   recordChange(key: Key, before: Versions | undefined, after: Versions | undefined): void {
     const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
     if (stats === undefined) return;
@@ -51,7 +51,10 @@ export class GcStatistics {
     return stats;
   }
 
-  /** Returns and clears the leaves to sweep. Pass unchanged keys to `markIfCollectable`. */
+  /**
+   * Returns the Merkle leaves that GC must sweep, and clears their marks. The sweep must pass each
+   * key that it leaves unchanged to `markIfCollectable`, so that later sweeps still find the key.
+   */
   takeMarkedLeaves(partition: Partition): readonly number[] {
     const stats = this.#byPartition[partition];
     if (stats === undefined) return [];
@@ -64,7 +67,9 @@ export class GcStatistics {
     return marked;
   }
 
-  /** Marks the key's leaf if a later sweep may have to change the key. */
+  /**
+   * Marks the key's Merkle leaf for a GC sweep if the key has causal metadata or an expiry time.
+   */
   markIfCollectable(key: Key, versions: Versions): void {
     const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
     if (stats === undefined) return;

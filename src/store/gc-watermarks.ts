@@ -13,7 +13,7 @@ import type { ActorTable } from "./actor-table.ts";
 import { metaKey } from "./keyspace.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
 
-/** Build these without spread syntax. Every write reads one, and spread copies are slower. */
+/** A partition's GC state. Every write reads it, so avoid spread copies, which V8 reads slowly. */
 interface WatermarkState {
   readonly watermark: GcWatermark;
   readonly promised: number;
@@ -31,7 +31,7 @@ export class GcWatermarks {
   readonly #actors: ActorTable;
   readonly #states = new Map<Partition, WatermarkState>();
 
-  /** Ignores undecodable records. The node then rebuilds the affected partition. */
+  /** Loads all watermarks. Skips a corrupt record, which makes the node rebuild that partition. */
   static async load(engine: Engine, actors: ActorTable, partitions: number): Promise<GcWatermarks> {
     const watermarks = new GcWatermarks(engine, actors);
     for (let partition = 0; partition < partitions; partition++) {
@@ -51,7 +51,7 @@ export class GcWatermarks {
     return this.#stateOf(partition).watermark;
   }
 
-  /** The watermark that filters messages from older rounds, including one still being installed. */
+  /** Returns the watermark that is being installed, if any, and otherwise the current watermark. */
   pendingOrCurrent(partition: Partition): GcWatermark {
     const { watermark, pending } = this.#stateOf(partition);
     return pending ?? watermark;
@@ -66,7 +66,7 @@ export class GcWatermarks {
     this.#states.set(partition, { watermark, promised, pending });
   }
 
-  /** Takes effect immediately. Resolves when the watermark and all earlier writes are durable. */
+  /** Sets the watermark immediately. Resolves when it and all earlier writes are durable. */
   install(partition: Partition, watermark: GcWatermark): Promise<void> {
     const { promised } = this.#stateOf(partition);
     return this.#save(partition, { watermark, promised, pending: undefined });

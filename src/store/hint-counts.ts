@@ -27,7 +27,7 @@ export class HintCounts {
     this.#byPartition = new Uint32Array(partitions);
   }
 
-  /** `before` and `after` are record sizes in bytes, or 0 if the record is absent. */
+  /** Counts a hint write. `before` and `after` are the record's size in bytes, or 0 if absent. */
   recordChange(target: NodeId, engineKey: Uint8Array, before: number, after: number): void {
     const count = this.#countsFor(target);
     const keyBytes = engineKey.length;
@@ -69,8 +69,9 @@ export class HintCounts {
   }
 
   /**
-   * Call before scanning the target's hints, and pass the first key found to the returned function.
-   * The lower bound stays unchanged if a concurrent write added a hint that the scan could miss.
+   * Returns a function that advances the start key of later scans of the target's hints. Obtain it
+   * before a scan, and call it with the first key found. It does nothing after a concurrent hint
+   * write, which the scan may have missed.
    */
   lowerBoundUpdater(target: NodeId): (found: Uint8Array) => void {
     const count = this.#countsFor(target);

@@ -11,7 +11,7 @@ import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { PendingCommit } from "./pending-writes.ts";
 
-/** A key's data record, or its hint record for one target. */
+/** The cached copy of a key's data record, or of its hint record for the node `target`. */
 export interface CachedRecord {
   readonly target: NodeId;
   versions: Versions;
@@ -46,7 +46,9 @@ const waitingPerKeyMax = 1_024;
 
 export class KeyQueue {
   readonly #deps: KeyQueueDeps;
-  /** Indexed by the low 32 bits of the token. Keys that collide share an array. */
+  /**
+   * The state of each active key, by the low 32 bits of its hash. Colliding keys share an array.
+   */
   readonly #states = new NumberTable<KeyState[]>();
   #waiting = 0;
   #idleWaiters: (() => void)[] = [];
@@ -131,7 +133,7 @@ export class KeyQueue {
     this.#runTasks(state);
   }
 
-  /** Fails only the first task. The next task retries the load. */
+  /** Fails the key's first queued task after a read error. The next task retries the read. */
   #onLoadError(state: KeyState, error: unknown): void {
     state.isLoading = false;
     this.#waiting -= 1;
@@ -147,7 +149,7 @@ export class KeyQueue {
     else this.#evictIfIdle(state);
   }
 
-  /** Never rejects. */
+  /** Reconciles a key's cached records with the engine after a failed write. Never rejects. */
   async #reload(state: KeyState): Promise<void> {
     state.isLoading = true;
     for (const cached of state.records) {

@@ -21,7 +21,7 @@ export const kindActor = 2;
 export const kindData = 3;
 export const kindHint = 4;
 
-/** The target that selects a key's data record instead of a hint. */
+/** Pass this in place of a hint's target node ID to select the node's own data record of a key. */
 export const selfTarget: NodeId = 0;
 
 export interface EngineKeyRange {
@@ -30,7 +30,7 @@ export interface EngineKeyRange {
 }
 
 const userKeyBytesMax = 9 + bucketBytesMax + keyBytesMax;
-/** Exceeds every bucket name length, so it sorts after all keys with the same token. */
+/** A length byte above every bucket name length. It sorts after all keys with the same token. */
 const afterAllBuckets = 0xff;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -40,7 +40,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true });
 const scratch = new Uint8Array(5 + userKeyBytesMax);
 const views: Uint8Array[] = [];
 
-/** Returns a view that the next call overwrites. Use `slice` to keep it. */
+/** Encodes the engine key of a data or hint record. The next call overwrites the returned view. */
 export function encodeRecordKey(key: Key, target: NodeId): Uint8Array {
   let offset = 1;
   if (target === selfTarget) scratch[0] = kindData;
@@ -108,7 +108,7 @@ export function rangeOfPartition(partition: Partition, partitions: number): Engi
   );
 }
 
-/** Node IDs are small, so `target + 1` cannot overflow. */
+/** Returns the key range of the hints for `target`. Node IDs are small, so `target + 1` fits. */
 export function rangeOfHints(target: NodeId): EngineKeyRange {
   const gte = Uint8Array.of(kindHint, 0, 0, 0, 0);
   const lt = gte.slice();

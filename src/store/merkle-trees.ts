@@ -14,7 +14,9 @@ export class MerkleTrees {
   readonly #trees: readonly MerkleTree[];
   /** The startup scan has finished all partitions below this index. */
   #scannedCount = 0;
-  /** The number of GC rewrites pending per partition. Such a tree must not be compared. */
+  /**
+   * Pending GC rewrites per partition. Anti-entropy must not use a tree that is being rewritten.
+   */
   readonly #rewrites = new Map<Partition, number>();
   /** Partitions with incomplete trees, because the startup scan found corruption. */
   readonly #damaged = new Set<Partition>();

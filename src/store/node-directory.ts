@@ -33,7 +33,7 @@ export interface UserEntry {
   readonly values: readonly Uint8Array[];
   /** Expiry time of each value in Unix milliseconds; undefined for never. */
   readonly expiries: readonly (number | undefined)[];
-  /** Formatted as `vector;extra dots;sibling dots`. Each part is a list of `actor:counter`. */
+  /** The causal history as `vector;extra dots;sibling dots`, each a list of `actor:counter`. */
   readonly versions: string;
 }
 
@@ -46,7 +46,7 @@ export class NodeDirectory {
   readonly #actors: ActorTable;
   readonly #now: number;
 
-  /** Hides values that have expired at `now`. Rejects if the store version is unsupported. */
+  /** Opens a reader that omits values expired at `now`. Rejects an unsupported store version. */
   static async open(engine: Engine, now: number): Promise<NodeDirectory> {
     const format = await detectStoreFormat(engine);
     if (format.kind === "other-version") throw unsupportedVersionError(format.version);

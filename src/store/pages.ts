@@ -23,7 +23,7 @@ import {
 } from "./keyspace.ts";
 import type { StoreContext } from "./store-context.ts";
 
-/** Returns false to stop the scan. */
+/** Called for each scanned entry. Returns false to stop the scan. */
 type EntryVisitor = (entry: Entry, pair: Pair) => boolean;
 
 /** Entries per engine read. Scans of small ranges start at `scanBatchMin` and double. */
@@ -81,7 +81,7 @@ export class PageReader {
     return { kind: "hints", entries: page, isLast };
   }
 
-  /** Returns true if the scan reached the end of the range. */
+  /** Calls `onEntry` for each entry in the range. Returns true if the scan reached the end. */
   async #scanRange(
     range: Partial<EngineKeyRange> & { readonly gt?: Uint8Array },
     onEntry: EntryVisitor,
@@ -156,7 +156,7 @@ function pageFiller(
   };
 }
 
-/** Adjacent leaves are merged into one range. */
+/** Returns the engine key ranges of the Merkle leaves, merging adjacent leaves into one range. */
 export function rangesOfLeaves(tree: MerkleTree, leaves: readonly number[]): EngineKeyRange[] {
   const ranges: { first: Hash; last: Hash }[] = [];
   let previous = Number.NaN;

@@ -3,7 +3,7 @@
  * one handler on that promise, which avoids allocating a promise per write.
  */
 
-/** Called once. `failure` is undefined on success. */
+/** Called once when an engine write completes. `failure` is undefined on success. */
 export type CommitCallback = (failure: unknown) => void;
 
 export class PendingCommit {

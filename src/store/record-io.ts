@@ -30,7 +30,7 @@ export class RecordReader {
     return this.#problem;
   }
 
-  /** Keeps only the first error. */
+  /** Records a decoding error, unless one is already recorded, and skips the remaining input. */
   fail(description: string): void {
     this.#problem ??= `a record with ${description}, at byte ${this.#offset}`;
     this.#offset = this.#bytes.length;
@@ -72,11 +72,11 @@ export class RecordReader {
     }
     this.#offset += length;
     const { buffer, byteOffset } = this.#bytes;
-    // Three times as fast as `subarray`.
+    // Constructing the view directly is three times as fast as `subarray`.
     return new Uint8Array(buffer, byteOffset + this.#offset - length, length);
   }
 
-  /** Reads up to four varint bytes, and sets `#hasMore` if the varint continues. */
+  /** Reads up to four varint bytes, and sets `#varintContinues` if the varint has more. */
   #read28Bits(): number {
     const bytes = this.#bytes;
     let value = 0;
@@ -100,7 +100,7 @@ export class RecordReader {
 }
 
 const initialBufferBytes = 64 << 10;
-/** The writer reuses its buffer, but replaces one above this size at the next smaller record. */
+/** The largest buffer that the writer keeps for reuse once records are small again. */
 const retainedBufferBytesMax = 4 << 20;
 
 export class RecordWriter {
@@ -115,7 +115,7 @@ export class RecordWriter {
     this.#offset = 0;
   }
 
-  /** Returns a view of the record, valid until the next `start`. */
+  /** Returns a view of the record, valid until the next `reset`. */
   take(): Uint8Array {
     return new Uint8Array(this.#buffer.buffer, 0, this.#offset);
   }

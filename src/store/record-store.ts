@@ -26,11 +26,13 @@ export interface RecordStoreDeps extends StoreContext {
   readonly actors: ActorTable;
   /** Called once per failed group commit. */
   onFailure(error: unknown): void;
-  /** Stores the times of version vector entries, which truncation by age needs. */
+  /** Whether to store a time with each version vector entry, so truncation can drop the oldest. */
   readonly keepTimes: boolean;
 }
 
-/** Tombstones and writes that shrink a record free space, so a full disk accepts them. */
+/**
+ * Options that let tombstones and record-shrinking writes proceed on a full disk, to free space.
+ */
 const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
 const absent: RecordState = { versions: noVersions, digest: undefined, bytes: 0 };
 
@@ -58,7 +60,7 @@ export class RecordStore {
       .then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));
   }
 
-  /** Throws CORRUPTION if the record is malformed. */
+  /** Decodes a stored record. Throws CORRUPTION if the record is malformed. */
   decode(bytes: Uint8Array): Versions {
     const decoded = decodeRecord(bytes, this.#deps.actors);
     if (decoded.kind === "versions") return decoded.versions;
@@ -69,7 +71,7 @@ export class RecordStore {
     this.#queue.add(task);
   }
 
-  /** Must be called from a running task. Empty `versions` deletes the record. */
+  /** Stores `versions`, or deletes the record if they are empty. Call only from `KeyTask.run`. */
   write(state: KeyState, cached: CachedRecord, versions: Versions): void {
     const { key } = state;
     const isRemoval = isEmpty(versions);
@@ -120,7 +122,7 @@ export class RecordStore {
     return commit;
   }
 
-  /** Writes in one group commit share a promise, and therefore a `PendingCommit`. */
+  /** Returns the `PendingCommit` for an engine write. All writes of a group commit share one. */
   #track(promise: Promise<void>): PendingCommit {
     if (this.#lastCommit?.promise !== promise) {
       this.#lastCommit = new PendingCommit(promise);

@@ -39,7 +39,10 @@ const writer = new RecordWriter();
 const reader = new RecordReader();
 const noDots: readonly Dot[] = [];
 
-/** Returns a view that the next call overwrites. `keepTimes` stores the vector entries' times. */
+/**
+ * Encodes a key's versions into a view that the next call overwrites. With `keepTimes`, the record
+ * includes the time of each version vector entry.
+ */
 export function encodeRecord(
   versions: Versions,
   actors: ActorIndex,
@@ -68,7 +71,7 @@ export function encodeRecord(
   return writer.take();
 }
 
-/** The decoded values are views of `bytes` and keep its buffer alive. */
+/** Decodes a key's versions. The values are views of `bytes` and keep its buffer alive. */
 export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedRecord {
   reader.start(bytes);
   const header = reader.byte();
@@ -107,7 +110,7 @@ function writeDot({ actor, counter }: Dot, actors: ActorIndex): void {
   writer.varint(counter);
 }
 
-/** Delta encoding shrinks a time from 7 bytes to 2. Most overwrites read and store this list. */
+/** Writes the operation IDs with delta-encoded times, which shrinks a time from 7 bytes to 2. */
 function writeOperations(operations: Operations): void {
   writer.varint(operations.length);
   let previousAt = 0;

@@ -24,7 +24,7 @@ export interface StartupScanDeps extends StoreContext {
   onDamage(partition: Partition | undefined, error: unknown): void;
 }
 
-/** Small enough that one batch blocks the event loop for well under 1 ms. */
+/** Entries per engine read: few enough that a batch blocks the event loop for well under 1 ms. */
 const scanBatchSize = 128;
 const shortageRetryMs = 100;
 
@@ -65,7 +65,7 @@ export class StartupScan {
       await this.#buildTree(partition);
       if (!this.#isStopped) trees.setScannedCount(partition + 1);
     }
-    // This is safe even if the engine has already closed.
+    // Closing the snapshot is safe even if the engine has already closed.
     await this.#snapshot.close();
   }
 
@@ -106,7 +106,7 @@ export class StartupScan {
         }
         return;
       } catch (error) {
-        // A descriptor shortage is not damage: continue after the last counted key.
+        // If the process ran out of file descriptors, wait and resume after the last counted key.
         if (!isShortage(error)) throw error;
         await setTimeout(shortageRetryMs);
       }

@@ -12,7 +12,7 @@ const formatRecordName = "store";
 const magic = "everwrite-store";
 /** The store version under cluster protocol 1, which release 0.1.0 reads. */
 const versionMin = 2;
-/** The store version under cluster protocol 2. Only the saved ring differs. */
+/** The store version under cluster protocol 2. It changes only the encoding of the saved ring. */
 const versionMax = 3;
 
 export type StoreFormat =
@@ -53,7 +53,7 @@ export async function ensureStoreFormat(engine: Engine): Promise<void> {
     throw new ClusterError(
       "DATA_DIR_INVALID",
       "the directory contains an embedded database, not node data; use another directory, and " +
-        "copy the data with kvctl export and import",
+        'copy the data with "kvctl export" and "kvctl import"',
     );
   } else if (format.kind === "other-version") throw unsupportedVersionError(format.version);
 }

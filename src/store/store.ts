@@ -48,7 +48,7 @@ export interface StoreOptions {
   ) => Promise<{ readonly path: string; readonly bytes: number }>;
   /** Maximum bytes of hints per target. Default: 1 GiB. */
   readonly hintBytesMax?: number;
-  /** Truncates version vectors as in Dynamo, which can cause false conflicts. Default: no limit. */
+  /** Maximum version vector entries. Truncation can cause false conflicts. Default: no limit. */
   readonly vectorEntriesMax?: number;
 }
 
@@ -61,7 +61,7 @@ const hintBytesDefault = 1 << 30;
 const dropBatchSize = 256;
 
 export class Store {
-  /** Partitions with a drop in progress. */
+  /** Partitions whose local data is being deleted. */
   readonly #dropping = new Set<Partition>();
   readonly #context: StoreContext;
   readonly #outcomes = new OutcomeQueue();
@@ -77,7 +77,7 @@ export class Store {
   #hasFailed = false;
   #isClosed = false;
 
-  /** Rejects if the engine contains an embedded database or an unsupported store version. */
+  /** Opens the store. Rejects for an embedded database or an unsupported store version. */
   static async open(options: StoreOptions): Promise<Store> {
     await ensureStoreFormat(options.engine);
     const { engine, partitions } = options;
@@ -119,7 +119,10 @@ export class Store {
     this.#startupDone = this.#startupScan.done.then(() => this.#gc.resume());
   }
 
-  /** Calls `done` once, except that an accepted `write` first reports `written` as well. */
+  /**
+   * Runs `work` and passes its outcome to `done`. An accepted `write` calls `done` twice: with
+   * `written` once applied in memory, then with `durable` or a failure.
+   */
   run(work: StoreWork, done: OutcomeCallback): void {
     try {
       if (this.#isClosed) throw new ClusterError("CLOSED", "the store is closed");
@@ -162,7 +165,7 @@ export class Store {
         this.#writes.dropHints(work, done);
         return;
       case "renew-actor":
-        // The node holds the partition again. Cancel any drop, which would delete new writes.
+        // The node is a replica again. Stop deleting the partition, or new writes would be lost.
         this.#dropping.delete(work.partition);
         this.#context.dotAllocator.renew(work.partition, []);
         this.#outcomes.deliver(done, { kind: "durable" });
@@ -243,7 +246,7 @@ export class Store {
     return versions;
   }
 
-  /** Includes hints, because measuring only the data range would require sorting a memtable. */
+  /** Reports the store's size. Includes hints, because excluding them requires a memtable sort. */
   #measureSize(): StoreOutcome {
     const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
     const bytes = levels.reduce((sum, level) => sum + level.bytes, memtableBytes);
@@ -264,8 +267,8 @@ export class Store {
   }
 
   /**
-   * Always syncs, because votes and epochs must survive a power cut under any durability setting.
-   * Uses reserved space, because adding a node may be the remedy for a full disk.
+   * Saves a metadata record. Always syncs, because votes and epochs must survive a power cut. Uses
+   * reserved disk space, because adding a node, which saves a ring, may be the fix for a full disk.
    */
   async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
@@ -279,7 +282,7 @@ export class Store {
     return { kind: "durable" };
   }
 
-  /** Stops early if the node becomes a replica of the partition again. */
+  /** Deletes a partition's data. Stops early if the node becomes a replica of it again. */
   async #dropPartition(partition: Partition): Promise<StoreOutcome> {
     this.#dropping.add(partition);
     this.#context.dotAllocator.renew(partition, []);

@@ -32,7 +32,7 @@ const sweepBatchSize = 128;
 
 export class StoreGc {
   readonly #deps: StoreGcDeps;
-  /** Installs and sweeps are background work, so only one of each runs at a time. */
+  /** Promise chains that run one watermark install and one sweep at a time, to limit their load. */
   #installQueue: Promise<void> = Promise.resolve();
   #sweepQueue: Promise<void> = Promise.resolve();
 
@@ -46,7 +46,8 @@ export class StoreGc {
     for (let partition = 0; partition < partitions; partition++) {
       const { round, expiredBefore } = watermarks.get(partition);
       const { reapable, expiresFrom } = gcStats.get(partition);
-      // Sweep expired values even without causal metadata, or the replicas' trees would differ.
+      // Also resume a sweep that has only expired values to remove. Other replicas have removed
+      // those values, so the Merkle trees would otherwise differ.
       const hasExpiredValues = expiresFrom > 0 && expiresFrom <= expiredBefore;
       if (round > 0 && (reapable > 0 || hasExpiredValues)) this.#scheduleSweep(partition);
     }
@@ -72,8 +73,8 @@ export class StoreGc {
   }
 
   /**
-   * Reports each actor's newest counter. Syncs local writes first, because the round's anti-entropy
-   * step must be able to find every write in the cut.
+   * Reports each actor's newest counter. Syncs local writes first, because the GC round's
+   * anti-entropy step must be able to find every write up to those counters.
    */
   async readCut({ partition }: StoreWorkOf<"actor-counters">): Promise<StoreOutcome> {
     const { gcStats, watermarks, trees } = this.#deps;
@@ -84,7 +85,7 @@ export class StoreGc {
     const { round } = watermarks.get(partition);
     const promised = watermarks.promised(partition);
     const ready = trees.isReady(partition);
-    // Saving the unchanged promise syncs the WAL, which makes all earlier writes durable.
+    // Save the promised round again only to sync the WAL, which makes all earlier writes durable.
     if (ready) await watermarks.promise(partition, promised);
     return { kind: "actor-counters", ready, round, promised, events: sortedEvents(events) };
   }
@@ -97,7 +98,7 @@ export class StoreGc {
     return { kind: "stray-data", hasNoStrays: hasNoStrayData && !hints.hasHintsIn(partition) };
   }
 
-  /** Promises each round at most once, so only one leader can collect all owners' promises. */
+  /** Durably accepts a GC round at most once, so that only one leader can complete that round. */
   async promiseRound({ partition, round }: StoreWorkOf<"promise-round">): Promise<StoreOutcome> {
     const { watermarks } = this.#deps;
     if (round <= watermarks.promised(partition)) {
@@ -140,7 +141,10 @@ export class StoreGc {
     }
   }
 
-  /** Drops values below a watermark agreed without this node. They may have been deleted since. */
+  /**
+   * Drops local values below a watermark that was agreed without this node. Other replicas may have
+   * deleted those values and already collected the tombstones.
+   */
   async #dropUntrusted(partition: Partition, watermark: GcWatermark): Promise<void> {
     const { partitions, watermarks, dotAllocator } = this.#deps;
     // Sync pending writes first, or the scan would miss them.

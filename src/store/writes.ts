@@ -29,13 +29,13 @@ import type { StoreContext } from "./store-context.ts";
 export interface StoreWriterDeps extends StoreContext {
   readonly records: RecordStore;
   readonly outcomes: OutcomeQueue;
-  /** Longer version vectors lose their oldest entries. Undefined means no limit. */
+  /** Maximum entries per version vector; the oldest are dropped. Undefined means no limit. */
   readonly vectorEntriesMax: number | undefined;
 }
 
 const noChanges: readonly Change[] = [];
 const selfOnly: readonly NodeId[] = [selfTarget];
-/** Hints take no part in tombstone GC, so they count as older than every GC round. */
+/** The GC round reported for hints. Hints are never collected, so they predate every round. */
 export const hintGcRound = 0;
 
 export class StoreWriter {
@@ -130,7 +130,7 @@ export class StoreWriter {
     const partition = partitionOf(key, partitions);
     const watermark = watermarks.get(partition);
     const stored = mergedVersions(state, recordTargets);
-    // Peers assume that versions sent with a GC round already have that round's watermark applied.
+    // Apply the GC watermark first: peers assume that it was applied to versions of this GC round.
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
     const round = targets.length === 0 ? watermark.round : hintGcRound;
     let base = current;
@@ -140,7 +140,8 @@ export class StoreWriter {
     const written = applyWrite(base, context, dotAllocator.next(partition, targets), change);
     let { versions } = written;
     const siblings = versions.siblings.length;
-    // A write that leaves only its own values is exempt, so any exported set can be imported.
+    // Enforce the sibling limits only if the write adds to existing siblings. A write that replaces
+    // all values is exempt, so that any exported key can be imported.
     if (siblings > 1 + olderChanges.length && siblings > current.siblings.length) {
       const bytes = versions.siblings.reduce((sum, { value }) => sum + value.length, 0);
       if (siblings > work.siblingsMax || bytes > work.siblingBytesMax) {

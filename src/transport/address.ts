@@ -41,7 +41,7 @@ export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(\.\d{1,3}){3}$/.test(host);
 }
 
-/** A wildcard binds all interfaces and cannot be advertised. */
+/** Whether `host` binds all interfaces. Such a host cannot be advertised to peers. */
 export function isWildcard(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }

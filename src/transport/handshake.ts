@@ -22,7 +22,7 @@ export interface Hello {
   readonly clock: number;
 }
 
-/** The sender's advertised address. The proof does not cover it, so use it only in messages. */
+/** Header with the sender's advertised address. It is unsigned, so use it only in error text. */
 export const addressHeader = "everwrite-address";
 
 /** Maximum clock skew at which value timestamps are still considered comparable between nodes. */
@@ -31,7 +31,7 @@ export const skewMsMax = 60_000;
 export const lanes: readonly Lane[] = ["control", "data", "bulk"];
 const unassignedNodeId = 0;
 
-/** The hello of a node that has no cluster ID or node ID yet. */
+/** Returns the handshake data of a joining node, which has no cluster ID or node ID yet. */
 export function joiningHello(now: number): Hello {
   const clock = Math.floor(now);
   const unassigned = { clusterId: "0".repeat(32), node: unassignedNodeId, to: unassignedNodeId };
@@ -54,7 +54,7 @@ export function encodeHello(hello: Hello): Headers {
   };
 }
 
-/** Returns undefined if a header is missing or malformed. */
+/** Parses a peer's handshake headers. Returns undefined if a header is missing or malformed. */
 export function decodeHello(headers: Readonly<Record<string, unknown>>): Hello | undefined {
   const clusterId = headers["everwrite-cluster"];
   const lane = lanes.find((known) => known === headers["everwrite-lane"]);

@@ -26,7 +26,7 @@ export class OutboxFlusher {
 export interface OutboxDeps {
   readonly flusher: OutboxFlusher;
   readonly socket: Socket;
-  /** Limit on buffered bytes, including the open frame. One message may overshoot it. */
+  /** Limit on unsent bytes in the socket and the current frame. One message may overshoot it. */
   readonly bytesMax: number;
   readonly frame: FrameWriter;
 }
@@ -67,7 +67,7 @@ export class Outbox {
     return true;
   }
 
-  /** The bytes currently in the socket buffer and the open frame. */
+  /** Returns the unsent bytes in the socket buffer and in the frame that is being filled. */
   pendingBytes(): number {
     this.#buffered = this.#deps.socket.bufferedBytes;
     return this.#buffered + this.#deps.frame.bufferedBytes;

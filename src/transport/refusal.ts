@@ -9,7 +9,7 @@ export interface Refusal {
   readonly message: string;
   /** Delay before the response is sent. */
   readonly delayMs?: number | undefined;
-  /** The refusing node's time, so that a peer with clock skew can correct its proof. */
+  /** The refusing node's time. A peer with clock skew retries authentication with this time. */
   readonly clock?: number | undefined;
 }
 
@@ -32,7 +32,7 @@ export function sendRefusal(socket: Duplex, { status, code, message, clock }: Re
   );
 }
 
-/** Accepts any response, because the remote end may be an unrelated HTTP server. */
+/** Reads the error of a refused upgrade. Tolerates any body, as from an unrelated HTTP server. */
 export async function readRefusal(response: IncomingMessage) {
   const fallback = `not an Everwrite node (responded with HTTP status ${response.statusCode})`;
   try {

@@ -28,9 +28,11 @@ export type Headers = Readonly<Record<string, string>>;
 export interface Socket {
   /** The negotiated protocol version. Valid once the connection is open. */
   readonly version: number;
-  /** Bytes that were sent but have not left this process. */
+  /** Bytes passed to `send` that have not left this process yet. */
   readonly bufferedBytes: number;
-  /** Takes ownership of `bytes`. Drops them unless the connection is open. */
+  /**
+   * Sends `bytes`, which the caller must not modify later. Drops them unless the socket is open.
+   */
   send(bytes: Uint8Array): void;
   /** Stops reading, which applies TCP back-pressure to the sender. */
   pause(): void;
@@ -68,9 +70,9 @@ export interface DialOptions extends SocketEvents {
   /** The oldest protocol version to offer. Default 1. */
   readonly versionMin?: number;
   readonly headers: Headers;
-  /** Default: plaintext. */
+  /** TLS settings for the connection. Default: plaintext. */
   readonly tls?: DialTls | undefined;
-  /** Receives the headers of the upgrade response. */
+  /** Called when the connection opens, with the headers of the upgrade response. */
   onOpen(headers: Readonly<Record<string, unknown>>): void;
 }
 
@@ -89,18 +91,18 @@ export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const
     }),
 );
 
-/** A frame is flushed once it reaches its target size, so one more message must fit. */
+/** Maximum size of a request frame: the size that triggers a flush, plus one maximal request. */
 export const requestFrameBytesMax = frameBytesTarget + valueBytesMax + contextBytesMax + 8192;
 
 export const handshakeMsMax = 5_000;
 const closeMsMax = 2_000;
-/** Everwrite itself never fragments frames. */
+/** Maximum WebSocket fragments per received message. Everwrite itself never fragments messages. */
 const fragmentsMax = 4;
 
-/** Frames up to this size are copied into one buffer with their header. Must fit in 16 bits. */
+/** Largest frame that is copied and sent with its header in one write. Must be below 65,536. */
 const singleWriteBytesMax = 16 << 10;
 
-/** The largest frame, and enough network reads to receive it in packets of the usual size. */
+/** Returns the `ws` limits on a received frame: its size, and the network chunks that carry it. */
 function receiveLimits({ protocol, version }: Subprotocol): Record<string, number> {
   if (protocol === "peer") return { maxPayload: frameBytesMax, maxBufferedChunks: 1 << 16 };
   if (version === 1) return { maxPayload: requestFrameBytesMax, maxBufferedChunks: 1 << 12 };
@@ -120,7 +122,8 @@ export function dial(options: DialOptions): Socket {
     handshakeTimeout: handshakeMsMax,
     maxPayload: frameBytesMax,
     followRedirects: false,
-    // Masking protects proxies from browser scripts. This is not a browser, so use a zero mask.
+    // Use an all-zero WebSocket masking key to avoid XORing the payload. Masking only protects
+    // proxies from browser scripts.
     generateMask: (mask) => void mask.fill(0),
   });
   let upgradeResponse: IncomingMessage | undefined;
@@ -141,14 +144,14 @@ export function dial(options: DialOptions): Socket {
   return connection;
 }
 
-/** An inbound connection that passed admission. */
+/** An inbound connection that the node has authenticated and accepted. */
 export interface AdmittedConnection {
-  /** Added to the upgrade response. */
+  /** Headers to add to the WebSocket upgrade response. */
   readonly headers: Headers;
   attach(socket: Socket): SocketEvents;
 }
 
-/** The incoming connections of one subprotocol. */
+/** Completes WebSocket upgrades for one subprotocol and tracks the resulting connections. */
 export class UpgradeHandler {
   readonly #server: Ws.WebSocketServer;
   readonly #responseHeaders = new WeakMap<IncomingMessage, Headers>();
@@ -277,7 +280,7 @@ class WebSocketConnection implements Socket {
   close(code: number, reason: string): void {
     if (this.#isClosing) return;
     this.#isClosing = true;
-    // A paused socket would never read the remote close frame.
+    // Resume reading first, because a paused socket would never see the remote close frame.
     this.#socket.resume();
     this.#socket.close(code, reason);
     setTimeout(() => this.#socket.terminate(), closeMsMax).unref();

@@ -5,7 +5,7 @@ export interface DialFailure {
   readonly code: "TLS_FAILED" | undefined;
 }
 
-/** Keyed by Node.js error code. */
+/** Messages for server certificate errors, by Node.js error code. */
 const certificateErrors: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: "the server certificate has expired; issue a new one for the node",
   CERT_NOT_YET_VALID: "the server certificate is not valid yet; check the clocks of both machines",
@@ -29,7 +29,7 @@ const handshakeErrors: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-/** Corruption in transit is transient, so it is not reported as the permanent TLS_FAILED. */
+/** Matches corruption in transit, which is transient and therefore not reported as TLS_FAILED. */
 const corruptionPattern = /bad record mac/;
 
 export function classifyDialError(error: NodeJS.ErrnoException, isTls: boolean): DialFailure {

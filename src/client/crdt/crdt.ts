@@ -44,7 +44,7 @@ export function encodeJson(value: unknown): Uint8Array {
   return encoder.encode(JSON.stringify(value));
 }
 
-/** Returns undefined if `bytes` is not UTF-8 JSON. */
+/** Parses UTF-8 JSON. Returns undefined if `bytes` is malformed. */
 export function decodeJson(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(decoder.decode(bytes));
@@ -53,7 +53,9 @@ export function decodeJson(bytes: Uint8Array): unknown {
   }
 }
 
-/** Returns undefined unless `bytes` is a JSON object with exactly this tag and these fields. */
+/**
+ * Parses a JSON object. Returns undefined unless it has this `type` and only the fields `names`.
+ */
 export function decodeTaggedObject(
   bytes: Uint8Array,
   type: string,

@@ -10,13 +10,13 @@ import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "./crd
 type Tags = ReadonlySet<string>;
 
 export interface OrSet {
-  /** Maps each item to its live tags. Every item has at least one. */
+  /** Maps each item to the unique tags of its adds that have not been removed (at least one). */
   readonly items: ReadonlyMap<string, Tags>;
   readonly removed: Tags;
 }
 
 interface OrSetType extends Crdt<OrSet> {
-  /** Returns a set that includes `item`. `tag` must be unique. Default: 64 random bits. */
+  /** Returns a set with `item` added. `tag` uniquely identifies the add (default: random). */
   add(set: OrSet, item: string, tag?: string): OrSet;
   remove(set: OrSet, item: string): OrSet;
   /** Returns the items, sorted. */

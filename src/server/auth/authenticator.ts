@@ -45,7 +45,7 @@ export type ClientAuthResult = ({ readonly kind: "pass" } & ClientGrant) | Refus
 /** The secret or CA certificate that authenticated a peer. Undefined if none is required. */
 export type PeerCredential = Buffer | string | undefined;
 
-/** `name` is the node name in the peer's certificate, if the peer presented one. */
+/** The result of authenticating a peer. `name` is the node name in its certificate, if any. */
 export type PeerAuthResult =
   | {
       readonly kind: "proved";
@@ -57,9 +57,9 @@ export type PeerAuthResult =
 
 /** Supplies this node's credentials for outbound connections. */
 export interface OutboundAuth {
-  /** Undefined for plaintext connections. */
+  /** Returns the TLS settings for connecting to peers, or undefined for plaintext. */
   tls(): DialTls | undefined;
-  /** `clockOffsetMs` is the peer's clock minus the local clock, learned from a refusal. */
+  /** Signs `claims` with the peer secret. `clockOffsetMs` is the peer's clock minus the local. */
   prove(claims: Headers, clockOffsetMs: number): Proof;
 }
 
@@ -114,7 +114,8 @@ export class Authenticator implements OutboundAuth {
     const { tls, secrets } = this.#files.current;
     if (tls === undefined) return undefined;
     const { ca, cert, key } = tls;
-    // With a peer secret, the certificate may be valid for server use only, so do not send it.
+    // Send a client certificate only if peers authenticate by certificate. With a peer secret, this
+    // node's certificate may be valid for server use only.
     return secrets === undefined && ca !== undefined ? { ca, cert, key } : { ca };
   }
 
@@ -135,7 +136,8 @@ export class Authenticator implements OutboundAuth {
       const result = this.#proofVerifier.verify(request.headers, { claims, secrets, now });
       if (result.kind === "proved") return { ...result, credential: result.secret, name };
       const refusal = this.#refuse(request, "PEER_AUTH_FAILED", result.reason);
-      // The peer knows the secret, so send the local time without backoff and let it retry.
+      // A stale proof has a valid signature, so refuse without delay. The refusal includes this
+      // node's time, which the peer uses for its retry.
       return result.isStale ? { ...refusal, delayMs: 0 } : refusal;
     }
     if (hasCa && identity === undefined) {
@@ -214,7 +216,7 @@ export class Authenticator implements OutboundAuth {
   }
 }
 
-/** Returns the identity in a certificate, or the reason that it cannot authenticate a `kind`. */
+/** Returns a certificate's identity, or why it is not a valid node or client (`kind`) identity. */
 function checkCertificate(presented: PresentedCertificate | undefined, kind: "node" | "client") {
   if (presented === undefined) return {};
   if (presented.problem !== undefined) return { problem: `certificate: ${presented.problem}` };
@@ -225,14 +227,14 @@ function checkCertificate(presented: PresentedCertificate | undefined, kind: "no
   return { problem: `certificate: ${identity.kind} certificates cannot authenticate ${kind}s` };
 }
 
-/** Returns undefined without an Authorization header, and "" (invalid) for a malformed one. */
+/** Returns the bearer token: undefined without an Authorization header, "" for a malformed one. */
 function parseBearerToken(headers: Readonly<Record<string, unknown>>): string | undefined {
   const { authorization } = headers;
   if (authorization === undefined) return undefined;
   return /^Bearer ([\x21-\x7e]{1,512})$/i.exec(String(authorization))?.[1] ?? "";
 }
 
-/** Failures per address and window that are answered without delay. */
+/** Authentication failures allowed per address in `failureWindowMs` before replies are delayed. */
 const undelayedFailuresMax = 10;
 const windowMs = 60_000;
 const delayMsMin = 100;

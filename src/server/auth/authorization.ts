@@ -17,15 +17,15 @@ export interface Scope {
 }
 
 export interface Principal {
-  /** For the log: `token ada`, `certificate ada`, `anyone`, `node`. */
+  /** The caller's name in logs, such as `token ada`, `certificate ada`, `anyone` or `node`. */
   readonly name: string;
   /** `newcomer` is the role of a node that is requesting to join. */
   readonly role: Role | "newcomer";
-  /** Undefined allows all keys. */
+  /** The key prefixes that the caller may access, or undefined for all keys. */
   readonly scopes: readonly Scope[] | undefined;
 }
 
-/** Open to every role, because any client can get the same information by watching the ring. */
+/** Admin commands open to every role, because ring updates give clients the same information. */
 const unprivilegedCommands = new Set(["ring", "ring-record", "status", "bucket-list"]);
 const joinCommands = new Set(["ring", "ring-record", "join"]);
 
@@ -47,7 +47,7 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
         if (joinCommands.has(command.name)) return undefined;
         return forbidden(`a joining node may not run ${command.name}`);
       }
-      // The reply contains the context signing keys, which even admin clients must not see.
+      // Deny `join` even to admin clients, because its reply contains the context signing keys.
       if (command.name === "join") return forbidden("only an authenticated node may run join");
       if (command.name === "scan-buckets") {
         if (principal.scopes === undefined) return undefined;

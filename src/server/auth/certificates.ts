@@ -23,12 +23,13 @@ export interface PresentedCertificate {
 
 const identityUriPattern = /^URI:everwrite:\/\/(node|client)\/([A-Za-z0-9._-]{1,64})$/;
 
-/** Returns undefined unless the certificate has exactly one everwrite:// URI. */
+/** Returns the identity in the everwrite:// URI, or undefined unless there is exactly one URI. */
 export function parseCertificateIdentity(
   certificate: X509Certificate,
 ): VerifiedIdentity | undefined {
   const names = certificate.subjectAltName ?? "";
-  // Node.js quotes names with special characters such as commas, which could hide a forged URI.
+  // Reject quoted names. Node.js quotes a name that contains a comma, and splitting such a name
+  // below could yield a forged URI.
   if (names.includes('"')) return undefined;
   const matches = names.split(", ").map((name) => identityUriPattern.exec(name));
   const [match, second] = matches.filter((found) => found !== null);
@@ -39,7 +40,7 @@ export function parseCertificateIdentity(
   return { kind: "client", name, role: parseRole(certificate.subject), expiresAt };
 }
 
-/** Node.js formats `subject` with one field per line. */
+/** Reads the role from the single `O=` field of `subject`, which has one field per line. */
 function parseRole(subject: string | undefined): Role | undefined {
   const organizations = (subject ?? "").split("\n").filter((line) => line.startsWith("O="));
   const [only] = organizations;

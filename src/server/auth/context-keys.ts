@@ -24,7 +24,7 @@ export interface ContextKeysDeps {
 }
 
 const keysMax = 2;
-/** A new key verifies immediately, but signs only after this delay, so peers can learn it. */
+/** Delay before a new key is used for signing, so that peers receive the key first. */
 const activationDelayMs = 5_000;
 
 export class ContextKeys {
@@ -54,7 +54,7 @@ export class ContextKeys {
     return verifyContext(token, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);
   }
 
-  /** Returns the new key's number. Rejects and changes nothing if the key cannot be saved. */
+  /** Creates a new signing key and returns its number. Changes nothing if saving the key fails. */
   async rotate(): Promise<number> {
     await this.#update(() => [this.#deps.newKey(this.#keys[0].number + 1)]);
     return this.#keys[0].number;
@@ -72,7 +72,7 @@ export class ContextKeys {
   #update(newKeys: () => readonly MacKey[]): Promise<void> {
     const changed = this.#saving.then(async () => {
       const keys = mergeKeys(this.#keys, newKeys());
-      // mergeKeys reuses the objects of unchanged keys.
+      // Skip the save if no key changed. `===` works because mergeKeys reuses unchanged objects.
       if (keys.length === this.#keys.length && keys.every((key, i) => key === this.#keys[i]))
         return;
       await this.#deps.save(keys);
@@ -98,7 +98,7 @@ export class ContextKeys {
   }
 }
 
-/** Concurrent rotations can produce two keys with one number. Every node keeps the larger key. */
+/** Returns the two newest keys. If concurrent rotations reused a number, the greater bytes win. */
 function mergeKeys(known: MacKeys, received: readonly MacKey[]): MacKeys {
   const byNumber = new Map<number, MacKey>(known.map((key) => [key.number, key]));
   for (const key of received) {
@@ -111,7 +111,7 @@ function mergeKeys(known: MacKeys, received: readonly MacKey[]): MacKeys {
   return [newest, ...older.slice(0, keysMax - 1)];
 }
 
-/** Ordered newest first. */
+/** The keys that sign and verify causal contexts, newest first. */
 export type MacKeys = readonly [MacKey, ...MacKey[]];
 
 export type ContextSigner = Pick<ContextKeys, "seal" | "open">;

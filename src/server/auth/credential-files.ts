@@ -14,7 +14,7 @@ import type { Log } from "../logging/log.ts";
 import { derivePeerSecrets, type PeerSecrets, parseSecrets } from "./peer-proof.ts";
 import { parseTokens, type TokenRegistry } from "./tokens.ts";
 
-/** PEM-encoded. */
+/** A node's certificate, private key and trusted CA, all PEM-encoded. */
 export interface NodeTls {
   readonly cert: string;
   readonly key: string;
@@ -32,7 +32,7 @@ export type CredentialPaths = Pick<
   "tlsCert" | "tlsKey" | "tlsCa" | "peerSecretFile" | "tokenFile"
 >;
 
-/** `authority` is the CA certificate. */
+/** The credentials that a reload can change. `authority` is the CA certificate. */
 export type CredentialKind = "tls" | "authority" | "secrets" | "tokens";
 type CheckListener = (changed: ReadonlySet<CredentialKind>) => void;
 
@@ -42,7 +42,7 @@ const expiryWarningDays = 14;
 
 interface WatchedFiles {
   readonly paths: readonly string[];
-  /** If this throws, the current credentials are unchanged. */
+  /** Reads the files and returns the kinds of credential loaded. Changes nothing if it throws. */
   load(): readonly CredentialKind[];
   fingerprint: string;
 }
@@ -54,7 +54,9 @@ export class CredentialFiles {
   readonly #timer: NodeJS.Timeout;
   #current: NodeCredentials = { tls: undefined, secrets: undefined, tokens: undefined };
 
-  /** Throws CONFIG_INVALID or INSECURE_PERMISSIONS. Calls `onChecked` after each later check. */
+  /**
+   * Loads the files or throws. Then polls them for changes, calling `onChecked` after each poll.
+   */
   constructor(paths: CredentialPaths, log: Log, onChecked: CheckListener) {
     this.#log = log;
     this.#onChecked = onChecked;
@@ -94,7 +96,8 @@ export class CredentialFiles {
     } catch (error) {
       const why = messageOf(error);
       this.#log.error("protection.kept", { paths, why });
-      // Retry at the next check, or a token revoked during a descriptor shortage would stay valid.
+      // If the process ran out of file descriptors, clear the fingerprint so that the next check
+      // reloads the file. Otherwise a token that was just revoked would stay valid.
       if (error instanceof Error && isShortage(error.cause)) watched.fingerprint = "";
       return [];
     }
@@ -158,8 +161,9 @@ function readSecrets(path: string): PeerSecrets {
   const secrets = parseSecrets(readSecretFile(path));
   if (secrets !== undefined) return secrets;
   throw invalidConfig([
-    `${path} must contain one secret per line, each of at least 16 characters; ` +
-      "comments, such as lines that begin with #, do not count (kvctl token secret writes one)",
+    `${path} must contain one secret per line, each of at least 16 bytes; ` +
+      'comments, such as lines that begin with #, do not count. Run "kvctl token secret" to ' +
+      "create a secret",
   ]);
 }
 

@@ -15,7 +15,7 @@ export const timeHeader = "everwrite-time";
 
 /** Maximum difference between a proof's timestamp and the verifier's clock. */
 export const proofSkewMsMax = 10_000;
-/** Only nonces of valid proofs are stored, so reaching this limit requires the secret. */
+/** Maximum nonces stored to detect replays. Only holders of the peer secret can add a nonce. */
 const noncesMax = 1 << 16;
 
 /** The first secret signs and all are accepted, which allows rotation without downtime. */
@@ -23,13 +23,13 @@ export type PeerSecrets = readonly [Buffer, ...Buffer[]];
 
 const secretBytesMin = 16;
 
-/** One secret per line, comments skipped; undefined when one is too short, or there is none. */
+/** Parses a peer secret file. Returns undefined if it has no secret, or one under 16 bytes. */
 export function parseSecrets(text: string): PeerSecrets | undefined {
   const lines = secretLines(text).map((line) => Buffer.from(line));
   return lines.some(({ length }) => length < secretBytesMin) ? undefined : derivePeerSecrets(lines);
 }
 
-/** Derives keys from a secret file's lines or, without that file or a CA, admin token hashes. */
+/** Derives an HMAC key from each input: a line of the peer secret file or an admin token hash. */
 export function derivePeerSecrets(inputs: readonly Buffer[]): PeerSecrets | undefined {
   const [first, ...others] = inputs.map(deriveKey);
   return first === undefined ? undefined : [first, ...others];
@@ -41,7 +41,7 @@ export interface Proof {
   verifyResponse(headers: Readonly<Record<string, unknown>>): boolean;
 }
 
-/** `claims` are the headers of the hello, which the proof covers. */
+/** Proves knowledge of the peer secret by signing a nonce, `time` and the headers in `claims`. */
 export function prove(claims: Headers, secrets: PeerSecrets, time: number): Proof {
   const nonce = randomBytes(16).toString("hex");
   const stamp = String(Math.floor(time));

@@ -14,12 +14,12 @@ import { type Role, roles, type Scope } from "./authorization.ts";
 
 export interface TokenEntry {
   readonly name: string;
-  /** Exactly one of `digest` and `certificate` is set. */
+  /** The token's SHA-256 hash. Undefined if the entry names a `certificate` instead. */
   readonly digest: Buffer | undefined;
   readonly certificate: string | undefined;
   readonly role: Role;
   readonly scopes: readonly Scope[] | undefined;
-  /** Unix time in ms, or Infinity if the entry never expires. */
+  /** The expiry time in Unix milliseconds, or Infinity if the entry never expires. */
   readonly expires: number;
 }
 
@@ -51,7 +51,7 @@ export class TokenRegistry {
     return admins.flatMap(({ digest }) => (digest === undefined ? [] : [digest]));
   }
 
-  /** Lookup timing can leak only part of a hash, which does not reveal the token. */
+  /** Finds a token's entry by hash. Timing can leak only part of the hash, not the token. */
   find(token: string): TokenEntry | undefined {
     const digest = createHash("sha256").update(token).digest();
     const entry = this.#byDigest.get(digestPrefix(digest));
@@ -72,7 +72,7 @@ export class TokenRegistry {
   }
 }
 
-/** Throws CONFIG_INVALID listing every problem. `path` is used only in messages. */
+/** Parses a token file, or throws CONFIG_INVALID listing every problem. `path` is for messages. */
 export function parseTokens(text: string, path: string): TokenRegistry {
   const value = parseSettingsJson(text, path);
   const list = isObject(value) && Object.keys(value).length === 1 ? value["tokens"] : undefined;
@@ -180,7 +180,7 @@ function parseDate(value: unknown): number {
   return typeof value === "string" && form.test(value) ? Date.parse(value) : Number.NaN;
 }
 
-/** Undefined when a % is not followed by two hex digits. */
+/** Decodes %hh escapes. Returns undefined if a % is not followed by two hex digits. */
 function percentDecode(text: string): Uint8Array | undefined {
   if (/%(?![0-9A-Fa-f]{2})/.test(text)) return undefined;
   const parts = text.split(/%([0-9A-Fa-f]{2})/);

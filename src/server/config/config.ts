@@ -222,7 +222,7 @@ export function mergeConfigSources(sources: {
   return merged;
 }
 
-/** Throws CONFIG_INVALID with every problem, or INSECURE_BIND. */
+/** Validates settings and applies defaults. Throws CONFIG_INVALID or INSECURE_BIND. */
 export async function checkConfig(input: unknown): Promise<Settings> {
   const { z } = await import("zod");
   const address = (portMin: number) =>
@@ -274,7 +274,7 @@ export function invalidConfig(problems: readonly string[]): ClusterError {
   return new ClusterError("CONFIG_INVALID", [...heading, ...problems].join("\n  "));
 }
 
-/** Throws CONFIG_INVALID. `path` is used only in the message. */
+/** Parses a settings file's JSON, or throws CONFIG_INVALID with `path` in the message. */
 export function parseSettingsJson(text: string, path: string): unknown {
   try {
     return parseStrictJson(text);

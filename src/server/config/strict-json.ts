@@ -4,12 +4,12 @@
  * allowed privilege escalation in CouchDB.
  */
 
-/** Deeper than any valid settings. Prevents a stack overflow when the value is printed. */
+/** Maximum JSON nesting depth. Prevents a stack overflow when an error message prints the value. */
 const depthMax = 64;
 
 /** Throws a SyntaxError for invalid JSON, duplicate fields or excessive nesting. */
 export function parseStrictJson(text: string): unknown {
-  // A JSON string cannot span lines, so this never matches valid JSON.
+  // Detect comment lines. The pattern cannot match inside a JSON string, which never spans lines.
   const comment = text.split("\n").findIndex((line) => /^\s*(#|\/[/*])/.test(line));
   if (comment >= 0) {
     throw new SyntaxError(`line ${comment + 1} is a comment, which JSON does not allow; remove it`);
@@ -20,7 +20,7 @@ export function parseStrictJson(text: string): unknown {
   throw new SyntaxError(`the field ${JSON.stringify(field)} appears twice`);
 }
 
-/** Scans only strings, brackets and commas, so `text` must be valid JSON. */
+/** Returns the first field name that an object repeats, if any. `text` must be valid JSON. */
 function findDuplicateField(text: string): string | undefined {
   const stack: (Set<string> | undefined)[] = [];
   let isNameNext = false;

@@ -64,7 +64,7 @@ export class ClientConnection {
     return this.#inFlight.size;
   }
 
-  /** Returns false if the request ID is already in flight. */
+  /** Registers a request as in flight. Returns false if its ID is already in use. */
   beginRequest(request: RequestId): boolean {
     if (this.#inFlight.get(request) !== undefined) return false;
     this.#inFlight.add(request, true);
@@ -83,7 +83,7 @@ export class ClientConnection {
     this.send({ kind: "result", request, result, token: undefined });
   }
 
-  /** Returns false if the message exceeds the maximum frame size. */
+  /** Queues a message for the client. Returns false if it exceeds the maximum frame size. */
   send(message: Message): boolean {
     if (this.#isClosed) return true;
     const isSent = this.#outbox.send(message);
@@ -112,7 +112,7 @@ export class ClientConnection {
     this.#deps.socket.close(code, reason);
   }
 
-  /** Later results are dropped. */
+  /** Marks the connection as closed, so that later responses are dropped. */
   markClosed(): void {
     this.#isClosed = true;
     clearInterval(this.#drainTimer);

@@ -37,7 +37,7 @@ export interface ClientsDeps {
   readonly log: Log;
   readonly limits: ClientLimits;
   readonly auth: ClientAuthenticator;
-  /** `by` names the caller in the audit log. */
+  /** Passes a command to the core. `by` names the caller in the audit log. */
   submit(id: RequestId, command: Command, by: string): void;
   /** Handles a server-level command, such as join. Returns false if the core must handle it. */
   handleLocally(command: AdminCommand, by: string, answer: (result: Result) => void): boolean;
@@ -91,7 +91,7 @@ export class Clients {
     return this.#accept(incoming, result, {});
   }
 
-  /** Accepts a joining node, which uses the client messages. `headers` respond to its proof. */
+  /** Accepts a joining node as a restricted client. `headers` authenticate this node to it. */
   admitJoiningNode(incoming: IncomingConnection, headers: Headers): Admission {
     return this.#accept(incoming, { principal: joiningNodePrincipal }, headers);
   }
@@ -234,7 +234,7 @@ export class Clients {
     connection.respond(request, this.#signContext(result, key));
   }
 
-  /** Returns undefined if the command is allowed. */
+  /** Logs and returns a FORBIDDEN failure, or returns undefined if the command is allowed. */
   #authorize(caller: Caller, command: Command): Failed | undefined {
     const refusal = authorizeCommand(caller.grant.principal, command);
     if (refusal === undefined) return undefined;
@@ -279,8 +279,8 @@ const joiningNodePrincipal: Principal = { name: "node", role: "newcomer", scopes
 const maybeApplied = { applied: "maybe" } as const;
 
 /**
- * Copies fields explicitly. A spread with an override takes V8's slow path and also slows later
- * reads of the copy.
+ * Returns a copy of `put` with the verified context. The fields are listed explicitly, because V8
+ * is slower at both creating and reading a spread copy with an overridden field.
  */
 function withContext(put: PutCommand, { context, fastest }: ContextPayload): PutCommand {
   return {

@@ -13,7 +13,7 @@ const probeTimeoutMs = 1_000;
 
 interface InboundPeer {
   readonly started: number;
-  /** The most recent hello. */
+  /** The handshake data of the peer's most recent connection. */
   hello: Hello;
   readonly sockets: Map<Lane, Socket>;
   isProbing: boolean;
@@ -49,7 +49,7 @@ export class InboundPeers {
       this.#peers.set(node, peer);
     }
     peer.hello = hello;
-    // A peer reconnects only after abandoning its previous connection on this lane.
+    // Close the peer's previous connection on this lane: a peer that reconnects has abandoned it.
     peer.sockets.get(lane)?.terminate();
     peer.sockets.set(lane, socket);
     this.#keepAlive.add(socket);

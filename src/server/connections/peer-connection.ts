@@ -50,7 +50,7 @@ export class PeerConnection {
   readonly #deps: PeerConnectionDeps;
   #socket: Socket | undefined;
   #outbox: Outbox | undefined;
-  /** Undefined once the first connection has opened or the queue was discarded. */
+  /** Messages that wait for the first connection. Undefined once they are sent or discarded. */
   #initialQueue: InitialQueue | undefined;
   readonly #initialQueueDeadline = performance.now() + initialQueueMsMax;
   #reconnectTimer: NodeJS.Timeout | undefined;
@@ -134,7 +134,7 @@ export class PeerConnection {
         keepAlive.add(socket);
         this.#deps.onUp(headers);
       },
-      // The peer sends only on its own outbound connections.
+      // Expect no messages here, because the peer sends only on connections that it opened.
       onMessage: () => undefined,
       onClose: (reason, code, clock) => {
         if (clock !== undefined) this.#clockOffsetMs = clock - now();

@@ -49,7 +49,7 @@ export interface PeersDeps {
   onRefusedAsUnknown(by: NodeId, address: string): void;
   /** Called when an authenticated node of another cluster addresses this node as its peer. */
   onForeignClaim(claim: ForeignClaim): void;
-  /** `up` is true if all three lanes to the peer are open. */
+  /** Reports a change in connectivity. `up` is true if all three connections to `peer` are open. */
   onLinkChanged(peer: NodeId, up: boolean): void;
   onContextKeys(keys: readonly MacKey[]): void;
 }
@@ -95,7 +95,8 @@ export class Peers {
 
   /** Connects to new members and changed addresses, and disconnects from former members. */
   setRing(ring: RingState): void {
-    // Open frames carry the old epoch. Strict quorums rely on a reply never understating its epoch.
+    // Flush partly filled frames first, because their headers carry the old epoch. Strict quorums
+    // require that a reply is never labelled with an older epoch than it was produced in.
     this.flush();
     this.#ring = ring;
     this.#clusterTag = clusterTagOf(ring);
@@ -110,7 +111,8 @@ export class Peers {
     }
     // Skip an invalid address, because dialling it would throw and crash this node.
     for (const [id, address] of toDial) if (parseAddress(address)) this.#dial(id, address);
-    // A removed node may have missed its removal. Refusing its connections makes it fetch the ring.
+    // Close connections from removed nodes. A node that missed its own removal is then refused when
+    // it reconnects, which makes it fetch the current ring.
     const { self } = this.#deps;
     this.#inbound.revalidate(
       (hello, version) => checkHello(hello, { ring, self }) ?? checkPeerVersion(version, ring),
@@ -274,7 +276,7 @@ export class Peers {
     if (peer === undefined || this.#isClosed) return;
     const up = lanes.filter((lane) => peer.links[lane].isUp).length;
     const isUp = up === lanes.length;
-    // Do not report the link as down while its lanes are opening for the first time.
+    // Do not report the peer as down while its three connections are opening for the first time.
     if (isUp === peer.isUp || (!isUp && peer.isUp === undefined && up > 0)) return;
     peer.isUp = isUp;
     this.#deps.onLinkChanged(id, isUp);
@@ -297,14 +299,14 @@ export class Peers {
     return { clusterTag: this.#clusterTag, epoch: this.#ring.epoch };
   }
 
-  /** Skew is only logged: it affects last-write-wins and expiry, but not causal ordering. */
+  /** Logs excessive clock skew. Skew affects last-write-wins and expiry, but not causal order. */
   #checkClockSkew(node: NodeId, peerTime: number): void {
     const skewMs = Math.round(peerTime - this.#deps.now());
     if (Math.abs(skewMs) > skewMsMax) this.#deps.log.error("peer.clock-skew", { node, skewMs });
   }
 }
 
-/** Validates the address because it appears in a message that operators may paste into a shell. */
+/** Returns the peer's address only if valid, because operators may paste it from an error. */
 function parseAddressHeader(headers: Readonly<Record<string, unknown>>): string | undefined {
   const address = headers[addressHeader];
   return typeof address === "string" && parseAddress(address) ? address : undefined;

@@ -20,7 +20,7 @@ export class HandshakeLimiter {
     this.#refillMs = refillMs;
   }
 
-  /** Calls `start` as soon as a token is available for it. */
+  /** Calls `start` to begin a handshake from `address` as soon as the rate limit allows. */
   schedule(address: string, start: () => void): void {
     this.#timer ??= setInterval(() => this.#refill(), this.#refillMs).unref();
     if (this.#tokens > 0) {

@@ -44,19 +44,19 @@ const notReady: Admit = () => ({
 });
 
 export interface ListenOptions extends Address {
-  /** Default: plaintext. */
+  /** The certificate and key for accepting TLS connections. Default: plaintext. */
   readonly tls?: NodeTls | undefined;
-  /** Default: refuse with NOT_READY until `setAdmit` is called. */
+  /** Accepts or refuses each connection. Default: refuse with NOT_READY until `setAdmit`. */
   readonly admit?: Admit;
 }
 
 export interface Listener {
   /** The bound address, with the actual port if port 0 was requested. */
   readonly address: Address;
-  /** Applies to new connections. Has no effect on a plaintext listener. */
+  /** Replaces the certificate for new connections. Has no effect on a plaintext listener. */
   setTls(tls: NodeTls): void;
   setAdmit(admit: Admit): void;
-  /** Leaves existing connections open. */
+  /** Stops accepting new connections, and leaves existing connections open. */
   stopAccepting(): void;
   /** Closes all connections and resolves once the port is free. */
   close(): Promise<void>;
@@ -68,11 +68,11 @@ const handshakeIntervalMs = { plaintext: 2, tls: 10 };
 
 const httpBanner =
   "This is a node of an Everwrite cluster. It speaks WebSocket, not plain HTTP:\n" +
-  "try kvctl -e HOST:PORT status, or connect() of the npm package everwrite.\n";
+  'try "kvctl -e HOST:PORT status", or connect() of the npm package everwrite.\n';
 
 /**
- * The whole backlog is accepted in one event-loop turn at 0.1 ms per connection, so a large backlog
- * would stall requests. TCP retries the connections that do not fit.
+ * The length of the TCP accept queue. Node accepts the whole queue in one event-loop turn at 0.1 ms
+ * per connection, so a long queue would stall requests. TCP retries connections that do not fit.
  */
 const backlog = 64;
 
@@ -111,7 +111,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
   return new Promise((resolve, reject) => {
     server.once("error", (error) => reject(listenError(options, error)));
     server.listen({ host: options.host, port: options.port, backlog }, () => {
-      // Later errors, such as EMFILE from accept, are transient.
+      // Ignore errors once the server is listening. They are transient, like EMFILE from accept.
       server.on("error", ignore);
       const { address, port } = server.address() as AddressInfo;
       const stopped = new Promise<void>((done) => server.once("close", done));
@@ -139,7 +139,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
   });
 }
 
-/** Defers the server's own connection handlers until the connection has a slot and a token. */
+/** Makes each new connection pass the pending-connection cap and the handshake rate limit first. */
 function limitHandshakes(
   server: http.Server,
   pending: PendingConnections,

@@ -5,7 +5,7 @@
 
 const perAddressMax = 256;
 const totalMax = 2_048;
-/** Younger connections are not evicted; otherwise no handshake could finish during a flood. */
+/** Minimum age at which a connection can be evicted, so that handshakes can finish in a flood. */
 const graceMs = 500;
 const timeoutMs = 15_000;
 
@@ -16,14 +16,14 @@ interface Pending {
   readonly timer: NodeJS.Timeout;
 }
 
-/** By connection ID, oldest first. */
+/** Unauthenticated connections by connection ID, oldest first. */
 type Group = Map<string, Pending>;
 
 export class PendingConnections {
   readonly #all: Group = new Map();
   readonly #byAddress = new Map<string, Group>();
 
-  /** Returns false if there is no free slot; the caller must then close the socket. */
+  /** Tracks a new connection. Returns false at the limit; the caller must then close the socket. */
   add(id: string, address: string, socket: Pending["socket"]): boolean {
     if (this.#all.has(id)) return false;
     const group: Group = this.#byAddress.get(address) ?? new Map();
@@ -36,7 +36,7 @@ export class PendingConnections {
     return true;
   }
 
-  /** Frees the slot of a connection that has authenticated or closed. */
+  /** Stops tracking a connection that has authenticated or closed. */
   delete(id: string): void {
     const pending = this.#all.get(id);
     if (pending === undefined) return;

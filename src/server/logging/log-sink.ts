@@ -57,7 +57,7 @@ export class LogSink {
     try {
       return this.#write(bytes);
     } catch {
-      // EAGAIN, ENOSPC and even EPIPE can pass: a named pipe may get a new reader.
+      // Retry after any error. Even EPIPE can be temporary: a named pipe may get a new reader.
       return 0;
     }
   }
@@ -80,14 +80,17 @@ export function droppedLogLines(): number {
   return [...sinks.values()].reduce((sum, sink) => sum + sink.dropped, 0);
 }
 
-/** Asynchronous writes are no alternative: a blocked thread-pool write prevents process exit. */
+/**
+ * Returns a non-blocking descriptor for the same destination, if possible. Asynchronous writes
+ * would not do, because a write that blocks in the thread pool prevents process exit.
+ */
 function nonBlocking(descriptor: number): number {
   try {
     // Creating Node's stream puts a pipe or socket into non-blocking mode.
     const { isTTY } = descriptor === 1 ? process.stdout : process.stderr;
     if (!isTTY && !fstatSync(descriptor).isFIFO()) return descriptor;
-    // Terminals stay blocking, and a process that shares the pipe can reset its mode.
-    // On Linux, reopening gives this process a mode of its own.
+    // Node keeps terminals blocking, and another process can make a shared pipe blocking again.
+    // Reopen the destination (Linux only) to get a non-blocking flag that no other process shares.
     const { O_WRONLY, O_NONBLOCK, O_NOCTTY } = constants;
     return openSync(`/proc/self/fd/${descriptor}`, O_WRONLY | O_NONBLOCK | O_NOCTTY);
   } catch {

@@ -8,7 +8,7 @@ import { logSink } from "./log-sink.ts";
 
 export type LogLevel = "silent" | "error" | "warn" | "info" | "debug";
 
-/** `event` is a fixed dotted name, such as `node.down` or `peer.refused`. */
+/** A structured logger. `event` is a fixed dotted name, such as `node.down` or `peer.refused`. */
 export interface Log {
   debug(event: string, fields?: object): void;
   info(event: string, fields?: object): void;
@@ -21,7 +21,9 @@ export interface Log {
 const noop = (): void => undefined;
 
 export const silentLog: Log = { debug: noop, info: noop, warn: noop, error: noop, audit: noop };
-/** Higher than all of pino's built-in levels. */
+/**
+ * The level of audit events. It exceeds all of pino's levels, so only `silent` filters them out.
+ */
 const auditLevel = 70;
 
 const stderr = 2;

@@ -21,7 +21,7 @@ export interface ForeignClaim {
 
 /** The metadata record that marks the directory as unusable and stores the reason. */
 export const duplicateRecordName = "rival";
-/** An older cluster is assumed to be intentional. */
+/** Maximum age at which a cluster can be stopped as an accidental duplicate of another cluster. */
 const newClusterAgeMsMax = 60_000;
 
 export function isNewSingleNodeCluster(
@@ -31,7 +31,7 @@ export function isNewSingleNodeCluster(
   return isFounder && members.length === 1 && ageMs < newClusterAgeMsMax;
 }
 
-/** Marks the directory so that restarts fail too. Returns the error to stop the node with. */
+/** Marks the directory as a duplicate cluster, which blocks restarts. Returns the fatal error. */
 export async function markDuplicate(
   claim: ForeignClaim,
   engine: Engine,

@@ -17,7 +17,7 @@ export interface Identity {
   readonly id: NodeId;
   /** The advertised address, as recorded in the ring. */
   readonly address: string;
-  /** Start time of the latest incarnation. Always increases, even if the clock is set back. */
+  /** The time of the node's latest start. Always increases, even if the clock is set back. */
   readonly started: Millis;
   readonly contextKeys: MacKeys;
 }
@@ -43,7 +43,7 @@ export function encodeIdentity(identity: Identity): Uint8Array {
   return new TextEncoder().encode(JSON.stringify({ version, ...identity, contextKeys }));
 }
 
-/** Throws FORMAT_TOO_NEW or CORRUPTION, naming the directory. */
+/** Decodes the identity record. Throws FORMAT_TOO_NEW or CORRUPTION, naming `directory`. */
 export function decodeIdentity(bytes: Uint8Array, directory: string): Identity {
   const damaged = `${directory}: the node's identity record is damaged`;
   let parsed: unknown;

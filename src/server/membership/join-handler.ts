@@ -90,7 +90,7 @@ export class JoinHandler {
     });
   }
 
-  /** `json` comes from the local core and needs no validation. */
+  /** Builds the join reply from the core's trusted result, `json`, and the context signing keys. */
   #buildJoinReply(json: string): Result {
     const { id, ring } = JSON.parse(json) as { id: number; ring: RingState };
     const contextKeys = encodeMacKeys(this.#deps.contextKeys());

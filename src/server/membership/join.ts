@@ -26,7 +26,7 @@ export interface JoinResult {
 export interface JoinOptions {
   readonly settings: Settings;
   readonly candidate: JoinCandidate;
-  /** The same ID in every retry, so that a seed can repeat a reply that was lost. */
+  /** Identifies this join across retries, so that a seed node can repeat a reply that was lost. */
   readonly attempt: string;
   readonly log: Log;
   readonly auth: OutboundAuth;
@@ -42,7 +42,7 @@ export interface RingParameters {
 
 interface SeedFailure {
   readonly code: string;
-  /** Starts with the seed's address. */
+  /** The error text, which starts with the seed node's address. */
   readonly description: string;
 }
 

@@ -66,7 +66,8 @@ export class MembershipStatus {
   async fetchRing(by: NodeId, address: string): Promise<void> {
     const { auth, now } = this.#deps;
     if (now() < this.#nextFetchAt || this.#state === "left") return;
-    // A staged replacement shares the old member's address, so the refusal may not be from `by`.
+    // Skip an address that two members share, as during a staged node replacement. The refusal may
+    // then have come from the other member, not from node `by`.
     const sharing = this.#members.filter((one) => one.address === address && one.state !== "left");
     if (sharing.length > 1) return;
     this.#nextFetchAt = now() + fetchIntervalMsMin;

@@ -16,7 +16,7 @@ interface SeedCommand {
   readonly timeoutMs: number;
 }
 
-/** Never rejects. An unreachable node yields a CONNECTION_LOST failure. */
+/** Sends `command` to a seed node. Never rejects: an unreachable node yields CONNECTION_LOST. */
 export async function sendSeedRequest(
   address: string,
   command: SeedCommand,
@@ -24,12 +24,12 @@ export async function sendSeedRequest(
 ): Promise<SeedResponse> {
   const first = await sendOnce(address, command, auth, 0);
   if (first.clock === undefined) return first.response;
-  // Clock skew may have invalidated the proof. Retry with the seed's time.
+  // Authentication failed, possibly because of clock skew. Retry with the seed node's time.
   const clockOffsetMs = first.clock - Date.now();
   return (await sendOnce(address, command, auth, clockOffsetMs)).response;
 }
 
-/** In the result, `clock` is the seed's time if it refused authentication. */
+/** Makes one attempt. The result's `clock` is the seed node's time if it refused authentication. */
 function sendOnce(
   address: string,
   command: SeedCommand,

@@ -46,10 +46,12 @@ export interface StartupDeps {
   now(): number;
 }
 
-/** Must match the record name that the core uses in `save-meta`. */
+/** The metadata record that stores the ring. The core saves the ring under the same name. */
 const ringRecordName = "ring";
 const firstNodeId = 1;
-/** Long enough for a live seed to reply, and short so that a dead seed barely delays a restart. */
+/**
+ * Timeout for checking a seed's cluster ID. It is short so that a dead seed barely delays startup.
+ */
 const seedCheckTimeoutMs = 500;
 
 export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {

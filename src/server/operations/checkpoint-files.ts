@@ -3,7 +3,7 @@ import fs from "node:fs";
 import { dirname, join } from "node:path";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 
-/** Symbolic links are not followed and count as `other`. */
+/** What exists at a path. Files and symbolic links, which are not followed, count as `other`. */
 export type PathKind = "nothing" | "empty directory" | "directory" | "other";
 
 export function pathKind(path: string): PathKind {
@@ -24,19 +24,19 @@ export function makeCheckpointDirectory(path: string): void {
   syncPath(dirname(path));
 }
 
-/** Replaces `to` if it is an empty directory. */
+/** Renames `from` and syncs the parent directory. Replaces `to` if it is an empty directory. */
 export function renameDurably(from: string, to: string): void {
   if (pathKind(to) === "empty directory") fs.rmdirSync(to);
   fs.renameSync(from, to);
   syncPath(dirname(to));
 }
 
-/** Best effort: a leftover temporary directory is harmless. */
+/** Removes a temporary directory recursively. Ignores errors, because a leftover is harmless. */
 export function removeDirectory(path: string): void {
   try {
     fs.rmSync(path, { recursive: true, force: true });
   } catch {
-    // For example ENOTDIR, in which case there is nothing to remove.
+    // Ignore the error. With ENOTDIR, for example, there is nothing to remove.
   }
 }
 

@@ -16,7 +16,9 @@ import {
   totalFileBytes,
 } from "./checkpoint-files.ts";
 
-/** A sibling of the data directory, because hard links need the same file system. */
+/**
+ * Returns `DATA-checkpoints`, beside the data directory because hard links need one file system.
+ */
 export function defaultBackupsDirectory(data: string): string {
   const absolute = resolve(data);
   return join(dirname(absolute), `${basename(absolute)}-checkpoints`);

@@ -3,7 +3,9 @@
  * about 10 ns, so the counters are always on and show any cluster's messages per request.
  */
 
-/** Kinds come from closed unions, so the map stays small. */
+/**
+ * A counter per kind of command, message or notice. The kinds are fixed, so the map stays small.
+ */
 class CountsByKind extends Map<string, number> {
   increment(kind: string): void {
     this.set(kind, (this.get(kind) ?? 0) + 1);
@@ -11,9 +13,9 @@ class CountsByKind extends Map<string, number> {
 }
 
 export class NodeCounters {
-  /** Includes admin commands. */
+  /** Client requests received, including admin commands. */
   readonly requests = new CountsByKind();
-  /** Excludes messages that the node sends to itself. */
+  /** Messages sent to peers. Excludes messages that the node sends to itself. */
   readonly sent = new CountsByKind();
   readonly notices = new CountsByKind();
 

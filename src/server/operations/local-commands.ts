@@ -17,7 +17,7 @@ interface LocalNode {
   readonly log: Log;
 }
 
-/** Returns false, without replying, if `name` is not a local command. */
+/** Runs the command `name` for the caller `by`. Returns false if it is not a local command. */
 export function runLocalCommand(
   node: LocalNode,
   name: string,

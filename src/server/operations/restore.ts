@@ -62,7 +62,7 @@ export interface Restored {
   readonly data: string;
 }
 
-/** Throws CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY. Removes its partial copy on failure. */
+/** Restores a checkpoint into `options.data`. Throws CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY. */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   for (const [id, address] of options.addresses ?? []) {
     if (parseAddress(address) !== undefined) continue;
@@ -177,7 +177,8 @@ async function assignNewCluster(
       newVote === undefined
         ? { type: "del", key: metaKey("vote") }
         : { type: "put", key: metaKey("vote"), value: encodeVote(newVote) },
-      // Nodes take checkpoints at different times, so these records could falsely show a rollback.
+      // Delete the incarnation records. Nodes take their checkpoints at different times, so
+      // comparing the records could falsely indicate that a node was rolled back.
       { type: "del", key: metaKey(ownIncarnationsRecordName) },
       { type: "del", key: metaKey(peerIncarnationsRecordName) },
     ],
@@ -186,7 +187,7 @@ async function assignNewCluster(
   return { identity: newIdentity, ring: next };
 }
 
-/** Deterministic, so that every restored node derives the same new 128-bit ID. */
+/** Hashes the old cluster ID and the label, so that every restored node gets the same new ID. */
 function deriveClusterId(oldClusterId: string, label: string): string {
   return createHash("sha256").update(`${oldClusterId}\0${label}`).digest("hex").slice(0, 32);
 }
