@@ -35,10 +35,10 @@ export function decodePem(bytes: Buffer): string {
  * whitespace, because a base64 or base64url secret can begin with `//` or `--`. The pattern also
  * matches `-----BEGIN PRIVATE KEY-----`, so that this well-known line never becomes a secret.
  */
-const comment = /^(#|(\/\/|\/\*|<!--|--|;).*\s)/;
+const commentLinePattern = /^(#|(\/\/|\/\*|<!--|--|;).*\s)/;
 
 /** The trimmed lines of a secret or token file, without blank lines and comments. */
 export function secretLines(text: string): string[] {
   const lines = text.split("\n").map((line) => line.trim());
-  return lines.filter((line) => line !== "" && !comment.test(line));
+  return lines.filter((line) => line !== "" && !commentLinePattern.test(line));
 }

@@ -49,7 +49,7 @@ import { ClusterSession } from "./session.ts";
 import { type ReadWriter, readOptions, Update, type UpdateDeps } from "./update.ts";
 
 export interface ClusterBucketDeps extends UpdateDeps {
-  readonly increments: Incrementer;
+  readonly incrementer: Incrementer;
 }
 
 export class ClusterBucket implements NamedBucket {
@@ -78,7 +78,7 @@ export class ClusterBucket implements NamedBucket {
     const parsedKey = checkedKey(this.#name, key);
     let writeOptions = options;
     if (options.context === undefined) {
-      const remainingMs = deadlineAfter(this.#timeoutOf(options));
+      const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
       const { context } = await this.#get(parsedKey, readOptions(options));
       writeOptions = { ...options, context, timeoutMs: remainingMs() };
     }
@@ -95,7 +95,7 @@ export class ClusterBucket implements NamedBucket {
   }
 
   async increment(key: BytesInput, by = 1, options: GetOptions & PutOptions = {}): Promise<number> {
-    return this.#deps.increments.add(this.#newUpdate(this, key, options), by);
+    return this.#deps.incrementer.add(this.#newUpdate(this, key, options), by);
   }
 
   async putSiblings(
@@ -114,7 +114,7 @@ export class ClusterBucket implements NamedBucket {
   async getMany(keys: readonly BytesInput[], options: GetOptions = {}): Promise<Found[]> {
     checkOptions("getMany", options);
     const parsedKeys = checkedKeyList(keys).map((key) => checkedKey(this.#name, key));
-    const remainingMs = deadlineAfter(this.#timeoutOf(options));
+    const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
     return mapConcurrently(parsedKeys, (parsedKey) =>
       this.#get(parsedKey, { ...options, timeoutMs: remainingMs() }),
     );
@@ -125,10 +125,10 @@ export class ClusterBucket implements NamedBucket {
   }
 
   session(token?: string): Session {
-    const { timeoutMs, ring, increments } = this.#deps;
+    const { timeoutMs, ring, incrementer } = this.#deps;
     const newUpdate = this.#newUpdate.bind(this);
     const n = (): number => ring()?.n ?? 1;
-    return new ClusterSession({ bucket: this, timeoutMs, n, increments, newUpdate }, token);
+    return new ClusterSession({ bucket: this, timeoutMs, n, incrementer, newUpdate }, token);
   }
 
   #newUpdate(target: ReadWriter, key: BytesInput, options: GetOptions & PutOptions): Update {
@@ -159,7 +159,7 @@ export class ClusterBucket implements NamedBucket {
       position: key,
       token: undefined,
       preferred: 0,
-      timeoutMs: this.#timeoutOf(options),
+      timeoutMs: this.#timeoutMsOf(options),
       signal: checkedSignal(options.signal),
     };
   }
@@ -178,7 +178,7 @@ export class ClusterBucket implements NamedBucket {
         context: undefined,
         value,
         ttlMs: toWireTtl(options.ttlMs),
-        expiresAt: this.#expiryOf(options),
+        expiresAt: this.#checkedExpiresAt(options),
         olderSiblings,
         operation: newOperation(),
         w: checkedQuorum("w", options.w),
@@ -189,12 +189,12 @@ export class ClusterBucket implements NamedBucket {
       position: key,
       token: context?.bytes,
       preferred: context?.fastest ?? 0,
-      timeoutMs: this.#timeoutOf(options),
+      timeoutMs: this.#timeoutMsOf(options),
       signal: checkedSignal(options.signal),
     };
   }
 
-  #expiryOf({ expiresAt, ttlMs }: PutOptions): number | undefined {
+  #checkedExpiresAt({ expiresAt, ttlMs }: PutOptions): number | undefined {
     if (expiresAt === undefined) return undefined;
     if (ttlMs !== undefined) {
       throw invalidArgument("pass either ttlMs or expiresAt, not both");
@@ -205,7 +205,7 @@ export class ClusterBucket implements NamedBucket {
     throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use ttlMs`);
   }
 
-  #timeoutOf({ timeoutMs }: CallOptions): number {
+  #timeoutMsOf({ timeoutMs }: CallOptions): number {
     return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
   }
 }

@@ -28,7 +28,7 @@ import { isLate } from "./request-window.ts";
 /** Interval of the single timer that checks all calls for timeouts and hedging. */
 const tickIntervalMs = 5;
 /** A longer gap between ticks means that the event loop stalled and replies may be unread. */
-const stallMs = 2 * tickIntervalMs;
+const stallThresholdMs = 2 * tickIntervalMs;
 const attemptsMax = 12;
 /** Maximum number of other nodes to try after node-local errors. */
 const failoversMax = 2;
@@ -42,9 +42,9 @@ export class CallDispatcher {
   /** All pending calls, unordered. An array with swap removal costs less per call than a Set. */
   readonly #calls: Call[] = [];
   /** Calls that wait for a usable connection, oldest first. */
-  readonly #waiting = new Set<Call>();
-  readonly #backingOff = new Set<Call>();
-  readonly #aborts = new AbortWatch<Call>((call) => this.#fail(call, callAbortedError(call)));
+  readonly #waitingCalls = new Set<Call>();
+  readonly #callsInBackoff = new Set<Call>();
+  readonly #abortWatch = new AbortWatch<Call>((call) => this.#fail(call, callAbortedError(call)));
   #timer: NodeJS.Timeout | undefined;
   #lastTickAt = 0;
   #isTickSkipped = false;
@@ -77,28 +77,28 @@ export class CallDispatcher {
         resolve,
         reject,
         attempts: [],
-        tried: [],
+        triedConnections: [],
         index: this.#calls.length,
         attemptCount: 0,
-        failovers: 0,
-        notBefore: 0,
-        isInDoubt: false,
+        failoverCount: 0,
+        nextAttemptAt: 0,
+        mayBeApplied: false,
         lastFailure: undefined,
       };
       this.#calls.push(call);
-      if (signal !== undefined) this.#aborts.add(signal, call);
+      if (signal !== undefined) this.#abortWatch.add(signal, call);
       this.#startTimer(now);
       this.#hedging.budget.recordRead();
       // A new call must not overtake waiting calls.
-      if (this.#waiting.size > 0) this.#waiting.add(call);
-      else this.#start(call, now);
+      if (this.#waitingCalls.size > 0) this.#waitingCalls.add(call);
+      else this.#tryDispatch(call, now);
     });
   }
 
   /** Sends waiting calls in order until no connection is usable. */
   dispatchWaiting(): void {
     const now = performance.now();
-    for (const call of this.#waiting) if (!this.#start(call, now)) break;
+    for (const call of this.#waitingCalls) if (!this.#tryDispatch(call, now)) break;
   }
 
   close(): void {
@@ -107,25 +107,25 @@ export class CallDispatcher {
   }
 
   /** Sends an attempt of the call. Returns false if the call must wait for a connection. */
-  #start(call: Call, now: number): boolean {
-    const connection = this.#connections.choose(call.request, call.tried);
+  #tryDispatch(call: Call, now: number): boolean {
+    const connection = this.#connections.choose(call.request, call.triedConnections);
     if (connection === undefined) {
-      call.notBefore = 0;
+      call.nextAttemptAt = 0;
       if (this.#connections.describeFailures()?.isPermanent !== true) {
-        this.#waiting.add(call);
+        this.#waitingCalls.add(call);
         return false;
       }
       this.#fail(call, this.#timeoutError(call));
       return true;
     }
-    this.#waiting.delete(call);
+    this.#waitingCalls.delete(call);
     this.#send(call, connection, now);
     return true;
   }
 
   #send(call: Call, connection: NodeConnection, now: number): void {
     const command = commandForAttempt(call, call.deadline - now);
-    call.tried.push(connection);
+    call.triedConnections.push(connection);
     call.attemptCount += 1;
     const attempt: CallAttempt = {
       connection,
@@ -149,19 +149,19 @@ export class CallDispatcher {
       attempt.connection.adjustWindow(now, waitedMs, call.request.timeoutMs);
       if (this.#finish(call)) call.resolve(reply);
     }
-    if (this.#waiting.size > 0) this.dispatchWaiting();
+    if (this.#waitingCalls.size > 0) this.dispatchWaiting();
   }
 
   #onFailure(call: Call, failed: Failed, now: number): void {
     call.lastFailure = failed;
-    if (failed.applied !== "no") call.isInDoubt = true;
+    if (failed.applied !== "no") call.mayBeApplied = true;
     if (call.attempts.length > 0) return;
     const policy = retryPolicyOf(failed);
     const connection =
-      policy === "none" ? undefined : this.#connections.choose(call.request, call.tried);
-    const isUntried = connection !== undefined && !call.tried.includes(connection);
-    if (policy === "elsewhere" && isUntried && call.failovers < failoversMax) {
-      call.failovers += 1;
+      policy === "none" ? undefined : this.#connections.choose(call.request, call.triedConnections);
+    const isUntried = connection !== undefined && !call.triedConnections.includes(connection);
+    if (policy === "elsewhere" && isUntried && call.failoverCount < failoversMax) {
+      call.failoverCount += 1;
       this.#send(call, connection, now);
     } else if (policy === "later" && call.attemptCount < attemptsMax) {
       const backoffMs = isUntried ? 0 : backoffDelayMs(call.attemptCount);
@@ -169,8 +169,8 @@ export class CallDispatcher {
       if (now + delayMs >= call.deadline) this.#fail(call, callFailedError(call, failed));
       else if (isUntried && delayMs === 0) this.#send(call, connection, now);
       else {
-        call.notBefore = now + delayMs;
-        this.#backingOff.add(call);
+        call.nextAttemptAt = now + delayMs;
+        this.#callsInBackoff.add(call);
       }
     } else this.#fail(call, callFailedError(call, failed));
   }
@@ -179,9 +179,9 @@ export class CallDispatcher {
     remove(call.attempts, attempt);
     const failed = connectionLostFailure(call, reason);
     call.lastFailure = failed;
-    if (hasSideEffects(call)) call.isInDoubt = true;
+    if (hasSideEffects(call)) call.mayBeApplied = true;
     if (call.attempts.length > 0) return;
-    if (call.attemptCount < attemptsMax) this.#start(call, performance.now());
+    if (call.attemptCount < attemptsMax) this.#tryDispatch(call, performance.now());
     else this.#fail(call, callFailedError(call, failed));
   }
 
@@ -197,11 +197,11 @@ export class CallDispatcher {
       this.#calls[call.index] = last;
       last.index = call.index;
     }
-    this.#waiting.delete(call);
-    this.#backingOff.delete(call);
+    this.#waitingCalls.delete(call);
+    this.#callsInBackoff.delete(call);
     for (const { connection, requestId } of call.attempts) connection.cancel(requestId);
     const { signal } = call.request;
-    if (signal !== undefined) this.#aborts.delete(signal, call);
+    if (signal !== undefined) this.#abortWatch.delete(signal, call);
     if (this.#calls.length === 0) {
       clearInterval(this.#timer);
       this.#timer = undefined;
@@ -219,11 +219,12 @@ export class CallDispatcher {
     const now = performance.now();
     // After an event-loop stall, skip one tick so that unread replies are not treated as timeouts.
     // Never skip two ticks in a row, or calls in a constantly slow process would never time out.
-    this.#isTickSkipped = !this.#isTickSkipped && now - this.#lastTickAt > stallMs;
+    this.#isTickSkipped = !this.#isTickSkipped && now - this.#lastTickAt > stallThresholdMs;
     this.#hedging.budget.recordRead();
     this.#lastTickAt = now;
     if (this.#isTickSkipped) return;
-    const isFull = this.#waiting.size > 0 && this.#connections.describeFailures() === undefined;
+    const isFull =
+      this.#waitingCalls.size > 0 && this.#connections.describeFailures() === undefined;
     for (const call of [...this.#calls]) {
       if (this.#calls[call.index] !== call) continue;
       if (now >= call.deadline) this.#onTimeout(call, now);
@@ -233,10 +234,10 @@ export class CallDispatcher {
         if (target !== undefined) this.#send(call, target, now);
       }
     }
-    for (const call of this.#backingOff) {
-      if (now < call.notBefore) continue;
-      this.#backingOff.delete(call);
-      this.#start(call, now);
+    for (const call of this.#callsInBackoff) {
+      if (now < call.nextAttemptAt) continue;
+      this.#callsInBackoff.delete(call);
+      this.#tryDispatch(call, now);
     }
     this.dispatchWaiting();
   }

@@ -66,15 +66,15 @@ export interface Call {
   /** Attempts that await a reply, oldest first. */
   readonly attempts: CallAttempt[];
   /** The connections used so far. A short array is cheaper than a Set. */
-  readonly tried: NodeConnection[];
+  readonly triedConnections: NodeConnection[];
   /** Position in the dispatcher's array of pending calls. */
   index: number;
   attemptCount: number;
   /** Number of retries on another node after a node-local error. */
-  failovers: number;
-  notBefore: number;
+  failoverCount: number;
+  nextAttemptAt: number;
   /** True if a finished attempt may have been applied. */
-  isInDoubt: boolean;
+  mayBeApplied: boolean;
   lastFailure: Failed | undefined;
 }
 
@@ -155,12 +155,12 @@ export function callFailedError(call: Call, { code, message, applied }: Failed):
   const knownCode = isClusterCode(code) ? code : "INTERNAL";
   const text = knownCode === code ? message : `${code}: ${message}`;
   return new ClusterError(knownCode, text, {
-    applied: applied === "no" ? appliedOf(call) : applied,
+    applied: applied === "no" ? appliedStatusOf(call) : applied,
   });
 }
 
 export function callAbortedError(call: Call): ClusterError {
-  return abortedError(call.request.signal, appliedOf(call));
+  return abortedError(call.request.signal, appliedStatusOf(call));
 }
 
 export function abortedError(signal: AbortSignal | undefined, applied: Applied): ClusterError {
@@ -168,7 +168,7 @@ export function abortedError(signal: AbortSignal | undefined, applied: Applied):
 }
 
 export function clientClosedError(call: Call): ClusterError {
-  return new ClusterError("CLOSED", "the client was closed", { applied: appliedOf(call) });
+  return new ClusterError("CLOSED", "the client was closed", { applied: appliedStatusOf(call) });
 }
 
 /** Builds the error for a timed-out call. `unreachable` is set only if no node is connected. */
@@ -177,7 +177,7 @@ export function callTimeoutError(
   unreachable: ConnectFailure | undefined,
 ): ClusterError {
   const { command, timeoutMs } = call.request;
-  const applied = appliedOf(call);
+  const applied = appliedStatusOf(call);
   const isWrite = command.kind === "put";
   if (call.attempts.length > 0) {
     const message = `the node did not reply within ${timeoutMs} ms`;
@@ -185,7 +185,7 @@ export function callTimeoutError(
       ? new ClusterError("WRITE_TIMEOUT", `${message}; the write may still be applied`)
       : new ClusterError("READ_TIMEOUT", message, { applied });
   }
-  if (call.notBefore > 0 && call.lastFailure !== undefined)
+  if (call.nextAttemptAt > 0 && call.lastFailure !== undefined)
     return callFailedError(call, call.lastFailure);
   if (unreachable === undefined) {
     const message = `all connections are too busy to serve the call within ${timeoutMs} ms`;
@@ -200,6 +200,6 @@ export function callTimeoutError(
   return new ClusterError("CONNECTION_LOST", `${lost}; then ${message}`, { applied });
 }
 
-function appliedOf(call: Call): Applied {
-  return hasSideEffects(call) && (call.isInDoubt || call.attempts.length > 0) ? "maybe" : "no";
+function appliedStatusOf(call: Call): Applied {
+  return hasSideEffects(call) && (call.mayBeApplied || call.attempts.length > 0) ? "maybe" : "no";
 }

@@ -99,7 +99,7 @@ class ClusterClient extends ClusterBucket implements Client {
       const checkReady = (): void => {
         const isDcReady = this.#pool.isDcReady || !isWaitingForDc;
         if (this.#pool.ring !== undefined && isDcReady) settle();
-        else if (this.#pool.hasFailed) settle(this.#connectError());
+        else if (this.#pool.allEndpointsFailed) settle(this.#connectError());
       };
       const timer = setTimeout(() => settle(this.#connectError()), this.#deps.timeoutMs);
       const waitMs = Math.min(dcWaitMs, this.#deps.timeoutMs / 2);

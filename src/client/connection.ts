@@ -46,11 +46,11 @@ const latencyHalfLifeMs = 1_000;
 export class Connection {
   readonly address: string;
   readonly #deps: ConnectionDeps;
-  readonly #pending = new NumberTable<ReplyListener>();
+  readonly #pendingRequests = new NumberTable<ReplyListener>();
   /** Buffers outgoing messages. Replaced on open, when the protocol version is known. */
-  #frame = new FrameWriter();
+  #frameWriter = new FrameWriter();
   readonly #socket: Socket;
-  readonly #window = new RequestWindow();
+  readonly #inFlightLimit = new RequestWindow();
   #lastRequestId = 0;
   #isFlushScheduled = false;
   #isOpen = false;
@@ -76,7 +76,7 @@ export class Connection {
       tls: deps.tls,
       onOpen: () => {
         this.#isOpen = true;
-        this.#frame = new FrameWriter(this.#socket.version);
+        this.#frameWriter = new FrameWriter(this.#socket.version);
         this.#openedAt = performance.now();
         deps.keepAlive.add(this.#socket);
         this.#enqueue({ kind: "watch-ring" });
@@ -92,8 +92,8 @@ export class Connection {
   }
 
   get isUsable(): boolean {
-    if (!this.isUp || this.#pending.size >= this.#window.size) return false;
-    return this.#socket.bufferedBytes + this.#frame.bufferedBytes <= bufferedBytesMax;
+    if (!this.isUp || this.#pendingRequests.size >= this.#inFlightLimit.size) return false;
+    return this.#socket.bufferedBytes + this.#frameWriter.bufferedBytes <= bufferedBytesMax;
   }
 
   /** Moving average of the reply latency, but at least `minRoundTripMs`. */
@@ -108,10 +108,10 @@ export class Connection {
   }
 
   /** Estimates the latency of one more request, for routing. */
-  costAt(now: number): number {
+  expectedLatencyMs(now: number): number {
     const age = Math.max(0, now - this.#lastSampleAt) / latencyHalfLifeMs;
     const latencyMs = age < 1 ? this.#latencyMs : this.#latencyMs * 2 ** -age;
-    return latencyMs * (1 + this.#pending.size);
+    return latencyMs * (1 + this.#pendingRequests.size);
   }
 
   /**
@@ -120,7 +120,7 @@ export class Connection {
   send(command: Command, token: Uint8Array | undefined, listener: ReplyListener): number {
     this.#lastRequestId = (this.#lastRequestId % 0xffffffff) + 1;
     const request = this.#lastRequestId;
-    if (versionRequiredByCommand(command) <= this.#frame.version) {
+    if (versionRequiredByCommand(command) <= this.#frameWriter.version) {
       this.#enqueue({ kind: "request", request, command, token });
     } else {
       // The node's protocol is too old for this command, because the node was downgraded during a
@@ -128,17 +128,17 @@ export class Connection {
       const result = failed("NOT_READY", `${this.address} runs an older Everwrite; upgrade it`);
       setImmediate(() => this.#onMessage({ kind: "result", request, result, token: undefined }));
     }
-    this.#pending.add(request, listener);
+    this.#pendingRequests.add(request, listener);
     return request;
   }
 
   cancel(request: number): void {
-    this.#pending.take(request);
+    this.#pendingRequests.take(request);
     this.#closeWhenIdle();
   }
 
   adjustWindow(now: number, ms: number, timeoutMs: number): void {
-    this.#window.record(now, ms, timeoutMs);
+    this.#inFlightLimit.record(now, ms, timeoutMs);
   }
 
   recordLatency(ms: number): void {
@@ -166,11 +166,11 @@ export class Connection {
   }
 
   #closeWhenIdle(): void {
-    if (this.#isDraining && !this.#isClosed && this.#pending.size === 0) this.close();
+    if (this.#isDraining && !this.#isClosed && this.#pendingRequests.size === 0) this.close();
   }
 
   #enqueue(message: ClientMessage): void {
-    const isAdded = this.#frame.add(message);
+    const isAdded = this.#frameWriter.add(message);
     assert(isAdded, "a validated request must fit in a frame");
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
@@ -180,7 +180,7 @@ export class Connection {
   #flush(): void {
     this.#isFlushScheduled = false;
     if (this.#isClosed || !this.#isOpen) return;
-    for (const bytes of this.#frame.take()) this.#socket.send(bytes);
+    for (const bytes of this.#frameWriter.take()) this.#socket.send(bytes);
   }
 
   #receive(bytes: Uint8Array): void {
@@ -199,7 +199,7 @@ export class Connection {
   #onMessage(message: Message): void {
     switch (message.kind) {
       case "result":
-        this.#pending.take(message.request)?.onReply(message);
+        this.#pendingRequests.take(message.request)?.onReply(message);
         this.#closeWhenIdle();
         break;
       case "ring-news":
@@ -219,7 +219,9 @@ export class Connection {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#deps.keepAlive.delete(this.#socket);
-    const listeners = this.#pending.keys().map((request) => this.#pending.take(request));
+    const listeners = this.#pendingRequests
+      .keys()
+      .map((request) => this.#pendingRequests.take(request));
     this.#deps.onClose(reason, code);
     for (const listener of listeners) listener?.onDisconnect(reason);
   }

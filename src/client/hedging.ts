@@ -10,13 +10,13 @@ import { hedgeOneIn } from "../core/base/limits.ts";
 import type { Call, ConnectionSource, NodeConnection } from "./call.ts";
 
 /** A request is overdue after this multiple of its connection's mean latency. */
-const latencyFactor = 4;
+const overdueLatencyFactor = 4;
 const hedgeDelayMsMin = 25;
 /** Bounds on how long a node may send nothing before its calls fail over to another node. */
 const failoverDelayMsMin = 100;
 const failoverDelayMsMax = 1_000;
 /** A node counts as responsive if the client received data from it within this time. */
-const responsiveMs = 2 * hedgeDelayMsMin;
+const responsiveWithinMs = 2 * hedgeDelayMsMin;
 /** After a hedge, new calls avoid the slow node for at least this long. */
 const avoidMsMin = 500;
 const concurrentAttemptsMax = 3;
@@ -38,23 +38,23 @@ export class Hedging {
     const last = call.attempts.at(-1);
     // Never hedge admin commands: they can run for a long time and are not idempotent.
     if (last === undefined || command.kind === "admin") return undefined;
-    if (call.attempts.length >= concurrentAttemptsMax || now < call.notBefore) return undefined;
+    if (call.attempts.length >= concurrentAttemptsMax || now < call.nextAttemptAt) return undefined;
 
     const { connection, sentAt } = last;
     const isEager = this.#isEnabled && command.kind !== "scan";
     const failoverMs = Math.min(failoverDelayMsMax, Math.max(failoverDelayMsMin, timeoutMs / 4));
-    const hedgeMs = Math.max(hedgeDelayMsMin, latencyFactor * connection.latencyMs);
+    const hedgeMs = Math.max(hedgeDelayMsMin, overdueLatencyFactor * connection.latencyMs);
     const delayMs = isEager ? Math.min(hedgeMs, failoverMs) : failoverMs;
     const isSilent = now - connection.lastReceivedAt >= Math.max(delayMs, failoverDelayMsMin);
     const mayHedge = isEager && call.attempts.length === 1;
     if (now - sentAt < delayMs || !(mayHedge || isSilent)) return undefined;
 
-    call.notBefore = now + hedgeDelayMsMin;
-    const target = this.#connections.choose(call.request, call.tried);
-    if (target === undefined || call.tried.includes(target)) return undefined;
+    call.nextAttemptAt = now + hedgeDelayMsMin;
+    const target = this.#connections.choose(call.request, call.triedConnections);
+    if (target === undefined || call.triedConnections.includes(target)) return undefined;
     // Failover from a silent node to a responsive node does not use the hedge budget. Other hedges
     // do, because the delay may come from overload, which unlimited hedges would make worse.
-    const isFailover = isSilent && now - target.lastReceivedAt <= responsiveMs;
+    const isFailover = isSilent && now - target.lastReceivedAt <= responsiveWithinMs;
     if (!isFailover && !this.budget.tryAcquire()) return undefined;
     connection.avoidUntil = now + Math.max(avoidMsMin, 2 * delayMs);
     return target;

@@ -13,7 +13,10 @@ const countersMax = 100_000;
 
 export class Incrementer {
   /** The totals that this client last wrote, by bucket and key, least recently used first. */
-  readonly #written = new Map<string, { readonly writer: string; readonly totals: string }>();
+  readonly #lastWrittenTotals = new Map<
+    string,
+    { readonly writer: string; readonly totals: string }
+  >();
 
   async add(update: Update, by: number): Promise<number> {
     if (!Number.isSafeInteger(by)) {
@@ -38,13 +41,14 @@ export class Incrementer {
   }
 
   #applyIncrement(name: string, current: PnCounter, by: number): PnCounter {
-    const last = this.#written.get(name);
+    const last = this.#lastWrittenTotals.get(name);
     const isCurrent = last !== undefined && last.totals === totalsOf(current, last.writer);
     const writer = isCurrent ? last.writer : newWriterName();
     const counter = pnCounter.add(current, { by, writer });
-    this.#written.delete(name);
-    this.#written.set(name, { writer, totals: totalsOf(counter, writer) });
-    if (this.#written.size > countersMax) this.#written.delete(this.#written.keys().next().value!);
+    this.#lastWrittenTotals.delete(name);
+    this.#lastWrittenTotals.set(name, { writer, totals: totalsOf(counter, writer) });
+    if (this.#lastWrittenTotals.size > countersMax)
+      this.#lastWrittenTotals.delete(this.#lastWrittenTotals.keys().next().value!);
     return counter;
   }
 }

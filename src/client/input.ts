@@ -38,24 +38,32 @@ import { checkedTlsOptions } from "./tls.ts";
 /** Default limit on pending calls. It is high because callers often start a call per list item. */
 const callsMaxDefault = 32_768;
 
-type NamesOf<T> = Readonly<Record<keyof T, true>>;
+type OptionNames<T> = Readonly<Record<keyof T, true>>;
 
-const callNames: NamesOf<CallOptions> = {
+const callOptionNames: OptionNames<CallOptions> = {
   timeoutMs: true,
   signal: true,
   strict: true,
   trace: true,
 };
-const getNames: NamesOf<GetOptions> = { ...callNames, r: true, resolve: true };
-const deleteNames: NamesOf<DeleteOptions> = { ...callNames, context: true, w: true };
-const putNames: NamesOf<PutOptions> = { ...deleteNames, ttlMs: true, expiresAt: true };
-const scanNames: NamesOf<ScanOptions> = {
+const getOptionNames: OptionNames<GetOptions> = { ...callOptionNames, r: true, resolve: true };
+const deleteOptionNames: OptionNames<DeleteOptions> = {
+  ...callOptionNames,
+  context: true,
+  w: true,
+};
+const putOptionNames: OptionNames<PutOptions> = {
+  ...deleteOptionNames,
+  ttlMs: true,
+  expiresAt: true,
+};
+const scanOptionNames: OptionNames<ScanOptions> = {
   prefix: true,
   limit: true,
   timeoutMs: true,
   signal: true,
 };
-const connectNames: NamesOf<ConnectOptions> = {
+const connectOptionNames: OptionNames<ConnectOptions> = {
   routing: true,
   dc: true,
   timeoutMs: true,
@@ -65,15 +73,15 @@ const connectNames: NamesOf<ConnectOptions> = {
   hedge: true,
 };
 const optionNamesByMethod = {
-  connect: connectNames,
-  get: getNames,
-  getMany: getNames,
-  put: putNames,
-  delete: deleteNames,
-  putSiblings: deleteNames,
-  update: { ...getNames, ...putNames },
-  scan: scanNames,
-  admin: callNames,
+  connect: connectOptionNames,
+  get: getOptionNames,
+  getMany: getOptionNames,
+  put: putOptionNames,
+  delete: deleteOptionNames,
+  putSiblings: deleteOptionNames,
+  update: { ...getOptionNames, ...putOptionNames },
+  scan: scanOptionNames,
+  admin: callOptionNames,
 } as const;
 
 const encoder = new TextEncoder();

@@ -39,7 +39,7 @@ interface EndpointState {
   readonly address: string;
   connection: Connection | undefined;
   backoffMs: number;
-  timer: NodeJS.Timeout | undefined;
+  reconnectTimer: NodeJS.Timeout | undefined;
   /** The connection status or last failure, for error messages. */
   reason: string;
   /** The error code of the last failure, if it had one. */
@@ -68,9 +68,9 @@ export class ConnectionPool implements ConnectionSource {
   #ring: RingState | undefined;
   /** The ring's members, except nodes that have left the cluster. */
   #members: readonly Member[] = [];
-  #addresses: ReadonlyMap<NodeId, string> = new Map();
-  #nodes: ReadonlyMap<string, NodeId> = new Map();
-  #down: ReadonlySet<NodeId> = new Set();
+  #addressByNode: ReadonlyMap<NodeId, string> = new Map();
+  #nodeByAddress: ReadonlyMap<string, NodeId> = new Map();
+  #downNodes: ReadonlySet<NodeId> = new Set();
   #roundRobinIndex = 0;
   #isClosed = false;
 
@@ -99,9 +99,9 @@ export class ConnectionPool implements ConnectionSource {
     const { live, down } = rankOwners({
       owners,
       preferred,
-      isDown: (node) => this.#down.has(node),
+      isDown: (node) => this.#downNodes.has(node),
       isLocal: (node) => this.#dcSelector.isLocal(node),
-      costOf: (node) => this.#endpointOf(node)?.connection?.costAt(now) ?? 0,
+      costOf: (node) => this.#endpointOf(node)?.connection?.expectedLatencyMs(now) ?? 0,
     });
     for (const node of live) {
       const connection = this.#connectionTo(node);
@@ -125,10 +125,10 @@ export class ConnectionPool implements ConnectionSource {
     let lowestCost = Number.POSITIVE_INFINITY;
     for (const owner of owners) {
       const connection = this.#endpointOf(owner)?.connection;
-      if (connection === undefined || this.#down.has(owner)) return undefined;
+      if (connection === undefined || this.#downNodes.has(owner)) return undefined;
       if (!connection.isUsable || connection.avoidUntil > now) return undefined;
       if (!this.#dcSelector.isLocal(owner)) continue;
-      const cost = owner === preferred ? -1 : connection.costAt(now);
+      const cost = owner === preferred ? -1 : connection.expectedLatencyMs(now);
       if (cost >= lowestCost) continue;
       lowestCost = cost;
       best = connection;
@@ -148,7 +148,7 @@ export class ConnectionPool implements ConnectionSource {
     return {
       code: permanentCode ?? "NO_ENDPOINT",
       reason: failures.length === 0 ? "no endpoint is known" : failures.join(", "),
-      isPermanent: permanentCode !== undefined && this.hasFailed,
+      isPermanent: permanentCode !== undefined && this.allEndpointsFailed,
     };
   }
 
@@ -162,7 +162,7 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   /** True if every connection attempt has failed and no node reported that it is starting. */
-  get hasFailed(): boolean {
+  get allEndpointsFailed(): boolean {
     return [...this.#endpoints.values()].every(
       ({ connection, code }) => connection === undefined && code !== "NOT_READY",
     );
@@ -171,8 +171,8 @@ export class ConnectionPool implements ConnectionSource {
   close(): void {
     this.#isClosed = true;
     this.#keepAlive.stop();
-    for (const { timer, connection } of this.#endpoints.values()) {
-      clearTimeout(timer);
+    for (const { reconnectTimer, connection } of this.#endpoints.values()) {
+      clearTimeout(reconnectTimer);
       connection?.close();
     }
   }
@@ -184,8 +184,9 @@ export class ConnectionPool implements ConnectionSource {
   #roundRobin(): readonly Connection[] {
     const { endpoints, isAware } = this.#options;
     const prefersConfigured = !isAware && !this.#dcSelector.hasRequestedDc(this.#members);
-    const configured = prefersConfigured ? this.#usable(endpoints) : [];
-    const all = configured.length > 0 ? configured : this.#usable(this.#endpoints.keys());
+    const configured = prefersConfigured ? this.#usableConnections(endpoints) : [];
+    const all =
+      configured.length > 0 ? configured : this.#usableConnections(this.#endpoints.keys());
     if (all.length === 0) this.#dialMembers();
     if (all.length < 2) return all;
     this.#roundRobinIndex = (this.#roundRobinIndex + 1) % all.length;
@@ -194,11 +195,11 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   #isRemote({ address }: Connection): boolean {
-    const node = this.#nodes.get(address);
+    const node = this.#nodeByAddress.get(address);
     return node !== undefined && !this.#dcSelector.isLocal(node);
   }
 
-  #usable(addresses: Iterable<string>): readonly Connection[] {
+  #usableConnections(addresses: Iterable<string>): readonly Connection[] {
     const usable: Connection[] = [];
     for (const address of addresses) {
       const connection = this.#endpoints.get(address)?.connection;
@@ -208,12 +209,12 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   #endpointOf(node: NodeId): EndpointState | undefined {
-    const address = this.#addresses.get(node);
+    const address = this.#addressByNode.get(node);
     return address === undefined ? undefined : this.#endpoints.get(address);
   }
 
   #connectionTo(node: NodeId): Connection | undefined {
-    const address = this.#addresses.get(node);
+    const address = this.#addressByNode.get(node);
     if (address === undefined) return undefined;
     const endpoint = this.#endpoints.get(address);
     if (endpoint === undefined) this.#dial(address);
@@ -240,13 +241,13 @@ export class ConnectionPool implements ConnectionSource {
       address,
       connection: undefined,
       backoffMs: backoffMsMin,
-      timer: undefined,
+      reconnectTimer: undefined,
       reason: "connecting",
       code: undefined,
       down: undefined,
     };
     this.#endpoints.set(address, endpoint);
-    endpoint.timer = undefined;
+    endpoint.reconnectTimer = undefined;
     try {
       endpoint.connection = new Connection(address, {
         headers: this.#options.headers,
@@ -272,14 +273,14 @@ export class ConnectionPool implements ConnectionSource {
       const delayMs = endpoint.backoffMs * (0.5 + Math.random() / 2);
       endpoint.backoffMs = Math.min(backoffMsMax, endpoint.backoffMs * 2);
       // A reconnect timer must not keep the process alive.
-      endpoint.timer = setTimeout(() => this.#dial(endpoint.address), delayMs).unref();
+      endpoint.reconnectTimer = setTimeout(() => this.#dial(endpoint.address), delayMs).unref();
     } else this.#endpoints.delete(endpoint.address);
     this.#updateDownNodes();
     this.#options.onChange();
   }
 
   #isMemberOrEndpoint(address: string): boolean {
-    return this.#nodes.has(address) || this.#options.endpoints.includes(address);
+    return this.#nodeByAddress.has(address) || this.#options.endpoints.includes(address);
   }
 
   #onRingUpdate(endpoint: EndpointState, state: RingState, down: readonly NodeId[]): void {
@@ -295,7 +296,7 @@ export class ConnectionPool implements ConnectionSource {
     endpoint.reason = "connected";
     endpoint.code = undefined;
     endpoint.down = down;
-    if (isNewer(state, this.#ring)) this.#applyRing(state);
+    if (isNewerRing(state, this.#ring)) this.#applyRing(state);
     this.#updateDownNodes();
     this.#options.onChange();
   }
@@ -303,14 +304,14 @@ export class ConnectionPool implements ConnectionSource {
   #applyRing(state: RingState): void {
     this.#ring = state;
     const members = state.members.filter((member) => member.state !== "left");
-    this.#addresses = new Map(members.map(({ id, address }) => [id, address]));
-    this.#nodes = new Map(members.map(({ id, address }) => [address, id]));
+    this.#addressByNode = new Map(members.map(({ id, address }) => [id, address]));
+    this.#nodeByAddress = new Map(members.map(({ id, address }) => [address, id]));
     this.#members = members;
     this.#selectDataCentre();
-    for (const [address, { timer, connection }] of this.#endpoints) {
+    for (const [address, { reconnectTimer, connection }] of this.#endpoints) {
       if (this.#isMemberOrEndpoint(address)) continue;
       this.#endpoints.delete(address);
-      clearTimeout(timer);
+      clearTimeout(reconnectTimer);
       connection?.drain();
     }
     const isSmall = members.length <= eagerMembersMax;
@@ -320,7 +321,7 @@ export class ConnectionPool implements ConnectionSource {
 
   #updateDownNodes(): void {
     const views = [...this.#endpoints.values()].flatMap(({ down }) => (down ? [down] : []));
-    this.#down = downByMajority(views);
+    this.#downNodes = downByMajority(views);
     this.#selectDataCentre();
   }
 
@@ -332,7 +333,7 @@ export class ConnectionPool implements ConnectionSource {
   }
 }
 
-function isNewer(state: RingState, known: RingState | undefined): boolean {
+function isNewerRing(state: RingState, known: RingState | undefined): boolean {
   if (known === undefined) return true;
   if (state.generation !== known.generation) return state.generation > known.generation;
   return state.epoch > known.epoch;

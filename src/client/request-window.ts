@@ -12,7 +12,7 @@
  */
 export const inFlightMax = 1_000;
 const inFlightMin = 64;
-const intervalMs = 100;
+const resizeIntervalMs = 100;
 /** A reply is late if it takes more than this fraction of the call's timeout. */
 const lateFraction = 0.25;
 const targetFraction = lateFraction / 2;
@@ -25,7 +25,7 @@ export function isLate(ms: number, timeoutMs: number): boolean {
 export class RequestWindow {
   #size = inFlightMax;
   #intervalStart = 0;
-  #minFraction = Number.POSITIVE_INFINITY;
+  #minTimeoutFraction = Number.POSITIVE_INFINITY;
 
   get size(): number {
     return this.#size;
@@ -35,16 +35,16 @@ export class RequestWindow {
   record(now: number, ms: number, timeoutMs: number): void {
     // Ignore requests sent before the limit last changed: their latency reflects the old limit.
     if (now - ms < this.#intervalStart) return;
-    this.#minFraction = Math.min(this.#minFraction, ms / timeoutMs);
-    if (now - this.#intervalStart < intervalMs) return;
+    this.#minTimeoutFraction = Math.min(this.#minTimeoutFraction, ms / timeoutMs);
+    if (now - this.#intervalStart < resizeIntervalMs) return;
     const size = Math.ceil(this.#size * this.#resizeFactor);
     this.#size = Math.max(inFlightMin, Math.min(inFlightMax, size));
     this.#intervalStart = now;
-    this.#minFraction = Number.POSITIVE_INFINITY;
+    this.#minTimeoutFraction = Number.POSITIVE_INFINITY;
   }
 
   get #resizeFactor(): number {
-    if (this.#minFraction > lateFraction) return targetFraction / this.#minFraction;
-    return this.#minFraction < targetFraction ? growthFactor : 1;
+    if (this.#minTimeoutFraction > lateFraction) return targetFraction / this.#minTimeoutFraction;
+    return this.#minTimeoutFraction < targetFraction ? growthFactor : 1;
   }
 }

@@ -56,7 +56,7 @@ const union: Resolver = (siblings) => {
 /** Serializes with sorted keys. Undefined if nesting is too deep or a number lost precision. */
 function canonicalJson(value: unknown, depth: number): string | undefined {
   if (depth === 0) return undefined;
-  if (typeof value === "number" && !isExact(value)) return undefined;
+  if (typeof value === "number" && !isLosslessNumber(value)) return undefined;
   if (typeof value !== "object" || value === null) return JSON.stringify(value);
   const parts: string[] = [];
   const entries = Object.entries(value);
@@ -69,7 +69,7 @@ function canonicalJson(value: unknown, depth: number): string | undefined {
   return Array.isArray(value) ? `[${parts.join()}]` : `{${parts.join()}}`;
 }
 
-function isExact(number: number): boolean {
+function isLosslessNumber(number: number): boolean {
   return Number.isFinite(number) && (Number.isSafeInteger(number) || !Number.isInteger(number));
 }
 

@@ -75,7 +75,7 @@ class FoundValues implements Found {
   readonly degraded: boolean;
   readonly trace: string | undefined;
   readonly #expiries: Found["expiries"];
-  readonly #merged: Uint8Array | undefined;
+  readonly #mergedValue: Uint8Array | undefined;
 
   constructor(fields: Omit<Found, "context" | "value">, context: Context, merged?: Uint8Array) {
     // Copy the values, because they are unaligned views of a buffer that other replies share.
@@ -85,7 +85,7 @@ class FoundValues implements Found {
     this.trace = fields.trace;
     this.context = context;
     this.#expiries = fields.expiries;
-    this.#merged = merged && copyAllOut(merged);
+    this.#mergedValue = merged && copyAllOut(merged);
   }
 
   get expiries(): Found["expiries"] {
@@ -93,11 +93,11 @@ class FoundValues implements Found {
   }
 
   get merged(): Uint8Array | undefined {
-    return this.#merged;
+    return this.#mergedValue;
   }
 
   get value(): Uint8Array | undefined {
-    if (this.#merged !== undefined) return this.#merged;
+    if (this.#mergedValue !== undefined) return this.#mergedValue;
     if (this.values.length < 2) return this.values[0];
     throw new ClusterError(
       "CONFLICT",

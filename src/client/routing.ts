@@ -98,12 +98,12 @@ const switchMarginMs = 2;
  * writes.
  */
 export class DataCentreSelector {
-  readonly #requested: string | undefined;
-  #dc: string | undefined;
+  readonly #requestedDc: string | undefined;
+  #selectedDc: string | undefined;
   #remoteNodes: ReadonlySet<NodeId> = new Set();
 
   constructor(requested: string | undefined) {
-    this.#requested = requested;
+    this.#requestedDc = requested;
   }
 
   isLocal(node: NodeId): boolean {
@@ -111,7 +111,7 @@ export class DataCentreSelector {
   }
 
   hasRequestedDc(members: readonly Member[]): boolean {
-    return members.some(({ dc }) => dc === this.#requested);
+    return members.some(({ dc }) => dc === this.#requestedDc);
   }
 
   /** Reselects the data centre. `roundTripOf` gives a member's ms, or undefined if unreachable. */
@@ -122,8 +122,10 @@ export class DataCentreSelector {
       const known = distances.get(member.dc) ?? Number.POSITIVE_INFINITY;
       if (distance !== undefined) distances.set(member.dc, Math.min(known, distance));
     }
-    this.#dc = chooseDataCentre(distances, this.#requested, this.#dc);
-    const remote = members.filter(({ dc }) => this.#dc !== undefined && dc !== this.#dc);
+    this.#selectedDc = chooseDataCentre(distances, this.#requestedDc, this.#selectedDc);
+    const remote = members.filter(
+      ({ dc }) => this.#selectedDc !== undefined && dc !== this.#selectedDc,
+    );
     this.#remoteNodes = new Set(remote.map(({ id }) => id));
   }
 }

@@ -41,7 +41,7 @@ export interface ClusterSessionDeps {
   readonly timeoutMs: number;
   /** The replication factor, which is the largest read quorum. */
   n(): number;
-  readonly increments: Incrementer;
+  readonly incrementer: Incrementer;
   /** Creates an update that goes through `session`, so that its reads get session guarantees. */
   newUpdate(session: ReadWriter, key: BytesInput, options: GetOptions & PutOptions): Update;
 }
@@ -49,7 +49,7 @@ export interface ClusterSessionDeps {
 export class ClusterSession implements Session {
   readonly #deps: ClusterSessionDeps;
   /** The contexts that later reads must include, by hex-encoded key. */
-  readonly #seen = new Map<string, readonly Context[]>();
+  readonly #contextsByKey = new Map<string, readonly Context[]>();
 
   constructor(deps: ClusterSessionDeps, token?: string) {
     this.#deps = deps;
@@ -57,17 +57,17 @@ export class ClusterSession implements Session {
   }
 
   get token(): string {
-    const seen = [...this.#seen].map(([key, contexts]) => [key, contexts.map(String)]);
+    const seen = [...this.#contextsByKey].map(([key, contexts]) => [key, contexts.map(String)]);
     return Buffer.from(JSON.stringify(seen)).toString("base64url");
   }
 
   async get(key: BytesInput, options: GetOptions = {}): Promise<Found> {
     const bytes = copyInputBytes(key, "key");
     const hexKey = toHex(bytes);
-    const remainingMs = deadlineAfter(this.#timeoutOf(options));
+    const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
     let found = await this.#deps.bucket.get(bytes, options);
     // Raise r by one at a time, because a read with r = n fails if any replica is down.
-    for (let r = (options.r ?? 1) + 1; !this.#satisfies(hexKey, found); r++) {
+    for (let r = (options.r ?? 1) + 1; !this.#includesSeenWrites(hexKey, found); r++) {
       if (r > this.#deps.n()) throw notSatisfiedError();
       found = await this.#deps.bucket
         .get(bytes, { ...options, r, timeoutMs: remainingMs() })
@@ -75,21 +75,21 @@ export class ClusterSession implements Session {
           throw isQuorumFailure(cause) ? notSatisfiedError(cause) : cause;
         });
     }
-    return this.#remember(hexKey, found);
+    return this.#recordContext(hexKey, found);
   }
 
   async put(key: BytesInput, object: BytesInput, options?: PutOptions): Promise<Stored> {
     const bytes = copyInputBytes(key, "key");
-    return this.#remember(toHex(bytes), await this.#deps.bucket.put(bytes, object, options));
+    return this.#recordContext(toHex(bytes), await this.#deps.bucket.put(bytes, object, options));
   }
 
   async delete(key: BytesInput, options: DeleteOptions = {}): Promise<Stored> {
     checkOptions("delete", options);
     const bytes = copyInputBytes(key, "key");
-    const remainingMs = deadlineAfter(this.#timeoutOf(options));
+    const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
     const context = options.context ?? (await this.get(bytes, readOptions(options))).context;
     const deleteOptions = { ...options, context, timeoutMs: remainingMs() };
-    return this.#remember(toHex(bytes), await this.#deps.bucket.delete(bytes, deleteOptions));
+    return this.#recordContext(toHex(bytes), await this.#deps.bucket.delete(bytes, deleteOptions));
   }
 
   async update(
@@ -101,7 +101,7 @@ export class ClusterSession implements Session {
   }
 
   async increment(key: BytesInput, by = 1, options: GetOptions & PutOptions = {}): Promise<number> {
-    return this.#deps.increments.add(this.#deps.newUpdate(this, key, options), by);
+    return this.#deps.incrementer.add(this.#deps.newUpdate(this, key, options), by);
   }
 
   async putSiblings(
@@ -111,13 +111,13 @@ export class ClusterSession implements Session {
   ): Promise<Stored> {
     const bytes = copyInputBytes(key, "key");
     const stored = await this.#deps.bucket.putSiblings(bytes, siblings, options);
-    return this.#remember(toHex(bytes), stored);
+    return this.#recordContext(toHex(bytes), stored);
   }
 
   async getMany(keys: readonly BytesInput[], options: GetOptions = {}): Promise<Found[]> {
     checkOptions("getMany", options);
     const copies = checkedKeyList(keys).map((key) => copyInputBytes(key, "key"));
-    const remainingMs = deadlineAfter(this.#timeoutOf(options));
+    const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
     return mapConcurrently(copies, (key) =>
       this.get(key, { ...options, timeoutMs: remainingMs() }),
     );
@@ -127,27 +127,28 @@ export class ClusterSession implements Session {
     return this.#deps.bucket.scan(options);
   }
 
-  #timeoutOf({ timeoutMs }: CallOptions): number {
+  #timeoutMsOf({ timeoutMs }: CallOptions): number {
     return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
   }
 
-  #satisfies(hexKey: string, found: Found): boolean {
-    const seen = this.#seen.get(hexKey) ?? [];
+  #includesSeenWrites(hexKey: string, found: Found): boolean {
+    const seen = this.#contextsByKey.get(hexKey) ?? [];
     const received = decodeUnverifiedContext(found.context.bytes);
     return seen.every(({ bytes }) => includesContext(received, decodeUnverifiedContext(bytes)));
   }
 
-  #remember<T extends { readonly context: Context }>(hexKey: string, result: T): T {
+  #recordContext<T extends { readonly context: Context }>(hexKey: string, result: T): T {
     const { context } = result;
     const received = decodeUnverifiedContext(context.bytes);
-    const others = (this.#seen.get(hexKey) ?? []).filter(
+    const others = (this.#contextsByKey.get(hexKey) ?? []).filter(
       (known) => !includesContext(received, decodeUnverifiedContext(known.bytes)),
     );
     // Reinsert the key to keep the map in LRU order.
-    this.#seen.delete(hexKey);
-    this.#seen.set(hexKey, [...others, context]);
-    const [oldest] = this.#seen.keys();
-    if (this.#seen.size > keysMax && oldest !== undefined) this.#seen.delete(oldest);
+    this.#contextsByKey.delete(hexKey);
+    this.#contextsByKey.set(hexKey, [...others, context]);
+    const [oldest] = this.#contextsByKey.keys();
+    if (this.#contextsByKey.size > keysMax && oldest !== undefined)
+      this.#contextsByKey.delete(oldest);
     return result;
   }
 
@@ -156,7 +157,7 @@ export class ClusterSession implements Session {
       const seen = JSON.parse(Buffer.from(token, "base64url").toString()) as [unknown, string[]][];
       for (const [key, contexts] of seen) {
         if (typeof key !== "string") throw new TypeError("session key must be a hex string");
-        this.#seen.set(key, contexts.map(Context.parse));
+        this.#contextsByKey.set(key, contexts.map(Context.parse));
       }
     } catch (cause) {
       const message = "malformed session token; pass the value of `session.token`";

@@ -16,7 +16,7 @@ interface QueuedUpdate {
 export class UpdateQueue {
   /** The queue of each key. `drained` resolves when all updates queued so far have ended. */
   readonly #queues = new Map<string, { size: number; drained: Promise<void> }>();
-  readonly #aborts = new AbortWatch<() => void>((wake) => wake());
+  readonly #abortWatch = new AbortWatch<() => void>((wake) => wake());
 
   /** Whether an update of the key is running or waiting. */
   isBusy(name: string): boolean {
@@ -26,7 +26,8 @@ export class UpdateQueue {
   async run<T>(update: QueuedUpdate, action: () => Promise<T>): Promise<T> {
     const queue = this.#queues.get(update.name) ?? { size: 0, drained: Promise.resolve() };
     this.#queues.set(update.name, queue);
-    const result = queue.size++ === 0 ? action() : this.#wait(update, queue.drained).then(action);
+    const result =
+      queue.size++ === 0 ? action() : this.#waitForTurn(update, queue.drained).then(action);
     // The next update waits for all earlier updates too, because this update may time out or abort
     // while they are still running.
     queue.drained = Promise.allSettled([queue.drained, result]).then(() => undefined);
@@ -37,7 +38,7 @@ export class UpdateQueue {
     }
   }
 
-  async #wait({ waitMs, signal }: QueuedUpdate, predecessors: Promise<void>): Promise<void> {
+  async #waitForTurn({ waitMs, signal }: QueuedUpdate, predecessors: Promise<void>): Promise<void> {
     let isFree = false;
     const freed = predecessors.then(() => {
       isFree = true;
@@ -55,11 +56,11 @@ export class UpdateQueue {
     return new Promise((resolve) => {
       const wake = (): void => {
         clearTimeout(timer);
-        if (signal !== undefined) this.#aborts.delete(signal, wake);
+        if (signal !== undefined) this.#abortWatch.delete(signal, wake);
         resolve();
       };
       const timer = setTimeout(wake, ms);
-      if (signal !== undefined) this.#aborts.add(signal, wake);
+      if (signal !== undefined) this.#abortWatch.add(signal, wake);
       void wakeUp?.then(wake);
     });
   }

@@ -25,7 +25,7 @@ import type { UpdateQueue } from "./update-queue.ts";
 /** Maximum read-merge-write rounds of one update while other clients keep creating siblings. */
 const roundsMax = 16;
 /** Maximum random backoff, as a multiple of the duration of the last read-write round. */
-const backoffRoundsMax = 32;
+const backoffFactorMax = 32;
 
 const crdts: readonly Crdt<unknown>[] = [pnCounter, gSet, orSet];
 
@@ -35,9 +35,9 @@ export interface UpdateDeps extends ClientDeps {
 
 /** The object that an update reads and writes through: a bucket or a session. */
 export type ReadWriter = Pick<Bucket, "get" | "put">;
-type Change = (values: Uint8Array[]) => BytesInput;
+type ChangeFunction = (values: Uint8Array[]) => BytesInput;
 /** Merges siblings without reapplying the update. Returns undefined if they cannot be merged. */
-type Merge = (found: Found) => Uint8Array | undefined;
+type SiblingMerger = (found: Found) => Uint8Array | undefined;
 type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
 
 /** One call of `update` or `increment`. */
@@ -49,7 +49,7 @@ export class Update {
   readonly #key: Key;
   readonly #options: GetOptions & PutOptions;
   readonly #remainingMs: () => number;
-  #round = 0;
+  #backoffCount = 0;
 
   constructor(deps: UpdateDeps, target: ReadWriter, key: Key, options: GetOptions & PutOptions) {
     checkOptions("update", options);
@@ -71,7 +71,7 @@ export class Update {
     return this.#options.resolve !== undefined;
   }
 
-  async run(change: Change): Promise<Stored> {
+  async run(change: ChangeFunction): Promise<Stored> {
     const { resolve, signal } = this.#options;
     const queued = { name: this.name, waitMs: this.#remainingMs(), signal: checkedSignal(signal) };
     const { stored, value, merge } = await this.#deps.updateQueue.run(queued, async () => {
@@ -90,7 +90,9 @@ export class Update {
   }
 
   /** Applies and stores the change once. Retries writes that were rejected for contention. */
-  async #apply(change: Change): Promise<{ readonly stored: Stored; readonly value: Uint8Array }> {
+  async #apply(
+    change: ChangeFunction,
+  ): Promise<{ readonly stored: Stored; readonly value: Uint8Array }> {
     for (;;) {
       const startedAt = performance.now();
       const found = await this.#read();
@@ -98,13 +100,13 @@ export class Update {
       try {
         return { stored: await this.#write(value, found), value };
       } catch (error) {
-        if (!isContended(error) || this.#remainingMs() <= deadlineMsMin) throw error;
+        if (!isContentionError(error) || this.#remainingMs() <= deadlineMsMin) throw error;
       }
       await this.#backOff(startedAt);
     }
   }
 
-  async #repeatUntilNoSiblings(first: Stored, change: Change): Promise<Stored> {
+  async #repeatUntilNoSiblings(first: Stored, change: ChangeFunction): Promise<Stored> {
     let stored = first;
     let found = await this.#read();
     for (let writes = 1; found.values.length > 1; writes++) {
@@ -126,7 +128,7 @@ export class Update {
    * Merges the siblings into one value, for readers without a resolver. Stops if another update of
    * the key is queued or has replaced the value `written`, because that update will merge them.
    */
-  async #mergeSiblings(first: Stored, written: Uint8Array, merge: Merge): Promise<Stored> {
+  async #mergeSiblings(first: Stored, written: Uint8Array, merge: SiblingMerger): Promise<Stored> {
     let stored = first;
     let own = written;
     const isPending = ({ values }: Found): boolean =>
@@ -158,20 +160,20 @@ export class Update {
   async #write(value: BytesInput, found: Found): Promise<Stored> {
     const { resolve: _resolve, r: _r, ...options } = this.#options;
     const setsExpiry = options.ttlMs !== undefined || options.expiresAt !== undefined;
-    const expiry = setsExpiry || found.values.length === 0 ? {} : await this.#keptExpiry(found);
+    const expiry = setsExpiry || found.values.length === 0 ? {} : await this.#existingExpiry(found);
     const { context } = found;
     const timeoutMs = this.#remainingMs();
     return this.#target.put(this.#key.bytes, value, { ...options, ...expiry, context, timeoutMs });
   }
 
-  async #keptExpiry(found: Found): Promise<Expiry> {
+  async #existingExpiry(found: Found): Promise<Expiry> {
     const { signal } = this.#options;
     const ring = this.#deps.ring();
     // A protocol 1 `get` returns no expiry times, so fall back to a scan, which does return them.
     const source = found.expiries
       ? found
       : await scanForKey(this.#deps, this.#key, this.#remainingMs, signal).catch(
-          throwAsExpiryLookup,
+          throwExpiryLookupError,
         );
     if (source === undefined) {
       const problem = "the key expired, was deleted or has not reached its owners yet";
@@ -185,13 +187,13 @@ export class Update {
 
   #backOff(roundStartedAt: number): Promise<void> {
     const roundMs = performance.now() - roundStartedAt;
-    this.#round += 1;
-    const ms = Math.random() * roundMs * Math.min(backoffRoundsMax, 2 ** this.#round);
+    this.#backoffCount += 1;
+    const ms = Math.random() * roundMs * Math.min(backoffFactorMax, 2 ** this.#backoffCount);
     return this.#deps.updateQueue.sleep(Math.min(ms, this.#remainingMs()), this.#options.signal);
   }
 }
 
-function isContended(error: unknown): boolean {
+function isContentionError(error: unknown): boolean {
   if (!isClusterError(error) || error.applied !== "no") return false;
   return error.code === "TOO_MANY_SIBLINGS" || error.code === "CONFLICT";
 }
@@ -204,7 +206,7 @@ function expiryOf(found: Found, isLww: boolean): number {
   return Math.max(...(found.expiries ?? []).filter((_, i) => isRelevant(i)));
 }
 
-function crdtMergeFor(value: Uint8Array): Merge | undefined {
+function crdtMergeFor(value: Uint8Array): SiblingMerger | undefined {
   const crdt = crdts.find((type) => type.decode(value) !== undefined);
   if (crdt === undefined) return undefined;
   return ({ values }) => {
@@ -218,7 +220,7 @@ function throwAsApplied(error: unknown): never {
   throw new ClusterError(error.code, error.message, { applied: "yes", cause: error.cause });
 }
 
-function throwAsExpiryLookup(cause: unknown): never {
+function throwExpiryLookupError(cause: unknown): never {
   if (!isClusterError(cause)) throw cause;
   const problem = `cannot read the key's expiry from a 0.1.0 node: ${cause.message}`;
   throw new ClusterError(cause.code, `${problem}; pass ttlMs`, { applied: "no", cause });

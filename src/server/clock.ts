@@ -6,38 +6,38 @@
 import { randomBytes } from "node:crypto";
 import type { Actor, Millis } from "../core/base/ids.ts";
 
-const aheadMsMax = 250;
+const wallAheadMsMax = 250;
 /** The wall clock may lag by this much without a correction, to allow for measurement error. */
-const behindMsMax = 5;
+const wallBehindMsMax = 5;
 const slowRate = 0.9;
 
 export class NodeClock {
-  readonly #wall: () => number;
-  readonly #elapsed: () => number;
+  readonly #readWallClock: () => number;
+  readonly #readElapsedMs: () => number;
   /** This clock's reading at the last sync. */
   #timeAtSync: number;
   #elapsedAtSync: number;
   #rate = 1;
 
   constructor(wall: () => number = Date.now, elapsed: () => number = () => performance.now()) {
-    this.#wall = wall;
-    this.#elapsed = elapsed;
+    this.#readWallClock = wall;
+    this.#readElapsedMs = elapsed;
     this.#timeAtSync = wall();
     this.#elapsedAtSync = elapsed();
   }
 
   now(): Millis {
-    return this.#timeAtSync + (this.#elapsed() - this.#elapsedAtSync) * this.#rate;
+    return this.#timeAtSync + (this.#readElapsedMs() - this.#elapsedAtSync) * this.#rate;
   }
 
   /** Adjusts towards the wall clock. Called once per tick. */
   syncToWallClock(): void {
-    const elapsed = this.#elapsed();
+    const elapsed = this.#readElapsedMs();
     const time = this.#timeAtSync + (elapsed - this.#elapsedAtSync) * this.#rate;
-    const ahead = this.#wall() - time;
-    this.#timeAtSync = ahead > aheadMsMax ? time + ahead : time;
+    const ahead = this.#readWallClock() - time;
+    this.#timeAtSync = ahead > wallAheadMsMax ? time + ahead : time;
     this.#elapsedAtSync = elapsed;
-    this.#rate = ahead < -behindMsMax ? slowRate : 1;
+    this.#rate = ahead < -wallBehindMsMax ? slowRate : 1;
   }
 }
 

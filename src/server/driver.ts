@@ -38,8 +38,8 @@ const resolvedPromise = Promise.resolve();
 export class Driver {
   readonly #deps: DriverDeps;
   /** Events raised while another is being handled. The core is not reentrant. */
-  readonly #queue: Event[] = [];
-  #isHandling = false;
+  readonly #eventQueue: Event[] = [];
+  #isHandlingEvent = false;
   readonly #logRefusal: (refused: { readonly what: string; readonly why: string }) => void;
   readonly #ticker = new Ticker((everyMs) => this.#tick(everyMs));
   #isStopped = false;
@@ -55,8 +55,8 @@ export class Driver {
 
   start(): void {
     const { core } = this.#deps;
-    this.#isHandling = true;
-    this.#perform(core.start(this.#now()));
+    this.#isHandlingEvent = true;
+    this.#executeEffects(core.start(this.#now()));
     this.#drain();
     this.#ticker.start();
   }
@@ -67,11 +67,11 @@ export class Driver {
     this.#ticker.stop();
   }
 
-  message(from: NodeId, message: Message, epoch?: number): void {
-    this.#dispatch({ kind: "message", now: this.#now(), from, epoch, message });
+  onMessage(from: NodeId, onMessage: Message, epoch?: number): void {
+    this.#dispatch({ kind: "message", now: this.#now(), from, epoch, message: onMessage });
   }
 
-  request(id: RequestId, command: Command, by: string): void {
+  onRequest(id: RequestId, command: Command, by: string): void {
     this.#deps.counters.requests.increment(command.kind);
     this.#ticker.markActive();
     this.#dispatch({ kind: "request", now: this.#now(), id, command, by });
@@ -106,42 +106,42 @@ export class Driver {
   };
 
   #dispatch(event: Event): void {
-    if (this.#isHandling) {
-      this.#queue.push(event);
+    if (this.#isHandlingEvent) {
+      this.#eventQueue.push(event);
       return;
     }
-    this.#isHandling = true;
+    this.#isHandlingEvent = true;
     this.#handle(event);
     this.#drain();
   }
 
   #drain(): void {
-    if (this.#queue.length > 0) {
+    if (this.#eventQueue.length > 0) {
       // The loop also visits events that are appended while it runs.
-      for (const event of this.#queue) this.#handle(event);
-      this.#queue.length = 0;
+      for (const event of this.#eventQueue) this.#handle(event);
+      this.#eventQueue.length = 0;
     }
-    this.#isHandling = false;
+    this.#isHandlingEvent = false;
   }
 
   #handle(event: Event): void {
     if (this.#isStopped) return;
     try {
-      this.#perform(this.#deps.core.step(event));
+      this.#executeEffects(this.#deps.core.step(event));
     } catch (error) {
       this.#onCoreError(event, error);
     }
   }
 
-  #perform(effects: readonly Effect[]): void {
+  #executeEffects(effects: readonly Effect[]): void {
     for (const effect of effects) {
       switch (effect.kind) {
         case "send":
-          if (effect.to === this.#deps.self) this.message(effect.to, effect.message);
+          if (effect.to === this.#deps.self) this.onMessage(effect.to, effect.message);
           else this.#send(effect.to, effect.message);
           break;
         case "store":
-          this.#store(effect.ticket, effect.work);
+          this.#runStoreWork(effect.ticket, effect.work);
           break;
         case "reply":
           this.#deps.reply(effect.id, effect.result);
@@ -159,13 +159,13 @@ export class Driver {
     }
   }
 
-  #send(to: NodeId, message: Message): void {
-    this.#deps.counters.sent.increment(message.kind);
-    if (!backgroundMessageKinds.has(message.kind)) this.#ticker.markActive();
-    this.#deps.send(to, message);
+  #send(to: NodeId, onMessage: Message): void {
+    this.#deps.counters.sent.increment(onMessage.kind);
+    if (!backgroundMessageKinds.has(onMessage.kind)) this.#ticker.markActive();
+    this.#deps.send(to, onMessage);
   }
 
-  #store(ticket: number, work: StoreWork): void {
+  #runStoreWork(ticket: number, work: StoreWork): void {
     this.#deps.store.run(work, (outcome) =>
       this.#dispatch({ kind: "stored", now: this.#now(), ticket, outcome }),
     );
@@ -175,8 +175,8 @@ export class Driver {
     const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
     this.#deps.log.error("core.failed", { event: event.kind, what });
     if (event.kind !== "request") return;
-    const message = "internal error; see the node's log for details";
-    this.#deps.reply(event.id, failed("INTERNAL", message, { applied: "maybe" }));
+    const onMessage = "internal error; see the node's log for details";
+    this.#deps.reply(event.id, failed("INTERNAL", onMessage, { applied: "maybe" }));
   }
 
   #logNotice(notice: Notice): void {
@@ -214,7 +214,7 @@ export class Driver {
 const activeTickMs = 10;
 const idleTickMs = 50;
 /** Ticks without activity before switching to `idleTickMs`. */
-const idleTicks = 100;
+const ticksUntilIdle = 100;
 
 /** Message kinds that idle nodes also exchange. Sending one does not shorten the tick interval. */
 const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
@@ -233,7 +233,7 @@ const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["ki
 class Ticker {
   readonly #tick: (everyMs: Millis) => void;
   #timer: NodeJS.Timeout | undefined;
-  #everyMs = 0;
+  #intervalMs = 0;
   #ticksSinceActivity = 0;
 
   /** `tick` is called on every tick, with the time until the next tick as `everyMs`. */
@@ -247,24 +247,24 @@ class Ticker {
 
   stop(): void {
     clearInterval(this.#timer);
-    this.#everyMs = 0;
+    this.#intervalMs = 0;
   }
 
   markActive(): void {
     this.#ticksSinceActivity = 0;
-    if (this.#everyMs === idleTickMs) this.#schedule(activeTickMs);
+    if (this.#intervalMs === idleTickMs) this.#schedule(activeTickMs);
   }
 
   #schedule(everyMs: Millis): void {
     clearInterval(this.#timer);
-    this.#everyMs = everyMs;
+    this.#intervalMs = everyMs;
     this.#timer = setInterval(() => this.#onTimer(), everyMs);
   }
 
   #onTimer(): void {
     this.#ticksSinceActivity += 1;
-    if (this.#ticksSinceActivity === idleTicks && this.#everyMs === activeTickMs)
+    if (this.#ticksSinceActivity === ticksUntilIdle && this.#intervalMs === activeTickMs)
       this.#schedule(idleTickMs);
-    this.#tick(this.#everyMs);
+    this.#tick(this.#intervalMs);
   }
 }

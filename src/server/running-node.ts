@@ -70,7 +70,7 @@ export class NodeServer implements RunningNode {
   readonly #membershipStatus: MembershipStatus;
   #resolveDied: (error: ClusterError) => void = () => undefined;
   #ring: RingState;
-  #closing: Promise<void> | undefined;
+  #closePromise: Promise<void> | undefined;
 
   static async start(deps: NodeServerDeps): Promise<NodeServer> {
     const { engine, membership, log, settings } = deps;
@@ -121,7 +121,7 @@ export class NodeServer implements RunningNode {
       now,
       onJoinAborted: () => this.#abort(joinAbortedError(this.id)),
       onLeft: () => log.warn("node.left", { id: this.id }),
-      onRing: (from, state) => this.#driver.message(from, { kind: "ring", state }),
+      onRing: (from, state) => this.#driver.onMessage(from, { kind: "ring", state }),
     });
     const counters = new NodeCounters();
     const local = { id: this.id, engine, counters, contextKeys: this.#contextKeys, log };
@@ -135,7 +135,7 @@ export class NodeServer implements RunningNode {
       ...shared,
       contexts: this.#contextKeys,
       limits: clientLimits,
-      submit: (id, command, by) => this.#driver.request(id, command, by),
+      submit: (id, command, by) => this.#driver.onRequest(id, command, by),
       handleLocally: (command, by, answer) =>
         runLocalCommand(local, command.name, by, answer) || joinHandler.handle(command, answer),
     });
@@ -144,7 +144,7 @@ export class NodeServer implements RunningNode {
       self: identity.id,
       started: identity.started,
       now,
-      deliver: (from, message, epoch) => this.#driver.message(from, message, epoch),
+      deliver: (from, message, epoch) => this.#driver.onMessage(from, message, epoch),
       onRefusedAsUnknown: (by, at) => void this.#membershipStatus.fetchRing(by, at),
       onForeignClaim: (claim) => void this.#stopIfDuplicate(claim),
       onLinkChanged: (peer, up) => {
@@ -167,7 +167,7 @@ export class NodeServer implements RunningNode {
       store,
       send: (to, message) => this.#peers.send(to, message),
       reply: (id, result) => this.#clients.reply(id, result),
-      ringChanged: (state) => this.#ringChanged(state),
+      ringChanged: (state) => this.#onRingChanged(state),
       downChanged: (nodes) => this.#clients.setDown(nodes),
     });
   }
@@ -195,8 +195,8 @@ export class NodeServer implements RunningNode {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#shutDown();
-    return this.#closing;
+    this.#closePromise ??= this.#shutDown();
+    return this.#closePromise;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -219,7 +219,10 @@ export class NodeServer implements RunningNode {
     const { membership, engine, log, clock } = this.#deps;
     const { identity, isFounder = false } = membership;
     const ageMs = clock.now() - identity.started;
-    if (this.#closing !== undefined || !isNewSingleNodeCluster(this.#ring, { isFounder, ageMs }))
+    if (
+      this.#closePromise !== undefined ||
+      !isNewSingleNodeCluster(this.#ring, { isFounder, ageMs })
+    )
       return;
     this.#abort(await markDuplicate(claim, engine, log));
   }
@@ -239,7 +242,7 @@ export class NodeServer implements RunningNode {
     return this.#clients.admitJoiningNode(incoming, result.headers);
   }
 
-  #ringChanged(state: RingState): void {
+  #onRingChanged(state: RingState): void {
     this.#ring = state;
     this.#membershipStatus.setRing(state);
     this.#peers.setRing(state);

@@ -18,9 +18,9 @@ export class ActorTable implements ActorIndex {
   readonly #actors: Actor[] = [];
   readonly #indices = new Map<Actor, number>();
   /** Indexes that are not yet known to be stored in the engine. */
-  readonly #unsaved = new Set<number>();
+  readonly #unsavedIndices = new Set<number>();
   /** Unsaved indexes that `indexOf` returned since the last `takeUnsavedIndices`. */
-  readonly #referenced = new Set<number>();
+  readonly #referencedIndices = new Set<number>();
 
   static async load(engine: Engine): Promise<ActorTable> {
     const table = new ActorTable();
@@ -42,9 +42,10 @@ export class ActorTable implements ActorIndex {
         throw new TypeError(`actor must be 16 hex digits, got "${actor}"`);
       index = this.#actors.length;
       this.#put(index, actor);
-      this.#unsaved.add(index);
+      this.#unsavedIndices.add(index);
     }
-    if (this.#unsaved.size > 0 && this.#unsaved.has(index)) this.#referenced.add(index);
+    if (this.#unsavedIndices.size > 0 && this.#unsavedIndices.has(index))
+      this.#referencedIndices.add(index);
     return index;
   }
 
@@ -53,10 +54,10 @@ export class ActorTable implements ActorIndex {
   }
 
   /** Returns the indexes to save in the same batch as the record that was just encoded. */
-  takeUnsaved(): readonly number[] {
-    if (this.#referenced.size === 0) return noIndices;
-    const referenced = [...this.#referenced];
-    this.#referenced.clear();
+  takeUnsavedIndices(): readonly number[] {
+    if (this.#referencedIndices.size === 0) return noIndices;
+    const referenced = [...this.#referencedIndices];
+    this.#referencedIndices.clear();
     return referenced;
   }
 
@@ -66,7 +67,7 @@ export class ActorTable implements ActorIndex {
   }
 
   markSaved(indices: readonly number[]): void {
-    for (const index of indices) this.#unsaved.delete(index);
+    for (const index of indices) this.#unsavedIndices.delete(index);
   }
 
   #put(index: number, actor: Actor): void {

@@ -17,33 +17,33 @@ interface ActorCounters {
   readonly counters: number[];
 }
 
-interface Role {
+interface WriterRole {
   readonly targets: readonly NodeId[];
   /** How often each partition has switched to a new actor. The count indexes `actors`. */
-  readonly renewals: Uint32Array;
+  readonly renewalCounts: Uint32Array;
   readonly actors: (ActorCounters | undefined)[];
 }
 
 export class DotAllocator {
   readonly #newActor: () => Actor;
-  readonly #partitions: number;
-  readonly #ownerRole: Role;
-  readonly #fallbackRoles = new Map<string, Role>();
+  readonly #partitionCount: number;
+  readonly #ownerRole: WriterRole;
+  readonly #fallbackRoles = new Map<string, WriterRole>();
 
   constructor(newActor: () => Actor, partitions: number) {
     this.#newActor = newActor;
-    this.#partitions = partitions;
+    this.#partitionCount = partitions;
     this.#ownerRole = this.#createRole([]);
   }
 
   /** Returns an unused dot. `targets` lists the owners that a hint is for; empty on an owner. */
-  next(partition: Partition, targets: readonly NodeId[]): Dot {
+  nextDot(partition: Partition, targets: readonly NodeId[]): Dot {
     const role = this.#roleOf(targets);
-    const renewals = role.renewals[partition];
+    const renewals = role.renewalCounts[partition];
     assert(renewals !== undefined, "partition is out of range");
     role.actors[renewals] ??= {
       actor: this.#newActor(),
-      counters: new Array<number>(this.#partitions).fill(0),
+      counters: new Array<number>(this.#partitionCount).fill(0),
     };
     const { actor, counters } = role.actors[renewals];
     counters[partition]! += 1;
@@ -51,18 +51,18 @@ export class DotAllocator {
   }
 
   /** Switches the partition to a new actor, because the node may lack writes of the current one. */
-  renew(partition: Partition, targets: readonly NodeId[]): void {
-    this.#roleOf(targets).renewals[partition]! += 1;
+  renewActor(partition: Partition, targets: readonly NodeId[]): void {
+    this.#roleOf(targets).renewalCounts[partition]! += 1;
   }
 
   /** Switches to new actors for hinted writes to `target`, after hints for it were deleted. */
-  renewFallbacks(partition: Partition, target: NodeId): void {
+  renewFallbackActors(partition: Partition, target: NodeId): void {
     for (const role of this.#fallbackRoles.values()) {
-      if (role.targets.includes(target)) role.renewals[partition]! += 1;
+      if (role.targets.includes(target)) role.renewalCounts[partition]! += 1;
     }
   }
 
-  #roleOf(targets: readonly NodeId[]): Role {
+  #roleOf(targets: readonly NodeId[]): WriterRole {
     if (targets.length === 0) return this.#ownerRole;
     const name = targets.join();
     let role = this.#fallbackRoles.get(name);
@@ -73,7 +73,7 @@ export class DotAllocator {
     return role;
   }
 
-  #createRole(targets: readonly NodeId[]): Role {
-    return { targets, renewals: new Uint32Array(this.#partitions), actors: [] };
+  #createRole(targets: readonly NodeId[]): WriterRole {
+    return { targets, renewalCounts: new Uint32Array(this.#partitionCount), actors: [] };
   }
 }

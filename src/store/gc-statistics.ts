@@ -17,9 +17,9 @@ class PartitionGcStats {
   reapable = 0;
   tombstones = 0;
   /** The earliest time at which GC can remove an expired sibling, or 0 for never. */
-  expiresFrom: Millis = 0;
+  earliestExpiryAt: Millis = 0;
   /** One flag per Merkle leaf, set if a key in it may have causal metadata or an expiry. */
-  leaves: Uint8Array | undefined = undefined;
+  markedLeaves: Uint8Array | undefined = undefined;
 }
 
 export class GcStatistics {
@@ -59,11 +59,11 @@ export class GcStatistics {
     const stats = this.#byPartition[partition];
     if (stats === undefined) return [];
     const marked: number[] = [];
-    stats.leaves?.forEach((mark, leaf) => {
+    stats.markedLeaves?.forEach((mark, leaf) => {
       if (mark === 1) marked.push(leaf);
     });
-    stats.leaves = undefined;
-    stats.expiresFrom = 0;
+    stats.markedLeaves = undefined;
+    stats.earliestExpiryAt = 0;
     return marked;
   }
 
@@ -75,19 +75,20 @@ export class GcStatistics {
     if (stats === undefined) return;
     const expiresFrom = earliestCollectableAt(versions);
     if (hasCausalMetadata(versions) || expiresFrom > 0)
-      this.#mark(stats, this.#leafLayout.leafOf(key));
+      this.#markLeaf(stats, this.#leafLayout.leafOf(key));
     if (expiresFrom === 0) return;
-    if (stats.expiresFrom === 0 || expiresFrom < stats.expiresFrom) stats.expiresFrom = expiresFrom;
+    if (stats.earliestExpiryAt === 0 || expiresFrom < stats.earliestExpiryAt)
+      stats.earliestExpiryAt = expiresFrom;
   }
 
   mark(partition: Partition, leaves: readonly number[]): void {
     const stats = this.#byPartition[partition];
-    if (stats !== undefined) for (const leaf of leaves) this.#mark(stats, leaf);
+    if (stats !== undefined) for (const leaf of leaves) this.#markLeaf(stats, leaf);
   }
 
-  #mark(stats: PartitionGcStats, leaf: number): void {
-    stats.leaves ??= new Uint8Array(leavesPerTree);
-    stats.leaves[leaf] = 1;
+  #markLeaf(stats: PartitionGcStats, leaf: number): void {
+    stats.markedLeaves ??= new Uint8Array(leavesPerTree);
+    stats.markedLeaves[leaf] = 1;
   }
 }
 

@@ -36,7 +36,7 @@ export class GcWatermarks {
     const watermarks = new GcWatermarks(engine, actors);
     for (let partition = 0; partition < partitions; partition++) {
       const bytes = await engine.get(watermarkKey(partition));
-      const state = bytes === undefined ? undefined : decode(bytes, actors);
+      const state = bytes === undefined ? undefined : decodeState(bytes, actors);
       if (state !== undefined) watermarks.#states.set(partition, state);
     }
     return watermarks;
@@ -72,7 +72,7 @@ export class GcWatermarks {
     return this.#save(partition, { watermark, promised, pending: undefined });
   }
 
-  promise(partition: Partition, round: number): Promise<void> {
+  promiseRound(partition: Partition, round: number): Promise<void> {
     const { watermark, promised: before, pending } = this.#stateOf(partition);
     return this.#save(partition, { watermark, promised: Math.max(before, round), pending });
   }
@@ -85,8 +85,8 @@ export class GcWatermarks {
   async #save(partition: Partition, state: WatermarkState): Promise<void> {
     this.#states.set(partition, state);
     const actors = this.#actors;
-    const value = encode(state, actors);
-    const unsavedActors = actors.takeUnsaved();
+    const value = encodeState(state, actors);
+    const unsavedActors = actors.takeUnsavedIndices();
     const actorPuts: BatchOperation[] = unsavedActors.map((index) => actors.putOperationFor(index));
     const record: BatchOperation = { type: "put", key: watermarkKey(partition), value };
     // GC frees space, so it must be able to proceed on a full disk.
@@ -103,9 +103,9 @@ function watermarkKey(partition: Partition): Uint8Array {
   return metaKey(`floor.${partition}`);
 }
 
-function encode({ watermark, promised }: WatermarkState, actors: ActorTable): Uint8Array {
+function encodeState({ watermark, promised }: WatermarkState, actors: ActorTable): Uint8Array {
   const events = sortedEvents(watermark.events);
-  writer.start(40 + 16 * events.length);
+  writer.reset(40 + 16 * events.length);
   writer.byte(formatVersion);
   writer.varint(watermark.round);
   writer.varint(promised);
@@ -118,8 +118,8 @@ function encode({ watermark, promised }: WatermarkState, actors: ActorTable): Ui
   return writer.take().slice();
 }
 
-function decode(bytes: Uint8Array, actors: ActorTable): WatermarkState | undefined {
-  reader.start(bytes);
+function decodeState(bytes: Uint8Array, actors: ActorTable): WatermarkState | undefined {
+  reader.reset(bytes);
   if (reader.byte() !== formatVersion) return undefined;
   const round = reader.varint();
   const promised = reader.varint();

@@ -18,7 +18,7 @@ interface TargetCounts {
 
 export class HintCounts {
   readonly #bytesMax: number;
-  readonly #counts = new Map<NodeId, TargetCounts>();
+  readonly #countsByTarget = new Map<NodeId, TargetCounts>();
   /** Number of hints per partition, across all targets. */
   readonly #byPartition: Uint32Array;
 
@@ -49,11 +49,11 @@ export class HintCounts {
   }
 
   isFull(target: NodeId): boolean {
-    return (this.#counts.get(target)?.bytes ?? 0) >= this.#bytesMax;
+    return (this.#countsByTarget.get(target)?.bytes ?? 0) >= this.#bytesMax;
   }
 
   list(): { readonly target: NodeId; readonly keys: number }[] {
-    return [...this.#counts]
+    return [...this.#countsByTarget]
       .filter(([, { keys }]) => keys > 0)
       .map(([target, { keys }]) => ({ target, keys }))
       .sort((a, b) => a.target - b.target);
@@ -65,7 +65,7 @@ export class HintCounts {
 
   /** The start key for a scan of the target's hints. It skips hints deleted after handoff. */
   lowerBound(target: NodeId): Uint8Array | undefined {
-    return this.#counts.get(target)?.lowerBound;
+    return this.#countsByTarget.get(target)?.lowerBound;
   }
 
   /**
@@ -83,10 +83,10 @@ export class HintCounts {
   }
 
   #countsFor(target: NodeId): TargetCounts {
-    let count = this.#counts.get(target);
+    let count = this.#countsByTarget.get(target);
     if (count === undefined) {
       count = { keys: 0, bytes: 0, pendingWrites: 0, totalWrites: 0, lowerBound: undefined };
-      this.#counts.set(target, count);
+      this.#countsByTarget.set(target, count);
     }
     return count;
   }

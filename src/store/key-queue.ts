@@ -41,16 +41,16 @@ export interface KeyQueueDeps {
   reconcile(key: Key, cached: CachedRecord, actual: RecordState): void;
 }
 
-const waitingMax = 65_536;
-const waitingPerKeyMax = 1_024;
+const queuedTasksMax = 65_536;
+const queuedTasksPerKeyMax = 1_024;
 
 export class KeyQueue {
   readonly #deps: KeyQueueDeps;
   /**
    * The state of each active key, by the low 32 bits of its hash. Colliding keys share an array.
    */
-  readonly #states = new NumberTable<KeyState[]>();
-  #waiting = 0;
+  readonly #keyStates = new NumberTable<KeyState[]>();
+  #queuedTaskCount = 0;
   #idleWaiters: (() => void)[] = [];
 
   constructor(deps: KeyQueueDeps) {
@@ -58,20 +58,20 @@ export class KeyQueue {
   }
 
   add(task: KeyTask): void {
-    const colliding = this.#states.get(task.key.low);
+    const colliding = this.#keyStates.get(task.key.low);
     let state = colliding?.find(({ key }) => isSameKey(key, task.key));
     if (state === undefined) {
       state = new KeyState(task.key);
-      if (colliding === undefined) this.#states.add(task.key.low, [state]);
+      if (colliding === undefined) this.#keyStates.add(task.key.low, [state]);
       else colliding.push(state);
     }
-    if (this.#waiting >= waitingMax || state.tasks.length >= waitingPerKeyMax) {
+    if (this.#queuedTaskCount >= queuedTasksMax || state.tasks.length >= queuedTasksPerKeyMax) {
       const message = "too many writes are waiting for the disk; retry later";
       task.fail(new ClusterError("OVERLOADED", message));
       this.#evictIfIdle(state);
       return;
     }
-    this.#waiting += 1;
+    this.#queuedTaskCount += 1;
     state.tasks.push(task);
     this.#runTasks(state);
   }
@@ -85,7 +85,7 @@ export class KeyQueue {
 
   /** Resolves when there are no queued tasks or pending writes. */
   idle(): Promise<void> {
-    if (this.#states.size === 0) return Promise.resolve();
+    if (this.#keyStates.size === 0) return Promise.resolve();
     return new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 
@@ -97,12 +97,12 @@ export class KeyQueue {
     }
     while (state.tasks.length > 0) {
       const task = state.tasks[0]!;
-      const missing = state.findUnloaded(task.targets);
+      const missing = state.findUnloadedTarget(task.targets);
       if (missing !== undefined) {
         this.#load(state, missing);
         return;
       }
-      this.#waiting -= 1;
+      this.#queuedTaskCount -= 1;
       state.tasks.shift();
       try {
         task.run(state);
@@ -136,7 +136,7 @@ export class KeyQueue {
   /** Fails the key's first queued task after a read error. The next task retries the read. */
   #onLoadError(state: KeyState, error: unknown): void {
     state.isLoading = false;
-    this.#waiting -= 1;
+    this.#queuedTaskCount -= 1;
     state.tasks.shift()?.fail(error);
     this.#runTasks(state);
   }
@@ -168,9 +168,9 @@ export class KeyQueue {
 
   #evictIfIdle(state: KeyState): void {
     if (state.writesInFlight > 0 || state.tasks.length > 0 || state.isLoading) return;
-    const others = this.#states.take(state.key.low)?.filter((other) => other !== state);
-    if (others?.length) this.#states.add(state.key.low, others);
-    if (this.#states.size > 0 || this.#idleWaiters.length === 0) return;
+    const others = this.#keyStates.take(state.key.low)?.filter((other) => other !== state);
+    if (others?.length) this.#keyStates.add(state.key.low, others);
+    if (this.#keyStates.size > 0 || this.#idleWaiters.length === 0) return;
     for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 }
@@ -192,12 +192,12 @@ export class KeyState {
     throw new Error(`record for target ${target} is not loaded; list it in the task's targets`);
   }
 
-  findUnloaded(targets: readonly NodeId[]): NodeId | undefined {
-    for (const target of targets) if (!this.#has(target)) return target;
+  findUnloadedTarget(targets: readonly NodeId[]): NodeId | undefined {
+    for (const target of targets) if (!this.#isLoaded(target)) return target;
     return undefined;
   }
 
-  #has(target: NodeId): boolean {
+  #isLoaded(target: NodeId): boolean {
     for (const cached of this.records) if (cached.target === target) return true;
     return false;
   }

@@ -38,7 +38,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true });
 // One reused buffer with a cached view per length. Allocating an array per key would cost more than
 // the engine's copy of the key.
 const scratch = new Uint8Array(5 + userKeyBytesMax);
-const views: Uint8Array[] = [];
+const scratchViews: Uint8Array[] = [];
 
 /** Encodes the engine key of a data or hint record. The next call overwrites the returned view. */
 export function encodeRecordKey(key: Key, target: NodeId): Uint8Array {
@@ -137,8 +137,8 @@ function writeUserKey(offset: number, key: Key): number {
 }
 
 function scratchView(length: number): Uint8Array {
-  views[length] ??= new Uint8Array(scratch.buffer, 0, length);
-  return views[length];
+  scratchViews[length] ??= new Uint8Array(scratch.buffer, 0, length);
+  return scratchViews[length];
 }
 
 function decodeBucketName(bytes: Uint8Array): string | undefined {

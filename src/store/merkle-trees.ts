@@ -17,9 +17,9 @@ export class MerkleTrees {
   /**
    * Pending GC rewrites per partition. Anti-entropy must not use a tree that is being rewritten.
    */
-  readonly #rewrites = new Map<Partition, number>();
+  readonly #rewriteCounts = new Map<Partition, number>();
   /** Partitions with incomplete trees, because the startup scan found corruption. */
-  readonly #damaged = new Set<Partition>();
+  readonly #damagedPartitions = new Set<Partition>();
 
   constructor(partitions: number) {
     this.#trees = Array.from(
@@ -28,7 +28,7 @@ export class MerkleTrees {
     );
   }
 
-  replace(key: Key, before: Hash | undefined, after: Hash | undefined): void {
+  replaceDigest(key: Key, before: Hash | undefined, after: Hash | undefined): void {
     this.#trees[partitionOf(key, this.#trees.length)]?.replace(key, before, after);
   }
 
@@ -41,22 +41,22 @@ export class MerkleTrees {
   }
 
   markDamaged(partition: Partition): void {
-    this.#damaged.add(partition);
+    this.#damagedPartitions.add(partition);
   }
 
-  adjustRewrites(partition: Partition, delta: 1 | -1): void {
-    const count = (this.#rewrites.get(partition) ?? 0) + delta;
-    if (count > 0) this.#rewrites.set(partition, count);
-    else this.#rewrites.delete(partition);
+  adjustRewriteCount(partition: Partition, delta: 1 | -1): void {
+    const count = (this.#rewriteCounts.get(partition) ?? 0) + delta;
+    if (count > 0) this.#rewriteCounts.set(partition, count);
+    else this.#rewriteCounts.delete(partition);
   }
 
   isRewriting(partition: Partition): boolean {
-    return this.#rewrites.has(partition);
+    return this.#rewriteCounts.has(partition);
   }
 
   /** Whether the startup scan has read the whole partition without errors. */
   isComplete(partition: Partition): boolean {
-    return partition < this.#scannedCount && !this.#damaged.has(partition);
+    return partition < this.#scannedCount && !this.#damagedPartitions.has(partition);
   }
 
   occupiedLeaves(partition: Partition): StoreOutcome {
@@ -76,6 +76,6 @@ export class MerkleTrees {
   }
 
   isReady(partition: Partition): boolean {
-    return this.isComplete(partition) && !this.#rewrites.has(partition);
+    return this.isComplete(partition) && !this.#rewriteCounts.has(partition);
   }
 }

@@ -24,16 +24,16 @@ export function isFatal(error: unknown): boolean {
 
 /** Delivers outcomes in order from one shared microtask, so that callers are never re-entered. */
 export class OutcomeQueue {
-  #waiting: (OutcomeCallback | StoreOutcome)[] = [];
+  #pendingDeliveries: (OutcomeCallback | StoreOutcome)[] = [];
 
   deliver(done: OutcomeCallback, outcome: StoreOutcome): void {
-    if (this.#waiting.length === 0) queueMicrotask(this.#onMicrotask);
-    this.#waiting.push(done, outcome);
+    if (this.#pendingDeliveries.length === 0) queueMicrotask(this.#onMicrotask);
+    this.#pendingDeliveries.push(done, outcome);
   }
 
   readonly #onMicrotask = (): void => {
-    const waiting = this.#waiting;
-    this.#waiting = [];
+    const waiting = this.#pendingDeliveries;
+    this.#pendingDeliveries = [];
     for (let i = 0; i < waiting.length; i += 2) {
       (waiting[i] as OutcomeCallback)(waiting[i + 1] as StoreOutcome);
     }

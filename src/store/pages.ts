@@ -37,7 +37,7 @@ export class PageReader {
     this.#context = context;
   }
 
-  async list(work: StoreWorkOf<"list">): Promise<StoreOutcome> {
+  async readPartitionPage(work: StoreWorkOf<"list">): Promise<StoreOutcome> {
     const { partition, after, limit, bytes, isAwaited } = work;
     const { gte, lt } = rangeOfPartition(partition, this.#context.partitions);
     const range =
@@ -56,7 +56,7 @@ export class PageReader {
     return { kind: "entries", entries: page, isEnd, round };
   }
 
-  async leaf({ partition, leaves }: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
+  async readLeafDigests({ partition, leaves }: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
     const tree = this.#context.trees.treeOf(partition);
     const digests: KeyDigest[] = [];
     if (tree === undefined) return { kind: "leaf", digests };
@@ -89,7 +89,7 @@ export class PageReader {
   ): Promise<boolean> {
     const scan = this.#context.engine.scan({ ...range, lowPriority: !isAwaited });
     try {
-      return await this.#read(scan, onEntry, scanBatchMax);
+      return await this.#visitEntries(scan, onEntry, scanBatchMax);
     } finally {
       await scan.close();
     }
@@ -106,7 +106,7 @@ export class PageReader {
     try {
       for (const { gte, lt } of ranges) {
         scan.seek(gte);
-        if (!(await this.#read(scan, onEntry, scanBatchMin, lt))) return false;
+        if (!(await this.#visitEntries(scan, onEntry, scanBatchMin, lt))) return false;
       }
       return true;
     } finally {
@@ -114,7 +114,12 @@ export class PageReader {
     }
   }
 
-  async #read(scan: Scan, visit: EntryVisitor, batch: number, lt?: Uint8Array): Promise<boolean> {
+  async #visitEntries(
+    scan: Scan,
+    visit: EntryVisitor,
+    batch: number,
+    lt?: Uint8Array,
+  ): Promise<boolean> {
     for (let count = batch; ; count = Math.min(2 * count, scanBatchMax)) {
       const pairs = await scan.nextMany(count);
       for (const pair of pairs) {

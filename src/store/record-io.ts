@@ -10,39 +10,39 @@ const noBytes = new Uint8Array(0);
 export class RecordReader {
   #bytes: Uint8Array = noBytes;
   #offset = 0;
-  #problem: string | undefined;
-  #hasMore = false;
+  #firstError: string | undefined;
+  #varintContinues = false;
 
-  start(bytes: Uint8Array): void {
+  reset(bytes: Uint8Array): void {
     this.#bytes = bytes;
     this.#offset = 0;
-    this.#problem = undefined;
+    this.#firstError = undefined;
   }
 
-  get remaining(): number {
+  get remainingBytes(): number {
     return this.#bytes.length - this.#offset;
   }
 
   /** Releases the input and returns the first decoding error, if any. */
   finish(): string | undefined {
-    if (this.remaining > 0) this.fail(`${this.remaining} trailing bytes`);
+    if (this.remainingBytes > 0) this.fail(`${this.remainingBytes} trailing bytes`);
     this.#bytes = noBytes;
-    return this.#problem;
+    return this.#firstError;
   }
 
   /** Records a decoding error, unless one is already recorded, and skips the remaining input. */
   fail(description: string): void {
-    this.#problem ??= `a record with ${description}, at byte ${this.#offset}`;
+    this.#firstError ??= `a record with ${description}, at byte ${this.#offset}`;
     this.#offset = this.#bytes.length;
   }
 
   byte(): number {
-    if (this.remaining < 1) return this.#failTruncated();
+    if (this.remainingBytes < 1) return this.#failTruncated();
     return this.#bytes[this.#offset++]!;
   }
 
   u32(): number {
-    if (this.remaining < 4) return this.#failTruncated();
+    if (this.remainingBytes < 4) return this.#failTruncated();
     this.#offset += 4;
     return readU32(this.#bytes, this.#offset - 4);
   }
@@ -50,23 +50,23 @@ export class RecordReader {
   varint(): number {
     // Decode two 28-bit halves. A floating-point multiplication per byte takes twice as long.
     const low = this.#read28Bits();
-    if (!this.#hasMore) return low;
+    if (!this.#varintContinues) return low;
     const value = low + this.#read28Bits() * 0x10000000;
-    if (this.#problem !== undefined) return 0;
-    if (!this.#hasMore && value <= Number.MAX_SAFE_INTEGER) return value;
+    if (this.#firstError !== undefined) return 0;
+    if (!this.#varintContinues && value <= Number.MAX_SAFE_INTEGER) return value;
     this.fail("a varint over 53 bits");
     return 0;
   }
 
   /** Checks an item count against the remaining bytes, so corruption cannot exhaust memory. */
   checkCount(value: number): number {
-    if (value <= this.remaining) return value;
-    this.fail(`a count of ${value} but only ${this.remaining} bytes left`);
+    if (value <= this.remainingBytes) return value;
+    this.fail(`a count of ${value} but only ${this.remainingBytes} bytes left`);
     return 0;
   }
 
   bytes(length: number): Uint8Array {
-    if (length > this.remaining) {
+    if (length > this.remainingBytes) {
       this.#failTruncated();
       return noBytes;
     }
@@ -82,13 +82,13 @@ export class RecordReader {
     let value = 0;
     for (let shift = 0; shift < 28; shift += 7) {
       if (this.#offset >= bytes.length) {
-        this.#hasMore = false;
+        this.#varintContinues = false;
         return this.#failTruncated();
       }
       const byte = bytes[this.#offset++]!;
       value |= (byte & 0x7f) << shift;
-      this.#hasMore = byte >= 0x80;
-      if (!this.#hasMore) break;
+      this.#varintContinues = byte >= 0x80;
+      if (!this.#varintContinues) break;
     }
     return value;
   }
@@ -107,7 +107,7 @@ export class RecordWriter {
   #buffer = new Uint8Array(initialBufferBytes);
   #offset = 0;
 
-  start(bytesMax: number): void {
+  reset(bytesMax: number): void {
     const size = this.#buffer.length;
     if (size < bytesMax || (size > retainedBufferBytesMax && bytesMax <= retainedBufferBytesMax)) {
       this.#buffer = new Uint8Array(Math.max(bytesMax, initialBufferBytes));

@@ -34,7 +34,7 @@ export interface RecordStoreDeps extends StoreContext {
  * Options that let tombstones and record-shrinking writes proceed on a full disk, to free space.
  */
 const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
-const absent: RecordState = { versions: noVersions, digest: undefined, bytes: 0 };
+const absentRecord: RecordState = { versions: noVersions, digest: undefined, bytes: 0 };
 
 export class RecordStore {
   readonly #deps: RecordStoreDeps;
@@ -79,7 +79,7 @@ export class RecordStore {
     const freesSpace = isTombstone(versions) || record.length < cached.bytes;
     const engineKey = encodeRecordKey(key, cached.target);
     const commit = isRemoval
-      ? this.#track(this.#deps.engine.delete(engineKey))
+      ? this.#trackCommit(this.#deps.engine.delete(engineKey))
       : this.#put(engineKey, record, freesSpace ? reservedSpaceOptions : undefined);
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(key, cached, { versions, digest, bytes: record.length });
@@ -95,7 +95,7 @@ export class RecordStore {
   }
 
   #decodeState(record: Uint8Array | undefined): RecordState {
-    if (record === undefined) return absent;
+    if (record === undefined) return absentRecord;
     const versions = this.decode(record);
     return { versions, digest: digestOf(versions), bytes: record.length };
   }
@@ -112,10 +112,12 @@ export class RecordStore {
 
   #put(key: Uint8Array, value: Uint8Array, options: WriteOptions | undefined): PendingCommit {
     const { engine, actors } = this.#deps;
-    const unsavedActors = actors.takeUnsaved();
-    if (unsavedActors.length === 0) return this.#track(engine.put(key, value, options));
+    const unsavedActors = actors.takeUnsavedIndices();
+    if (unsavedActors.length === 0) return this.#trackCommit(engine.put(key, value, options));
     const actorPuts = unsavedActors.map((index) => actors.putOperationFor(index));
-    const commit = this.#track(engine.batch([...actorPuts, { type: "put", key, value }], options));
+    const commit = this.#trackCommit(
+      engine.batch([...actorPuts, { type: "put", key, value }], options),
+    );
     commit.onComplete((failure) => {
       if (failure === undefined) actors.markSaved(unsavedActors);
     });
@@ -123,7 +125,7 @@ export class RecordStore {
   }
 
   /** Returns the `PendingCommit` for an engine write. All writes of a group commit share one. */
-  #track(promise: Promise<void>): PendingCommit {
+  #trackCommit(promise: Promise<void>): PendingCommit {
     if (this.#lastCommit?.promise !== promise) {
       this.#lastCommit = new PendingCommit(promise);
       this.#lastCommit.onComplete((failure) => {
@@ -136,7 +138,7 @@ export class RecordStore {
   /** Updates the cached record and the trees and counts derived from it. */
   #applyChange(key: Key, cached: CachedRecord, next: RecordState): void {
     if (cached.target === selfTarget) {
-      this.#deps.trees.replace(key, cached.digest, next.digest);
+      this.#deps.trees.replaceDigest(key, cached.digest, next.digest);
       this.#deps.gcStats.recordChange(
         key,
         cached.digest === undefined ? undefined : cached.versions,

@@ -55,7 +55,7 @@ export function encodeRecord(
   if (dots.length > 0) header |= hasDots;
   if (operations.length > 0) header |= hasOperations;
   if (single !== undefined) header |= isSingleSibling | (flagsOf(single) << singleFlagsShift);
-  writer.start(encodedBytesMax(versions));
+  writer.reset(encodedBytesMax(versions));
   writer.byte(header);
   if (vector.length > 0) writeVector(vector, actors, options.keepTimes);
   if (dots.length > 0) {
@@ -73,7 +73,7 @@ export function encodeRecord(
 
 /** Decodes a key's versions. The values are views of `bytes` and keep its buffer alive. */
 export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedRecord {
-  reader.start(bytes);
+  reader.reset(bytes);
   const header = reader.byte();
   if ((header & headerTagMask) !== headerTag) {
     return { kind: "invalid", why: `a record with unknown header byte ${header}` };
@@ -199,7 +199,7 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
   const time = reader.varint();
   const operation = (flags & siblingHasOperation) !== 0 ? readOperation() : undefined;
   const expiresAt = (flags & siblingExpires) !== 0 ? reader.varint() : 0;
-  const value = reader.bytes(isSingle ? reader.remaining : reader.varint());
+  const value = reader.bytes(isSingle ? reader.remainingBytes : reader.varint());
   return { dot, operation, time, expiresAt, value };
 }
 

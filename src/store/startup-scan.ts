@@ -82,7 +82,7 @@ export class StartupScan {
         try {
           const versions = decode(record);
           if (key === undefined) return;
-          trees.replace(key, undefined, digestOf(versions));
+          trees.replaceDigest(key, undefined, digestOf(versions));
           gcStats.recordChange(key, undefined, versions);
         } catch (error) {
           reportDamage(error);

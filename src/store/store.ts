@@ -62,14 +62,14 @@ const dropBatchSize = 256;
 
 export class Store {
   /** Partitions whose local data is being deleted. */
-  readonly #dropping = new Set<Partition>();
+  readonly #droppingPartitions = new Set<Partition>();
   readonly #context: StoreContext;
   readonly #outcomes = new OutcomeQueue();
   readonly #checkpoint: StoreOptions["checkpoint"];
   readonly #gc: StoreGc;
   readonly #records: RecordStore;
-  readonly #writes: StoreWriter;
-  readonly #pages: PageReader;
+  readonly #writer: StoreWriter;
+  readonly #pageReader: PageReader;
   readonly #startupScan: StartupScan;
   /** Resolves when the startup scan has finished and interrupted GC sweeps are rescheduled. */
   readonly #startupDone: Promise<void>;
@@ -106,17 +106,17 @@ export class Store {
     const keepTimes = vectorEntriesMax !== undefined;
     this.#records = new RecordStore({ actors, onFailure, keepTimes, ...context });
     const [records, outcomes] = [this.#records, this.#outcomes];
-    this.#writes = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
-    this.#pages = new PageReader(context);
+    this.#writer = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
+    this.#pageReader = new PageReader(context);
     this.#startupScan = new StartupScan({ onDamage, ...context });
     this.#gc = new StoreGc({
-      writes: this.#writes,
+      writes: this.#writer,
       hintsCounted: this.#startupScan.hintsCounted,
       isClosed: () => this.#isClosed,
       onFailure,
       ...context,
     });
-    this.#startupDone = this.#startupScan.done.then(() => this.#gc.resume());
+    this.#startupDone = this.#startupScan.done.then(() => this.#gc.resumeSweeps());
   }
 
   /**
@@ -153,21 +153,21 @@ export class Store {
         this.#read(work.key, work.targets, done);
         return;
       case "write":
-        this.#writes.write(work, done);
+        this.#writer.write(work, done);
         return;
       case "merge":
-        this.#writes.merge(work, done);
+        this.#writer.merge(work, done);
         return;
       case "store-hints":
-        this.#writes.storeHints(work, done);
+        this.#writer.storeHints(work, done);
         return;
       case "drop-hints":
-        this.#writes.dropHints(work, done);
+        this.#writer.dropHints(work, done);
         return;
       case "renew-actor":
         // The node is a replica again. Stop deleting the partition, or new writes would be lost.
-        this.#dropping.delete(work.partition);
-        this.#context.dotAllocator.renew(work.partition, []);
+        this.#droppingPartitions.delete(work.partition);
+        this.#context.dotAllocator.renewActor(work.partition, []);
         this.#outcomes.deliver(done, { kind: "durable" });
         return;
       case "tree":
@@ -193,7 +193,7 @@ export class Store {
   async #runAsync(work: Exclude<StoreWork, { kind: CallbackWorkKind }>): Promise<StoreOutcome> {
     switch (work.kind) {
       case "read-hints":
-        return this.#pages.hints(work);
+        return this.#pageReader.hints(work);
       case "count-hints":
         await this.#startupScan.hintsCounted;
         return { kind: "counts", hints: this.#context.hints.list() };
@@ -202,11 +202,11 @@ export class Store {
       case "checkpoint":
         return this.#createCheckpoint(work.name);
       case "leaf":
-        return this.#pages.leaf(work);
+        return this.#pageReader.readLeafDigests(work);
       case "by-token":
-        return this.#pages.readByToken(work);
+        return this.#pageReader.readByToken(work);
       case "list":
-        return this.#pages.list(work);
+        return this.#pageReader.readPartitionPage(work);
       case "load-meta":
         return { kind: "meta", bytes: await this.#context.engine.get(metaKey(work.name)) };
       case "save-meta":
@@ -214,9 +214,9 @@ export class Store {
       case "drop-partition":
         return this.#dropPartition(work.partition);
       case "actor-counters":
-        return this.#gc.readCut(work);
+        return this.#gc.readActorCounters(work);
       case "stray-data":
-        return this.#gc.checkStrays(work);
+        return this.#gc.checkForStrayData(work);
       case "promise-round":
         return this.#gc.promiseRound(work);
       case "install-watermark":
@@ -284,25 +284,25 @@ export class Store {
 
   /** Deletes a partition's data. Stops early if the node becomes a replica of it again. */
   async #dropPartition(partition: Partition): Promise<StoreOutcome> {
-    this.#dropping.add(partition);
-    this.#context.dotAllocator.renew(partition, []);
-    const isStillDropping = (): boolean => this.#dropping.has(partition);
+    this.#droppingPartitions.add(partition);
+    this.#context.dotAllocator.renewActor(partition, []);
+    const isStillDropping = (): boolean => this.#droppingPartitions.has(partition);
     const range = rangeOfPartition(partition, this.#context.partitions);
     const scan = this.#context.engine.scan({ ...range, values: false });
     try {
       for await (const pairs of scanBatches(scan, dropBatchSize)) {
         const keys = pairs.flatMap(([engineKey]) => decodeRecordKey(engineKey) ?? []);
         const failure = await new Promise((resolve) =>
-          this.#writes.remove(keys, isStillDropping, resolve),
+          this.#writer.remove(keys, isStillDropping, resolve),
         );
         if (failure !== undefined) return toFailedOutcome(failure);
         if (!isStillDropping()) break;
       }
       if (isStillDropping()) await this.#context.watermarks.remove(partition);
     } finally {
-      this.#dropping.delete(partition);
+      this.#droppingPartitions.delete(partition);
     }
-    this.#context.dotAllocator.renew(partition, []);
+    this.#context.dotAllocator.renewActor(partition, []);
     return { kind: "durable" };
   }
 

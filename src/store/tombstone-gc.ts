@@ -41,14 +41,14 @@ export class StoreGc {
   }
 
   /** Restarts sweeps that a crash interrupted. */
-  resume(): void {
+  resumeSweeps(): void {
     const { partitions, watermarks, gcStats } = this.#deps;
     for (let partition = 0; partition < partitions; partition++) {
       const { round, expiredBefore } = watermarks.get(partition);
-      const { reapable, expiresFrom } = gcStats.get(partition);
+      const { reapable, earliestExpiryAt } = gcStats.get(partition);
       // Also resume a sweep that has only expired values to remove. Other replicas have removed
       // those values, so the Merkle trees would otherwise differ.
-      const hasExpiredValues = expiresFrom > 0 && expiresFrom <= expiredBefore;
+      const hasExpiredValues = earliestExpiryAt > 0 && earliestExpiryAt <= expiredBefore;
       if (round > 0 && (reapable > 0 || hasExpiredValues)) this.#scheduleSweep(partition);
     }
   }
@@ -63,11 +63,19 @@ export class StoreGc {
     const rounds: PartitionGcState[] = [];
     for (let partition = 0; partition < partitions; partition++) {
       const { round } = watermarks.get(partition);
-      const { reapable, tombstones, expiresFrom } = gcStats.get(partition);
-      if (round === 0 && reapable === 0 && expiresFrom === 0) continue;
+      const { reapable, tombstones, earliestExpiryAt } = gcStats.get(partition);
+      if (round === 0 && reapable === 0 && earliestExpiryAt === 0) continue;
       const promised = watermarks.promised(partition);
       const isSweeping = trees.isRewriting(partition);
-      rounds.push({ partition, round, promised, reapable, tombstones, expiresFrom, isSweeping });
+      rounds.push({
+        partition,
+        round,
+        promised,
+        reapable,
+        tombstones,
+        expiresFrom: earliestExpiryAt,
+        isSweeping,
+      });
     }
     return { kind: "rounds", rounds };
   }
@@ -76,7 +84,7 @@ export class StoreGc {
    * Reports each actor's newest counter. Syncs local writes first, because the GC round's
    * anti-entropy step must be able to find every write up to those counters.
    */
-  async readCut({ partition }: StoreWorkOf<"actor-counters">): Promise<StoreOutcome> {
+  async readActorCounters({ partition }: StoreWorkOf<"actor-counters">): Promise<StoreOutcome> {
     const { gcStats, watermarks, trees } = this.#deps;
     const events = new Map<Actor, number>(watermarks.get(partition).events);
     for (const [actor, counter] of gcStats.get(partition).newestCounters) {
@@ -86,11 +94,14 @@ export class StoreGc {
     const promised = watermarks.promised(partition);
     const ready = trees.isReady(partition);
     // Save the promised round again only to sync the WAL, which makes all earlier writes durable.
-    if (ready) await watermarks.promise(partition, promised);
+    if (ready) await watermarks.promiseRound(partition, promised);
     return { kind: "actor-counters", ready, round, promised, events: sortedEvents(events) };
   }
 
-  async checkStrays({ partition, hintsOnly }: StoreWorkOf<"stray-data">): Promise<StoreOutcome> {
+  async checkForStrayData({
+    partition,
+    hintsOnly,
+  }: StoreWorkOf<"stray-data">): Promise<StoreOutcome> {
     const { hints, hintsCounted, gcStats, trees } = this.#deps;
     await hintsCounted;
     const hasNoStrayData =
@@ -105,7 +116,7 @@ export class StoreGc {
       const message = `GC round ${round} or a later one is already promised for partition ${partition}`;
       return { kind: "failed", code: "CONFLICT", message, applied: "no" };
     }
-    await watermarks.promise(partition, round);
+    await watermarks.promiseRound(partition, round);
     return { kind: "durable" };
   }
 
@@ -130,14 +141,14 @@ export class StoreGc {
     watermarks.setPending(partition, watermark);
     // The key count is reliable only after the startup scan.
     const isEmpty = trees.isComplete(partition) && gcStats.get(partition).keys === 0;
-    trees.adjustRewrites(partition, 1);
+    trees.adjustRewriteCount(partition, 1);
     try {
       const wasPromised = watermarks.promised(partition) >= watermark.round;
-      if (!wasPromised && !isEmpty) await this.#dropUntrusted(partition, watermark);
+      if (!wasPromised && !isEmpty) await this.#dropUntrustedValues(partition, watermark);
       await watermarks.install(partition, watermark);
       this.#scheduleSweep(partition);
     } finally {
-      trees.adjustRewrites(partition, -1);
+      trees.adjustRewriteCount(partition, -1);
     }
   }
 
@@ -145,23 +156,23 @@ export class StoreGc {
    * Drops local values below a watermark that was agreed without this node. Other replicas may have
    * deleted those values and already collected the tombstones.
    */
-  async #dropUntrusted(partition: Partition, watermark: GcWatermark): Promise<void> {
+  async #dropUntrustedValues(partition: Partition, watermark: GcWatermark): Promise<void> {
     const { partitions, watermarks, dotAllocator } = this.#deps;
     // Sync pending writes first, or the scan would miss them.
-    await watermarks.promise(partition, 0);
+    await watermarks.promiseRound(partition, 0);
     await this.#rewrite([rangeOfPartition(partition, partitions)], (versions) =>
       dropBelowWatermark(versions, watermark),
     );
-    dotAllocator.renew(partition, []);
+    dotAllocator.renewActor(partition, []);
   }
 
   #scheduleSweep(partition: Partition): void {
     const { trees, onFailure } = this.#deps;
-    trees.adjustRewrites(partition, 1);
+    trees.adjustRewriteCount(partition, 1);
     this.#sweepQueue = this.#sweepQueue
       .then(() => this.#sweep(partition))
       .catch(onFailure)
-      .then(() => trees.adjustRewrites(partition, -1));
+      .then(() => trees.adjustRewriteCount(partition, -1));
   }
 
   async #sweep(partition: Partition): Promise<void> {

@@ -59,13 +59,13 @@ export class StoreWriter {
     let changed = 0;
     let stale = 0;
     const outcome = (): StoreOutcome => ({ kind: "merged", changed, stale });
-    const onCommit = this.#deliverAfter(entries.length, done, outcome);
+    const onCommit = this.#deliverAfterCommits(entries.length, done, outcome);
     for (const { key, versions } of entries) {
       this.#deps.records.enqueue({
         key,
         targets: selfOnly,
         run: (state) => {
-          const filtered = this.#dropStale(state, versions, round);
+          const filtered = this.#dropStaleVersions(state, versions, round);
           if (filtered !== versions) stale += 1;
           if (this.#mergeRecord(state, selfTarget, filtered)) changed += 1;
           whenDurable(state, selfOnly, onCommit);
@@ -77,7 +77,7 @@ export class StoreWriter {
 
   storeHints({ targets, entry }: StoreWorkOf<"store-hints">, done: OutcomeCallback): void {
     const { records } = this.#deps;
-    const onCommit = this.#deliverAfter(1, done, () => ({ kind: "durable" }));
+    const onCommit = this.#deliverAfterCommits(1, done, () => ({ kind: "durable" }));
     records.enqueue({
       key: entry.key,
       targets,
@@ -91,7 +91,7 @@ export class StoreWriter {
   }
 
   dropHints({ target, entries }: StoreWorkOf<"drop-hints">, done: OutcomeCallback): void {
-    const onCommit = this.#deliverAfter(entries.length, done, () => ({ kind: "durable" }));
+    const onCommit = this.#deliverAfterCommits(entries.length, done, () => ({ kind: "durable" }));
     for (const { key, digest } of entries) {
       const isUnchanged = (stored: Versions): boolean => isSameHash(digestOf(stored), digest);
       this.#deleteIf(key, target, isUnchanged, onCommit);
@@ -135,9 +135,9 @@ export class StoreWriter {
     const round = targets.length === 0 ? watermark.round : hintGcRound;
     let base = current;
     for (const older of olderChanges) {
-      base = applyWrite(base, context, dotAllocator.next(partition, targets), older).versions;
+      base = applyWrite(base, context, dotAllocator.nextDot(partition, targets), older).versions;
     }
-    const written = applyWrite(base, context, dotAllocator.next(partition, targets), change);
+    const written = applyWrite(base, context, dotAllocator.nextDot(partition, targets), change);
     let { versions } = written;
     const siblings = versions.siblings.length;
     // Enforce the sibling limits only if the write adds to existing siblings. A write that replaces
@@ -161,7 +161,7 @@ export class StoreWriter {
     outcomes.deliver(done, { kind: "written", versions, context: seen, isDuplicate, round });
     whenDurable(state, recordTargets, (failure) => {
       // Peers may have received the dot that this node failed to store, so stop using its actor.
-      if (failure !== undefined) dotAllocator.renew(partition, targets);
+      if (failure !== undefined) dotAllocator.renewActor(partition, targets);
       outcomes.deliver(
         done,
         failure === undefined ? { kind: "durable" } : toFailedOutcome(failure),
@@ -170,7 +170,7 @@ export class StoreWriter {
   }
 
   /** Filters versions from an older GC round, so that collected values cannot reappear. */
-  #dropStale(state: KeyState, versions: Versions, round: number): Versions {
+  #dropStaleVersions(state: KeyState, versions: Versions, round: number): Versions {
     const { watermarks, partitions } = this.#deps;
     const watermark = watermarks.pendingOrCurrent(partitionOf(state.key, partitions));
     if (round >= watermark.round) return versions;
@@ -205,7 +205,7 @@ export class StoreWriter {
         if (!isEmpty(cached.versions) && shouldDelete(cached.versions)) {
           records.write(state, cached, noVersions);
           const partition = partitionOf(key, partitions);
-          if (target !== selfTarget) dotAllocator.renewFallbacks(partition, target);
+          if (target !== selfTarget) dotAllocator.renewFallbackActors(partition, target);
         }
         whenDurable(state, [target], onCommit);
       },
@@ -220,7 +220,11 @@ export class StoreWriter {
     throw new ClusterError("HINTS_FULL", message);
   }
 
-  #deliverAfter(count: number, done: OutcomeCallback, outcome: () => StoreOutcome): CommitCallback {
+  #deliverAfterCommits(
+    count: number,
+    done: OutcomeCallback,
+    outcome: () => StoreOutcome,
+  ): CommitCallback {
     const { outcomes } = this.#deps;
     return countdown(count, (failure) => {
       outcomes.deliver(done, failure === undefined ? outcome() : toFailedOutcome(failure));

@@ -8,42 +8,42 @@ export interface ProbeTarget {
   terminate(): void;
 }
 
-const missesMax = 2;
+const missedProbesMax = 2;
 
 export class KeepAlive {
   readonly #intervalMs: number;
-  readonly #misses = new Map<ProbeTarget, number>();
+  readonly #missedProbes = new Map<ProbeTarget, number>();
   readonly #timer: NodeJS.Timeout;
-  #lastSweepAt = performance.now();
+  #lastProbeAt = performance.now();
 
   constructor(intervalMs = 5_000) {
     this.#intervalMs = intervalMs;
-    this.#timer = setInterval(() => this.#sweep(), intervalMs);
+    this.#timer = setInterval(() => this.#probeAll(), intervalMs);
     this.#timer.unref();
   }
 
   add(socket: ProbeTarget): void {
-    this.#misses.set(socket, 0);
+    this.#missedProbes.set(socket, 0);
   }
 
   delete(socket: ProbeTarget): void {
-    this.#misses.delete(socket);
+    this.#missedProbes.delete(socket);
   }
 
   stop(): void {
     clearInterval(this.#timer);
-    this.#misses.clear();
+    this.#missedProbes.clear();
   }
 
-  #sweep(): void {
+  #probeAll(): void {
     const now = performance.now();
-    const wasStalled = now - this.#lastSweepAt > 1.5 * this.#intervalMs;
-    this.#lastSweepAt = now;
-    for (const [socket, misses] of this.#misses) {
+    const wasStalled = now - this.#lastProbeAt > 1.5 * this.#intervalMs;
+    this.#lastProbeAt = now;
+    for (const [socket, misses] of this.#missedProbes) {
       const isAlive = socket.probe();
-      if (isAlive || wasStalled) this.#misses.set(socket, 0);
-      else if (misses + 1 >= missesMax) socket.terminate();
-      else this.#misses.set(socket, misses + 1);
+      if (isAlive || wasStalled) this.#missedProbes.set(socket, 0);
+      else if (misses + 1 >= missedProbesMax) socket.terminate();
+      else this.#missedProbes.set(socket, misses + 1);
     }
   }
 }

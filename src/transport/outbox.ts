@@ -10,16 +10,16 @@ import type { Socket } from "./sockets.ts";
 
 /** Flushes all pending outboxes from one `setImmediate` callback. */
 export class OutboxFlusher {
-  #scheduled: Outbox[] = [];
+  #scheduledOutboxes: Outbox[] = [];
   readonly #flushAll = (): void => {
-    const scheduled = this.#scheduled;
-    this.#scheduled = [];
+    const scheduled = this.#scheduledOutboxes;
+    this.#scheduledOutboxes = [];
     for (const outbox of scheduled) outbox.flush();
   };
 
   schedule(outbox: Outbox): void {
-    if (this.#scheduled.length === 0) setImmediate(this.#flushAll);
-    this.#scheduled.push(outbox);
+    if (this.#scheduledOutboxes.length === 0) setImmediate(this.#flushAll);
+    this.#scheduledOutboxes.push(outbox);
   }
 }
 
@@ -34,29 +34,29 @@ export interface OutboxDeps {
 export class Outbox {
   readonly #deps: OutboxDeps;
   #isFlushScheduled = false;
-  #buffered = 0;
-  #dropped = 0;
+  #bufferedBytes = 0;
+  #droppedCount = 0;
 
   constructor(deps: OutboxDeps) {
     this.#deps = deps;
   }
 
   /** The socket's buffered bytes as of the last flush or `pendingBytes` call. Cheap to read. */
-  get buffered(): number {
-    return this.#buffered;
+  get bufferedBytes(): number {
+    return this.#bufferedBytes;
   }
 
-  get dropped(): number {
-    return this.#dropped;
+  get droppedCount(): number {
+    return this.#droppedCount;
   }
 
   /** Returns false if the message was dropped: the buffer is full or the message is too large. */
   send(message: Message): boolean {
     const { frame, flusher, bytesMax } = this.#deps;
     const isFull =
-      this.#buffered + frame.bufferedBytes > bytesMax && this.pendingBytes() > bytesMax;
+      this.#bufferedBytes + frame.bufferedBytes > bytesMax && this.pendingBytes() > bytesMax;
     if (isFull || !frame.add(message)) {
-      this.#dropped += 1;
+      this.#droppedCount += 1;
       return false;
     }
     if (frame.bufferedBytes >= frameBytesTarget) this.flush();
@@ -69,8 +69,8 @@ export class Outbox {
 
   /** Returns the unsent bytes in the socket buffer and in the frame that is being filled. */
   pendingBytes(): number {
-    this.#buffered = this.#deps.socket.bufferedBytes;
-    return this.#buffered + this.#deps.frame.bufferedBytes;
+    this.#bufferedBytes = this.#deps.socket.bufferedBytes;
+    return this.#bufferedBytes + this.#deps.frame.bufferedBytes;
   }
 
   flush(): void {
@@ -78,6 +78,6 @@ export class Outbox {
     const { frame, socket } = this.#deps;
     if (frame.bufferedBytes === 0) return;
     for (const bytes of frame.take()) socket.send(bytes);
-    this.#buffered = socket.bufferedBytes;
+    this.#bufferedBytes = socket.bufferedBytes;
   }
 }

@@ -137,7 +137,7 @@ export function dial(options: DialOptions): Socket {
   socket.on("open", () => options.onOpen(upgradeResponse?.headers ?? {}));
   socket.on("unexpected-response", (_request, response) => {
     void readRefusal(response).then(({ code, message, clock }) => {
-      connection.end(`${address}: ${message}`, code, clock);
+      connection.reportClose(`${address}: ${message}`, code, clock);
       socket.terminate();
     });
   });
@@ -155,7 +155,7 @@ export interface AdmittedConnection {
 export class UpgradeHandler {
   readonly #server: Ws.WebSocketServer;
   readonly #responseHeaders = new WeakMap<IncomingMessage, Headers>();
-  readonly #open = new Set<WebSocketConnection>();
+  readonly #openConnections = new Set<WebSocketConnection>();
 
   constructor(subprotocol: Subprotocol) {
     this.#server = new WebSocketServer({
@@ -182,18 +182,18 @@ export class UpgradeHandler {
       const connection = new WebSocketConnection(opened, remote, {
         onMessage: (bytes) => events?.onMessage(bytes),
         onClose: (reason, code) => {
-          this.#open.delete(connection);
+          this.#openConnections.delete(connection);
           events?.onClose(reason, code);
         },
       });
       connection.attachStream(socket, { isMasked: false });
-      this.#open.add(connection);
+      this.#openConnections.add(connection);
       events = admitted.attach(connection);
     });
   }
 
   terminate(): void {
-    for (const connection of [...this.#open]) connection.terminate();
+    for (const connection of [...this.#openConnections]) connection.terminate();
   }
 }
 
@@ -207,7 +207,7 @@ class WebSocketConnection implements Socket {
   /** The underlying TCP or TLS stream, once the connection is open. */
   #stream: Duplex | undefined;
   #isMasked = false;
-  #isEnded = false;
+  #isCloseReported = false;
   #isClosing = false;
   #receivedSinceProbe = true;
 
@@ -222,7 +222,7 @@ class WebSocketConnection implements Socket {
     let failure: DialFailure | undefined;
     socket.on("message", (bytes: Buffer, isBinary: boolean) => {
       this.#receivedSinceProbe = true;
-      if (this.#isEnded || this.#isClosing) return;
+      if (this.#isCloseReported || this.#isClosing) return;
       // Pass a Uint8Array: `Buffer.slice` returns a view, which would pin the whole network chunk.
       if (isBinary) events.onMessage(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
       else this.close(1003, "binary frames only");
@@ -237,7 +237,7 @@ class WebSocketConnection implements Socket {
       const detail = reason.length === 0 ? "" : ` (${reason.toString()})`;
       const message = failure?.message ?? `closed with ${code}${detail}`;
       // OS error messages often include the address already.
-      this.end(message.includes(remote) ? message : `${remote}: ${message}`, failure?.code);
+      this.reportClose(message.includes(remote) ? message : `${remote}: ${message}`, failure?.code);
     });
   }
 
@@ -291,9 +291,9 @@ class WebSocketConnection implements Socket {
   }
 
   /** Calls `onClose` at most once. */
-  end(reason: string, code: string | undefined, clock?: number): void {
-    if (this.#isEnded) return;
-    this.#isEnded = true;
+  reportClose(reason: string, code: string | undefined, clock?: number): void {
+    if (this.#isCloseReported) return;
+    this.#isCloseReported = true;
     this.#events.onClose(reason, code, clock);
   }
 }

@@ -159,9 +159,9 @@ function findRecordFields(bytes: Uint8Array, decode: () => unknown): readonly Nu
   const fields: NumericField[] = [];
   const { varint } = RecordReader.prototype;
   RecordReader.prototype.varint = function (this: RecordReader): number {
-    const at = bytes.length - this.remaining;
+    const at = bytes.length - this.remainingBytes;
     const value = varint.call(this);
-    fields.push({ at, end: bytes.length - this.remaining, form: "varint" });
+    fields.push({ at, end: bytes.length - this.remainingBytes, form: "varint" });
     return value;
   };
   try {

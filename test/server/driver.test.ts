@@ -59,7 +59,7 @@ test("a message to self is delivered after the current event", () => {
   const { driver, events, done } = createDriver((event) =>
     event.kind === "request" ? [ping(1), ping(2)] : event.kind === "message" ? [ping(3)] : [],
   );
-  driver.request(9, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
+  driver.onRequest(9, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
   expect(events.map(({ kind }) => kind)).toEqual(["request", "message"]);
   expect(events[1]).toMatchObject({ from: 1, message: { kind: "ping", sequence: 1 } });
   expect(done).toEqual(["ping to 2", "ping to 3"]);
@@ -72,7 +72,7 @@ test("requests, messages to others and notices are counted by kind", () => {
       : [],
   );
   const command = { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 } as const;
-  for (const id of [1, 2]) driver.request(id, command, "ada");
+  for (const id of [1, 2]) driver.onRequest(id, command, "ada");
   expect(counts.snapshot()).toEqual({
     requests: { admin: 2 },
     sent: { ping: 4 },
@@ -129,7 +129,7 @@ test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
   driver.onLinkChanged(2, true);
   expect(ticksWithin(1_000)).toBe(20);
   expect(events.at(-1)).toMatchObject({ everyMs: 50 });
-  driver.request(1, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
+  driver.onRequest(1, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
   expect(ticksWithin(1_000)).toBe(100);
   expect(ticksWithin(1_000)).toBe(20);
   driver.stop();
@@ -149,7 +149,7 @@ test("an exception in the core fails only the current request", () => {
     { log },
   );
   for (const id of [1, 2]) {
-    driver.request(id, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
+    driver.onRequest(id, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
   }
   expect(done).toEqual(["reply 1 failed", "reply 2 answer"]);
   expect(errors).toEqual(["core.failed"]);

@@ -75,7 +75,7 @@ export const noOutboundAuth: OutboundAuth = { tls: () => undefined, prove: () =>
 
 export class Authenticator implements OutboundAuth {
   readonly #deps: AuthenticatorDeps;
-  readonly #files: CredentialFiles;
+  readonly #credentialFiles: CredentialFiles;
   readonly #backoff = new AuthBackoff();
   readonly #proofVerifier: ProofVerifier;
   readonly #listeners: ((changed: ReadonlySet<CredentialKind>) => void)[] = [];
@@ -88,13 +88,13 @@ export class Authenticator implements OutboundAuth {
     this.#logRefusal = throttleLog((fields, suppressed) =>
       deps.log.audit("auth.refused", { ...fields, suppressed }),
     );
-    this.#files = new CredentialFiles(paths, deps.log, (changed) => {
+    this.#credentialFiles = new CredentialFiles(paths, deps.log, (changed) => {
       for (const listener of this.#listeners) listener(changed);
     });
   }
 
   get nodeTls(): NodeTls | undefined {
-    return this.#files.current.tls;
+    return this.#credentialFiles.current.tls;
   }
 
   /** Calls `listener` after every file check, even without changes, since credentials expire. */
@@ -103,15 +103,15 @@ export class Authenticator implements OutboundAuth {
   }
 
   reload(): void {
-    this.#files.reloadChanged();
+    this.#credentialFiles.reloadChanged();
   }
 
   close(): void {
-    this.#files.close();
+    this.#credentialFiles.close();
   }
 
   tls(): DialTls | undefined {
-    const { tls, secrets } = this.#files.current;
+    const { tls, secrets } = this.#credentialFiles.current;
     if (tls === undefined) return undefined;
     const { ca, cert, key } = tls;
     // Send a client certificate only if peers authenticate by certificate. With a peer secret, this
@@ -120,13 +120,13 @@ export class Authenticator implements OutboundAuth {
   }
 
   prove(claims: Headers, clockOffsetMs: number): Proof {
-    const { secrets } = this.#files.current;
+    const { secrets } = this.#credentialFiles.current;
     if (secrets === undefined) return emptyProof;
     return prove(claims, secrets, this.#deps.now() + clockOffsetMs);
   }
 
   authenticatePeer(request: ConnectionRequest, claims: Headers): PeerAuthResult {
-    const { tls, secrets, tokens } = this.#files.current;
+    const { tls, secrets, tokens } = this.#credentialFiles.current;
     const hasCa = tls?.ca !== undefined;
     const { identity, problem } = checkCertificate(hasCa ? request.presented : undefined, "node");
     if (problem !== undefined) return this.#refuse(request, "PEER_AUTH_FAILED", problem);
@@ -154,13 +154,13 @@ export class Authenticator implements OutboundAuth {
   }
 
   isPeerCredentialValid(credential: PeerCredential): boolean {
-    const { tls, secrets } = this.#files.current;
+    const { tls, secrets } = this.#credentialFiles.current;
     if (secrets === undefined) return credential === tls?.ca;
     return Buffer.isBuffer(credential) && secrets.some((secret) => secret.equals(credential));
   }
 
   authenticateClient(request: ConnectionRequest): ClientAuthResult {
-    const { tls, tokens } = this.#files.current;
+    const { tls, tokens } = this.#credentialFiles.current;
     const hasCa = tls?.ca !== undefined;
     const { identity, problem } = checkCertificate(hasCa ? request.presented : undefined, "client");
     if (problem !== undefined) return this.#refuse(request, "AUTH_FAILED", problem);
@@ -187,7 +187,7 @@ export class Authenticator implements OutboundAuth {
   revalidateClient({ principal, entry, identity }: ClientGrant): ClientGrant | undefined {
     if (identity !== undefined) return this.#grantFor({ identity });
     if (entry === undefined) return { principal };
-    return this.#grantFor({ entry: this.#files.current.tokens?.findCurrent(entry) });
+    return this.#grantFor({ entry: this.#credentialFiles.current.tokens?.findCurrent(entry) });
   }
 
   #grantFor({ entry, identity }: Omit<ClientGrant, "principal">): ClientGrant | undefined {
@@ -195,7 +195,7 @@ export class Authenticator implements OutboundAuth {
     if (identity !== undefined) {
       if (identity.kind !== "client" || identity.expiresAt <= now) return undefined;
       // The token file overrides the certificate's role, which allows revoking a certificate.
-      const fileEntry = this.#files.current.tokens?.findByCertificate(identity.name);
+      const fileEntry = this.#credentialFiles.current.tokens?.findByCertificate(identity.name);
       const role = fileEntry?.role ?? identity.role;
       if (role === undefined || (fileEntry !== undefined && fileEntry.expires <= now))
         return undefined;
@@ -236,28 +236,29 @@ function parseBearerToken(headers: Readonly<Record<string, unknown>>): string | 
 
 /** Authentication failures allowed per address in `failureWindowMs` before replies are delayed. */
 const undelayedFailuresMax = 10;
-const windowMs = 60_000;
+const failureWindowMs = 60_000;
 const delayMsMin = 100;
 const delayMsMax = 4_000;
 /** Number of addresses tracked, with LRU eviction. */
 const addressesMax = 4_096;
 
 export class AuthBackoff {
-  readonly #records = new Map<string, { failures: number; windowStart: number }>();
+  readonly #failuresByAddress = new Map<string, { failures: number; windowStart: number }>();
 
   /**
    * Records a failure and returns the delay for the response, in ms. Exponential backoff slows down
    * guessing and retry loops. Valid credentials from the same address are never delayed.
    */
   recordFailure(address: string, now: number): number {
-    let record = this.#records.get(address);
-    this.#records.delete(address);
-    if (record === undefined || now - record.windowStart > windowMs)
+    let record = this.#failuresByAddress.get(address);
+    this.#failuresByAddress.delete(address);
+    if (record === undefined || now - record.windowStart > failureWindowMs)
       record = { failures: 0, windowStart: now };
     record.failures += 1;
-    this.#records.set(address, record);
-    const [oldest] = this.#records.keys();
-    if (this.#records.size > addressesMax && oldest !== undefined) this.#records.delete(oldest);
+    this.#failuresByAddress.set(address, record);
+    const [oldest] = this.#failuresByAddress.keys();
+    if (this.#failuresByAddress.size > addressesMax && oldest !== undefined)
+      this.#failuresByAddress.delete(oldest);
     const extra = record.failures - undelayedFailuresMax;
     return extra <= 0 ? 0 : Math.min(delayMsMax, delayMsMin * 2 ** Math.min(extra - 1, 10));
   }

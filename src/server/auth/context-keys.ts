@@ -33,8 +33,8 @@ export class ContextKeys {
   /** The same keys as `#keys`, with the signing key first. */
   #activeKeys: MacKeys;
   /** Serializes updates, because each builds on the previously saved keys. */
-  #saving: Promise<unknown> = Promise.resolve();
-  #timer: NodeJS.Timeout | undefined;
+  #pendingSave: Promise<unknown> = Promise.resolve();
+  #activationTimer: NodeJS.Timeout | undefined;
 
   constructor(deps: ContextKeysDeps) {
     this.#deps = deps;
@@ -66,11 +66,11 @@ export class ContextKeys {
   }
 
   close(): void {
-    clearTimeout(this.#timer);
+    clearTimeout(this.#activationTimer);
   }
 
   #update(newKeys: () => readonly MacKey[]): Promise<void> {
-    const changed = this.#saving.then(async () => {
+    const changed = this.#pendingSave.then(async () => {
       const keys = mergeKeys(this.#keys, newKeys());
       // Skip the save if no key changed. `===` works because mergeKeys reuses unchanged objects.
       if (keys.length === this.#keys.length && keys.every((key, i) => key === this.#keys[i]))
@@ -78,7 +78,7 @@ export class ContextKeys {
       await this.#deps.save(keys);
       this.#activate(keys);
     });
-    this.#saving = changed.catch(() => undefined);
+    this.#pendingSave = changed.catch(() => undefined);
     return changed;
   }
 
@@ -90,8 +90,8 @@ export class ContextKeys {
     const others = keys.filter(({ number }) => number !== signingKey.number);
     const [first, ...rest] = [...before, ...others];
     if (first !== undefined) this.#activeKeys = [first, ...rest];
-    clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => {
+    clearTimeout(this.#activationTimer);
+    this.#activationTimer = setTimeout(() => {
       this.#activeKeys = this.#keys;
     }, activationDelayMs).unref();
     this.#deps.broadcast(keys);

@@ -49,9 +49,9 @@ interface WatchedFiles {
 
 export class CredentialFiles {
   readonly #log: Log;
-  readonly #watched: readonly WatchedFiles[];
+  readonly #watchedFiles: readonly WatchedFiles[];
   readonly #onChecked: CheckListener;
-  readonly #timer: NodeJS.Timeout;
+  readonly #pollTimer: NodeJS.Timeout;
   #current: NodeCredentials = { tls: undefined, secrets: undefined, tokens: undefined };
 
   /**
@@ -60,12 +60,12 @@ export class CredentialFiles {
   constructor(paths: CredentialPaths, log: Log, onChecked: CheckListener) {
     this.#log = log;
     this.#onChecked = onChecked;
-    this.#watched = this.#watch(paths);
-    for (const watched of this.#watched) {
+    this.#watchedFiles = this.#watch(paths);
+    for (const watched of this.#watchedFiles) {
       watched.fingerprint = fingerprintFiles(watched.paths);
       watched.load();
     }
-    this.#timer = setInterval(() => this.reloadChanged(), checkIntervalMs).unref();
+    this.#pollTimer = setInterval(() => this.reloadChanged(), checkIntervalMs).unref();
   }
 
   get current(): NodeCredentials {
@@ -74,7 +74,7 @@ export class CredentialFiles {
 
   reloadChanged(): void {
     const changed = new Set<CredentialKind>();
-    for (const watched of this.#watched) {
+    for (const watched of this.#watchedFiles) {
       const fingerprint = fingerprintFiles(watched.paths);
       if (fingerprint === watched.fingerprint) continue;
       watched.fingerprint = fingerprint;
@@ -84,7 +84,7 @@ export class CredentialFiles {
   }
 
   close(): void {
-    clearInterval(this.#timer);
+    clearInterval(this.#pollTimer);
   }
 
   #reload(watched: WatchedFiles): readonly CredentialKind[] {

@@ -77,24 +77,27 @@ export class ProofVerifier {
   ): ProofResult {
     const { [nonceHeader]: nonce, [proofHeader]: proof, [timeHeader]: time } = requestHeaders;
     if (typeof nonce !== "string" || typeof time !== "string" || proof === undefined) {
-      return refused("peers must prove that they know the cluster's peer secret");
+      return invalidProofResult("peers must prove that they know the cluster's peer secret");
     }
     if (!/^[0-9a-f]{32}$/.test(nonce) || !/^\d{1,15}$/.test(time)) {
-      return refused("the peer secret proof is malformed");
+      return invalidProofResult("the peer secret proof is malformed");
     }
     const text = signedText(claims, nonce, time);
     const secret = secrets.find((one) => macMatches(proof, computeMac(one, "hello", text)));
     if (secret === undefined)
-      return refused("the peer secret does not match; use the same secret on all nodes");
+      return invalidProofResult("the peer secret does not match; use the same secret on all nodes");
     const age = now - Number(time);
     // Nonces do not survive a restart, so reject proofs that predate this process.
     if (Math.abs(age) > proofSkewMsMax || Number(time) < this.#startedAt - 1) {
-      return stale(`the peer secret proof's timestamp is ${Math.round(Math.abs(age))} ms off`);
+      return staleProofResult(
+        `the peer secret proof's timestamp is ${Math.round(Math.abs(age))} ms off`,
+      );
     }
     this.#expireNonces(now);
-    if (this.#usedNonces.has(nonce)) return stale("the peer secret proof was already used");
+    if (this.#usedNonces.has(nonce))
+      return staleProofResult("the peer secret proof was already used");
     if (this.#usedNonces.size >= noncesMax)
-      return stale("too many recent peer handshakes; retry later");
+      return staleProofResult("too many recent peer handshakes; retry later");
     this.#usedNonces.set(nonce, now + 2 * proofSkewMsMax);
     const headers = { [proofHeader]: responseMac(secret, nonce, claims).toString("hex") };
     return { kind: "proved", headers, secret };
@@ -130,10 +133,10 @@ function macMatches(given: unknown, expected: Buffer): boolean {
   return timingSafeEqual(Buffer.from(given, "hex"), expected);
 }
 
-function refused(reason: string): ProofResult {
+function invalidProofResult(reason: string): ProofResult {
   return { kind: "refused", reason, isStale: false };
 }
 
-function stale(reason: string): ProofResult {
+function staleProofResult(reason: string): ProofResult {
   return { kind: "refused", reason, isStale: true };
 }

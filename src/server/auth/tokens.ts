@@ -26,7 +26,7 @@ export interface TokenEntry {
 const entriesMax = 10_000;
 const prefixesMax = 100;
 const namePattern = /^[A-Za-z0-9._@-]{1,64}$/;
-const fields = ["name", "sha256", "certificate", "role", "prefixes", "expires"];
+const entryFieldNames = ["name", "sha256", "certificate", "role", "prefixes", "expires"];
 
 export class TokenRegistry {
   readonly #byDigest = new Map<string, TokenEntry>();
@@ -113,7 +113,8 @@ function parseEntry(item: unknown): TokenEntry | string[] {
   const problems: string[] = [];
   const report = (problem: string) => problems.push(problem);
   for (const field of Object.keys(item)) {
-    if (!fields.includes(field)) report(`${field} is unknown; valid fields: ${fields.join(", ")}`);
+    if (!entryFieldNames.includes(field))
+      report(`${field} is unknown; valid fields: ${entryFieldNames.join(", ")}`);
   }
   const { name, sha256, certificate, prefixes, expires } = item;
   const role = roles.find((known) => known === item["role"]);

@@ -46,7 +46,7 @@ const drainCheckIntervalMs = 20;
 export class ClientConnection {
   readonly #deps: ClientConnectionDeps;
   readonly #outbox: Outbox;
-  readonly #inFlight = new NumberTable<true>();
+  readonly #inFlightRequests = new NumberTable<true>();
   /** Polls the send buffer while reading is paused. */
   #drainTimer: NodeJS.Timeout | undefined;
   #pausedAt = 0;
@@ -60,19 +60,19 @@ export class ClientConnection {
     this.#outbox = new Outbox({ socket, flusher, frame, bytesMax: Number.POSITIVE_INFINITY });
   }
 
-  get inFlight(): number {
-    return this.#inFlight.size;
+  get inFlightCount(): number {
+    return this.#inFlightRequests.size;
   }
 
   /** Registers a request as in flight. Returns false if its ID is already in use. */
   beginRequest(request: RequestId): boolean {
-    if (this.#inFlight.get(request) !== undefined) return false;
-    this.#inFlight.add(request, true);
+    if (this.#inFlightRequests.get(request) !== undefined) return false;
+    this.#inFlightRequests.add(request, true);
     return true;
   }
 
   respond(request: RequestId, { result, token }: SignedResult): void {
-    this.#inFlight.take(request);
+    this.#inFlightRequests.take(request);
     if (this.send({ kind: "result", request, result, token })) return;
     const tooLong = failed("INTERNAL", "the response exceeds the maximum frame size");
     this.refuse(request, tooLong);
@@ -87,7 +87,7 @@ export class ClientConnection {
   send(message: Message): boolean {
     if (this.#isClosed) return true;
     const isSent = this.#outbox.send(message);
-    if (this.#outbox.buffered > this.#deps.limits.pauseBytes) this.#applyBackpressure();
+    if (this.#outbox.bufferedBytes > this.#deps.limits.pauseBytes) this.#applyBackpressure();
     return isSent;
   }
 
@@ -117,7 +117,7 @@ export class ClientConnection {
     this.#isClosed = true;
     clearInterval(this.#drainTimer);
     this.#drainTimer = undefined;
-    this.#inFlight.clear();
+    this.#inFlightRequests.clear();
   }
 
   #abort(code: number, reason: string): void {

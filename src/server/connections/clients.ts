@@ -64,7 +64,7 @@ export class Clients {
   readonly #replyTargets = new NumberTable<ReplyTarget>();
   #lastRequestId: RequestId = 0;
   #ring: RingState;
-  #down: readonly NodeId[] = [];
+  #downNodes: readonly NodeId[] = [];
   #isDraining = false;
   #onIdle: (() => void) | undefined;
 
@@ -77,11 +77,11 @@ export class Clients {
     this.#ring = deps.ring;
   }
 
-  get connections(): number {
+  get connectionCount(): number {
     return this.#connections.size;
   }
 
-  get inFlight(): number {
+  get inFlightCount(): number {
     return this.#replyTargets.size;
   }
 
@@ -163,7 +163,7 @@ export class Clients {
   }
 
   setDown(nodes: readonly NodeId[]): void {
-    this.#down = nodes;
+    this.#downNodes = nodes;
     this.#notifyRingWatchers();
   }
 
@@ -197,7 +197,7 @@ export class Clients {
     }
     if (message.kind !== "watch-ring") return `clients may not send ${message.kind} messages`;
     connection.isWatchingRing = true;
-    connection.send({ kind: "ring-news", state: this.#ring, down: this.#down });
+    connection.send({ kind: "ring-news", state: this.#ring, down: this.#downNodes });
     return undefined;
   }
 
@@ -208,7 +208,7 @@ export class Clients {
   ): Failed | undefined {
     if (this.#isDraining) return failed("CLOSED", "the node is shutting down; try another node");
     const { inFlightMax } = this.#deps.limits;
-    if (connection.inFlight >= inFlightMax) {
+    if (connection.inFlightCount >= inFlightMax) {
       const message = `the connection is at its limit of ${inFlightMax} requests in flight`;
       return failed("OVERLOADED", message, { retryAfterMs });
     }
@@ -263,13 +263,13 @@ export class Clients {
 
   #signContext(result: Result, key: Key | undefined): SignedResult {
     if (result.kind !== "found" && result.kind !== "stored") return { result, token: undefined };
-    if (key === undefined || isEmpty(result.context)) return { result, token: undefined };
+    if (key === undefined || isContextEmpty(result.context)) return { result, token: undefined };
     const token = this.#deps.contexts.seal(result, key);
     return { result: withoutContext(result), token };
   }
 
   #notifyRingWatchers(): void {
-    const update = { kind: "ring-news", state: this.#ring, down: this.#down } as const;
+    const update = { kind: "ring-news", state: this.#ring, down: this.#downNodes } as const;
     for (const connection of this.#connections.keys())
       if (connection.isWatchingRing) connection.send(update);
   }
@@ -312,6 +312,6 @@ function auditName({ principal }: ClientGrant, remote: string): string {
   return `${principal.name} at ${remote}`;
 }
 
-function isEmpty({ vector, dots }: CausalContext): boolean {
+function isContextEmpty({ vector, dots }: CausalContext): boolean {
   return vector.length === 0 && dots.length === 0;
 }

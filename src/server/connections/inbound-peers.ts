@@ -12,7 +12,7 @@ import type { Socket } from "../../transport/sockets.ts";
 const probeTimeoutMs = 1_000;
 
 interface InboundPeer {
-  readonly started: number;
+  readonly startedAt: number;
   /** The handshake data of the peer's most recent connection. */
   hello: Hello;
   readonly sockets: Map<Lane, Socket>;
@@ -33,19 +33,19 @@ export class InboundPeers {
    */
   checkDuplicate({ node, started }: Hello): Refusal | undefined {
     const peer = this.#peers.get(node);
-    if (peer === undefined || peer.started === started) return undefined;
+    if (peer === undefined || peer.startedAt === started) return undefined;
     this.#probe(peer);
     const message =
-      `another process is connected as node ${node}, started ${peer.started}: ` +
+      `another process is connected as node ${node}, started ${peer.startedAt}: ` +
       "check for a node running on a copy of its data directory";
     return { status: 409, code: "NODE_ID_IN_USE", message };
   }
 
   add(hello: Hello, socket: Socket): void {
-    const { node, started, lane } = hello;
+    const { node, started: startedAt, lane } = hello;
     let peer = this.#peers.get(node);
-    if (peer?.started !== started) {
-      peer = { started, hello, sockets: new Map(), isProbing: false };
+    if (peer?.startedAt !== startedAt) {
+      peer = { startedAt, hello, sockets: new Map(), isProbing: false };
       this.#peers.set(node, peer);
     }
     peer.hello = hello;

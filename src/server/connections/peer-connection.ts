@@ -57,7 +57,7 @@ export class PeerConnection {
   #backoffMs = backoffMsMin;
   #clockOffsetMs = 0;
   #dialledAt = 0;
-  #dropped = 0;
+  #droppedCount = 0;
   #isClosed = false;
 
   constructor(deps: PeerConnectionDeps) {
@@ -70,13 +70,13 @@ export class PeerConnection {
     return this.#outbox !== undefined;
   }
 
-  get dropped(): number {
-    return this.#dropped + (this.#outbox?.dropped ?? 0);
+  get droppedCount(): number {
+    return this.#droppedCount + (this.#outbox?.droppedCount ?? 0);
   }
 
   send(message: Message): void {
     if (this.#outbox !== undefined) this.#outbox.send(message);
-    else if (!this.#tryQueue(message)) this.#dropped += 1;
+    else if (!this.#tryQueue(message)) this.#droppedCount += 1;
   }
 
   /** Skips the remaining backoff, unless the last attempt was under `backoffMsMin` ago. */
@@ -146,7 +146,7 @@ export class PeerConnection {
   }
 
   #onDisconnect(reason: string, code: string | undefined): void {
-    this.#dropped += this.#outbox?.dropped ?? 0;
+    this.#droppedCount += this.#outbox?.droppedCount ?? 0;
     const wasStable = this.isUp && performance.now() - this.#dialledAt > stableAfterMs;
     this.#outbox = undefined;
     this.#socket = undefined;

@@ -66,11 +66,11 @@ interface Peer {
 export class Peers {
   readonly #deps: PeersDeps;
   readonly #peers = new Map<NodeId, Peer>();
-  readonly #inbound: InboundPeers;
+  readonly #inboundPeers: InboundPeers;
   readonly #credentials = new Map<Socket, PeerCredential>();
   /** The certificate name that each node ID first connected with. */
   readonly #certificateNames = new Map<NodeId, string>();
-  readonly #logDropped: (dropped: { readonly messages: number }) => void;
+  readonly #logDropped: (droppedCount: { readonly messages: number }) => void;
   #ring: RingState;
   #clusterTag: number;
   #isClosed = false;
@@ -79,18 +79,18 @@ export class Peers {
     this.#deps = deps;
     this.#ring = deps.ring;
     this.#clusterTag = clusterTagOf(deps.ring);
-    this.#inbound = new InboundPeers(deps.keepAlive);
-    this.#logDropped = throttleLog((dropped) => deps.log.warn("peer.dropped", dropped));
+    this.#inboundPeers = new InboundPeers(deps.keepAlive);
+    this.#logDropped = throttleLog((droppedCount) => deps.log.warn("peer.dropped", droppedCount));
     this.setRing(deps.ring);
   }
 
   /** Number of dropped messages to the current peers. */
-  get dropped(): number {
-    let dropped = 0;
+  get droppedCount(): number {
+    let droppedCount = 0;
     for (const { links } of this.#peers.values()) {
-      for (const lane of lanes) dropped += links[lane].dropped;
+      for (const lane of lanes) droppedCount += links[lane].droppedCount;
     }
-    return dropped;
+    return droppedCount;
   }
 
   /** Connects to new members and changed addresses, and disconnects from former members. */
@@ -114,7 +114,7 @@ export class Peers {
     // Close connections from removed nodes. A node that missed its own removal is then refused when
     // it reconnects, which makes it fetch the current ring.
     const { self } = this.#deps;
-    this.#inbound.revalidate(
+    this.#inboundPeers.revalidate(
       (hello, version) => checkHello(hello, { ring, self }) ?? checkPeerVersion(version, ring),
     );
   }
@@ -123,9 +123,9 @@ export class Peers {
     const peer = this.#peers.get(to);
     const link = peer?.links[laneOf(message.kind)];
     if (link === undefined) return;
-    const before = link.dropped;
+    const before = link.droppedCount;
     link.send(message);
-    if (link.dropped > before && link.isUp) this.#logDropped({ messages: this.dropped });
+    if (link.droppedCount > before && link.isUp) this.#logDropped({ messages: this.droppedCount });
   }
 
   /** Accepts or refuses an inbound peer connection. */
@@ -142,7 +142,7 @@ export class Peers {
       checkPeerVersion(incoming.version, ring) ??
       (hello &&
         (this.#checkCertificateName(hello, authResult?.name) ??
-          this.#inbound.checkDuplicate(hello)));
+          this.#inboundPeers.checkDuplicate(hello)));
     if (refusal !== undefined) {
       log.warn("peer.refused", { remote, node: hello?.node, why: refusal.message });
       if (hello && refusal.code === "CLUSTER_MISMATCH") {
@@ -155,9 +155,9 @@ export class Peers {
     this.#checkClockSkew(admitted.node, admitted.clock);
     return {
       kind: "admitted",
-      headers: { ...this.#hello(admitted.node, admitted.lane), ...authResult?.headers },
+      headers: { ...this.#helloHeaders(admitted.node, admitted.lane), ...authResult?.headers },
       attach: (socket) => {
-        this.#inbound.add(admitted, socket);
+        this.#inboundPeers.add(admitted, socket);
         this.#credentials.set(socket, authResult?.credential);
         if (authResult?.name !== undefined)
           this.#certificateNames.set(admitted.node, authResult.name);
@@ -171,7 +171,7 @@ export class Peers {
           },
           onClose: () => {
             this.#credentials.delete(socket);
-            this.#inbound.delete(admitted, socket);
+            this.#inboundPeers.delete(admitted, socket);
           },
         };
       },
@@ -197,7 +197,7 @@ export class Peers {
   close(): void {
     this.#isClosed = true;
     for (const [id, peer] of this.#peers) this.#disconnect(id, peer);
-    this.#inbound.close();
+    this.#inboundPeers.close();
   }
 
   /** Delivers a frame's messages. Returns a description if the frame violates the protocol. */
@@ -248,7 +248,7 @@ export class Peers {
         keepAlive,
         bytesMax: bufferBytesMaxByLane[lane],
         auth,
-        hello: () => this.#hello(id, lane),
+        hello: () => this.#helloHeaders(id, lane),
         now,
         versionMin: () => clusterProtocolOf(this.#ring),
         newFrame: (version) => new FrameWriter(version, () => this.#frameHeader()),
@@ -288,7 +288,7 @@ export class Peers {
     if (isUp === true && !this.#isClosed) this.#deps.onLinkChanged(id, false);
   }
 
-  #hello(to: NodeId, lane: Lane) {
+  #helloHeaders(to: NodeId, lane: Lane) {
     const { self, started, now } = this.#deps;
     const { clusterId, epoch } = this.#ring;
     const clock = Math.floor(now());

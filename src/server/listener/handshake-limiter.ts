@@ -12,8 +12,8 @@ export class HandshakeLimiter {
   readonly #refillMs: number;
   /** Waiting handshakes by address, in round-robin order. `PendingConnections` bounds them. */
   readonly #queues = new Map<string, (() => void)[]>();
-  #tokens = burstMax;
-  #timer: NodeJS.Timeout | undefined;
+  #availableTokens = burstMax;
+  #refillTimer: NodeJS.Timeout | undefined;
 
   /** The bucket gains one token every `refillMs`. */
   constructor(refillMs: number) {
@@ -22,9 +22,9 @@ export class HandshakeLimiter {
 
   /** Calls `start` to begin a handshake from `address` as soon as the rate limit allows. */
   schedule(address: string, start: () => void): void {
-    this.#timer ??= setInterval(() => this.#refill(), this.#refillMs).unref();
-    if (this.#tokens > 0) {
-      this.#tokens -= 1;
+    this.#refillTimer ??= setInterval(() => this.#refill(), this.#refillMs).unref();
+    if (this.#availableTokens > 0) {
+      this.#availableTokens -= 1;
       start();
       return;
     }
@@ -43,15 +43,15 @@ export class HandshakeLimiter {
   /** Drops waiting handshakes and stops the timer. */
   stop(): void {
     this.#queues.clear();
-    clearInterval(this.#timer);
-    this.#timer = undefined;
+    clearInterval(this.#refillTimer);
+    this.#refillTimer = undefined;
   }
 
   #refill(): void {
     const [next] = this.#queues;
     if (next === undefined) {
-      this.#tokens += 1;
-      if (this.#tokens === burstMax) this.stop();
+      this.#availableTokens += 1;
+      if (this.#availableTokens === burstMax) this.stop();
       return;
     }
     const [address, queue] = next;

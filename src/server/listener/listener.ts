@@ -34,9 +34,9 @@ export interface IncomingConnection extends ConnectionRequest {
 
 export type Admission = ({ readonly kind: "admitted" } & AdmittedConnection) | Refused;
 
-type Admit = (incoming: IncomingConnection) => Admission;
+type AdmissionHandler = (incoming: IncomingConnection) => Admission;
 
-const notReady: Admit = () => ({
+const refuseAsNotReady: AdmissionHandler = () => ({
   kind: "refused",
   status: 503,
   code: "NOT_READY",
@@ -47,7 +47,7 @@ export interface ListenOptions extends Address {
   /** The certificate and key for accepting TLS connections. Default: plaintext. */
   readonly tls?: NodeTls | undefined;
   /** Accepts or refuses each connection. Default: refuse with NOT_READY until `setAdmit`. */
-  readonly admit?: Admit;
+  readonly admit?: AdmissionHandler;
 }
 
 export interface Listener {
@@ -55,7 +55,7 @@ export interface Listener {
   readonly address: Address;
   /** Replaces the certificate for new connections. Has no effect on a plaintext listener. */
   setTls(tls: NodeTls): void;
-  setAdmit(admit: Admit): void;
+  setAdmit(admit: AdmissionHandler): void;
   /** Stops accepting new connections, and leaves existing connections open. */
   stopAccepting(): void;
   /** Closes all connections and resolves once the port is free. */
@@ -86,7 +86,7 @@ const httpLimits = {
 
 export function listen(options: ListenOptions): Promise<Listener> {
   const tls = options.tls;
-  let admit = options.admit ?? notReady;
+  let admit = options.admit ?? refuseAsNotReady;
   const https =
     tls && createHttpsServer({ ...httpLimits, ...tlsOptionsOf(tls) }, handleHttpRequest);
   const server = https ?? http.createServer(httpLimits, handleHttpRequest);
@@ -97,7 +97,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
   const upgrades = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy());
-    const subprotocol = negotiate(request);
+    const subprotocol = negotiateSubprotocol(request);
     const result = "code" in subprotocol ? subprotocol : admitUpgrade(admit, request, subprotocol);
     if ("code" in result) {
       const { delayMs = 0 } = result;
@@ -116,7 +116,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
       const { address, port } = server.address() as AddressInfo;
       const stopped = new Promise<void>((done) => server.once("close", done));
       const stopAccepting = (): void => {
-        admit = notReady;
+        admit = refuseAsNotReady;
         if (server.listening) server.close();
       };
       resolve({
@@ -197,7 +197,7 @@ function connectionId({ remoteAddress, remotePort, localAddress }: Socket): stri
 }
 
 function admitUpgrade(
-  admit: Admit,
+  admit: AdmissionHandler,
   request: IncomingMessage,
   subprotocol: Subprotocol,
 ): Refusal | (AdmittedConnection & { readonly subprotocol: Subprotocol }) {
@@ -219,7 +219,7 @@ function presentedCertificate(socket: Socket): PresentedCertificate | undefined 
 }
 
 /** Selects the newest subprotocol that both sides support. */
-function negotiate(request: IncomingMessage): Subprotocol | Refusal {
+function negotiateSubprotocol(request: IncomingMessage): Subprotocol | Refusal {
   if (request.headers.origin !== undefined) {
     const message = "requests with an Origin header (from web pages) are not allowed";
     return { status: 403, code: "ORIGIN_REFUSED", message };

@@ -3,13 +3,13 @@
  * connection evicts the oldest one, so stalled handshakes cannot hold every slot.
  */
 
-const perAddressMax = 256;
-const totalMax = 2_048;
+const pendingPerAddressMax = 256;
+const pendingTotalMax = 2_048;
 /** Minimum age at which a connection can be evicted, so that handshakes can finish in a flood. */
-const graceMs = 500;
+const evictionAgeMsMin = 500;
 const timeoutMs = 15_000;
 
-interface Pending {
+interface PendingConnection {
   readonly address: string;
   readonly socket: { destroy(): unknown };
   readonly acceptedAt: number;
@@ -17,50 +17,50 @@ interface Pending {
 }
 
 /** Unauthenticated connections by connection ID, oldest first. */
-type Group = Map<string, Pending>;
+type ConnectionsById = Map<string, PendingConnection>;
 
 export class PendingConnections {
-  readonly #all: Group = new Map();
-  readonly #byAddress = new Map<string, Group>();
+  readonly #byId: ConnectionsById = new Map();
+  readonly #byAddress = new Map<string, ConnectionsById>();
 
   /** Tracks a new connection. Returns false at the limit; the caller must then close the socket. */
-  add(id: string, address: string, socket: Pending["socket"]): boolean {
-    if (this.#all.has(id)) return false;
-    const group: Group = this.#byAddress.get(address) ?? new Map();
-    if (group.size >= perAddressMax && !this.#evictOldest(group)) return false;
-    if (this.#all.size >= totalMax && !this.#evictOldest(this.#all)) return false;
+  add(id: string, address: string, socket: PendingConnection["socket"]): boolean {
+    if (this.#byId.has(id)) return false;
+    const group: ConnectionsById = this.#byAddress.get(address) ?? new Map();
+    if (group.size >= pendingPerAddressMax && !this.#evictOldest(group)) return false;
+    if (this.#byId.size >= pendingTotalMax && !this.#evictOldest(this.#byId)) return false;
     const timer = setTimeout(() => this.#evict(id), timeoutMs).unref();
     const pending = { address, socket, acceptedAt: performance.now(), timer };
-    this.#all.set(id, pending);
+    this.#byId.set(id, pending);
     this.#byAddress.set(address, group.set(id, pending));
     return true;
   }
 
   /** Stops tracking a connection that has authenticated or closed. */
   delete(id: string): void {
-    const pending = this.#all.get(id);
+    const pending = this.#byId.get(id);
     if (pending === undefined) return;
     clearTimeout(pending.timer);
-    this.#all.delete(id);
+    this.#byId.delete(id);
     const group = this.#byAddress.get(pending.address);
     group?.delete(id);
     if (group?.size === 0) this.#byAddress.delete(pending.address);
   }
 
   close(): void {
-    for (const id of this.#all.keys()) this.#evict(id);
+    for (const id of this.#byId.keys()) this.#evict(id);
   }
 
-  #evictOldest([oldest]: Group): boolean {
+  #evictOldest([oldest]: ConnectionsById): boolean {
     if (oldest === undefined) return false;
     const [id, { acceptedAt }] = oldest;
-    if (performance.now() - acceptedAt < graceMs) return false;
+    if (performance.now() - acceptedAt < evictionAgeMsMin) return false;
     this.#evict(id);
     return true;
   }
 
   #evict(id: string): void {
-    this.#all.get(id)?.socket.destroy();
+    this.#byId.get(id)?.socket.destroy();
     this.delete(id);
   }
 }

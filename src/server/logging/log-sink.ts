@@ -15,8 +15,8 @@ export class LogSink {
   readonly #write: (bytes: Uint8Array) => number;
   readonly #buffer: Uint8Array[] = [];
   #bufferBytes = 0;
-  #reported = 0;
-  #retry: NodeJS.Timeout | undefined;
+  #reportedDropCount = 0;
+  #retryTimer: NodeJS.Timeout | undefined;
 
   /** `write` returns the number of bytes written, or throws. */
   constructor(write: (bytes: Uint8Array) => number) {
@@ -40,16 +40,16 @@ export class LogSink {
       this.#bufferBytes -= written;
       if (written < line.length) {
         this.#buffer[0] = line.subarray(written);
-        this.#retry ??= setTimeout(() => {
-          this.#retry = undefined;
+        this.#retryTimer ??= setTimeout(() => {
+          this.#retryTimer = undefined;
           this.flush();
         }, retryMs).unref();
         return;
       }
       this.#buffer.shift();
     }
-    const unreported = this.dropped - this.#reported;
-    this.#reported = this.dropped;
+    const unreported = this.dropped - this.#reportedDropCount;
+    this.#reportedDropCount = this.dropped;
     if (unreported > 0) this.onRecovered?.(unreported);
   }
 
@@ -69,7 +69,7 @@ const sinks = new Map<number, LogSink>();
 export function logSink(descriptor: number): LogSink {
   const existing = sinks.get(descriptor);
   if (existing !== undefined) return existing;
-  const target = nonBlocking(descriptor);
+  const target = openNonBlocking(descriptor);
   const sink = new LogSink((bytes) => writeSync(target, bytes));
   process.once("exit", () => sink.flush());
   sinks.set(descriptor, sink);
@@ -84,7 +84,7 @@ export function droppedLogLines(): number {
  * Returns a non-blocking descriptor for the same destination, if possible. Asynchronous writes
  * would not do, because a write that blocks in the thread pool prevents process exit.
  */
-function nonBlocking(descriptor: number): number {
+function openNonBlocking(descriptor: number): number {
   try {
     // Creating Node's stream puts a pipe or socket into non-blocking mode.
     const { isTTY } = descriptor === 1 ? process.stdout : process.stderr;

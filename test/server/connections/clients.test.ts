@@ -292,7 +292,7 @@ describe("a client that does not read its responses", () => {
   test("is disconnected after the pause limit", async () => {
     const node = await startServer({ pauseBytes: 1 << 20, pauseMsMax: 50 });
     const client = await flood(node, 32);
-    await until(() => node.clients.connections === 0);
+    await until(() => node.clients.connectionCount === 0);
     client.socket.resume();
     expect((await client.closed)[0]).not.toBe(1000);
     expect(node.logged[0]).toMatch(/slow reader/);
@@ -315,9 +315,9 @@ test("a response to a disconnected client is dropped", async () => {
   client.send(request(1, get));
   await until(() => node.submitted.length === 1);
   client.socket.terminate();
-  await until(() => node.clients.connections === 0);
+  await until(() => node.clients.connectionCount === 0);
   node.clients.reply(node.submitted[0]?.id ?? 0, found(Uint8Array.of(1)));
-  expect(node.clients.inFlight).toBe(0);
+  expect(node.clients.inFlightCount).toBe(0);
   await expectStillServing(node);
 });
 

@@ -73,7 +73,7 @@ test("a stopped peer is reported down and reconnects after a restart", async () 
   await network.ports[1]?.listener.close();
   await until(() => first.links.at(-1) === "2 down");
   first.peers.send(2, ping(1));
-  expect(first.peers.dropped).toBe(1);
+  expect(first.peers.droppedCount).toBe(1);
   const again = await openPort(network.ports[1]?.listener.address.port);
   closers.push(() => again.listener.close());
   const restarted = startPeer({ ...network, ports: [network.ports[0] as Port, again] }, 2, {
@@ -98,7 +98,7 @@ test("a starting peer receives queued messages and is not reported down", async 
   // Nothing listens at the third address, so its messages are not queued.
   first.peers.send(3, ping(3));
   expect(first.links).toContain("3 down");
-  expect(first.peers.dropped).toBe(1);
+  expect(first.peers.droppedCount).toBe(1);
 });
 
 test("ring changes add and remove connections and skip invalid addresses", async () => {
@@ -139,7 +139,7 @@ test("no message is sent to a peer that fails to authenticate", async () => {
   const refused = () => network.logged.some(({ fields }) => fields["code"] === "PEER_AUTH_FAILED");
   await until(refused);
   verifying.peers.send(2, { kind: "ring-ask" });
-  expect(verifying.peers.dropped).toBe(1);
+  expect(verifying.peers.droppedCount).toBe(1);
   expect(impostor.received).toEqual([]);
   expect(verifying.links).not.toContain("2 up");
 });
@@ -361,8 +361,8 @@ test("a blocked data lane uses bounded memory and does not block pings", async (
   for (let request = 0; request < 128; request++)
     first.peers.send(2, { kind: "forward", request, started: 1, receiver: 1, command });
   // The lane buffers 32 MiB, and the OS socket buffers take some more.
-  expect(first.peers.dropped).toBeGreaterThan(80);
-  expect(first.peers.dropped).toBeLessThan(100);
+  expect(first.peers.droppedCount).toBeGreaterThan(80);
+  expect(first.peers.droppedCount).toBeLessThan(100);
   first.peers.send(2, ping(1));
   await until(() => second.received.some(({ message }) => message.kind === "ping"));
 });
