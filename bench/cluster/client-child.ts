@@ -35,7 +35,7 @@ runChildTask(async (plan: ClientPlan) => {
     }
   }
   await client.close();
-  // A third-party client may leave timers that would keep the process alive.
+  // Exit explicitly, because a third-party client may leave timers that keep the process alive.
   process.disconnect();
   process.exit();
 });

@@ -39,7 +39,10 @@ const profileNames: Readonly<Record<ProcessRole, string>> = {
   replica: "node-2",
 };
 
-/** A CPU profile covers a whole process, so profiling starts new processes for each workload. */
+/**
+ * Runs the workloads and returns their costs per operation. When profiling, each workload gets new
+ * processes, because a CPU profile covers the whole lifetime of a process.
+ */
 export async function measureCosts(request: CostsOptions): Promise<BenchMetric[]> {
   if (!request.isProfiled) return (await runWorkloads(request, rows)).flatMap(toMetrics);
   const facts: BenchMetric[] = [];

@@ -44,7 +44,7 @@ bench -e HOST:PORT,… [a b c f d e]   run YCSB against an existing cluster: loa
 --json FILE          save the results for bench compare
 kvctl's connection flags also apply: --token-file, --tls, --tls-ca, --tls-cert, --tls-key`;
 
-/** Returns undefined for `--help`. */
+/** Parses the arguments of `bench -e`. Returns undefined for `--help`. */
 export function parseEndpointsOptions(argv: readonly string[]): EndpointsOptions | undefined {
   const { values, positionals } = parse(argv);
   if (values.help) return undefined;

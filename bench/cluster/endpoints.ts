@@ -26,7 +26,7 @@ import {
   ycsbOperationKinds,
 } from "./ycsb.ts";
 
-/** Resolves to the exit code: 1 when a request failed. */
+/** Runs `bench -e` and returns the exit code: 1 if any request failed, otherwise 0. */
 export async function runOnEndpoints(
   argv: readonly string[],
   output: BenchOutput,
@@ -58,7 +58,7 @@ interface RunContext {
   readonly results: ReportWriter;
 }
 
-/** Returns the number of failed requests. */
+/** Loads the records, runs each workload and prints the results. Returns the failure count. */
 async function run({ options, client, credentials, output, results }: RunContext): Promise<number> {
   const { n, valueBytes, bucket, prefix, r, w } = options;
   const values = new ValuePool(valueBytes);

@@ -105,7 +105,7 @@ export async function openLoop(load: OpenLoopOptions): Promise<LoadResult> {
       const due = Math.floor(((tick + 1) * tickMs * rate) / 1000);
       if (pending > pendingMax)
         throw new Error(`the store cannot keep up with ${rate} requests/s; lower --rate`);
-      // `pending` tracks completion, and `sendRequest` never rejects.
+      // Do not await: `sendRequest` records its own errors, and `pending` counts open requests.
       while (sent < due) void sendRequest(tick * tickMs);
     }
     await new Promise((resolve) => setTimeout(resolve, tickMs));
@@ -141,8 +141,8 @@ class FailureCounter {
 const nanosecondsMax = 60_000_000_000;
 
 /**
- * Three significant digits from 1 ns to one minute. Uses Node's built-in histogram, so that
- * `kvctl bench -e` needs no extra package.
+ * A latency histogram with three significant digits from 1 ns to one minute. Uses Node's built-in
+ * histogram, so that `kvctl bench -e` needs no extra package.
  */
 export class LatencyHistogram {
   readonly #histogram: RecordableHistogram = createHistogram({
@@ -152,7 +152,7 @@ export class LatencyHistogram {
   });
 
   record(ms: number): void {
-    // Two clock readings can be equal, and the histogram rejects values below 1.
+    // Record at least 1 ns. A measured duration can be 0, which the histogram rejects.
     this.#histogram.record(Math.max(1, Math.min(nanosecondsMax, Math.round(ms * 1e6))));
   }
 

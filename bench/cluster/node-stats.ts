@@ -18,7 +18,7 @@ const peerMessageCounters = [
   ...["sent.forward", "sent.forward-reply"],
 ];
 
-/** Rejects if any endpoint does not reply. */
+/** Fetches the counters of each endpoint. Rejects if any endpoint does not reply. */
 export function fetchNodeStats(
   endpoints: readonly string[],
   options: ConnectOptions = {},
@@ -36,7 +36,7 @@ export function fetchNodeStats(
   );
 }
 
-/** Sums over nodes. Keys look like `requests.get`, `sent.write` and `notices.hedged`. */
+/** Sums each counter over all nodes. Result keys look like `requests.get` and `sent.write`. */
 export function sumCounters(nodes: readonly NodeStatsReply[]): Record<string, number> {
   const counts: Record<string, number> = {};
   for (const node of nodes) {
@@ -58,7 +58,7 @@ export function counterDeltas(
   return Object.fromEntries(names.map((name) => [name, (after[name] ?? 0) - (before[name] ?? 0)]));
 }
 
-/** Counts requests and replies, including hedged ones. Excludes background traffic. */
+/** Mean number of requests and replies per operation, with hedges but no background traffic. */
 export function messagesPerOperation(
   counts: Readonly<Record<string, number>>,
   operations: number,
@@ -85,7 +85,10 @@ export class StatsSnapshot {
   }
 }
 
-/** Returns undefined if a live node does not reply or the client lacks the admin role. */
+/**
+ * Captures the counters of all live nodes. Returns undefined if a live node does not reply or the
+ * client lacks the admin role.
+ */
 export async function snapshotLiveNodes(
   client: Client,
   options: ConnectOptions,

@@ -54,7 +54,7 @@ bench cluster [PART…]  benchmark local clusters (default: every part except pr
 --peers-dir D          where to install the other stores' client libraries
 --json FILE            save the results`;
 
-/** Returns undefined for `--help`. */
+/** Parses the arguments of `bench cluster`. Returns undefined for `--help`. */
 export function parseClusterOptions(argv: readonly string[]): ClusterBenchOptions | undefined {
   const { values, positionals } = parse(argv);
   if (values.help) return undefined;
@@ -91,7 +91,7 @@ export function parseClusterOptions(argv: readonly string[]): ClusterBenchOption
   };
 }
 
-/** Baselines such as "(ws)" are selected without the parentheses, which a shell would interpret. */
+/** Converts a store's display name, such as "(ws)", to its shell-safe name for --stores. */
 function stripParentheses(name: string): string {
   return name.replace(/[()]/g, "");
 }

@@ -33,7 +33,7 @@ export interface ClusterMeasurement {
   readonly failures: number;
   readonly errorMessages: readonly string[];
   readonly clientCpuMs: number;
-  /** In the order of `ClientPlan.pids`. */
+  /** CPU time of each server process, in the order of `ClientPlan.pids`. */
   readonly serverCpuMs: readonly number[];
   /** Sum of the peak resident memory of the servers and the client. */
   readonly peakBytes: number;

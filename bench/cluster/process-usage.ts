@@ -7,14 +7,14 @@ import { readFileSync } from "node:fs";
 export interface ProcessUsage {
   readonly cpuMs: number;
   readonly peakBytes: number;
-  /** Pages that the process made dirty, in bytes. */
+  /** Bytes written to storage, counted as the page cache pages that the process dirtied. */
   readonly writtenBytes: number;
 }
 
 const msPerTick = 10;
 
 export function readProcessUsage(pid: number): ProcessUsage {
-  // The process name is in parentheses and may contain spaces.
+  // Split only the text after the parenthesized process name, which may contain spaces.
   const fields = readOrEmpty(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
   const [userTicks, systemTicks] = [fields[11], fields[12]].map(Number);
   const peak = /^VmHWM:\s+(\d+) kB$/m.exec(readOrEmpty(`/proc/${pid}/status`));

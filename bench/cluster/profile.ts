@@ -10,7 +10,7 @@ export type ProcessRole = "client" | "coordinator" | "replica";
 interface CallFrame {
   readonly functionName: string;
   readonly url: string;
-  /** Zero-based. */
+  /** Zero-based line number of the function in the file at `url`. */
   readonly lineNumber?: number;
 }
 
@@ -20,7 +20,7 @@ interface Profile {
   readonly timeDeltas: readonly number[];
 }
 
-/** The first matching pattern wins. */
+/** Maps source paths to component names. The first matching pattern wins. */
 const components: readonly (readonly [part: string, pattern: RegExp])[] = [
   ["ws", /node_modules\/ws\//],
   ["codec", /\/src\/core\/protocol\//],
@@ -80,7 +80,7 @@ export function cpuSharesByComponent({
 function classifyFrame({ functionName, url }: CallFrame): string {
   if (functionName === "(idle)" || functionName === "(root)") return "idle";
   if (functionName === "(garbage collector)") return "garbage collector";
-  // System calls, and native code of V8 and Node.
+  // Frames without a source file are system calls, or native code of V8 and Node.
   if (functionName === "(program)" || url === "") return "native code and system calls";
   return components.find(([, pattern]) => pattern.test(url))?.[0] ?? "other";
 }

@@ -90,7 +90,7 @@ interface StoreRun {
   readonly round: number;
 }
 
-/** Workloads that did not run because the client or a server crashed are returned as failures. */
+/** Runs one round on one store. Workloads skipped because of a crash are returned as failures. */
 async function runStore(request: RoundsOptions, run: StoreRun): Promise<ClientResult[]> {
   const results: ClientResult[] = [];
   let failure = "";
@@ -134,5 +134,7 @@ function formatResult({ measurement, failure }: ClientResult): string {
   if (measurement === undefined) return failure ?? "nothing";
   const { operations, seconds, failures, errorMessages } = measurement;
   const rate = `${Math.round(operations / seconds).toLocaleString("en-US")}/s`;
-  return failures === 0 ? rate : `${rate}, ${failures} failed: ${errorMessages.join("; ")}`;
+  return failures === 0
+    ? rate
+    : `${rate}, ${failures} requests failed: ${errorMessages.join("; ")}`;
 }

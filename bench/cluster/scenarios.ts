@@ -62,7 +62,7 @@ function planCosts(options: ClusterBenchOptions, directory: string): PlannedScen
   };
 }
 
-/** One round is enough, because the size of version metadata does not vary. */
+/** Plans the version metadata measurement. One round is enough, because the size does not vary. */
 function planVersions({ n, valueBytes }: ClusterBenchOptions, directory: string): PlannedScenario {
   return {
     scene: "versions",

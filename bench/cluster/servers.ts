@@ -47,7 +47,7 @@ export function startServer({ command, args, directory }: ServerProcessOptions):
     firstLine,
     stop: async (signal = "SIGTERM") => {
       if (child.exitCode === null && child.signalCode === null) child.kill(signal);
-      // A process stopped by SIGSTOP does not handle SIGTERM.
+      // Send SIGKILL after a timeout, because a process frozen by SIGSTOP cannot handle SIGTERM.
       const limit = setTimeout(kill, stopMsMax);
       await exited;
       clearTimeout(limit);
@@ -59,7 +59,7 @@ export async function stopAll(servers: readonly ServerProcess[]): Promise<void> 
   await Promise.all(servers.map((server) => server.stop()));
 }
 
-/** The ports are not reserved. If another process takes one, the server fails to start. */
+/** Finds unused TCP ports. They are not reserved, so another process could take one first. */
 export async function freePorts(count: number): Promise<number[]> {
   const servers = Array.from({ length: count }, () => createServer());
   const ports = await Promise.all(

@@ -20,13 +20,13 @@ export interface StoreConnectOptions {
 export interface StoreOperation {
   /** Index of the key. A key never has concurrent writes. */
   readonly index: number;
-  /** Zero-based index of the caller. */
+  /** Zero-based index of the concurrent request loop that issues this operation. */
   readonly caller: number;
 }
 
 export interface StoreClient {
   write(operation: StoreOperation, value: Buffer): unknown;
-  /** `replicas` is the read quorum, for stores that support one. */
+  /** Reads a key. `replicas` is the read quorum, which stores without quorums ignore. */
   read(operation: StoreOperation, replicas: number): unknown;
   /** Returns the length of the value in a `read` result, or -1 if the key was not found. */
   valueLength(answer: unknown): number;
@@ -44,7 +44,7 @@ export interface StoreAdapter {
   /** Notes printed below the result tables. */
   readonly notes: readonly string[];
   readonly unsupportedWorkloads?: readonly string[];
-  /** `directory` is empty. The caller removes it afterwards. */
+  /** Starts the servers, with their data in the empty `directory`. The caller removes it later. */
   start(directory: string, options: StoreStartOptions): Promise<RunningStore>;
   connect(request: StoreConnectOptions): Promise<StoreClient>;
 }

@@ -23,7 +23,7 @@ import { allStores } from "./stores/all.ts";
 import { computePeerRatios, toReportRows } from "./summary.ts";
 import { clusterCostsTable, clusterLatencyTable, clusterThroughputTable } from "./tables.ts";
 
-/** Resolves to the exit code. */
+/** Runs `bench cluster` and returns the exit code: 1 if an Everwrite benchmark failed. */
 export async function runClusterSuite(
   argv: readonly string[],
   output: BenchOutput,
@@ -67,7 +67,7 @@ interface RunContext {
   readonly unavailable: ReadonlyMap<string, string>;
 }
 
-/** Installs a store's client library only if its server binary is present. */
+/** Finds the selected stores whose server is installed, and installs their client libraries. */
 function prepareStores(
   { parts, stores: names }: ClusterBenchOptions,
   note: (line: string) => void,

@@ -51,7 +51,7 @@ export function toReportRows({
   }));
 }
 
-/** A throughput comparison. `least` is saved as its goal, in percent of the peer's rate. */
+/** Compares Everwrite's throughput with a `peer` store's. `least` is the goal, in percent. */
 interface RateGoal {
   readonly variant: string;
   readonly peer: string;
@@ -73,7 +73,10 @@ const rateGoals: readonly RateGoal[] = [
 const medianLatencyGoals = { write: 2.5, read: 2.5, "read-one": 1.2 } as const;
 const peers = ["redis", "redis-wait", "nats", "etcd"];
 
-/** Computes each ratio within a round, so that both stores saw the same machine conditions. */
+/**
+ * Computes Everwrite's throughput and latency relative to the other stores. Each ratio uses results
+ * from a single round, so that both stores ran under the same machine conditions.
+ */
 export function computePeerRatios(
   roundResults: readonly RoundResult[],
   dataset: ClusterDataset,

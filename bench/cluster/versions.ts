@@ -23,7 +23,7 @@ const writesPerKey = 3;
 const callers = 64;
 const gcTimeoutMs = 300_000;
 const pollMs = 250;
-/** Runs GC rounds within seconds. By default they are minutes apart. */
+/** Node settings that run tombstone GC within seconds. By default, rounds are minutes apart. */
 const settings = {
   tuning: {
     "cleanup.intervalMs": 500,
@@ -102,7 +102,7 @@ async function waitForGc(nodes: readonly StartedNode[]): Promise<void> {
       const report = (await client.admin("cleanup").catch(() => ({ nodes: [] }))) as {
         readonly nodes: readonly { readonly reapable: number; readonly rounds: number }[];
       };
-      // Only the node that leads a partition's GC counts its rounds.
+      // Sum over all nodes, because each GC round is counted only by the node that coordinated it.
       const rounds = report.nodes.reduce((sum, node) => sum + node.rounds, 0);
       const isClean = rounds > 0 && report.nodes.every(({ reapable }) => reapable === 0);
       if (report.nodes.length === nodes.length && isClean) return;

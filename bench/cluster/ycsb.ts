@@ -21,7 +21,7 @@ export interface YcsbRecordsOptions {
   readonly w: number | undefined;
 }
 
-/** The records of one run. Indexes below `n` are preloaded; those from `n` to `end` are inserts. */
+/** Reads and writes the records of one YCSB run. Inserts add records after the `n` preloaded. */
 export class YcsbRecords {
   readonly #options: YcsbRecordsOptions;
   readonly #contexts: (Context | undefined)[];
@@ -48,13 +48,13 @@ export class YcsbRecords {
     return found;
   }
 
-  /** Reads the key first if no causal context is cached. */
+  /** Overwrites a record. Reads the record first if its causal context is not cached. */
   async update(index: number): Promise<void> {
     const context = this.#contexts[index] ?? (await this.read(index)).context;
     await this.#put(index, context);
   }
 
-  /** A new key needs no context. */
+  /** Writes a new record, which needs no causal context. */
   insert(index: number): Promise<void> {
     return this.#put(index, undefined);
   }
@@ -73,8 +73,8 @@ export class YcsbRecords {
   }
 
   /**
-   * Passes no context, so that the client reads the key first. The cached context may miss
-   * concurrent writes, which would survive the delete.
+   * Deletes a record. Omits the cached causal context, so that the client reads a fresh one.
+   * Otherwise, writes made since the context was cached would survive the delete.
    */
   async remove(index: number): Promise<void> {
     await this.#options.bucket.delete(this.#key(index));

@@ -1,6 +1,6 @@
 /**
- * The measurement loop. Each of `callers` concurrent callers awaits an operation and then starts
- * the next. `driveSync` is the equivalent for synchronous operations.
+ * The measurement loop. Runs `callers` concurrent loops, each of which awaits an operation and then
+ * starts the next. `runOperationsSync` is the equivalent for synchronous operations.
  */
 import { LatencyRecorder } from "../lib/latency.ts";
 
@@ -10,7 +10,7 @@ export interface DriveOptions {
   /** Time limit for starting new operations. */
   readonly secondsMax: number;
   readonly callers: number;
-  /** One operation in this many is timed. */
+  /** Latency sampling interval: a value of N times every Nth operation. */
   readonly sampleEvery: number;
   readonly operate: (i: number) => unknown;
   /** Receives each result. A callback avoids wrapping every operation in another promise. */

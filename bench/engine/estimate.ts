@@ -29,7 +29,10 @@ const readBytesPerSecond = 300e6;
 const processSeconds = 0.4;
 /** The pause after loading, plus the time to detect that the engine is idle. */
 const pauseSeconds = 1.3;
-/** A compaction or a checkpoint may hold two copies for a while, and LMDB's pages are half full. */
+/**
+ * Estimated peak disk usage as a multiple of the data size. A compaction or checkpoint may briefly
+ * store the data twice, and LMDB's pages are half full.
+ */
 const diskFactor = 3;
 
 export function estimateLoadSeconds({ n, valueBytes }: DatasetSize): number {
@@ -54,7 +57,7 @@ export interface PlanLimits {
   readonly secondsMax: number;
   /** Whether the plan loads the database first. */
   readonly preloads: boolean;
-  /** The engine's speed as a multiple of `rates`. */
+  /** The engine's speed relative to a typical engine, which has speed 1. */
   readonly speed: number;
 }
 
@@ -68,7 +71,7 @@ export function estimatePlanSeconds(
   return processSeconds + loading + durations.reduce((sum, seconds) => sum + seconds, 0);
 }
 
-/** Only one database exists at a time, so the largest data set determines the result. */
+/** Estimates peak disk usage from the largest data set. Only one database exists at a time. */
 export function estimateDiskBytes(datasets: readonly DatasetSize[]): number {
   const sizes = datasets.map(({ n, valueBytes }) => n * (keyBytes + valueBytes));
   // Allow for fixed overhead: an empty RocksDB database takes 74 MiB.

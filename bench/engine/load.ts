@@ -15,7 +15,7 @@ export interface DatabaseLoadOptions {
 /** Pause after loading, for the engine's background work. */
 const pauseMs = 1000;
 
-/** Returns the time at which the last flush or compaction ended. */
+/** Writes `n` entries and waits for flushes and compactions. Returns the time they ended. */
 export async function loadDatabase({
   target,
   n,

@@ -62,7 +62,7 @@ bench chart FILE.json        draw the first data set as SVG; filter with --workl
 --json FILE            save the results after each stage
 --out FILE             chart file (default: docs/chart.svg in a checkout, or everwrite-bench.svg)`;
 
-/** Returns undefined for `--help`. */
+/** Parses the arguments of the engine benchmarks. Returns undefined for `--help`. */
 export function parseBenchOptions(argv: readonly string[]): BenchOptions | undefined {
   const { values, positionals } = parse(argv);
   if (values.help) return undefined;

@@ -12,11 +12,11 @@ export interface EnginePlan {
   readonly secondsMax: number;
   /** An empty directory for the database. The parent removes it. */
   readonly directory: string;
-  /** Workloads in execution order. A fill plan has exactly one. */
+  /** Workloads in execution order. A plan that fills an empty database has only one workload. */
   readonly rows: readonly { readonly workload: string; readonly callers: number }[];
 }
 
-/** Sent after each workload, so that a crash does not lose earlier results. */
+/** One workload's result. The child sends each at once, so that a later crash cannot lose it. */
 export interface RowResult extends RowKey {
   readonly kind: "row";
   readonly engine: string;

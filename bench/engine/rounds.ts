@@ -90,14 +90,16 @@ async function runStage(request: StagesOptions, stage: Stage, title: string): Pr
 type StageSelection = Pick<StagesOptions, "selectedWorkloads" | "callers" | "sizes" | "secondsMax">;
 
 /**
- * A stage uses one database. Each data set has a stage per fill workload and caller count, one for
- * all `stored` workloads, and a YCSB stage per caller count.
+ * Groups the workloads into stages, each of which uses a new database. For each data set:
+ * - Each fill workload gets one stage per concurrency level.
+ * - The db_bench workloads on preloaded data share one stage.
+ * - The YCSB workloads share one stage per concurrency level.
  */
 function planStages({ selectedWorkloads, callers, sizes }: StageSelection): Stage[] {
   const selected = workloads.filter(
     ({ name }) => selectedWorkloads.length === 0 || selectedWorkloads.includes(name),
   );
-  // Single-caller workloads run only with one caller. The others accept any count.
+  // Pair the workload with each requested concurrency level. Some workloads support only 1.
   const rowsOf = ({ name, callers: defaultCallers }: Workload) =>
     callers
       .filter((count) => defaultCallers.length > 1 || defaultCallers.includes(count))
@@ -137,7 +139,7 @@ function estimateStageSeconds(stage: Stage, secondsMax: number, speed = 1): numb
   );
 }
 
-/** Workloads that did not complete because the child crashed or hung are returned as failures. */
+/** Runs a plan in a child process. Workloads lost to a crash or hang are returned as failures. */
 async function runPlan(plan: EnginePlan, log: (line: string) => void): Promise<RowResult[]> {
   const done: RowResult[] = [];
   const perRowMs = plan.secondsMax * 3000;

@@ -38,14 +38,14 @@ export interface RowOptions {
   readonly directory: string;
   /** Set for the no-op baseline, which returns dummy results. */
   readonly skipVerification: boolean;
-  /** The operation count that `workload.share` scales. Defaults to `n`. */
+  /** Base number of operations, which is multiplied by `workload.share`. Defaults to `n`. */
   readonly operations?: number;
 }
 
 const getsPerValueCheck = 1009;
 const warmUpSecondsMax = 0.5;
 
-/** Returns undefined if the engine does not support the operation. */
+/** Measures one workload. Returns undefined if the engine does not support its operation. */
 export async function runRow(request: RowOptions): Promise<Measurement | undefined> {
   const counters = emptyWorkloadCounters();
   const handlers = createOperation(request, counters);
@@ -68,7 +68,7 @@ export async function runRow(request: RowOptions): Promise<Measurement | undefin
   resetPeakMemory();
   const before = sampleResources();
   const loadResult = await run({ operations, secondsMax });
-  // Reads cause no background work, and checking for it would inflate their time.
+  // Wait for flushes and compactions only after writes. The wait would inflate read times.
   const needsDrain = workload.durability !== "read";
   const ended = needsDrain
     ? await drainBackgroundWork(target, loadResult.endedAt)
@@ -277,7 +277,7 @@ function verifyCounts(
     throw new Error(`scan found ${counters.entries} entries, expected ${n}`);
   }
   if (operation === "scan") return;
-  // A get may miss a key that is still being inserted.
+  // Skip the hit count check for workloads with inserts: a get may miss an unfinished insert.
   if (workload.mix !== undefined && workload.mix.insert > 0) return;
   const expected = operation === "missing" ? 0 : counters.lookups;
   if (counters.found !== expected) {

@@ -20,7 +20,7 @@ export type EngineScenarioName = (typeof engineScenarioNames)[number];
 
 export interface ScenarioRunOptions {
   readonly scene: EngineScenarioName;
-  /** Ignored by `recovery` and `cold`, which depend on Everwrite's own interfaces. */
+  /** Engines to run. The `recovery` and `cold` scenarios ignore the list and run only Everwrite. */
   readonly engines: readonly string[];
   readonly n: number;
   readonly valueBytes: number;

@@ -40,7 +40,7 @@ interface Engines {
 
 const longRunSeconds = 3600;
 
-/** Resolves to the exit code: 1 if an Everwrite benchmark failed. */
+/** Runs the engine benchmarks and returns the exit code: 1 if an Everwrite benchmark failed. */
 export async function runEngineSuite(
   options: BenchOptions,
   argv: readonly string[],
@@ -119,7 +119,7 @@ async function run(
   }
 }
 
-/** Installs the measurement tools, and the peers if the schedule compares engines. */
+/** Installs the measurement tools, and any other engines that the run compares with Everwrite. */
 function installDependencies(
   { suites, sizes, scenarios }: BenchSchedule,
   { peers }: BenchOptions,

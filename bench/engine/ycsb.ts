@@ -26,7 +26,7 @@ export function mixOperation(
   const { mix } = workload;
   if (mix === undefined) throw new Error(`workload ${workload.name} has no operation mix`);
   const zipf = new Zipf(n, random);
-  // Inserts use indexes from n upwards. Later workloads on the same database reuse them.
+  // Key index of the next insert. Each workload restarts at n, so it may overwrite older inserts.
   let end = n;
   // Hashing the rank spreads popular keys over the key space.
   const pick = (): number =>

@@ -1,4 +1,4 @@
-/** Both sides of running a benchmark in a child process. The child exits when its parent does. */
+/** Runs a benchmark in a child process. Contains the parent's and the child's helper functions. */
 import { fork, type StdioOptions } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { onExit } from "./cleanup.ts";

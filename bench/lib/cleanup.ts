@@ -28,7 +28,8 @@ export async function withTempDirectory<T>(
 }
 
 /**
- * Runs the handlers on exit, SIGINT, SIGTERM and SIGHUP. Returns a function that uninstalls this.
+ * Installs process listeners that run the cleanup handlers on exit, SIGINT, SIGTERM and SIGHUP.
+ * Returns a function that removes the listeners.
  */
 export function installExitCleanup(): () => void {
   const cleanUp = (): void => {

@@ -3,9 +3,9 @@
  * generators are seeded, so that every engine does the same work.
  */
 export const keyBytes = 16;
-/** Keys are multiples of this, so that an absent key lies between two that are present. */
+/** Numeric gap between consecutive keys, which leaves room for lookups of absent keys. */
 const stride = 10;
-/** Keeps `index * stride` within 32-bit integer arithmetic, which is fast in V8. */
+/** Maximum number of keys. Keeps key numbers within 32-bit integers, which are fast in V8. */
 export const keysMax = 200_000_000;
 
 export function keyAt(index: number): Buffer {
@@ -118,7 +118,7 @@ export class Zipf {
     this.#random = chance;
   }
 
-  /** Rank 0 is the most frequent. */
+  /** Draws a popularity rank in [0, n). Rank 0 is drawn most often. */
   rank(): number {
     const u = this.#random.fraction();
     const uz = u * this.#zeta;
@@ -147,8 +147,8 @@ export class ValuePool {
   }
 
   /**
-   * Returns a deterministic value, so that reads can be verified. Versions differ, so that an
-   * engine cannot skip an overwrite.
+   * Returns a deterministic value for the key `index`, so that reads can be verified. Each
+   * `version` gives a different value, so that an engine cannot skip an overwrite as unchanged.
    */
   valueAt(index: number, version = 0): Buffer {
     const at = (Math.imul(index, 0x61c88647) + version) & 0xfffff;

@@ -64,7 +64,7 @@ export function medianAndRange(values: readonly number[]): MedianAndRange | unde
   return { median, min: sorted[0] ?? 0, max: sorted.at(-1) ?? 0 };
 }
 
-/** Omits the caller count for single-caller and open-loop workloads. */
+/** Formats a label such as "readrandom ×128". Omits the concurrency if it is 1 or not fixed. */
 export function rowLabel({ workload, callers }: RowKey): string {
   return callers <= 1 ? workload : `${workload} ×${callers}`;
 }

@@ -37,7 +37,8 @@ export class BenchProgress {
 
   begin(step: string): void {
     const elapsed = this.#now() - this.#startedAt;
-    // Early steps are a poor sample, so phase in the observed pace over the first 10 % of the run.
+    // Scale the remaining estimate by the ratio of actual to estimated time so far. That ratio is
+    // noisy at first, so its weight grows from 0 to 1 over the first 10 % of the run.
     const weight = Math.min(1, (10 * this.#completedSeconds) / this.#totalSeconds);
     const pace =
       this.#completedSeconds === 0 ? 1 : 1 - weight + (weight * elapsed) / this.#completedSeconds;

@@ -50,7 +50,8 @@ export function installPeers(
   if (!names.every((name) => isInstalled(name))) {
     addDependencies(directory, names);
     log(`installing ${names.join(", ")} into ${join(directory, "node_modules")}`);
-    // Install scripts run per package below, so that one failed build does not affect the others.
+    // Skip install scripts here. Each package is built separately below, so that one failed build
+    // does not affect the others.
     const installFlags = ["--ignore-scripts", "--no-package-lock", "--no-audit", "--no-fund"];
     npmError = runNpm(["install", ...installFlags, ...retryFlags]);
   }
@@ -61,14 +62,15 @@ export function installPeers(
       npmError = runNpm(["rebuild", name, ...retryFlags]);
       if (canLoad(name)) continue;
     }
-    failures.set(name, `cannot be installed here: ${npmError || "it does not load"}`);
+    failures.set(name, `cannot be installed here: ${npmError || "the package fails to load"}`);
   }
   return failures;
 }
 
 /**
- * Installs required measurement tools, or throws. A checkout has them as dev dependencies. An
- * installed package ignores the application's copies, which may be other versions.
+ * Installs the required measurement packages, or throws. A git checkout already has them as dev
+ * dependencies. Otherwise they go into the peers directory, even if the host application has them,
+ * because its versions may differ.
  */
 export function installTools(names: readonly string[], log: (line: string) => void): void {
   if (isCheckout) return;
@@ -90,7 +92,8 @@ function peersDirectory(): string {
   if (chosen !== undefined && chosen !== "") return chosen;
   if (isCheckout) return benchDirectory;
   const { version = "0" } = readPackageJson(join(benchDirectory, ".."));
-  // Add-ons depend on the Node ABI, and each Everwrite release pins its own peer versions.
+  // Use one directory per Everwrite release and Node ABI. Each release pins its own package
+  // versions, and native add-ons work only with the ABI that they were built for.
   return join(cacheDirectory(), "everwrite", `bench-${version}-node${process.versions.modules}`);
 }
 
@@ -148,7 +151,7 @@ function isInstalled(name: string): boolean {
   return existsSync(join(peersDirectory(), "node_modules", name, "package.json"));
 }
 
-/** Loads the package in a child process, because a broken add-on can crash the process. */
+/** Tests whether a package loads. Uses a child process, because a broken add-on can crash Node. */
 function canLoad(name: string): boolean {
   if (!isInstalled(name)) return false;
   const probe =

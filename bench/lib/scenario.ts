@@ -16,7 +16,7 @@ export interface BenchMetric {
   readonly name: string;
   readonly value: number;
   readonly unit: string;
-  /** Kept for compatibility of result files. Goals are neither printed nor enforced. */
+  /** Target maximum or minimum. Saved for result file compatibility; never printed or enforced. */
   readonly goal?: { readonly most: number } | { readonly least: number };
 }
 

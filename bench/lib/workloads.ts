@@ -41,7 +41,7 @@ export interface Workload {
   readonly durability: DurabilityClass;
   readonly order: KeyOrder;
   readonly entriesPerOperation: number;
-  /** The workload runs `share * n / entriesPerOperation` operations. */
+  /** Number of entries that the workload accesses, as a fraction of the data set's key count. */
   readonly share: number;
   readonly reverse: boolean;
   readonly mix?: YcsbMix;
@@ -69,7 +69,7 @@ const noMix: YcsbMix = {
   latest: false,
 };
 
-/** In execution order. Within a plan, workloads that modify the data come last. */
+/** All workloads, in execution order. The db_bench reads precede its overwrites and deletes. */
 export const workloads: readonly Workload[] = [
   {
     ...fill,

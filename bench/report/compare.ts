@@ -25,9 +25,9 @@ export interface ResultChange extends SamplePair {
   readonly verdict: ChangeVerdict;
 }
 
-/** For all other units, lower is better. */
+/** Units in which a higher value is better. For all other units, lower is better. */
 const higherIsBetterUnits = ["/s", "%"];
-/** Fraction of peer results that may appear changed through noise alone. */
+/** Warn of machine noise if more than this fraction of the other databases' results changed. */
 const peerChangeTolerance = 0.1;
 
 /** Compares the rows and metrics present in both reports, except for no-op baselines. */
@@ -121,7 +121,7 @@ function metricPairs(before: BenchReport, after: BenchReport): LabeledPair[] {
         before: metricValues(scene, engine, name),
         after: metricValues(other, engine, name),
       };
-      // Metrics without a unit are informational counts.
+      // Skip metrics without a unit. They are informational counts, neither better nor worse.
       if (values.after.length === 0 || unit === "") return [];
       const label = `${scene.scene}: ${metricLabel(name)}, ${unit}`;
       return [

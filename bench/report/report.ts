@@ -68,7 +68,7 @@ export class ReportWriter {
 export function readReport(path: string): BenchReport {
   const report = parse(path);
   if (report?.kind !== "everwrite-bench" || report.version !== 1 || report.rows === undefined) {
-    throw new Error(`${path} is not a result file; create one with bench --json`);
+    throw new Error(`${path} is not a result file; create one with "bench --json FILE"`);
   }
   // Older files lack `micro` and `scenes`.
   return { micro: [], scenes: [], ...report } as BenchReport;

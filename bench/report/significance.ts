@@ -17,9 +17,9 @@ import { medianAndRange } from "../lib/measurement.ts";
 export type ChangeVerdict = "better" | "worse" | "same" | "unsure";
 
 export interface SamplePair {
-  /** Groups the pairs of different engines that ran the same workload. */
+  /** Workload label. Results of different engines on the same workload share a label. */
   readonly row: string;
-  /** Whether this is another database, with the same code in both runs. */
+  /** True for a database other than Everwrite. Its code is the same in both runs. */
   readonly isPeer: boolean;
   readonly lessIsBetter: boolean;
   readonly before: readonly number[];
@@ -30,12 +30,12 @@ export interface SamplePair {
 export const roundsNeeded = 3;
 const standardErrors = 4;
 const logChangeMin = Math.log(1.03);
-/** Minimum number of peers to estimate machine drift. A change in one peer may be noise. */
+/** Minimum number of other databases needed to estimate a change in machine speed. */
 const peersNeeded = 2;
 
 interface PairStats {
   readonly pair: SamplePair;
-  /** Difference between the means of the logarithms. `variance` is their pooled variance. */
+  /** Mean log value of the later run minus mean log value of the earlier run. */
   readonly change: number;
   readonly variance: number;
 }
@@ -76,7 +76,10 @@ export function minDetectableRegression(pairs: readonly SamplePair[]): number | 
   return 1 - Math.exp(-Math.max(standardErrors * error, logChangeMin));
 }
 
-/** Subtracts the peers' median change. Never increases the magnitude or flips the sign. */
+/**
+ * Removes the effect of machine speed from `change` by subtracting the median change of the other
+ * databases. Never increases the magnitude or flips the sign.
+ */
 function subtractPeerDrift(change: number, row: readonly PairStats[]): number {
   const peers = row.filter(({ pair }) => pair.isPeer).map((peer) => peer.change);
   const drift = peers.length < peersNeeded ? 0 : (median(peers) ?? 0);

@@ -13,7 +13,7 @@ import type { BenchReport } from "./report.ts";
 export const everwriteName = "everwrite";
 export const baselineName = "(driver)";
 
-/** Includes variants such as `everwrite-sync`. */
+/** True for `everwrite` and for variants such as `everwrite-sync`. */
 export function isEverwrite(engine: string): boolean {
   return engine === everwriteName || engine.startsWith(`${everwriteName}-`);
 }

@@ -23,7 +23,7 @@ const p99RatioMax = 2;
 const stableTimeoutMs = 900_000;
 /** Time allowed for a change to reach all nodes. */
 const propagationMs = 2_000;
-/** Small enough to cause a flush every few seconds, and occasional compactions. */
+/** A memtable size small enough to cause a flush every few seconds, and occasional compactions. */
 const busyMemtableBytes = 256 << 10;
 
 export async function measureJoin(request: FaultOptions): Promise<BenchMetric[]> {
@@ -39,7 +39,10 @@ export async function measureJoin(request: FaultOptions): Promise<BenchMetric[]>
   });
 }
 
-/** Rolls one node back to a copy taken before the load, so that it must fetch every record. */
+/**
+ * Measures latency during anti-entropy repair. Replaces one node's data directory with a copy taken
+ * before the records were loaded, so that the node must fetch every record from its peers.
+ */
 export async function measureAntiEntropy(request: FaultOptions): Promise<BenchMetric[]> {
   const nodeOptions = { directory: request.directory, durability: "os" as const };
   const nodes = await spawnBenchCluster({ ...nodeOptions, nodes: 3 });
@@ -59,7 +62,7 @@ export async function measureAntiEntropy(request: FaultOptions): Promise<BenchMe
         cpSync(`${data}-old`, data, { recursive: true });
       });
     },
-    // The node detects the rollback from its peers' incarnation records.
+    // Only wait: the restarted node learns of the rollback from its peers and starts the repair.
     trigger: () => sleep(propagationMs),
   });
 }
@@ -98,7 +101,7 @@ export async function measureCompaction(request: FaultOptions): Promise<BenchMet
 
 interface ClusterChange {
   readonly name: string;
-  /** Runs under load, but outside the measured windows. */
+  /** Sets up the change. Runs under load, after the baseline and before the measured period. */
   prepare(): Promise<void>;
   trigger(): Promise<void>;
 }

@@ -11,9 +11,12 @@ import {
   sleep,
 } from "./recording.ts";
 
-/** Allows for the hedge delay (10 ms, or four times the usual latency) plus the second request. */
+/**
+ * Goal for the p99 increase while a node is frozen. Covers the wait before a hedged request (10 ms,
+ * or four times the usual latency) plus the hedged request itself.
+ */
 const addedP99MsMax = 50;
-/** Corresponds to 99.999 % availability. */
+/** Goal for failed requests while a node is killed, equal to 99.999 % availability. */
 const failuresPerMillionMax = 10;
 const killedP999MsMax = 300;
 

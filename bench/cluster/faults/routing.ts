@@ -3,9 +3,10 @@
  * load balancer (Dynamo, section 6.4 and table 2). Uses six nodes, so that half of them do not own
  * a given key. The clients alternate, so that both see the same machine conditions.
  *
- * On loopback an extra hop costs only CPU time. On a network, sequential round trips dominate.
- * Through an owner and through a non-owner, a write with w = 2 takes 2 and 3, a read with r = 2
- * takes 2 and 2, and a read with r = 1 takes 1 and 2.
+ * On loopback an extra hop costs only CPU time. On a network, sequential round trips dominate:
+ * - A write with w = 2 takes 2 round trips through an owner, and 3 through another node.
+ * - A read with r = 2 takes 2 round trips through any node.
+ * - A read with r = 1 takes 1 round trip through an owner, and 2 through another node.
  */
 import { Permutation, ValuePool } from "../../lib/keys.ts";
 import { medianAndRange } from "../../lib/measurement.ts";
@@ -69,7 +70,7 @@ export async function measureRouting(request: FaultOptions): Promise<BenchMetric
   }
 }
 
-/** `half` selects the even (0) or odd (1) keys. */
+/** Returns a function that sends the next request. `half` selects even (0) or odd (1) keys. */
 function createOperation(
   kind: Kind,
   {
@@ -111,7 +112,10 @@ async function takeSample(
   };
 }
 
-/** Each ratio is the median over pairs of consecutive samples. */
+/**
+ * Compares the two routing modes. Divides each "aware" sample by the "any" sample taken right after
+ * it, and reports the median of these ratios.
+ */
 function toMetrics(kind: Kind, aware: readonly Sample[], any: readonly Sample[]): BenchMetric[] {
   const median = (values: readonly number[]): number =>
     medianAndRange(values)?.median ?? Number.NaN;

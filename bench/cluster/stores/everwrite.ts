@@ -83,7 +83,7 @@ export async function spawnBenchCluster(request: BenchNodesOptions): Promise<Sta
   return started;
 }
 
-/** Pass `listen` to restart a node on its previous address. The default is a free port. */
+/** Starts one node process on a free port, or on the address `listen` for a restart. */
 export async function spawnBenchNode(
   { directory, durability, profiles, settings = {} }: Omit<BenchNodesOptions, "nodes">,
   { number, join: seed, listen }: { number: number; join?: string | undefined; listen?: string },
@@ -148,7 +148,7 @@ interface ClusterStatus {
   readonly rootsAgree?: boolean;
 }
 
-/** With routing "any", the endpoints coordinate round-robin, regardless of key ownership. */
+/** Connects a benchmark client. "aware" routes to a key's owners; "any" routes round-robin. */
 export async function connectEverwrite(
   { endpoints, keys }: Pick<StoreConnectOptions, "endpoints" | "keys">,
   routing: "aware" | "any",
@@ -163,7 +163,7 @@ export class EverwriteClient implements StoreClient {
   readonly #keys: readonly Buffer[];
   readonly #contexts: (Context | undefined)[];
 
-  /** `endpoints` are the nodes that `counts` queries. */
+  /** `endpoints` lists the nodes whose counters the `counts()` method sums. */
   constructor(
     client: Client,
     { endpoints, keys }: Pick<StoreConnectOptions, "endpoints" | "keys">,
@@ -188,7 +188,7 @@ export class EverwriteClient implements StoreClient {
     return (answer as Found).value?.length ?? -1;
   }
 
-  /** Reads every key, so that overwriting another client's values creates no siblings. */
+  /** Reads and caches every key's causal context, so that later writes create no siblings. */
   async loadContexts(): Promise<void> {
     let next = 0;
     const runCaller = async (): Promise<void> => {

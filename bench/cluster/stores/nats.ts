@@ -41,7 +41,7 @@ export const natsStore: StoreAdapter = {
   },
 };
 
-/** Retries, because the servers reject requests until they have elected a leader. */
+/** Creates the key-value bucket. Retries until the servers have elected a leader. */
 async function createBucket(connection: Connection): Promise<Bucket> {
   let bucket: Bucket | undefined;
   await waitUntilReady("JetStream", async () => {

@@ -93,7 +93,7 @@ async function openConnection([primary = ""]: readonly string[]): Promise<Connec
   const { createClient } = await loadPeer<Library>("redis");
   const [host, port] = primary.split(":");
   const connection = createClient({ socket: { host, port: Number(port) } });
-  // An unhandled error event would crash the process. The affected command still rejects.
+  // Ignore error events, which would otherwise crash the process. Failed commands still reject.
   connection.on("error", () => undefined);
   await connection.connect();
   return connection;

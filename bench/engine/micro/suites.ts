@@ -38,7 +38,10 @@ export const microSuites: readonly MicroSuite[] = [
 /** Accumulates results to prevent dead-code elimination. */
 const sink = new Float64Array(1);
 
-/** Mixing Buffer and Uint8Array at a call site slows V8 down. The engine passes only Uint8Array. */
+/**
+ * Copies a Buffer to a plain Uint8Array, the only type that the engine uses internally. Passing
+ * both types to one function would make V8 run that function more slowly.
+ */
 function toUint8Array(key: Buffer): Uint8Array {
   return Uint8Array.from(key);
 }

@@ -67,7 +67,7 @@ export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
   slow.slow = false;
   await opened.close();
   const delay = delays.percentiles();
-  // A small database is served from memory, so the goals do not apply.
+  // Attach latency goals only if reads reached the disk. A small database stays in memory.
   const wasCold = slow.reads > 0;
   const goalIfCold = (most: number) => (wasCold ? { goal: { most } } : {});
   return [

@@ -1,7 +1,7 @@
 /**
- * Compares read rates with 10 % and 100 % of the keys, and measures a load in random order. The
- * load rate includes the wait for pending compactions. Both sizes do the same number of reads in
- * separate processes, so that the second does not benefit from JIT warm-up.
+ * Measures how read rates change as a database grows from 10 % to 100 % of the keys. Also measures
+ * the rate of loading the keys in random order, including the wait for compactions. Each size runs
+ * the same number of reads in its own process, so that neither benefits from JIT warm-up.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";

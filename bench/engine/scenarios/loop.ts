@@ -10,7 +10,7 @@ import { getTarget } from "../targets/all.ts";
 const p99MsMax = 10;
 const delayMsMax = 50;
 const secondsMax = 120;
-/** The monitor records the time between two ticks of a timer of this period. */
+/** Sampling interval of the event-loop delay monitor. Subtracted from the reported delays. */
 const periodMs = 1;
 
 export async function loop(request: ScenarioInput): Promise<BenchMetric[]> {
@@ -54,7 +54,7 @@ async function measureLoopDelay(
   const onResult = (): void => {};
   const limits = { operations: Math.floor(operations), secondsMax, callers, sampleEvery: 1009 };
   const loadResult = await drive({ ...limits, operate, onResult });
-  // If the load blocked the event loop, the monitor records that delay only on its next tick.
+  // Wait for one more monitor tick, which records any delay caused by the last operations.
   await new Promise((resolve) => setTimeout(resolve, 5));
   monitor.disable();
   const ms = (nanoseconds: number): number => Math.max(0, nanoseconds / 1e6 - periodMs);

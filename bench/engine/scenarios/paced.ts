@@ -45,7 +45,7 @@ export async function paced(request: ScenarioInput): Promise<BenchMetric[]> {
   };
   while (next < n && failure === undefined && performance.now() - startedAt < secondsMax * 1000) {
     const dueNow = Math.min(n, Math.floor((performance.now() - startedAt) * putsPerMs));
-    // `pending` tracks completion, and `put` never rejects.
+    // Do not await: `put` records its own errors, and `pending` counts unfinished puts.
     while (next < dueNow) void put(startedAt + next / putsPerMs);
     await new Promise((resolve) => setImmediate(resolve));
   }

@@ -10,7 +10,7 @@ import { loadDatabase } from "../load.ts";
 import { everwrite } from "../targets/everwrite.ts";
 
 const logBytes = 64 << 20;
-/** Larger than the log, so that nothing is flushed before the kill. */
+/** The memtable is larger than the 64 MiB WAL, so that nothing is flushed before the kill. */
 const memtableBytes = 96 << 20;
 const replayMsMax = 1000;
 const openMsMax = 200;
@@ -49,7 +49,7 @@ export async function writeAll(request: ScenarioInput): Promise<BenchMetric[]> {
 }
 
 export async function openClean(request: ScenarioInput): Promise<BenchMetric[]> {
-  // The first open is reported separately: its fsync waits for the writeback of the load.
+  // Report the first open separately: its fsync waits for the kernel to write the loaded data.
   const [open] = await timedOpen(request, "while the kernel still writes them");
   spawnSync("sync");
   const facts = await timedOpen(request, "after a clean close");
