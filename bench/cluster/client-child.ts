@@ -14,15 +14,15 @@ import { loopbackBytes, readProcessUsage } from "./process-usage.ts";
 import type { StoreClient } from "./store.ts";
 import { getStore } from "./stores/all.ts";
 
-const loadCallers = 64;
+const preloadConcurrency = 64;
 
 runChildTask(async (plan: ClientPlan) => {
   const { n, endpoints, rows } = plan;
   const keys = Array.from({ length: n }, (_, i) => keyAt(i).toString());
-  const callers = Math.max(loadCallers, ...rows.map((row) => row.callers));
+  const callers = Math.max(preloadConcurrency, ...rows.map((row) => row.callers));
   const client = await getStore(plan.store).connect({ endpoints, keys, callers });
   const values = new ValuePool(plan.valueBytes);
-  await fill(client, n, values);
+  await preloadKeys(client, n, values);
   for (const row of rows) {
     try {
       const load = createWorkload(plan, row, { client, values });
@@ -40,7 +40,7 @@ runChildTask(async (plan: ClientPlan) => {
   process.exit();
 });
 
-async function fill(client: StoreClient, n: number, values: ValuePool): Promise<void> {
+async function preloadKeys(client: StoreClient, n: number, values: ValuePool): Promise<void> {
   let next = 0;
   const runCaller = async (caller: number): Promise<void> => {
     while (next < n) {
@@ -48,7 +48,7 @@ async function fill(client: StoreClient, n: number, values: ValuePool): Promise<
       await client.write({ index, caller }, values.valueAt(index));
     }
   };
-  await Promise.all(Array.from({ length: loadCallers }, (_, caller) => runCaller(caller)));
+  await Promise.all(Array.from({ length: preloadConcurrency }, (_, caller) => runCaller(caller)));
 }
 
 interface WorkloadDeps {
@@ -104,7 +104,7 @@ function createWorkload(
           onResult: ignore,
           shouldContinue: (elapsedMs) => elapsedMs < seconds * 1000,
           operate: (i) => {
-            const caller = i % loadCallers;
+            const caller = i % preloadConcurrency;
             const index = shuffle.at(i % n);
             if (i % 2 === 0) return write(index, caller);
             return client.read({ index, caller }, 2);

@@ -32,7 +32,7 @@ const rows: readonly ClusterRow[] = [
 ];
 const messagesMax: Readonly<Record<string, number>> = { write: 6, read: 4, "read-one": 2 };
 const hedgesPercentMax = 5;
-const minutesMax = 10;
+const clientTimeoutMinutes = 10;
 const profileNames: Readonly<Record<ProcessRole, string>> = {
   client: "client",
   coordinator: "node-1",
@@ -76,7 +76,7 @@ async function runWorkloads(
       const exitStatus = await runChild<ClientResult>({
         script: "client-child",
         argument: JSON.stringify(plan),
-        timeoutMs: minutesMax * 60_000,
+        timeoutMs: clientTimeoutMinutes * 60_000,
         execArgv: isProfiled ? [...profiling, `--cpu-prof-name=client.cpuprofile`] : [],
         onMessage: (row) => done.push(row),
       });
@@ -90,7 +90,7 @@ async function runWorkloads(
     }
     return done.map(({ measurement, failure, ...row }) => {
       if (measurement === undefined) throw new Error(failure);
-      return { row, measurement, cpuShares: cpuShares };
+      return { row, measurement, cpuShares };
     });
   });
 }

@@ -46,7 +46,7 @@ kvctl's connection flags also apply: --token-file, --tls, --tls-ca, --tls-cert, 
 
 /** Parses the arguments of `bench -e`. Returns undefined for `--help`. */
 export function parseEndpointsOptions(argv: readonly string[]): EndpointsOptions | undefined {
-  const { values, positionals } = parse(argv);
+  const { values, positionals } = parseFlags(argv);
   if (values.help) return undefined;
   const chosen = positionals.map((name) => {
     const letter = ycsbLetters.find((candidate) => candidate === name.toLowerCase());
@@ -80,7 +80,7 @@ export function parseEndpointsOptions(argv: readonly string[]): EndpointsOptions
   };
 }
 
-function parse(argv: readonly string[]) {
+function parseFlags(argv: readonly string[]) {
   const text = { type: "string" } as const;
   const flag = { type: "boolean", default: false } as const;
   return parseBenchArguments(argv, {

@@ -42,7 +42,7 @@ export async function runOnEndpoints(
   const results = new ReportWriter(options.json, head);
   const client = await connect(options.endpoints, { ...credentials, routing: options.routing });
   try {
-    const failed = await run({ options, client, credentials, output, results });
+    const failed = await runYcsbWorkloads({ options, client, credentials, output, results });
     if (options.json !== undefined) output.note(`saved ${options.json}`);
     return failed === 0 ? 0 : 1;
   } finally {
@@ -59,7 +59,13 @@ interface RunContext {
 }
 
 /** Loads the records, runs each workload and prints the results. Returns the failure count. */
-async function run({ options, client, credentials, output, results }: RunContext): Promise<number> {
+async function runYcsbWorkloads({
+  options,
+  client,
+  credentials,
+  output,
+  results,
+}: RunContext): Promise<number> {
   const { n, valueBytes, bucket, prefix, r, w } = options;
   const values = new ValuePool(valueBytes);
   const target = bucket === "" ? client : client.bucket(bucket);

@@ -40,7 +40,7 @@ const errorMessagesMax = 4;
 /** Scheduling granularity. Timers fire in whole milliseconds. */
 const tickMs = 1;
 /** The run aborts when more requests than this are in flight. */
-const pendingMax = 8_192;
+const pendingRequestsMax = 8_192;
 
 export async function closedLoop(load: ClosedLoopOptions): Promise<LoadResult> {
   const { callers, seconds, operate, onResult } = load;
@@ -103,7 +103,7 @@ export async function openLoop(load: OpenLoopOptions): Promise<LoadResult> {
     if (!shouldContinue(elapsedMs)) break;
     for (; tick * tickMs <= elapsedMs; tick++) {
       const due = Math.floor(((tick + 1) * tickMs * rate) / 1000);
-      if (pending > pendingMax)
+      if (pending > pendingRequestsMax)
         throw new Error(`the store cannot keep up with ${rate} requests/s; lower --rate`);
       // Do not await: `sendRequest` records its own errors, and `pending` counts open requests.
       while (sent < due) void sendRequest(tick * tickMs);

@@ -56,7 +56,7 @@ bench cluster [PART…]  benchmark local clusters (default: every part except pr
 
 /** Parses the arguments of `bench cluster`. Returns undefined for `--help`. */
 export function parseClusterOptions(argv: readonly string[]): ClusterBenchOptions | undefined {
-  const { values, positionals } = parse(argv);
+  const { values, positionals } = parseFlags(argv);
   if (values.help) return undefined;
   const parts = positionals.map((name) => {
     const part = partNames.find((candidate) => candidate === name);
@@ -96,7 +96,7 @@ function stripParentheses(name: string): string {
   return name.replace(/[()]/g, "");
 }
 
-function parse(argv: readonly string[]) {
+function parseFlags(argv: readonly string[]) {
   const text = { type: "string" } as const;
   return parseBenchArguments(argv, {
     help: { type: "boolean", short: "h", default: false },

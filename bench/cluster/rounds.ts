@@ -30,7 +30,7 @@ export interface RoundResult extends ClientResult {
   readonly round: number;
 }
 
-const startSeconds = 4;
+const estimatedStartupSeconds = 4;
 const timeoutMarginMs = 60_000;
 /** Lowest expected load rate in writes per second. Determines the client's timeout. */
 const loadRateMin = 500;
@@ -42,13 +42,13 @@ export async function runRounds(request: RoundsOptions): Promise<RoundResult[]> 
   const all: RoundResult[] = [];
   for (let round = 1; round <= rounds; round++) {
     for (const store of stores) {
-      progress.begin(`round ${round} of ${rounds}: ${store.name}`);
+      progress.beginStep(`round ${round} of ${rounds}: ${store.name}`);
       const rows = supportedRows(store, request.rows);
       const results = await runStore(request, { store, rows, round });
       for (const row of results)
         log(`    ${rowLabel({ ...row, ...dataset })}: ${formatResult(row)}`);
       all.push(...results.map((row) => ({ ...row, store: store.name, round })));
-      progress.end(estimateStoreSeconds(request, rows.length));
+      progress.endStep(estimateStoreSeconds(request, rows.length));
     }
   }
   return all;
@@ -74,7 +74,7 @@ function estimateStoreSeconds(
   { n, seconds }: { n: number; seconds: number },
   rows: number,
 ): number {
-  return startSeconds + n / typicalLoadRate + rows * (seconds + warmUpSeconds(seconds));
+  return estimatedStartupSeconds + n / typicalLoadRate + rows * (seconds + warmUpSeconds(seconds));
 }
 
 function supportedRows(

@@ -21,19 +21,19 @@ export interface PlannedScenario {
 interface Fault {
   readonly name: string;
   /** Estimated duration, as a multiple of `--seconds`. */
-  readonly windows: number;
+  readonly durationMultiplier: number;
   readonly execute: (request: FaultOptions) => Promise<BenchMetric[]>;
 }
 
 const faults: readonly Fault[] = [
-  { name: "routing", windows: 8, execute: measureRouting },
-  { name: "frozen", windows: 3, execute: measureFrozenNode },
-  { name: "killed", windows: 2, execute: measureKilledNode },
-  { name: "joining", windows: 5, execute: measureJoin },
-  { name: "exchange", windows: 5, execute: measureAntiEntropy },
-  { name: "compaction", windows: 2, execute: measureCompaction },
+  { name: "routing", durationMultiplier: 8, execute: measureRouting },
+  { name: "frozen", durationMultiplier: 3, execute: measureFrozenNode },
+  { name: "killed", durationMultiplier: 2, execute: measureKilledNode },
+  { name: "joining", durationMultiplier: 5, execute: measureJoin },
+  { name: "exchange", durationMultiplier: 5, execute: measureAntiEntropy },
+  { name: "compaction", durationMultiplier: 2, execute: measureCompaction },
 ];
-const startSeconds = 10;
+const estimatedStartupSeconds = 10;
 const gcSeconds = 20;
 const fillRate = 8_000;
 
@@ -57,7 +57,7 @@ function planCosts(options: ClusterBenchOptions, directory: string): PlannedScen
     scene: "costs",
     n,
     rounds,
-    seconds: starts * (startSeconds + n / fillRate) + 4 * seconds,
+    seconds: starts * (estimatedStartupSeconds + n / fillRate) + 4 * seconds,
     execute: (round) => measureCosts({ ...request, round }),
   };
 }
@@ -68,7 +68,7 @@ function planVersions({ n, valueBytes }: ClusterBenchOptions, directory: string)
     scene: "versions",
     n,
     rounds: 1,
-    seconds: 2 * startSeconds + (3 * n) / fillRate + gcSeconds,
+    seconds: 2 * estimatedStartupSeconds + (3 * n) / fillRate + gcSeconds,
     execute: () => measureVersionBytes({ n, valueBytes, directory }),
   };
 }
@@ -78,11 +78,11 @@ function planFaults(options: ClusterBenchOptions, directory: string): PlannedSce
   const load = { n, valueBytes, rate, seconds };
   return faults
     .filter(({ name }) => chosen.length === 0 || chosen.some((prefix) => name.startsWith(prefix)))
-    .map(({ name, windows, execute }) => ({
+    .map(({ name, durationMultiplier, execute }) => ({
       scene: name,
       n,
       rounds,
-      seconds: startSeconds + n / fillRate + windows * seconds,
+      seconds: estimatedStartupSeconds + n / fillRate + durationMultiplier * seconds,
       execute: () =>
         withTempDirectory(directory, (scratch) => execute({ ...load, directory: scratch })),
     }));

@@ -19,10 +19,10 @@ export interface ServerProcessOptions {
   readonly directory: string;
 }
 
-const stopMsMax = 5_000;
-const readyMsMax = 30_000;
-const pollMs = 50;
-const linesKept = 5;
+const stopTimeoutMs = 5_000;
+const readyTimeoutMs = 30_000;
+const pollIntervalMs = 50;
+const outputTailLineCount = 5;
 
 export function startServer({ command, args, directory }: ServerProcessOptions): ServerProcess {
   const child = spawn(command, args, { cwd: directory, stdio: ["ignore", "pipe", "pipe"] });
@@ -48,7 +48,7 @@ export function startServer({ command, args, directory }: ServerProcessOptions):
     stop: async (signal = "SIGTERM") => {
       if (child.exitCode === null && child.signalCode === null) child.kill(signal);
       // Send SIGKILL after a timeout, because a process frozen by SIGSTOP cannot handle SIGTERM.
-      const limit = setTimeout(kill, stopMsMax);
+      const limit = setTimeout(kill, stopTimeoutMs);
       await exited;
       clearTimeout(limit);
     },
@@ -80,7 +80,7 @@ export async function freePorts(count: number): Promise<number[]> {
 
 /** Polls `isReady`. On timeout, throws an error that includes the last failure. */
 export async function waitUntilReady(name: string, isReady: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + readyMsMax;
+  const deadline = performance.now() + readyTimeoutMs;
   for (;;) {
     let reason = "";
     try {
@@ -89,8 +89,8 @@ export async function waitUntilReady(name: string, isReady: () => Promise<boolea
       reason = error instanceof Error ? `: ${error.message}` : "";
     }
     if (performance.now() > deadline)
-      throw new Error(`${name} is not ready after ${readyMsMax} ms${reason}`);
-    await new Promise((resolve) => setTimeout(resolve, pollMs));
+      throw new Error(`${name} is not ready after ${readyTimeoutMs} ms${reason}`);
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
 }
 
@@ -125,7 +125,7 @@ function captureOutput(child: ChildProcess): () => readonly string[] {
   for (const stream of [child.stdout, child.stderr]) {
     stream?.setEncoding("utf8").on("data", (text: string) => {
       const lines = text.split("\n").filter((line) => line !== "");
-      kept = [...kept, ...lines].slice(-linesKept);
+      kept = [...kept, ...lines].slice(-outputTailLineCount);
     });
   }
   return () => kept;

@@ -149,7 +149,7 @@ async function runScenarios(
     const facts: BenchMetric[] = [];
     const failures: string[] = [];
     for (let round = 1; round <= rounds; round++) {
-      progress.begin(`${scene}, round ${round} of ${rounds}`);
+      progress.beginStep(`${scene}, round ${round} of ${rounds}`);
       try {
         facts.push(...(await execute(round)));
       } catch (error) {
@@ -157,7 +157,7 @@ async function runScenarios(
           `${everwriteName}: ${error instanceof Error ? error.message : String(error)}`,
         );
       }
-      progress.end(seconds);
+      progress.endStep(seconds);
     }
     const { valueBytes } = options;
     const result: ScenarioReport = { scene, n, valueBytes, facts, failures };

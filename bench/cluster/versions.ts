@@ -22,7 +22,7 @@ const versionBytesMax = 12;
 const writesPerKey = 3;
 const callers = 64;
 const gcTimeoutMs = 300_000;
-const pollMs = 250;
+const pollIntervalMs = 250;
 /** Node settings that run tombstone GC within seconds. By default, rounds are minutes apart. */
 const settings = {
   tuning: {
@@ -41,7 +41,7 @@ export async function measureVersionBytes(request: VersionsOptions): Promise<Ben
     const nodeOptions = { directory, durability: "os" as const };
     const nodes = await spawnBenchCluster({ ...nodeOptions, nodes: 3 });
     try {
-      await write(nodes, { n, valueBytes });
+      await writeDataset(nodes, { n, valueBytes });
     } finally {
       await stopAll(nodes.map(({ server }) => server));
     }
@@ -71,7 +71,7 @@ export async function measureVersionBytes(request: VersionsOptions): Promise<Ben
   });
 }
 
-async function write(
+async function writeDataset(
   nodes: readonly StartedNode[],
   { n, valueBytes }: { n: number; valueBytes: number },
 ): Promise<void> {
@@ -108,7 +108,7 @@ async function waitForGc(nodes: readonly StartedNode[]): Promise<void> {
       if (report.nodes.length === nodes.length && isClean) return;
       if (performance.now() > deadline)
         throw new Error(`tombstone GC timed out: ${JSON.stringify(report)}`);
-      await new Promise((resolve) => setTimeout(resolve, pollMs));
+      await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
     }
   } finally {
     await client.close();

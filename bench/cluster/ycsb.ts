@@ -25,7 +25,7 @@ export interface YcsbRecordsOptions {
 export class YcsbRecords {
   readonly #options: YcsbRecordsOptions;
   readonly #contexts: (Context | undefined)[];
-  #version = 0;
+  #valueVersion = 0;
   /** Number of reads that returned siblings. */
   siblings = 0;
   end: number;
@@ -82,8 +82,8 @@ export class YcsbRecords {
 
   async #put(index: number, context: Context | undefined): Promise<void> {
     const { bucket, values, w } = this.#options;
-    this.#version += 1;
-    const value = values.valueAt(index, this.#version);
+    this.#valueVersion += 1;
+    const value = values.valueAt(index, this.#valueVersion);
     this.#contexts[index] = (await bucket.put(this.#key(index), value, { context, w })).context;
   }
 

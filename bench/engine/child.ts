@@ -9,7 +9,7 @@ import { loadHistograms } from "../lib/latency.ts";
 import { getWorkload } from "../lib/workloads.ts";
 import { loadAndQuiesce } from "./load.ts";
 import type { EnginePlan, RowResult } from "./plan.ts";
-import { runRow } from "./row-runner.ts";
+import { measureWorkload } from "./row-runner.ts";
 import { getTarget } from "./targets/all.ts";
 
 runChildTask(async (plan: EnginePlan) => {
@@ -28,7 +28,7 @@ runChildTask(async (plan: EnginePlan) => {
     const settings = { workload: { ...workload, callers: [callers] }, callers, n, values };
     const context = { target, directory, secondsMax, seed: 7 * round + callers };
     try {
-      const measurement = await runRow({
+      const measurement = await measureWorkload({
         ...settings,
         ...context,
         skipVerification: engine === "(driver)",

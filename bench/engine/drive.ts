@@ -4,7 +4,7 @@
  */
 import { LatencyRecorder } from "../lib/latency.ts";
 
-export interface DriveOptions {
+export interface OperationLoopOptions {
   /** Maximum number of operations. */
   readonly operations: number;
   /** Time limit for starting new operations. */
@@ -17,7 +17,7 @@ export interface DriveOptions {
   readonly onResult: (answer: unknown, i: number) => void;
 }
 
-export interface DriveResult {
+export interface OperationLoopResult {
   readonly operations: number;
   readonly endedAt: number;
   readonly latencies: LatencyRecorder;
@@ -25,7 +25,7 @@ export interface DriveResult {
 
 const operationsPerDeadlineCheck = 64;
 
-export async function drive(request: DriveOptions): Promise<DriveResult> {
+export async function runOperations(request: OperationLoopOptions): Promise<OperationLoopResult> {
   const { callers, sampleEvery, operate, onResult } = request;
   const latencies = new LatencyRecorder();
   const deadline = performance.now() + request.secondsMax * 1000;
@@ -51,7 +51,9 @@ export async function drive(request: DriveOptions): Promise<DriveResult> {
   return { operations: next, endedAt: performance.now(), latencies };
 }
 
-export function driveSync(request: Omit<DriveOptions, "callers">): DriveResult {
+export function runOperationsSync(
+  request: Omit<OperationLoopOptions, "callers">,
+): OperationLoopResult {
   const { operations, sampleEvery, operate, onResult } = request;
   const latencies = new LatencyRecorder();
   const deadline = performance.now() + request.secondsMax * 1000;

@@ -11,7 +11,7 @@ export interface DatasetSize {
 }
 
 /** Operations per second of a typical engine. Batches and scans count entries. */
-const rates: Readonly<Record<WorkloadOperation, number>> = {
+const typicalRates: Readonly<Record<WorkloadOperation, number>> = {
   batch: 200_000,
   put: 50_000,
   putDurable: 4_000,
@@ -26,7 +26,7 @@ const rates: Readonly<Record<WorkloadOperation, number>> = {
 };
 const writtenBytesPerSecond = 60e6;
 const readBytesPerSecond = 300e6;
-const processSeconds = 0.4;
+const processStartupSeconds = 0.4;
 /** The pause after loading, plus the time to detect that the engine is idle. */
 const pauseSeconds = 1.3;
 /**
@@ -37,7 +37,7 @@ const diskFactor = 3;
 
 export function estimateLoadSeconds({ n, valueBytes }: DatasetSize): number {
   const bytes = n * (keyBytes + valueBytes);
-  return n / rates.batch + bytes / writtenBytesPerSecond;
+  return n / typicalRates.batch + bytes / writtenBytesPerSecond;
 }
 
 function estimateRowSeconds(
@@ -49,7 +49,8 @@ function estimateRowSeconds(
   const throughput = durability === "read" ? readBytesPerSecond : writtenBytesPerSecond;
   // A short scan costs about as much as 25 point operations.
   const perOperation = mix !== undefined && mix.scan > 50 ? 25 : 1;
-  const seconds = (entries * perOperation) / rates[operation] + (entries * valueBytes) / throughput;
+  const seconds =
+    (entries * perOperation) / typicalRates[operation] + (entries * valueBytes) / throughput;
   return Math.min(operation === "scan" ? Number.POSITIVE_INFINITY : secondsMax, seconds);
 }
 
@@ -68,7 +69,7 @@ export function estimatePlanSeconds(
 ): number {
   const loading = preloads ? pauseSeconds + estimateLoadSeconds(dataset) / speed : 0;
   const durations = rows.map((row) => estimateRowSeconds(row, dataset, secondsMax * speed) / speed);
-  return processSeconds + loading + durations.reduce((sum, seconds) => sum + seconds, 0);
+  return processStartupSeconds + loading + durations.reduce((sum, seconds) => sum + seconds, 0);
 }
 
 /** Estimates peak disk usage from the largest data set. Only one database exists at a time. */

@@ -64,7 +64,7 @@ bench chart FILE.json        draw the first data set as SVG; filter with --workl
 
 /** Parses the arguments of the engine benchmarks. Returns undefined for `--help`. */
 export function parseBenchOptions(argv: readonly string[]): BenchOptions | undefined {
-  const { values, positionals } = parse(argv);
+  const { values, positionals } = parseFlags(argv);
   if (values.help) return undefined;
   const [name = "all", ...operands] = positionals;
   const command = commands.find((candidate) => candidate === name);
@@ -108,7 +108,7 @@ function checkOperands(command: string, operands: readonly string[]): void {
   );
 }
 
-function parse(argv: readonly string[]) {
+function parseFlags(argv: readonly string[]) {
   const text = { type: "string" } as const;
   return parseBenchArguments(argv, {
     help: { type: "boolean", short: "h", default: false },

@@ -68,11 +68,11 @@ async function runStage(request: StagesOptions, stage: Stage, title: string): Pr
   for (let round = 1; round <= rounds; round++) {
     for (const { name, speed } of targets) {
       if (unavailable.has(name)) continue;
-      progress.begin(`${title}, round ${round} of ${rounds}: ${name}`);
+      progress.beginStep(`${title}, round ${round} of ${rounds}: ${name}`);
       const done = await withTempDirectory(request.directory, (directory) =>
         runPlan({ ...stage, secondsMax, directory, engine: name, round }, request.log),
       );
-      progress.end(estimateStageSeconds(stage, secondsMax, speed));
+      progress.endStep(estimateStageSeconds(stage, secondsMax, speed));
       resultsByEngine.set(name, [...(resultsByEngine.get(name) ?? []), ...done]);
     }
   }

@@ -22,11 +22,11 @@ import {
   takeLastActive,
 } from "../lib/resources.ts";
 import { batchEntries, keysPerGetMany, type Workload } from "../lib/workloads.ts";
-import { type DriveResult, drive, driveSync } from "./drive.ts";
+import { type OperationLoopResult, runOperations, runOperationsSync } from "./drive.ts";
 import type { BatchEntry, BenchTarget } from "./target.ts";
 import { emptyWorkloadCounters, mixOperation, type WorkloadCounters } from "./ycsb.ts";
 
-export interface RowOptions {
+export interface MeasureWorkloadOptions {
   readonly target: BenchTarget;
   readonly workload: Workload;
   readonly callers: number;
@@ -46,7 +46,9 @@ const getsPerValueCheck = 1009;
 const warmUpSecondsMax = 0.5;
 
 /** Measures one workload. Returns undefined if the engine does not support its operation. */
-export async function runRow(request: RowOptions): Promise<Measurement | undefined> {
+export async function measureWorkload(
+  request: MeasureWorkloadOptions,
+): Promise<Measurement | undefined> {
   const counters = emptyWorkloadCounters();
   const handlers = createOperation(request, counters);
   if (handlers === undefined) return undefined;
@@ -57,10 +59,13 @@ export async function runRow(request: RowOptions): Promise<Measurement | undefin
     workload.entriesPerOperation > 1 || workload.durability === "power cut"
       ? 1
       : latencySampleInterval;
-  const run = async (limits: { operations: number; secondsMax: number }): Promise<DriveResult> =>
+  const run = async (limits: {
+    operations: number;
+    secondsMax: number;
+  }): Promise<OperationLoopResult> =>
     workload.operation === "getSync"
-      ? driveSync({ ...limits, sampleEvery, operate, onResult })
-      : drive({ ...limits, callers, sampleEvery, operate, onResult });
+      ? runOperationsSync({ ...limits, sampleEvery, operate, onResult })
+      : runOperations({ ...limits, callers, sampleEvery, operate, onResult });
   if (workload.durability === "read" && workload.operation !== "scan") {
     await run({ operations: Math.ceil(operations / 10), secondsMax: warmUpSecondsMax });
     Object.assign(counters, emptyWorkloadCounters());
@@ -75,7 +80,7 @@ export async function runRow(request: RowOptions): Promise<Measurement | undefin
     : loadResult.endedAt;
   const after = sampleResources();
   if (!request.skipVerification) verifyCounts(request, counters, loadResult.operations);
-  const seconds = (ended - before.at) / 1000;
+  const seconds = (ended - before.sampledAt) / 1000;
   const counted =
     workload.operation === "scan"
       ? counters.entries
@@ -102,11 +107,11 @@ export async function runRow(request: RowOptions): Promise<Measurement | undefin
       workload.plan === "fill" && !request.skipVerification
         ? onDisk / counters.userBytes
         : undefined,
-    details: target.describe?.(),
+    details: target.engineStats?.(),
   };
 }
 
-function operationCount({ workload, n, operations = n }: RowOptions): number {
+function operationCount({ workload, n, operations = n }: MeasureWorkloadOptions): number {
   if (workload.operation === "scan") return 1;
   return Math.max(1, Math.floor((operations * workload.share) / workload.entriesPerOperation));
 }
@@ -127,7 +132,7 @@ interface OperationHandlers {
 function ignore(): void {}
 
 function createOperation(
-  request: RowOptions,
+  request: MeasureWorkloadOptions,
   counters: WorkloadCounters,
 ): OperationHandlers | undefined {
   const { workload, target, values, seed } = request;
@@ -166,7 +171,7 @@ function createOperation(
       return {
         operate: mixOperation({ ...request, random: new Xorshift32(seed) }, counters),
         onResult: (answer) => {
-          if (answer instanceof Uint8Array) counters.found += 1;
+          if (answer instanceof Uint8Array) counters.hitCount += 1;
         },
       };
     case "scan":
@@ -177,7 +182,7 @@ function createOperation(
   }
 }
 
-function keyOrder({ workload, n, seed }: RowOptions): (i: number) => number {
+function keyOrder({ workload, n, seed }: MeasureWorkloadOptions): (i: number) => number {
   if (workload.order === "sequential") return (i) => i;
   const shuffle = new Permutation(n, seed);
   if (workload.order === "shuffled") return (i) => shuffle.at(i);
@@ -186,7 +191,7 @@ function keyOrder({ workload, n, seed }: RowOptions): (i: number) => number {
 }
 
 function scanOperation(
-  { workload, target, n, skipVerification }: RowOptions,
+  { workload, target, n, skipVerification }: MeasureWorkloadOptions,
   counters: WorkloadCounters,
   indexOf: (i: number) => number,
 ): OperationHandlers {
@@ -202,23 +207,23 @@ function scanOperation(
   return {
     operate: (i) => target.scan({ from: keyAt(indexOf(i)), count: 1 }),
     onResult: (entries) => {
-      counters.lookups += 1;
-      counters.found += Number(entries);
+      counters.lookupCount += 1;
+      counters.hitCount += Number(entries);
     },
   };
 }
 
 function readOperation(
-  { workload, target, values, skipVerification }: RowOptions,
+  { workload, target, values, skipVerification }: MeasureWorkloadOptions,
   counters: WorkloadCounters,
   indexOf: (i: number) => number,
 ): OperationHandlers | undefined {
   const { getSync, getMany } = target;
   const onResult = (value: unknown, i: number): void => {
-    counters.lookups += 1;
+    counters.lookupCount += 1;
     if (value === undefined) return;
-    counters.found += 1;
-    if (counters.lookups % getsPerValueCheck !== 0 || skipVerification) return;
+    counters.hitCount += 1;
+    if (counters.lookupCount % getsPerValueCheck !== 0 || skipVerification) return;
     const index = indexOf(i);
     checkValue(value, values.valueAt(index), index);
   };
@@ -268,7 +273,7 @@ function checkValue(value: unknown, expected: Buffer, index: number): void {
 }
 
 function verifyCounts(
-  { workload, n }: RowOptions,
+  { workload, n }: MeasureWorkloadOptions,
   counters: WorkloadCounters,
   operations: number,
 ): void {
@@ -279,10 +284,10 @@ function verifyCounts(
   if (operation === "scan") return;
   // Skip the hit count check for workloads with inserts: a get may miss an unfinished insert.
   if (workload.mix !== undefined && workload.mix.insert > 0) return;
-  const expected = operation === "missing" ? 0 : counters.lookups;
-  if (counters.found !== expected) {
+  const expected = operation === "missing" ? 0 : counters.lookupCount;
+  if (counters.hitCount !== expected) {
     throw new Error(
-      `found ${counters.found} keys in ${operations} operations, expected ${expected}`,
+      `found ${counters.hitCount} keys in ${operations} operations, expected ${expected}`,
     );
   }
 }

@@ -30,7 +30,7 @@ export interface ScenarioRunOptions {
 }
 
 const minutesMax = 60;
-const everwriteOnly: readonly EngineScenarioName[] = ["recovery", "cold"];
+const everwriteOnlyScenarios: readonly EngineScenarioName[] = ["recovery", "cold"];
 
 export async function runEngineScenario(request: ScenarioRunOptions): Promise<ScenarioReport> {
   const { scene, n, valueBytes, rounds, progress } = request;
@@ -39,13 +39,13 @@ export async function runEngineScenario(request: ScenarioRunOptions): Promise<Sc
   const failures: string[] = [];
   for (let round = 1; round <= rounds; round++) {
     for (const engine of engines) {
-      progress.begin(`${scene}, round ${round} of ${rounds}: ${engine}`);
+      progress.beginStep(`${scene}, round ${round} of ${rounds}: ${engine}`);
       try {
         facts.push(...(await runRound(request, engine)));
       } catch (error) {
         failures.push(`${engine}: ${error instanceof Error ? error.message : String(error)}`);
       }
-      progress.end(estimateRoundSeconds(scene, request));
+      progress.endStep(estimateRoundSeconds(scene, request));
     }
   }
   return { scene, n, valueBytes, facts, failures };
@@ -60,7 +60,7 @@ export function estimateScenarioSeconds(
 }
 
 function selectEngines(scene: EngineScenarioName, engines: readonly string[]): readonly string[] {
-  if (everwriteOnly.includes(scene)) return [everwriteName];
+  if (everwriteOnlyScenarios.includes(scene)) return [everwriteName];
   return engines.filter((name) => name !== baselineName || scene === "paced");
 }
 

@@ -70,7 +70,7 @@ export async function runEngineSuite(
   print(describeEnvironment(environment));
   for (const warning of environmentWarnings(environment)) print(`warning: ${warning}`);
   const stealWarnings = watchStealTime();
-  await run(
+  await runSchedule(
     { schedule, options, engines, directory, results, output },
     new BenchProgress(seconds, note),
   );
@@ -90,7 +90,7 @@ interface RunContext {
   readonly output: BenchOutput;
 }
 
-async function run(
+async function runSchedule(
   { schedule, options, engines, directory, results, output }: RunContext,
   progress: BenchProgress,
 ): Promise<void> {

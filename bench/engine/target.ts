@@ -36,7 +36,7 @@ export interface BenchTarget {
   /** Waits for all flushes and compactions. Omitted by engines without background work. */
   drain?: (() => Promise<void>) | undefined;
   /** Returns engine statistics to save with the results. */
-  describe?(): Readonly<Record<string, number | string>>;
+  engineStats?(): Readonly<Record<string, number | string>>;
   close(): Promise<void>;
 }
 

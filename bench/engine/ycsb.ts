@@ -27,10 +27,10 @@ export function mixOperation(
   if (mix === undefined) throw new Error(`workload ${workload.name} has no operation mix`);
   const zipf = new Zipf(n, random);
   // Key index of the next insert. Each workload restarts at n, so it may overwrite older inserts.
-  let end = n;
+  let nextInsertIndex = n;
   // Hashing the rank spreads popular keys over the key space.
   const pick = (): number =>
-    mix.latest ? Math.max(0, end - 1 - zipf.rank()) : hashToRange(zipf.rank(), n);
+    mix.latest ? Math.max(0, nextInsertIndex - 1 - zipf.rank()) : hashToRange(zipf.rank(), n);
   let version = 0;
   const put = (index: number): unknown => {
     counters.userBytes += keyBytes + values.bytes;
@@ -41,26 +41,26 @@ export function mixOperation(
   return (): unknown => {
     const draw = random.below(100);
     if (draw < read) {
-      counters.lookups += 1;
+      counters.lookupCount += 1;
       return target.get(keyAt(pick()));
     }
     if (draw < read + update) return put(pick());
-    if (draw < read + update + insert) return put(end++);
+    if (draw < read + update + insert) return put(nextInsertIndex++);
     if (draw < read + update + insert + scan) {
       return target.scan({ from: keyAt(pick()), count: 1 + random.below(scanEntriesMax) });
     }
     const index = pick();
-    counters.lookups += 1;
+    counters.lookupCount += 1;
     return (async () => {
-      if ((await target.get(keyAt(index))) !== undefined) counters.found += 1;
+      if ((await target.get(keyAt(index))) !== undefined) counters.hitCount += 1;
       await put(index);
     })();
   };
 }
 
 export interface WorkloadCounters {
-  lookups: number;
-  found: number;
+  lookupCount: number;
+  hitCount: number;
   /** Entries returned by scans. */
   entries: number;
   /** Key and value bytes passed to writes. */
@@ -68,5 +68,5 @@ export interface WorkloadCounters {
 }
 
 export function emptyWorkloadCounters(): WorkloadCounters {
-  return { lookups: 0, found: 0, entries: 0, userBytes: 0 };
+  return { lookupCount: 0, hitCount: 0, entries: 0, userBytes: 0 };
 }

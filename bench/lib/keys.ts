@@ -4,17 +4,17 @@
  */
 export const keyBytes = 16;
 /** Numeric gap between consecutive keys, which leaves room for lookups of absent keys. */
-const stride = 10;
+const keyStride = 10;
 /** Maximum number of keys. Keeps key numbers within 32-bit integers, which are fast in V8. */
 export const keysMax = 200_000_000;
 
 export function keyAt(index: number): Buffer {
-  return encodeDecimalKey(index * stride);
+  return encodeDecimalKey(index * keyStride);
 }
 
 /** Returns a key that is never written and sorts between the keys `index` and `index + 1`. */
 export function missingKeyAt(index: number): Buffer {
-  return encodeDecimalKey(index * stride + 5);
+  return encodeDecimalKey(index * keyStride + 5);
 }
 
 function encodeDecimalKey(number: number): Buffer {
@@ -58,35 +58,35 @@ export class Xorshift32 {
 
 /** A pseudo-random permutation of [0, n) in constant memory, built on a Feistel network. */
 export class Permutation {
-  readonly #n: number;
-  readonly #half: number;
-  readonly #mask: number;
+  readonly #itemCount: number;
+  readonly #halfBitCount: number;
+  readonly #halfBitMask: number;
   readonly #seed: number;
 
   constructor(n: number, seed: number) {
-    this.#n = n;
-    this.#half = Math.max(1, Math.ceil(Math.log2(Math.max(2, n)) / 2));
-    this.#mask = 2 ** this.#half - 1;
+    this.#itemCount = n;
+    this.#halfBitCount = Math.max(1, Math.ceil(Math.log2(Math.max(2, n)) / 2));
+    this.#halfBitMask = 2 ** this.#halfBitCount - 1;
     this.#seed = seed;
   }
 
   at(position: number): number {
     let x = position;
-    do x = this.#mix(x);
-    while (x >= this.#n);
+    do x = this.#applyFeistelRounds(x);
+    while (x >= this.#itemCount);
     return x;
   }
 
-  #mix(x: number): number {
-    let left = x >>> this.#half;
-    let right = x & this.#mask;
+  #applyFeistelRounds(x: number): number {
+    let left = x >>> this.#halfBitCount;
+    let right = x & this.#halfBitMask;
     for (let round = 1; round <= 4; round++) {
       const hash = Math.imul(right + round * 0x85ebca77 + this.#seed, 0x9e3779b1);
-      const next = left ^ ((hash ^ (hash >>> 15)) & this.#mask);
+      const next = left ^ ((hash ^ (hash >>> 15)) & this.#halfBitMask);
       left = right;
       right = next;
     }
-    return ((left << this.#half) | right) >>> 0;
+    return ((left << this.#halfBitCount) | right) >>> 0;
   }
 }
 
@@ -102,20 +102,20 @@ const zipfConstant = 0.99;
 
 /** YCSB's Zipfian generator (Gray et al., SIGMOD 1994). */
 export class Zipf {
-  readonly #n: number;
+  readonly #itemCount: number;
   readonly #zeta: number;
   readonly #alpha = 1 / (1 - zipfConstant);
   readonly #eta: number;
   readonly #random: Xorshift32;
 
-  constructor(n: number, chance: Xorshift32) {
+  constructor(n: number, random: Xorshift32) {
     let zeta = 0;
     for (let i = 1; i <= n; i++) zeta += 1 / i ** zipfConstant;
     const zetaOfTwo = 1 + 1 / 2 ** zipfConstant;
-    this.#n = n;
+    this.#itemCount = n;
     this.#zeta = zeta;
     this.#eta = (1 - (2 / n) ** (1 - zipfConstant)) / (1 - zetaOfTwo / zeta);
-    this.#random = chance;
+    this.#random = random;
   }
 
   /** Draws a popularity rank in [0, n). Rank 0 is drawn most often. */
@@ -124,8 +124,8 @@ export class Zipf {
     const uz = u * this.#zeta;
     if (uz < 1) return 0;
     if (uz < 1 + 0.5 ** zipfConstant) return 1;
-    const rank = Math.floor(this.#n * (this.#eta * u - this.#eta + 1) ** this.#alpha);
-    return Math.min(rank, this.#n - 1);
+    const rank = Math.floor(this.#itemCount * (this.#eta * u - this.#eta + 1) ** this.#alpha);
+    return Math.min(rank, this.#itemCount - 1);
   }
 }
 
@@ -136,11 +136,11 @@ export class ValuePool {
 
   constructor(bytes: number) {
     this.bytes = bytes;
-    const chance = new Xorshift32(301);
+    const random = new Xorshift32(301);
     this.#pool = Buffer.alloc((1 << 20) + bytes);
     for (let at = 0; at < this.#pool.length; at += 100) {
       for (let i = 0; i < 50 && at + i < this.#pool.length; i++) {
-        this.#pool[at + i] = 32 + chance.below(95);
+        this.#pool[at + i] = 32 + random.below(95);
         if (at + 50 + i < this.#pool.length) this.#pool[at + 50 + i] = this.#pool[at + i]!;
       }
     }

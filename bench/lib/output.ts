@@ -35,7 +35,7 @@ export class BenchProgress {
     this.#startedAt = now();
   }
 
-  begin(step: string): void {
+  beginStep(step: string): void {
     const elapsed = this.#now() - this.#startedAt;
     // Scale the remaining estimate by the ratio of actual to estimated time so far. That ratio is
     // noisy at first, so its weight grows from 0 to 1 over the first 10 % of the run.
@@ -49,7 +49,7 @@ export class BenchProgress {
   }
 
   /** Completes a step. `seconds` is its estimated duration, not the measured one. */
-  end(seconds: number): void {
+  endStep(seconds: number): void {
     this.#completedSeconds += seconds;
   }
 }

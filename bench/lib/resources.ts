@@ -8,21 +8,21 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 export interface ResourceSample {
-  readonly at: number;
+  readonly sampledAt: number;
   readonly cpuMs: number;
   readonly writtenBytes: number | undefined;
 }
 
-const pollMs = 5;
+const pollIntervalMs = 5;
 const idleAfterMs = 100;
 /** Threads that use less than this fraction of one CPU count as idle. */
-const idleShare = 0.1;
+const idleCpuFraction = 0.1;
 
 export function sampleResources(): ResourceSample {
   const { user, system } = process.cpuUsage();
   const found = /^write_bytes: (\d+)$/m.exec(readProc("/proc/self/io"));
   return {
-    at: performance.now(),
+    sampledAt: performance.now(),
     cpuMs: (user + system) / 1000,
     writtenBytes: found === null ? undefined : Number(found[1]),
   };
@@ -62,40 +62,41 @@ export function diskBytes(directory: string): number {
  */
 export async function waitUntilIdle(): Promise<void> {
   let last = sampleActivity();
-  lastActive = last.at;
-  while (performance.now() - lastActive < idleAfterMs) {
-    await new Promise((resolve) => setTimeout(resolve, pollMs));
+  lastActiveAt = last.sampledAt;
+  while (performance.now() - lastActiveAt < idleAfterMs) {
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
     const now = sampleActivity();
-    const share = (now.backgroundCpuMs - last.backgroundCpuMs) / (now.at - last.at);
-    if (share > idleShare || now.writtenBytes !== last.writtenBytes) lastActive = now.at;
+    const share = (now.backgroundCpuMs - last.backgroundCpuMs) / (now.sampledAt - last.sampledAt);
+    if (share > idleCpuFraction || now.writtenBytes !== last.writtenBytes)
+      lastActiveAt = now.sampledAt;
     last = now;
   }
 }
 
 interface Activity {
-  readonly at: number;
+  readonly sampledAt: number;
   readonly writtenBytes: number | undefined;
   /** CPU time of all threads except the main thread. */
   readonly backgroundCpuMs: number;
 }
 
 function sampleActivity(): Activity {
-  const { at, writtenBytes } = sampleResources();
+  const { sampledAt, writtenBytes } = sampleResources();
   let backgroundCpuMs = 0;
   for (const thread of listProc("/proc/self/task")) {
     if (thread === String(process.pid)) continue;
     const [nanoseconds = "0"] = readProc(`/proc/self/task/${thread}/schedstat`).split(" ", 1);
     backgroundCpuMs += Number(nanoseconds) / 1e6;
   }
-  return { at, writtenBytes, backgroundCpuMs };
+  return { sampledAt, writtenBytes, backgroundCpuMs };
 }
 
-let lastActive: number | undefined;
+let lastActiveAt: number | undefined;
 
 /** Returns and clears the time of the last activity that `waitUntilIdle` observed. */
 export function takeLastActive(): number | undefined {
-  const at = lastActive;
-  lastActive = undefined;
+  const at = lastActiveAt;
+  lastActiveAt = undefined;
   return at;
 }
 

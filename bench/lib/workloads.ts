@@ -54,11 +54,26 @@ export const scanEntriesMax = 100;
 
 const defaultCallers: readonly number[] = [1, 128];
 const singleCaller: readonly number[] = [1];
-const base = { callers: defaultCallers, entriesPerOperation: 1, share: 1, reverse: false };
+const workloadDefaults = {
+  callers: defaultCallers,
+  entriesPerOperation: 1,
+  share: 1,
+  reverse: false,
+};
 
-const fill = { ...base, plan: "fill", durability: "os", order: "shuffled" } as const;
-const read = { ...base, plan: "stored", durability: "read", order: "random" } as const;
-const change = { ...base, plan: "stored", durability: "os", order: "random" } as const;
+const fillDefaults = {
+  ...workloadDefaults,
+  plan: "fill",
+  durability: "os",
+  order: "shuffled",
+} as const;
+const read = { ...workloadDefaults, plan: "stored", durability: "read", order: "random" } as const;
+const updateDefaults = {
+  ...workloadDefaults,
+  plan: "stored",
+  durability: "os",
+  order: "random",
+} as const;
 
 const noMix: YcsbMix = {
   read: 0,
@@ -72,17 +87,28 @@ const noMix: YcsbMix = {
 /** All workloads, in execution order. The db_bench reads precede its overwrites and deletes. */
 export const workloads: readonly Workload[] = [
   {
-    ...fill,
+    ...fillDefaults,
     name: "fillbatch",
     what: "batches of 1,000 puts, each key once, in random order",
     operation: "batch",
     callers: singleCaller,
     entriesPerOperation: batchEntries,
   },
-  { ...fill, name: "fillseq", what: "puts in key order", operation: "put", order: "sequential" },
-  { ...fill, name: "fillrandom", what: "puts, each key once, in random order", operation: "put" },
   {
-    ...fill,
+    ...fillDefaults,
+    name: "fillseq",
+    what: "puts in key order",
+    operation: "put",
+    order: "sequential",
+  },
+  {
+    ...fillDefaults,
+    name: "fillrandom",
+    what: "puts, each key once, in random order",
+    operation: "put",
+  },
+  {
+    ...fillDefaults,
     name: "fillsync",
     what: "puts that survive a power cut, in random order",
     operation: "putDurable",
@@ -133,8 +159,8 @@ export const workloads: readonly Workload[] = [
     operation: "seek",
     share: 0.1,
   },
-  { ...change, name: "overwrite", what: "puts of random present keys", operation: "put" },
-  { ...change, name: "deleterandom", what: "deletes of random keys", operation: "delete" },
+  { ...updateDefaults, name: "overwrite", what: "puts of random present keys", operation: "put" },
+  { ...updateDefaults, name: "deleterandom", what: "deletes of random keys", operation: "delete" },
   ycsb("a", "50 % reads, 50 % updates", { read: 50, update: 50 }),
   ycsb("b", "95 % reads, 5 % updates", { read: 95, update: 5 }),
   ycsb("c", "reads only", { read: 100 }),
@@ -151,7 +177,7 @@ export function getWorkload(name: string): Workload {
 
 function ycsb(letter: string, what: string, mix: Partial<YcsbMix>, share = 1): Workload {
   return {
-    ...base,
+    ...workloadDefaults,
     name: `ycsb-${letter}`,
     what: `YCSB ${letter.toUpperCase()}, zipfian: ${what}`,
     plan: "ycsb",

@@ -66,7 +66,7 @@ export class ReportWriter {
 }
 
 export function readReport(path: string): BenchReport {
-  const report = parse(path);
+  const report = tryReadJson(path);
   if (report?.kind !== "everwrite-bench" || report.version !== 1 || report.rows === undefined) {
     throw new Error(`${path} is not a result file; create one with "bench --json FILE"`);
   }
@@ -74,7 +74,7 @@ export function readReport(path: string): BenchReport {
   return { micro: [], scenes: [], ...report } as BenchReport;
 }
 
-function parse(path: string): Partial<BenchReport> | undefined {
+function tryReadJson(path: string): Partial<BenchReport> | undefined {
   const text = readFileSync(path, "utf8");
   try {
     return JSON.parse(text) as Partial<BenchReport>;

@@ -28,7 +28,7 @@ export interface SamplePair {
 
 /** Minimum number of rounds to estimate variance. */
 export const roundsNeeded = 3;
-const standardErrors = 4;
+const standardErrorsMin = 4;
 const logChangeMin = Math.log(1.03);
 /** Minimum number of other databases needed to estimate a change in machine speed. */
 const peersNeeded = 2;
@@ -57,8 +57,8 @@ export function classifyChanges(pairs: readonly SamplePair[]): ChangeVerdict[] {
       Math.max(variance, rowVariance, overallVariance) * (1 / before.length + 1 / after.length),
     );
     const netChange = pair.isPeer ? change : subtractPeerDrift(change, row);
-    const isChange = Math.abs(netChange) > Math.max(standardErrors * error, logChangeMin);
-    if (!isChange || overlap(before, after)) return "same";
+    const isChange = Math.abs(netChange) > Math.max(standardErrorsMin * error, logChangeMin);
+    if (!isChange || rangesOverlap(before, after)) return "same";
     return netChange > 0 === pair.lessIsBetter ? "worse" : "better";
   });
 }
@@ -73,7 +73,7 @@ export function minDetectableRegression(pairs: readonly SamplePair[]): number | 
   });
   const error = median(losses);
   if (error === undefined) return undefined;
-  return 1 - Math.exp(-Math.max(standardErrors * error, logChangeMin));
+  return 1 - Math.exp(-Math.max(standardErrorsMin * error, logChangeMin));
 }
 
 /**
@@ -102,7 +102,7 @@ function computeStats(pair: SamplePair): PairStats | undefined {
   };
 }
 
-function overlap(a: readonly number[], b: readonly number[]): boolean {
+function rangesOverlap(a: readonly number[], b: readonly number[]): boolean {
   return Math.min(...a) <= Math.max(...b) && Math.min(...b) <= Math.max(...a);
 }
 

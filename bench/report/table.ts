@@ -119,10 +119,10 @@ export function rateCell(engine: EngineRow): string {
   // One failed round invalidates the result.
   if (engine.absent !== undefined) return rate === undefined ? "—" : "failed";
   if (rate === undefined) return "—";
-  const cut = engine.rounds.some(({ cutShort }) => cutShort) ? "*" : "";
-  if (engine.rounds.length === 1) return `${formatFigure(rate.median)}${cut}`;
+  const timeLimitMarker = engine.rounds.some(({ cutShort }) => cutShort) ? "*" : "";
+  if (engine.rounds.length === 1) return `${formatFigure(rate.median)}${timeLimitMarker}`;
   const range = `${abbreviateRate(rate.min)}–${abbreviateRate(rate.max)}`;
-  return `${formatFigure(rate.median)}${cut} (${range})`;
+  return `${formatFigure(rate.median)}${timeLimitMarker} (${range})`;
 }
 
 function ratioCell(row: ReportRow): string {

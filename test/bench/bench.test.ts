@@ -204,10 +204,10 @@ describe("estimates", () => {
       (line) => lines.push(line),
       () => now,
     );
-    progress.begin("first");
+    progress.beginStep("first");
     now = 100;
-    progress.end(50);
-    progress.begin("second");
+    progress.endStep(50);
+    progress.beginStep("second");
     expect(lines).toEqual([
       "first (1 s elapsed, about 2 min left)",
       "second (2 min elapsed, about 2 min left)",

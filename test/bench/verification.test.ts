@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { runRow } from "../../bench/engine/row-runner.ts";
+import { measureWorkload } from "../../bench/engine/row-runner.ts";
 import type { BenchTarget } from "../../bench/engine/target.ts";
 import { keyAt, ValuePool } from "../../bench/lib/keys.ts";
 import { loadHistograms } from "../../bench/lib/latency.ts";
@@ -25,7 +25,7 @@ describe("result verification", () => {
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
     const limits = { n, secondsMax: 10, seed: 3, directory, skipVerification: false };
     const all = { ...workload, share: 1 };
-    return runRow({ ...limits, target, workload: all, callers, values });
+    return measureWorkload({ ...limits, target, workload: all, callers, values });
   };
 
   test.each(cases)("$name ×$callers reports a rate for a correct engine", async (row) => {

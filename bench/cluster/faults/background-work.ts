@@ -88,7 +88,7 @@ export async function measureCompaction(request: FaultOptions): Promise<BenchMet
         to = clock();
       });
       await client.close();
-      const window = recording.window(from, to);
+      const window = recording.statsBetween(from, to);
       p99.push(window.latency.p99Ms);
       failed += window.failed;
     } finally {
@@ -130,9 +130,9 @@ async function measureDuringChange(
     });
     await client.close();
     const [last] = await fetchNodeStats(nodes.slice(-1).map(({ address }) => address));
-    const { failed } = recording.window(quietFrom, to);
-    const baseline = recording.window(quietFrom, baselineTo).latency.p99Ms;
-    const during = recording.window(from, to).latency.p99Ms;
+    const { failed } = recording.statsBetween(quietFrom, to);
+    const baseline = recording.statsBetween(quietFrom, baselineTo).latency.p99Ms;
+    const during = recording.statsBetween(from, to).latency.p99Ms;
     const { streamed = 0, exchanged = 0 } = last?.notices ?? {};
     const partitionsReceived = streamed + exchanged;
     const seconds = (to - from) / 1000;

@@ -44,9 +44,9 @@ export async function measureFrozenNode(request: FaultOptions): Promise<BenchMet
       end = clock();
     });
     await client.close();
-    const baseline = recording.window(quietFrom, frozenFrom).latency;
-    const stopped = recording.window(frozenFrom, resumedFrom);
-    const { failed } = recording.window(quietFrom, end);
+    const baseline = recording.statsBetween(quietFrom, frozenFrom).latency;
+    const stopped = recording.statsBetween(frozenFrom, resumedFrom);
+    const { failed } = recording.statsBetween(quietFrom, end);
     const { p50Ms, p99Ms, p999Ms, maxMs } = stopped.latency;
     return [
       latencyMetric("one of three frozen: p99 before", baseline.p99Ms),
@@ -85,16 +85,16 @@ export async function measureKilledNode(request: FaultOptions): Promise<BenchMet
       end = clock();
     });
     await client.close();
-    const baseline = recording.window(quietFrom, killedFrom).latency;
-    const after = recording.window(killedFrom, end);
-    const all = recording.window(quietFrom, end);
-    const failed = (1e6 * all.failed) / all.requests;
+    const baseline = recording.statsBetween(quietFrom, killedFrom).latency;
+    const after = recording.statsBetween(killedFrom, end);
+    const all = recording.statsBetween(quietFrom, end);
+    const failed = (1e6 * all.failed) / all.requestCount;
     return [
       latencyMetric("one of five killed: p99.9 before", baseline.p999Ms),
       latencyMetric("one of five killed: p99", after.latency.p99Ms),
       latencyMetric("one of five killed: p99.9", after.latency.p999Ms, killedP999MsMax),
       latencyMetric("one of five killed: slowest", after.latency.maxMs),
-      metric("one of five killed: requests", "", all.requests),
+      metric("one of five killed: requests", "", all.requestCount),
       {
         ...metric("one of five killed: failed in a million", "requests", failed),
         goal: { most: failuresPerMillionMax },

@@ -21,7 +21,7 @@ export interface FaultOptions extends FaultDataset {
 }
 
 export interface WindowStats {
-  readonly requests: number;
+  readonly requestCount: number;
   readonly failed: number;
   readonly latency: Percentiles;
 }
@@ -32,7 +32,7 @@ type Clock = () => number;
 export interface LoadRecording {
   readonly errorMessages: readonly string[];
   /** Summarizes the requests scheduled in [fromMs, toMs). */
-  window(fromMs: number, toMs: number): WindowStats;
+  statsBetween(fromMs: number, toMs: number): WindowStats;
 }
 
 interface RequestSample {
@@ -41,7 +41,7 @@ interface RequestSample {
   readonly succeeded: boolean;
 }
 
-const loadCallers = 64;
+const preloadConcurrency = 64;
 const warmUpMs = 2_000;
 
 export async function connectForDataset(
@@ -66,7 +66,7 @@ export async function loadDataset(
       await client.write({ index }, values.valueAt(index));
     }
   };
-  await Promise.all(Array.from({ length: loadCallers }, runCaller));
+  await Promise.all(Array.from({ length: preloadConcurrency }, runCaller));
 }
 
 /** Warms up, then keeps the load running until `scenario` completes. */
@@ -106,7 +106,7 @@ export async function recordLoad(
   if (failure !== undefined) throw failure;
   return {
     errorMessages,
-    window: (fromMs, toMs) =>
+    statsBetween: (fromMs, toMs) =>
       summarizeWindow(requests.filter(({ dueMs }) => dueMs >= fromMs && dueMs < toMs)),
   };
 }
@@ -120,7 +120,7 @@ function summarizeWindow(requests: readonly RequestSample[]): WindowStats {
   const at = (share: number): number =>
     latencies[Math.max(0, Math.ceil(share * latencies.length) - 1)] ?? Number.NaN;
   return {
-    requests: requests.length,
+    requestCount: requests.length,
     failed: requests.filter(({ succeeded }) => !succeeded).length,
     latency: {
       p50Ms: at(0.5),

@@ -25,9 +25,9 @@ const warmUpSeconds = 0.3;
 const p99RatioMax = 0.6;
 
 const kinds = ["write", "read of two", "read of one"] as const;
-type Kind = (typeof kinds)[number];
+type RequestKind = (typeof kinds)[number];
 
-interface Sample {
+interface RoutingSample {
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly nodeMicros: number;
@@ -48,7 +48,7 @@ export async function measureRouting(request: FaultOptions): Promise<BenchMetric
       const client = await connectForDataset(endpoints, request, mode);
       await client.loadContexts();
       // The clients write disjoint keys. Shared keys would accumulate siblings.
-      clients.push({ client, half: clients.length, rows: new Map<Kind, Sample[]>() });
+      clients.push({ client, half: clients.length, rows: new Map<RequestKind, RoutingSample[]>() });
     }
     for (let turn = 0; turn < samplesPerClient; turn++) {
       for (const kind of kinds) {
@@ -72,7 +72,7 @@ export async function measureRouting(request: FaultOptions): Promise<BenchMetric
 
 /** Returns a function that sends the next request. `half` selects even (0) or odd (1) keys. */
 function createOperation(
-  kind: Kind,
+  kind: RequestKind,
   {
     client,
     half,
@@ -97,7 +97,7 @@ function createOperation(
 async function takeSample(
   operate: () => Promise<unknown>,
   { endpoints, seconds }: { readonly endpoints: readonly string[]; readonly seconds: number },
-): Promise<Sample> {
+): Promise<RoutingSample> {
   const load = { callers, operate, onResult: () => undefined };
   await closedLoop({ ...load, seconds: warmUpSeconds });
   const before = new StatsSnapshot(await fetchNodeStats(endpoints));
@@ -116,7 +116,11 @@ async function takeSample(
  * Compares the two routing modes. Divides each "aware" sample by the "any" sample taken right after
  * it, and reports the median of these ratios.
  */
-function toMetrics(kind: Kind, aware: readonly Sample[], any: readonly Sample[]): BenchMetric[] {
+function toMetrics(
+  kind: RequestKind,
+  aware: readonly RoutingSample[],
+  any: readonly RoutingSample[],
+): BenchMetric[] {
   const median = (values: readonly number[]): number =>
     medianAndRange(values)?.median ?? Number.NaN;
   const metric = (name: string, unit: string, value: number): BenchMetric => ({
@@ -125,7 +129,11 @@ function toMetrics(kind: Kind, aware: readonly Sample[], any: readonly Sample[])
     unit,
     value,
   });
-  const compareModes = (name: string, unit: string, of: (row: Sample) => number): BenchMetric[] => {
+  const compareModes = (
+    name: string,
+    unit: string,
+    of: (row: RoutingSample) => number,
+  ): BenchMetric[] => {
     const ratios = aware.map((row, i) => of(row) / of(any[i] ?? row));
     return [
       metric(`${name} at an owner`, unit, median(aware.map(of))),

@@ -14,7 +14,7 @@ interface Socket {
   terminate(): void;
 }
 
-interface Library {
+interface WsModule {
   readonly WebSocket: new (url: string, options: object) => Socket;
 }
 
@@ -42,13 +42,13 @@ function createEchoStore(name: string, { isBatched }: { isBatched: boolean }): S
 }
 
 /** Size of the ring buffer of pending requests. Must exceed the number of callers. */
-const waitingMax = 1 << 14;
+const pendingRequestsMax = 1 << 14;
 
 async function connect(
   endpoint: string,
   { isBatched }: { isBatched: boolean },
 ): Promise<StoreClient> {
-  const { WebSocket } = createRequire(import.meta.url)("ws") as Library;
+  const { WebSocket } = createRequire(import.meta.url)("ws") as WsModule;
   const socket = new WebSocket(`ws://${endpoint}`, {
     perMessageDeflate: false,
     generateMask: (mask: Buffer) => void mask.fill(0),
@@ -61,7 +61,7 @@ async function connect(
   let received = 0;
   socket.on("message", (frame: Buffer) => {
     for (let at = 0; at < frame.length; at += messageBytes) {
-      waiting[received % waitingMax]?.(messageBytes);
+      waiting[received % pendingRequestsMax]?.(messageBytes);
       received += 1;
     }
   });
@@ -79,7 +79,7 @@ async function connect(
   const message = Buffer.alloc(messageBytes, "x");
   const roundTrip = (): Promise<number> =>
     new Promise((resolve) => {
-      waiting[sent % waitingMax] = resolve;
+      waiting[sent % pendingRequestsMax] = resolve;
       sent += 1;
       send(message);
     });

@@ -4,7 +4,7 @@ import { loadPeer } from "../../lib/peers.ts";
 import { freePorts, startServer, stopAll, waitUntilReady } from "../servers.ts";
 import type { RunningStore, StoreAdapter, StoreClient } from "../store.ts";
 
-interface Library {
+interface EtcdModule {
   readonly Etcd3: new (options: object) => Connection;
 }
 
@@ -14,7 +14,7 @@ interface Connection {
   close(): void;
 }
 
-const servers = 3;
+const serverCount = 3;
 
 export const etcdStore: StoreAdapter = {
   name: "etcd",
@@ -23,7 +23,7 @@ export const etcdStore: StoreAdapter = {
   notes: ["writes are synced on two of three nodes; reads are linearizable"],
   start,
   connect: async ({ endpoints, keys }): Promise<StoreClient> => {
-    const { Etcd3 } = await loadPeer<Library>("etcd3");
+    const { Etcd3 } = await loadPeer<EtcdModule>("etcd3");
     const hosts = endpoints.map((endpoint) => `http://${endpoint}`);
     const connection = new Etcd3({ hosts });
     return {
@@ -37,8 +37,8 @@ export const etcdStore: StoreAdapter = {
 };
 
 async function start(directory: string): Promise<RunningStore> {
-  const ports = await freePorts(2 * servers);
-  const members = Array.from({ length: servers }, (_, i) => ({
+  const ports = await freePorts(2 * serverCount);
+  const members = Array.from({ length: serverCount }, (_, i) => ({
     name: `e${i}`,
     client: `127.0.0.1:${ports[2 * i]}`,
     peer: `http://127.0.0.1:${ports[2 * i + 1]}`,

@@ -27,7 +27,7 @@ export interface StartedNode {
 const kvctl = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
 const stableTimeoutMs = 60_000;
 const stablePollMs = 100;
-const contextReaders = 64;
+const contextReadConcurrency = 64;
 
 export const everwriteStores: readonly StoreAdapter[] = [
   createStore("everwrite", "os"),
@@ -117,10 +117,10 @@ interface StableCondition {
 export async function waitUntilStable(
   endpoints: readonly string[],
   { nodes, converged = false }: StableCondition,
-  msMax = stableTimeoutMs,
+  timeoutMs = stableTimeoutMs,
 ): Promise<void> {
   const client = await connect(endpoints);
-  const deadline = performance.now() + msMax;
+  const deadline = performance.now() + timeoutMs;
   try {
     for (;;) {
       const status = (await client.admin("status", {}, { timeoutMs: 20_000 }).catch(() => ({
@@ -130,7 +130,7 @@ export async function waitUntilStable(
       const isStable = isLive && status.transfers === 0 && status.rebuilding === 0;
       if (isStable && (!converged || (status.hintsPending === 0 && status.rootsAgree))) return;
       if (performance.now() > deadline) {
-        throw new Error(`cluster is not stable after ${msMax} ms: ${JSON.stringify(status)}`);
+        throw new Error(`cluster is not stable after ${timeoutMs} ms: ${JSON.stringify(status)}`);
       }
       await new Promise((resolve) => setTimeout(resolve, stablePollMs));
     }
@@ -197,7 +197,7 @@ export class EverwriteClient implements StoreClient {
         this.#contexts[index] = (await this.read({ index }, 2)).context;
       }
     };
-    await Promise.all(Array.from({ length: contextReaders }, runCaller));
+    await Promise.all(Array.from({ length: contextReadConcurrency }, runCaller));
   }
 
   async counts(): Promise<Readonly<Record<string, number>>> {

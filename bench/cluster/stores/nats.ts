@@ -5,7 +5,7 @@ import { loadPeer } from "../../lib/peers.ts";
 import { freePorts, startServer, stopAll, waitUntilReady } from "../servers.ts";
 import type { RunningStore, StoreAdapter, StoreClient } from "../store.ts";
 
-interface Library {
+interface NatsModule {
   connect(options: object): Promise<Connection>;
 }
 
@@ -29,7 +29,7 @@ export const natsStore: StoreAdapter = {
   notes: ["JetStream KV, three replicas, file storage; syncs every two minutes (the default)"],
   start,
   connect: async ({ endpoints, keys }): Promise<StoreClient> => {
-    const library = await loadPeer<Library>("nats");
+    const library = await loadPeer<NatsModule>("nats");
     const connection = await library.connect({ servers: [...endpoints] });
     const bucket = await createBucket(connection);
     return {

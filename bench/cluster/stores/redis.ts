@@ -9,7 +9,7 @@ import { loadPeer } from "../../lib/peers.ts";
 import { freePorts, sendLine, startServer, stopAll, waitUntilReady } from "../servers.ts";
 import type { RunningStore, StoreAdapter, StoreClient, StoreConnectOptions } from "../store.ts";
 
-interface Library {
+interface RedisModule {
   createClient(options: object): Connection;
 }
 
@@ -24,7 +24,7 @@ interface Connection {
 
 const replicas = 2;
 const waitMsMax = 5_000;
-const base = {
+const sharedAdapterFields = {
   package: "redis",
   server: { command: "redis-server", debian: "redis-server" },
   start,
@@ -32,7 +32,7 @@ const base = {
 
 export const redisStores: readonly StoreAdapter[] = [
   {
-    ...base,
+    ...sharedAdapterFields,
     name: "redis",
     notes: ["appendfsync everysec; asynchronous replication; one connection"],
     connect: async ({ endpoints, keys }) => {
@@ -45,7 +45,7 @@ export const redisStores: readonly StoreAdapter[] = [
     },
   },
   {
-    ...base,
+    ...sharedAdapterFields,
     name: "redis-wait",
     notes: ["pipelined SET and WAIT 1; one connection per caller, because WAIT blocks"],
     connect: connectWithWait,
@@ -90,7 +90,7 @@ function readMethods(
 }
 
 async function openConnection([primary = ""]: readonly string[]): Promise<Connection> {
-  const { createClient } = await loadPeer<Library>("redis");
+  const { createClient } = await loadPeer<RedisModule>("redis");
   const [host, port] = primary.split(":");
   const connection = createClient({ socket: { host, port: Number(port) } });
   // Ignore error events, which would otherwise crash the process. Failed commands still reject.

@@ -16,12 +16,12 @@ export async function runMicro(
 ): Promise<MicroResult[]> {
   const results: MicroResult[] = [];
   for (const name of names) {
-    progress.begin(`micro: ${name}`);
+    progress.beginStep(`micro: ${name}`);
     const argument = JSON.stringify(name);
     results.push(
       ...(await runChildForResult<MicroResult[]>({ script: "micro-child", argument, minutesMax })),
     );
-    progress.end(suiteSeconds);
+    progress.endStep(suiteSeconds);
   }
   return results;
 }

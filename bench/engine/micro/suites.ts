@@ -25,7 +25,7 @@ import type { MicroCase, MicroSuite } from "./harness.ts";
 const seed = 7;
 const operationsPerCall = 1000;
 const latestSequence = Number.MAX_SAFE_INTEGER;
-const found = newLookupResult();
+const lookupResult = newLookupResult();
 
 export const microSuites: readonly MicroSuite[] = [
   { name: "block-search", prepare: blockSearch },
@@ -84,7 +84,17 @@ function blockSearch(): MicroCase[] {
   const present = keys.map((index) => toUint8Array(keyAt(index)));
   const missing = keys.map((index) => toUint8Array(missingKeyAt(index)));
   const search = (block: number, key: Uint8Array): number =>
-    searchBlock(bytes, block * 4096, ends[block]!, key, 0, 16, hashOf(key), latestSequence, found);
+    searchBlock(
+      bytes,
+      block * 4096,
+      ends[block]!,
+      key,
+      0,
+      16,
+      hashOf(key),
+      latestSequence,
+      lookupResult,
+    );
   let coldBlock = 0;
   return [
     repeatedCase("hit in a hot block", (i) => search(0, present[i & 31]!)),
@@ -146,12 +156,12 @@ function memtable(): MicroCase[] {
     for (const key of keys) into.index(into.encode(kindValue, key, value, 0));
     return into;
   };
-  const filled = fill(new Memtable(options));
+  const fullMemtable = fill(new Memtable(options));
   // Reuse the buffers of the previous memtable, as the engine does.
   let spare = new Memtable(options);
   const absent = Array.from({ length: operationsPerCall }, (_, i) => toUint8Array(missingKeyAt(i)));
   const find = (key: Uint8Array): number =>
-    filled.find(key, 16, hashOf(key), filled.end, found) ? 1 : 0;
+    fullMemtable.find(key, 16, hashOf(key), fullMemtable.end, lookupResult) ? 1 : 0;
   return [
     {
       name: "insert",

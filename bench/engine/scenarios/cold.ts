@@ -10,23 +10,23 @@ import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { hashToRange, keyAt, ValuePool } from "../../lib/keys.ts";
 import { LatencyRecorder } from "../../lib/latency.ts";
 import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
-import { drive } from "../drive.ts";
+import { runOperations } from "../drive.ts";
 import { loadAndQuiesce } from "../load.ts";
 import { everwrite } from "../targets/everwrite.ts";
 
-const readMs = 5;
+const readLatencyMs = 5;
 const poolThreads = 4;
 const callers = 128;
 const seconds = 5;
 const cacheBytes = 1 << 20;
-const timerMs = 1;
+const timerIntervalMs = 1;
 const p99MsMax = 10;
 
 interface SlowDisk {
   readonly disk: Disk;
-  slow: boolean;
-  blockingReads: number;
-  reads: number;
+  isDelayEnabled: boolean;
+  blockingReadCount: number;
+  readCount: number;
   /** Waits for a free simulated thread, then for the read latency. */
   readonly simulateRead: () => Promise<void>;
 }
@@ -45,16 +45,16 @@ export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
     { cacheBytes },
     { memoryBytes: 2 ** 30, newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }) },
   );
-  slow.slow = true;
+  slow.isDelayEnabled = true;
   const delays = new LatencyRecorder();
   let last = performance.now();
   const timer = setInterval(() => {
     const now = performance.now();
-    delays.record(Math.max(0, now - last - timerMs));
+    delays.record(Math.max(0, now - last - timerIntervalMs));
     last = now;
-  }, timerMs);
+  }, timerIntervalMs);
   const startedAt = performance.now();
-  const loadResult = await drive({
+  const loadResult = await runOperations({
     operations: Number.MAX_SAFE_INTEGER,
     secondsMax: seconds,
     callers,
@@ -64,17 +64,17 @@ export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
   });
   clearInterval(timer);
   const rate = (1000 * loadResult.operations) / (loadResult.endedAt - startedAt);
-  slow.slow = false;
+  slow.isDelayEnabled = false;
   await opened.close();
   const delay = delays.percentiles();
   // Attach latency goals only if reads reached the disk. A small database stays in memory.
-  const wasCold = slow.reads > 0;
+  const wasCold = slow.readCount > 0;
   const goalIfCold = (most: number) => (wasCold ? { goal: { most } } : {});
   return [
     { engine, name: "timer delay p99", value: delay.p99Ms, unit: "ms", ...goalIfCold(p99MsMax) },
     { engine, name: "timer delay max", value: delay.maxMs, unit: "ms" },
-    { engine, name: "reads of the disk", value: slow.reads, unit: "" },
-    { engine, name: "of them blocking", value: slow.blockingReads, unit: "", ...goalIfCold(1) },
+    { engine, name: "reads of the disk", value: slow.readCount, unit: "" },
+    { engine, name: "of them blocking", value: slow.blockingReadCount, unit: "", ...goalIfCold(1) },
     { engine, name: "gets ×128", value: rate, unit: "/s" },
     { engine, name: "get p99", value: loadResult.latencies.percentiles().p99Ms, unit: "ms" },
   ];
@@ -83,9 +83,9 @@ export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
 function slowDisk(): SlowDisk {
   const disk = nodeDisk();
   const state: SlowDisk = {
-    slow: false,
-    blockingReads: 0,
-    reads: 0,
+    isDelayEnabled: false,
+    blockingReadCount: 0,
+    readCount: 0,
     simulateRead: threadPool(),
     disk: {
       ...disk,
@@ -99,16 +99,16 @@ function slowFile(file: DiskFile, state: () => SlowDisk): DiskFile {
   const pause = new Int32Array(new SharedArrayBuffer(4));
   return {
     readSync: (target, at, length, position) => {
-      if (state().slow) {
-        state().reads += 1;
-        state().blockingReads += 1;
-        Atomics.wait(pause, 0, 0, readMs);
+      if (state().isDelayEnabled) {
+        state().readCount += 1;
+        state().blockingReadCount += 1;
+        Atomics.wait(pause, 0, 0, readLatencyMs);
       }
       return file.readSync(target, at, length, position);
     },
     read: async (target, at, length, position) => {
-      if (state().slow) {
-        state().reads += 1;
+      if (state().isDelayEnabled) {
+        state().readCount += 1;
         await state().simulateRead();
       }
       return file.read(target, at, length, position);
@@ -128,7 +128,7 @@ function threadPool(): () => Promise<void> {
   return async () => {
     if (free > 0) free -= 1;
     else await new Promise<void>((resolve) => waiting.push(resolve));
-    await new Promise((resolve) => setTimeout(resolve, readMs));
+    await new Promise((resolve) => setTimeout(resolve, readLatencyMs));
     const next = waiting.shift();
     if (next === undefined) free += 1;
     else next();

@@ -11,7 +11,7 @@ import { diskBytes, sampleResources } from "../../lib/resources.ts";
 import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
 import { workloads } from "../../lib/workloads.ts";
 import { datasetBytes, loadAndQuiesce, loadDatabase, quiesce } from "../load.ts";
-import { runRow } from "../row-runner.ts";
+import { measureWorkload } from "../row-runner.ts";
 import type { BenchTarget } from "../target.ts";
 import { getTarget } from "../targets/all.ts";
 
@@ -23,7 +23,7 @@ export async function growthSmall(request: ScenarioInput): Promise<BenchMetric[]
   const n = Math.floor(request.n / 10);
   return withTarget(request, "small", async (target, directory) => {
     await loadAndQuiesce({ target, n, values: new ValuePool(request.valueBytes) });
-    return readRates({ request, target, directory, n });
+    return measureReadRates({ request, target, directory, n });
   });
 }
 
@@ -32,7 +32,7 @@ export async function growthLarge(request: ScenarioInput): Promise<BenchMetric[]
   return withTarget(request, "large", async (target, directory) => {
     const loaded = await timedLoad(request, target, directory);
     await quiesce(target);
-    return [...loaded, ...(await readRates({ request, target, directory, n: request.n }))];
+    return [...loaded, ...(await measureReadRates({ request, target, directory, n: request.n }))];
   });
 }
 
@@ -61,24 +61,24 @@ async function timedLoad(
 ): Promise<BenchMetric[]> {
   const values = new ValuePool(valueBytes);
   const before = sampleResources();
-  let lastTenthAt = before.at;
-  let filledAt = before.at;
+  let lastTenthAt = before.sampledAt;
+  let lastBatchAt = before.sampledAt;
   const ended = await loadDatabase({
     target,
     n,
     values,
     onBatch: (entries) => {
-      filledAt = performance.now();
-      if (entries <= 0.9 * n) lastTenthAt = filledAt;
+      lastBatchAt = performance.now();
+      if (entries <= 0.9 * n) lastTenthAt = lastBatchAt;
     },
   });
   const after = sampleResources();
   const userBytes = datasetBytes(n, values);
   const facts: BenchMetric[] = [
-    metric("load, drained", (1000 * n) / (ended - before.at), "/s"),
-    metric("load, last tenth", (1000 * (n / 10)) / (filledAt - lastTenthAt), "/s"),
+    metric("load, drained", (1000 * n) / (ended - before.sampledAt), "/s"),
+    metric("load, last tenth", (1000 * (n / 10)) / (lastBatchAt - lastTenthAt), "/s"),
     metric("load, last tenth with drain", (1000 * (n / 10)) / (ended - lastTenthAt), "/s"),
-    metric("drain behind the load", (ended - filledAt) / 1000, "s"),
+    metric("drain behind the load", (ended - lastBatchAt) / 1000, "s"),
     metric("space amplification", diskBytes(directory) / userBytes, "×"),
   ];
   if (after.writtenBytes !== undefined && before.writtenBytes !== undefined) {
@@ -99,7 +99,7 @@ interface ReadRatesOptions {
   readonly n: number;
 }
 
-async function readRates({
+async function measureReadRates({
   request,
   target,
   directory,
@@ -115,7 +115,11 @@ async function readRates({
   for (const workload of reads) {
     for (const callers of workload.callers) {
       const dataset = { target, workload, callers, n, operations, values, secondsMax, directory };
-      const measured = await runRow({ ...dataset, seed: callers, skipVerification: false });
+      const measured = await measureWorkload({
+        ...dataset,
+        seed: callers,
+        skipVerification: false,
+      });
       const name = rowLabel({ workload: workload.name, callers, n, valueBytes: values.bytes });
       if (measured !== undefined) facts.push({ engine, name, value: measured.rate, unit: "/s" });
     }

@@ -3,7 +3,7 @@ import { monitorEventLoopDelay } from "node:perf_hooks";
 import { keyAt, Permutation, ValuePool } from "../../lib/keys.ts";
 import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
 import { batchEntries } from "../../lib/workloads.ts";
-import { drive } from "../drive.ts";
+import { runOperations } from "../drive.ts";
 import { buildEntries } from "../row-runner.ts";
 import { getTarget } from "../targets/all.ts";
 
@@ -53,7 +53,7 @@ async function measureLoopDelay(
   const startedAt = performance.now();
   const onResult = (): void => {};
   const limits = { operations: Math.floor(operations), secondsMax, callers, sampleEvery: 1009 };
-  const loadResult = await drive({ ...limits, operate, onResult });
+  const loadResult = await runOperations({ ...limits, operate, onResult });
   // Wait for one more monitor tick, which records any delay caused by the last operations.
   await new Promise((resolve) => setTimeout(resolve, 5));
   monitor.disable();

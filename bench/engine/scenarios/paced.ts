@@ -52,7 +52,7 @@ export async function paced(request: ScenarioInput): Promise<BenchMetric[]> {
   while (pending > 0) await new Promise((resolve) => setTimeout(resolve, 1));
   const seconds = (performance.now() - startedAt) / 1000;
   if (failure !== undefined) throw failure;
-  const notes = target.describe?.() ?? {};
+  const notes = target.engineStats?.() ?? {};
   await target.close();
   const due = sinceScheduled.percentiles();
   const fromCall = sinceCall.percentiles();

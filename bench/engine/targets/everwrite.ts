@@ -37,7 +37,7 @@ export const everwrite: TargetAdapter = {
           await new Promise((resolve) => setTimeout(resolve, drainPollMs));
         }
       },
-      describe: () => {
+      engineStats: () => {
         const stats = engine.stats();
         const levels = stats.levels.filter(({ tables }) => tables > 0);
         return {
