@@ -18,13 +18,13 @@ export type Command =
   | {
       readonly kind: "put";
       readonly key: Key;
-      /** Undefined for a blind write. */
+      /** The causal context from the client's last read; undefined for a blind write. */
       readonly context: CausalContext | undefined;
       /** Preferred coordinator, taken from the signed context. Not sent between nodes. */
       readonly fastest?: NodeId;
-      /** Undefined for a delete. */
+      /** The value to store; undefined for a delete. */
       readonly value: Uint8Array | undefined;
-      /** 0 means no expiry. Undefined selects the bucket's TTL. */
+      /** Time to live. 0 means no expiry, and undefined selects the bucket's TTL. */
       readonly ttlMs: number | undefined;
       /** Absolute expiry time, 0 for never. Overrides `ttlMs`. Needs protocol 2. */
       readonly expiresAt?: Millis | undefined;
@@ -55,7 +55,7 @@ export type Command =
 
 export interface ExpiringValue {
   readonly value: Uint8Array;
-  /** 0 means never. */
+  /** Expiry time in Unix milliseconds, or 0 if the value never expires. */
   readonly expiresAt: Millis;
 }
 

@@ -92,7 +92,7 @@ export type StoreWork =
       readonly target: NodeId;
       readonly entries: readonly { readonly key: Key; readonly digest: Hash }[];
     }
-  /** Outcome: `counts`. */
+  /** Counts the stored hints for each target node. Outcome: `counts`. */
   | { readonly kind: "count-hints" }
   /** Estimates disk usage and checks for a full disk. Outcome: `measured`. */
   | { readonly kind: "measure" }
@@ -133,7 +133,10 @@ export type StoreWork =
   | { readonly kind: "read-gc-states" }
   /** Reads the newest counter of each actor in the partition. Outcome: `actor-counters`. */
   | { readonly kind: "actor-counters"; readonly partition: Partition }
-  /** Checks for hints and, unless `hintsOnly`, any other keys in the partition. */
+  /**
+   * Checks for data of the partition that its owners may lack: hints and, unless `hintsOnly` is
+   * set, keys left from a former replica. Outcome: `stray-data`.
+   */
   | { readonly kind: "stray-data"; readonly partition: Partition; readonly hintsOnly: boolean }
   /** Records that this store has all data up to the round's GC watermark. Outcome: `durable`. */
   | { readonly kind: "promise-round"; readonly partition: Partition; readonly round: number }
@@ -157,7 +160,10 @@ export interface PartitionGcState {
   readonly partition: Partition;
   /** The round of the installed GC watermark, or 0 if there is none. */
   readonly round: number;
-  /** The last round that this store confirmed. If below `round`, its data may be stale. */
+  /**
+   * The last GC round for which this store confirmed that it has all data. If this is below
+   * `round`, the store missed a round and may hold values that were deleted elsewhere.
+   */
   readonly promised: number;
   /** Number of keys that GC would shrink: tombstones and keys with causal metadata. */
   readonly reapable: number;
@@ -178,7 +184,10 @@ export type StoreOutcome =
       readonly round: number;
     }
   | { readonly kind: "durable" }
-  /** Counts the entries that changed local data, and the stale ones from an older GC round. */
+  /**
+   * `changed` counts the entries that changed local data. `stale` counts the entries that were
+   * outdated by a newer tombstone GC round.
+   */
   | { readonly kind: "merged"; readonly changed: number; readonly stale: number }
   | { readonly kind: "hints"; readonly entries: readonly Entry[]; readonly isLast: boolean }
   | {
@@ -246,7 +255,10 @@ export type Notice =
   | { readonly kind: "up"; readonly node: NodeId }
   | { readonly kind: "epoch"; readonly epoch: number; readonly why: string }
   | { readonly kind: "standing"; readonly partition: Partition; readonly standing: ReplicaStatus }
-  /** Rollback detected: peer `teller` saw an incarnation that the data directory does not list. */
+  /**
+   * The data directory was rolled back: the peer `teller` saw this node start at time `started`,
+   * but the directory has no complete record of that run.
+   */
   | { readonly kind: "forgotten"; readonly teller: NodeId; readonly started: Millis }
   | { readonly kind: "read-repair"; readonly key: Key; readonly node: NodeId }
   | { readonly kind: "hint-kept"; readonly target: NodeId }

@@ -59,7 +59,10 @@ type ReplicaBody =
       readonly kind: "forward";
       /** The sender's start time. Messages from its earlier incarnations are ignored. */
       readonly started: Millis;
-      /** The receiver's last known start time. Any other incarnation rejects the command. */
+      /**
+       * The receiver's process start time as known to the sender. A receiver that has restarted
+       * since then rejects the command.
+       */
       readonly receiver: Millis;
       readonly command: Command;
     }
@@ -117,12 +120,15 @@ export type TreeBody =
 export type TransferMessage =
   | {
       readonly kind: "transfer-ask";
-      /** Unique per request. */
+      /** Request ID, which the reply chunks echo. */
       readonly transfer: number;
       readonly partition: Partition;
       /** The target's Merkle root. If it equals the source's root, no data is sent. */
       readonly root: Hash;
-      /** Bitmap of the target's non-empty leaves, least significant bit first. May be empty. */
+      /**
+       * Bitmap of the Merkle leaves to skip because the target has keys in them, least significant
+       * bit first. May be empty.
+       */
       readonly skip: Uint8Array;
       /** Number of chunks to send. 0 only compares the roots. */
       readonly chunks: number;
@@ -291,7 +297,7 @@ type GcRoundBody =
       readonly isReady: boolean;
       readonly round: number;
       readonly promised: number;
-      /** The newest event of each actor, sorted by actor. */
+      /** The newest write counter of each actor, sorted by actor. */
       readonly events: readonly Dot[];
     }
   /** Asks a member whether it has hints or leftover data that an owner may lack. */
@@ -311,7 +317,10 @@ export interface Incarnation {
 export type IncarnationMessage =
   /** The incarnations in the sender's data directory, each with its heartbeat upper bound. */
   | { readonly kind: "lives-ask"; readonly started: Millis; readonly lives: readonly Incarnation[] }
-  /** Reply to incarnation `started`: the observed incarnations that its list does not cover. */
+  /**
+   * Reply to `lives-ask`. `forgotten` lists the requester's process runs that the peer saw but the
+   * request did not list. `started` echoes the request.
+   */
   | {
       readonly kind: "lives";
       readonly started: Millis;

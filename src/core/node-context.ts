@@ -8,7 +8,7 @@ import type { ReplicaStatus } from "./messages.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";
 
-/** Created once per node. Each state machine extends it with its own dependencies. */
+/** Dependencies common to a node's state machines. Each machine extends them with its own. */
 export interface NodeContext {
   readonly self: NodeId;
   /** Start time of this process. Increases with each restart. */
@@ -63,7 +63,7 @@ export interface ReplicaStateView {
 /** A rebuilding partition, and the owners that it still needs an anti-entropy exchange with. */
 export interface PendingRebuild {
   readonly partition: Partition;
-  /** Only exchanges that began at or after this time count. */
+  /** Only anti-entropy exchanges that began at or after this time count towards the rebuild. */
   readonly since: Millis;
   readonly peers: readonly NodeId[];
 }
@@ -76,8 +76,8 @@ export interface RebuildView extends ReplicaStateView {
 
 export interface CompletenessView {
   /**
-   * True if the node recently reported, in this epoch, that its replica is complete or, for a
-   * partition that it does not hold, that it has handed over its data.
+   * True if the node recently reported in this epoch that its replica is complete. For a former
+   * owner, true if the node reported that it has handed over the partition's data.
    */
   isComplete(now: Millis, node: NodeId, partition: Partition): boolean;
   queryCompleteness(node: NodeId, partitions: readonly Partition[]): void;

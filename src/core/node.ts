@@ -263,7 +263,8 @@ export class Node implements EffectSink {
         return;
       case "read-reply":
       case "write-reply":
-        // A strict request cannot count this reply until the sender's ring is installed here.
+        // If the sender has a newer ring, a strict request defers the reply while that ring is
+        // fetched.
         if (this.#coordinator.defer({ from, epoch, message }))
           this.#epochs.onPeerEpoch(now, from, epoch);
         else this.#coordinator.receive(now, from, message);
@@ -274,7 +275,7 @@ export class Node implements EffectSink {
   }
 
   #dispatch(now: Millis, from: NodeId, message: Exclude<Message, ReplicaMessage>): void {
-    // The server consumes this message, because it signs and verifies contexts.
+    // The server layer handles context signing keys, so the core ignores this message.
     if (message.kind === "context-keys") return;
     if (message.kind === "lives-ask" || message.kind === "lives") {
       this.#incarnations.receive(now, from, message);
@@ -290,9 +291,11 @@ export class Node implements EffectSink {
     } else unreachable(message);
   }
 
-  /** Ignores unknown tickets, which belong to a previous incarnation. */
+  /**
+   * Runs the callback of a store operation. An unknown ticket predates a restart and is ignored.
+   */
   #onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
-    // Keep the callback after `written`, because `durable` follows.
+    // A write has two outcomes, `written` and then `durable`, so keep its callback after the first.
     const isLast = outcome.kind !== "written";
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
     callback?.(outcome, now);
@@ -336,7 +339,10 @@ export class Node implements EffectSink {
     return this.#liveness.updateRebuilding(node, count, () => this.#ring.countHeldBy(node));
   }
 
-  /** After a rollback of the data directory, any partition may lack data and votes may be lost. */
+  /**
+   * Rebuilds every local replica and starts vote recovery, because a rolled-back data directory may
+   * lack both writes and Paxos votes.
+   */
   #onRollbackDetected(now: Millis): void {
     for (const partition of this.#ring.heldPartitions()) {
       this.#replicaState.markLost(now, partition);
@@ -366,7 +372,10 @@ export class Node implements EffectSink {
     this.#coordinator.deliverDeferred(now);
   }
 
-  /** An actor ID is valid only while the node has held the partition without interruption. */
+  /**
+   * Assigns a new actor (writer) ID for the partition. An actor ID is valid only while the node has
+   * held the partition's data without interruption.
+   */
   #renewActor(partition: Partition): void {
     this.store({ kind: "renew-actor", partition }, () => {});
   }

@@ -71,7 +71,10 @@ const diagnosisTimeFraction = 0.2;
 export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | "force"> {
   readonly r: number;
   readonly w: number;
-  /** Announces a forced generation, in which this node may vote without vote recovery. */
+  /**
+   * Records that `ring force` is about to create `generation`. No votes can have been lost in a new
+   * generation, so this node may vote in it without vote recovery.
+   */
   expectForced(generation: number): void;
   gcReport(): GcReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
@@ -157,7 +160,10 @@ export class Admin {
     this.#protocolUpgrade.tick(now);
   }
 
-  /** Calls `done` when every live node has replied, or after `broadcastTimeoutMs`. */
+  /**
+   * Sends the question to every live node. Calls `done` when all have replied, or after
+   * `broadcastTimeoutMs`.
+   */
   #broadcast(question: SurveyQuestion, done: () => void): void {
     if (!this.#surveys.ask(this.#now, question, broadcastTimeoutMs, () => done())) done();
   }

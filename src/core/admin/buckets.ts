@@ -46,7 +46,10 @@ function bucketListResult({ epoch, buckets }: RingState): Result {
   return json({ epoch, buckets });
 }
 
-/** Checks types only. The ring change checks the ranges, because they depend on n. */
+/**
+ * Parses the arguments of a bucket command and checks their types. The ring change checks the
+ * ranges later, because they depend on the replication factor n.
+ */
 function parseBucketUpdate({ name, r, w, resolver, ttlMs }: AdminArguments): BucketUpdate | Failed {
   const invalid = (why: string): Failed => failed("INVALID_ARGUMENT", why);
   if (typeof name !== "string") return invalid("a bucket name is required");

@@ -74,9 +74,9 @@ export function diagnoseQuorumLoss(cluster: ClusterView): string | null {
     (node) => cluster.isLive(node) && isRecoveringVotes(cluster, node),
   );
   const recoveryNote = `nodes in vote recovery: ${recovering.join(", ")}`;
-  if (down.length === 0) return `${recoveryNote}; run kvctl ring force to let them vote again`;
+  if (down.length === 0) return `${recoveryNote}; run "kvctl ring force" to let them vote again`;
   const why = `nodes down: ${down.join(", ")}${recovering.length === 0 ? "" : `; ${recoveryNote}`}`;
-  return `${why}; restart the down nodes or, if they are lost, run kvctl ring force --lost ${down}`;
+  return `${why}; restart the down nodes or, if they are lost, run "kvctl ring force --lost ${down}"`;
 }
 
 function checkPreconditions(cluster: ClusterView, lost: readonly NodeId[]): Failed | undefined {
@@ -102,7 +102,10 @@ function checkPreconditions(cluster: ClusterView, lost: readonly NodeId[]): Fail
   return failed("NOT_READY", `node ${ahead} has a newer ring that is still propagating; try again`);
 }
 
-/** True if a majority can vote now, or if all voters are live and at most one must recover. */
+/**
+ * True if a majority of voters can vote now. Also true if all voters are live and at most one is in
+ * vote recovery, because that recovery can complete.
+ */
 function hasVoterQuorum(cluster: ClusterView): boolean {
   const voters = votersOf(cluster.state);
   const live = voters.filter((node) => cluster.isLive(node));

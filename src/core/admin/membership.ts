@@ -167,7 +167,7 @@ function parseChange(
 ): MemberChange | Failed {
   const node = resolveNode(name, state);
   if (node === undefined) {
-    // Other values may be nested too deeply to stringify.
+    // Quote only strings and numbers: an object may be nested too deeply for JSON.stringify.
     const isName = typeof name === "string" || typeof name === "number";
     const label = isName ? JSON.stringify(name).slice(0, 64) : "the given node";
     return failed("NODE_UNKNOWN", `${label} is not a member of the cluster`);

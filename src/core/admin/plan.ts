@@ -46,7 +46,7 @@ export interface Plan {
   readonly moves: readonly PlannedMove[];
   /** Number of replicas to transfer. */
   readonly copies: number;
-  /** Lower bound on `copies` for any plan. */
+  /** The fewest replica transfers with which any plan could reach the same balance. */
   readonly copiesMin: number;
   /** Estimated bytes to transfer; null if no owner of a moving partition reported its size. */
   readonly bytes: number | null;

@@ -13,7 +13,10 @@ import type { Surveys } from "./survey.ts";
 
 type UpgradeDeps = Pick<MembershipDeps, "ring" | "propose">;
 
-/** Also the timeout of a poll and of a proposal, so an upgrade never rests on old reports. */
+/**
+ * Interval between polls of the members' protocol versions. Polls and proposals also time out after
+ * this interval, so an upgrade is never based on old reports.
+ */
 const pollIntervalMs = 2_000;
 
 export class ProtocolUpgrade {
@@ -35,7 +38,7 @@ export class ProtocolUpgrade {
     if (self !== Math.min(...votersOf(state))) return;
     this.#surveys.ask(now, { ask: "state", partitions: [] }, pollIntervalMs, (reports) => {
       const change = (current: RingState): RingState => withCommonProtocol(current, reports);
-      // The next poll repeats a proposal that failed.
+      // Ignore the outcome: if the proposal fails, the next poll proposes the upgrade again.
       if (change(state) !== state) this.#deps.propose(this.#now, change, () => {}, pollIntervalMs);
     });
   }

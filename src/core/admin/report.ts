@@ -105,7 +105,10 @@ export function reportState(
   }
 }
 
-/** Assumes that queued transfers take as long as the running ones, at the same concurrency. */
+/**
+ * Estimates the time until a node's transfers finish, or returns null if there is no data yet.
+ * Assumes that queued transfers take as long as running transfers, at the same concurrency.
+ */
 export function estimateTransferTime(transfers: readonly TransferReport[]): Millis | null {
   if (transfers.length === 0) return 0;
   const running = transfers.filter(({ phase }) => phase === "streaming");

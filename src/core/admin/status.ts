@@ -129,7 +129,7 @@ function reportedVersions(report?: StateReport): Pick<NodeStatus, "version" | "p
   return { version, protocol };
 }
 
-/** Every data centre that owns any partition needs n live owners for each partition. */
+/** Counts the partitions with fewer than n live owners in some data centre that holds data. */
 function underReplicated(state: RingState, isLive: (node: NodeId) => boolean): number {
   const dcs = new Map(state.members.map(({ id, dc }) => [id, dc]));
   const used = new Set(state.owners.flatMap((row) => row.map((node) => dcs.get(node))));
@@ -138,7 +138,10 @@ function underReplicated(state: RingState, isLive: (node: NodeId) => boolean): n
   return state.owners.filter((row) => [...used].some((dc) => hasTooFewOwners(row, dc))).length;
 }
 
-/** Compares all partitions again after an epoch change, because the replicas may have changed. */
+/**
+ * Returns the partitions on which the replicas' Merkle roots disagree. Within one epoch, only the
+ * partitions that differed in the `earlier` status are compared again.
+ */
 function findDifferingPartitions({ state, reports, earlier }: StatusInput): readonly Partition[] {
   const moving = new Map(selectActiveMoves(state).map(({ partition, to }) => [partition, to]));
   const isSameRing = earlier?.epoch === state.epoch;

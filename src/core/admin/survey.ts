@@ -95,7 +95,10 @@ export class Surveys {
   }
 }
 
-/** Limit on waiters in `EpochWaiters`. On overflow the oldest gets the current epoch at once. */
+/**
+ * Limit on delayed replies in `EpochWaiters`. On overflow, the oldest request is answered
+ * immediately with the current epoch.
+ */
 const epochWaitersMax = 64;
 
 interface EpochWaiter {

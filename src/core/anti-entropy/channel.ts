@@ -11,7 +11,10 @@ import type { TreeBody, TreeMessage } from "../messages.ts";
 export type ExchangeResult =
   /** The replicas matched at some point during the exchange. */
   | { readonly kind: "equal" }
-  /** Unless the exchange was exhaustive, it may have skipped leaves that kept changing. */
+  /**
+   * Differing keys were synced; `sent` and `received` count them. A periodic exchange may have
+   * skipped Merkle leaves that kept changing.
+   */
   | { readonly kind: "repaired"; readonly sent: number; readonly received: number }
   /**
    * `busy`: the peer or the local tree is not ready. `refused`: the peer is not a replica, sent an

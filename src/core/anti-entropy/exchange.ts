@@ -39,7 +39,10 @@ const tuning = {
 
 /** Exchanges start in batches at this interval, so that their messages share frames. */
 const startIntervalMs = 50;
-/** Limits latency spikes during a join: larger batches delay requests by tens of milliseconds. */
+/**
+ * Limit on rebuild exchanges started at once. Larger batches delay client requests by tens of
+ * milliseconds during a join.
+ */
 const rebuildsPerBatchMax = 8;
 const shareMin = 0.02;
 const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;
@@ -84,18 +87,18 @@ export class Exchanges {
   /** Running exchanges by `pairKey`, at most one per pair. */
   readonly #running = new Map<string, RunningExchange>();
   readonly #byRequestId = new NumberTable<TreeComparison>();
-  /** Exchanges that have found differing leaves and wait for a key sync slot. */
+  /** Exchanges that found differing leaves and wait for their turn to sync keys. */
   #syncQueue: RunningExchange[] = [];
   readonly #syncingByPeer = new Map<NodeId, RunningExchange>();
   readonly #queue: QueuedExchange[] = [];
   readonly #backoffUntil = new Map<string, Millis>();
-  /** Counter for request IDs. An ID's lowest bit identifies the sender (see `#parity`). */
+  /** Counter for request IDs. An ID's lowest bit identifies the sender (`#requestIdParity`). */
   #requestCounter: number;
   #nextStartAt: Millis = 0;
 
   constructor(deps: ExchangeDeps) {
     this.#deps = deps;
-    // Start at random, so that replies to a previous incarnation match no request.
+    // Start at a random ID, so that late replies from before a restart match no new request.
     this.#requestCounter = deps.random.below(2 ** 30);
     this.#responder = new Responder(deps);
   }
@@ -109,7 +112,7 @@ export class Exchanges {
     const comparison = this.#byRequestId.get(message.exchange);
     if (comparison?.deps.peer !== from || comparison.deps.partition !== message.partition) return;
     this.#byRequestId.take(message.exchange);
-    // Keys merged into a partition that this node no longer holds would never be deleted.
+    // Stop if this node no longer holds the partition: keys merged now would never be deleted.
     if (this.#shouldContinue(comparison.deps)) comparison.channel.receive(now, message);
     else comparison.stop(now);
   }
@@ -239,7 +242,7 @@ export class Exchanges {
 
   #startKeySyncs(now: Millis): void {
     if (this.#syncQueue.length === 0) return;
-    // Exhaustive exchanges go first, because a rebuild or a caller is waiting for them.
+    // Sync rebuilds and requested repairs before periodic exchanges, for which no caller waits.
     this.#syncQueue.sort((a, b) => Number(b.options.isExhaustive) - Number(a.options.isExhaustive));
     this.#syncQueue = this.#syncQueue.filter((running) => {
       const { peer } = running.pair;
@@ -287,7 +290,10 @@ export class Exchanges {
     return exchange;
   }
 
-  /** Between two nodes, the one with the lower ID uses even request IDs. */
+  /**
+   * Returns the lowest bit of this node's request IDs for the peer, which distinguishes replies
+   * from the peer's own requests. The node with the lower node ID uses even request IDs.
+   */
   #parity(peer: NodeId): number {
     return this.#deps.self < peer ? 0 : 1;
   }

@@ -18,7 +18,7 @@ export interface KeySyncDeps {
   partitionOf(entry: Entry): Partition;
 }
 
-/** Processing a listing of this size blocks the event loop for about 1 ms. */
+/** Target number of key digests per listing. Comparing them takes about 1 ms. */
 const keysPerListingTarget = 1_024;
 /** Keys per pull or push. A batch is merged in one event-loop turn, at 10 to 15 µs per key. */
 const keysPerBatchInitial = 64;
@@ -41,7 +41,7 @@ export class KeySync {
   /** The peer's digest of each pulled key, to avoid pushing back identical versions. */
   readonly #peerDigests = new Map<string, Hash>();
   #sent = 0;
-  /** Pulled keys that changed local data. */
+  /** Number of pulled keys that changed local data. */
   #received = 0;
 
   constructor(deps: KeySyncDeps, channel: ExchangeChannel, leaves: readonly number[]) {
@@ -93,7 +93,8 @@ export class KeySync {
         return;
       }
       this.#toPull = remainingTokens(this.#toPull, tokens.length, entries);
-      // Match the batch size to the page size, because tokens that do not fit must be resent.
+      // If the peer's reply was cut off by its size limit, request only as many keys as fit next
+      // time. Otherwise double the batch size.
       const isPageFull = entries.length < tokens.length;
       const nextSize = isPageFull ? Math.max(1, entries.length) : 2 * this.#keysPerBatch;
       this.#keysPerBatch = Math.min(keysPerBatchMax, nextSize);
@@ -194,7 +195,10 @@ export function tokenName({ high, low }: Hash): string {
   return `${high}/${low}`;
 }
 
-/** Keys with the same token (probability 2^-64 per pair) share an entry that sums their digests. */
+/**
+ * Indexes key digests by token. If two keys have the same token (probability 2^-64 per pair), their
+ * entry holds the sum of their digests.
+ */
 function digestsByToken(digests: readonly KeyDigest[]): Map<string, KeyDigest> {
   const byToken = new Map<string, KeyDigest>();
   for (const each of digests) {

@@ -14,7 +14,7 @@ export const leavesPerTree = fanOut * fanOut;
 /** Size of a bitmap with one bit per leaf. */
 export const leafMapBytes = leavesPerTree / 8;
 
-/** Both bounds are inclusive. */
+/** A range of ring tokens. Both bounds are inclusive. */
 export interface TokenRange {
   readonly first: Hash;
   readonly last: Hash;
@@ -36,7 +36,10 @@ export class MerkleTree {
   readonly #partition: Partition;
   /** Number of bits in `token.high` below the leaf index. */
   readonly #shift: number;
-  /** Allocated for the first key, because most partitions of a small cluster are empty. */
+  /**
+   * The tree's hashes, as two 32-bit words each. Allocated when the first key is added, because
+   * most partitions of a small cluster are empty.
+   */
   #words: Int32Array | undefined;
 
   constructor({ partition, partitions }: MerkleTreeOptions) {

@@ -23,7 +23,10 @@ export interface ScheduleOptions {
 
 /** Limit on partitions per batch, which prevents a burst after a stall. */
 const creditMax = 32;
-/** Batching lets messages share frames and reduces wake-ups, the main CPU cost of an idle node. */
+/**
+ * Minimum partitions per batch. Batched exchanges share frames and cause fewer wake-ups, which are
+ * the main CPU cost of an idle node.
+ */
 const batchMin = 12;
 
 export class ExchangeSchedule {
@@ -74,7 +77,10 @@ function localPairs(ring: RingView, partition: Partition): readonly ExchangePair
   return peers.map((peer) => ({ partition, peer }));
 }
 
-/** The data centre with the name that sorts first starts the exchange. */
+/**
+ * Returns the exchanges with other data centres that this node must start for the partition. Of two
+ * data centres, the one that sorts first by name starts the exchange.
+ */
 function remotePairs(
   ring: RingView,
   partition: Partition,

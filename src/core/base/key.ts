@@ -24,7 +24,7 @@ export function keyOf(bucket: string, bytes: Uint8Array): Key {
   return { bucket, bytes, high, low };
 }
 
-/** `partitions` is a power of two of at least 2 and at most 2^12. */
+/** Returns the key's partition. The partition count is a power of two from 2 to 2^12. */
 export function partitionOf(key: Pick<Key, "high">, partitions: number): Partition {
   return Math.floor(key.high / (4294967296 / partitions));
 }

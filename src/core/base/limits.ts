@@ -1,7 +1,7 @@
 /** Protocol limits and defaults. Configuration may lower a limit. */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 
-/** The partition count must be a power of two, at most 2^12. */
+/** Default number of partitions. The count must be a power of two, at most 2^12. */
 export const partitionsDefault = 256;
 /** Replicas of each partition per data centre. */
 export const nDefault = 3;
@@ -26,7 +26,7 @@ export const frameBytesTarget = 64 << 10;
 /** Target size of a hint batch, a scan page or an anti-entropy page. */
 export const pageBytesTarget = 64 << 10;
 export const membersMax = 1000;
-/** Bounded because every node and client holds the settings of all buckets. */
+/** Limit on buckets per cluster, because every node and client holds all bucket settings. */
 export const bucketsMax = 1000;
 /** Staged membership changes per plan. */
 export const stagedChangesMax = 100;
@@ -35,27 +35,27 @@ export const stagedChangesMax = 100;
  * members never catch up, so a higher epoch is always newer.
  */
 export const epochsPerGeneration = 1_000_000;
-/** Incarnations that a node records for itself and for each peer. */
+/** Limits on the incarnations (process runs) that a node records for itself and for each peer. */
 export const ownIncarnationsMax = 64;
 export const peerIncarnationsMax = 16;
 export const deadlineMsDefault = 5_000;
 export const deadlineMsMin = 10;
 export const deadlineMsMax = 60_000;
-/** Ten years. */
+/** The longest TTL: ten years. */
 export const ttlMsMax = 10 * 365 * 86_400_000;
 /** The latest absolute expiry time: 48 bits of milliseconds. */
 export const expiresAtMax = 2 ** 48 - 1;
 /** Concurrent client requests per coordinator. Further requests fail with OVERLOADED. */
 export const requestsMax = 4_096;
 /**
- * Superseded operation IDs kept per key for deduplication. The larger limit covers operations that
- * were retried or were on record while an owner was down. A late duplicate of an evicted operation
- * becomes a sibling, so no data is lost. Keeping 256 for every key would cover more writes made
- * before an outage is detected, but each write to a hot key would have to merge them all.
+ * Limits on the operation IDs of overwritten writes that each key keeps to detect duplicates. The
+ * larger limit applies to operations that were retried, or were stored while an owner was down.
+ * If a duplicate arrives after its ID was evicted, the duplicate becomes a sibling, so no data is
+ * lost. The normal limit is low because each write to a hot key must merge all of the key's IDs.
  */
 export const retriedOperationsMax = 256;
 export const recentOperationsMax = 32;
-/** The hedge budget: reads per hedged read. */
+/** At most one read in this number may be hedged, that is, also sent to an extra replica. */
 export const hedgeOneIn = 20;
 
 assert(

@@ -43,7 +43,10 @@ function digest(prefix: Uint8Array, bytes: Uint8Array): void {
   }
 }
 
-/** Copies the overlap of `bytes` (message offset `from`) into the block at message offset `at`. */
+/**
+ * Copies the part of `bytes` that falls in the current 64-byte block. Within the hashed message,
+ * the block starts at offset `at` and `bytes` starts at offset `from`.
+ */
 function copyIntoBlock(bytes: Uint8Array, at: number, from: number): void {
   const end = Math.min(bytes.length, at + 64 - from);
   for (let i = Math.max(0, at - from); i < end; i++) setBlockByte(from + i - at, bytes[i]!);
@@ -106,7 +109,7 @@ function mixBlock(): void {
   state[3] = (state[3]! + d) | 0;
 }
 
-/** MD5 words are little-endian, but tokens are big-endian. */
+/** Reverses a word's byte order: MD5 words are little-endian, but ring tokens are big-endian. */
 function swapBytes(word: number): number {
   const outer = (word << 24) | ((word >>> 24) & 0xff);
   return (outer | ((word & 0xff00) << 8) | ((word >>> 8) & 0xff00)) >>> 0;

@@ -30,7 +30,7 @@ export class NumberTable<T> {
     }
   }
 
-  /** The key must not be in the table yet. */
+  /** Inserts an item. The key must not be in the table yet. */
   add(key: number, item: T): void {
     if (2 * this.#size >= this.#keys.length) this.#grow();
     const mask = this.#keys.length - 1;

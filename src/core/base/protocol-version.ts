@@ -6,7 +6,7 @@ export const releaseVersion = "0.2.0";
 /** The newest protocol version. Every version from 1 up to this one is supported. */
 export const protocolVersionMax = 2;
 
-/** The versions of a node that does not report any. */
+/** The release and protocol versions assumed for a node that reports neither. */
 export const firstRelease = { version: "0.1.0", protocol: 1 } as const;
 
 /** The cluster protocol version of a ring encoded by `encodeRing`. */

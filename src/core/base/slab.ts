@@ -5,7 +5,7 @@
  */
 
 const slabBytes = 16 << 10;
-/** Larger arrays are allocated individually. */
+/** Size of the largest array that is placed in a slab. Larger arrays get their own allocation. */
 export const sharedBytesMax = 2 << 10;
 
 /** The current slab. `reserveInSlab` replaces it when it is full. */
@@ -22,7 +22,10 @@ export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array
   return copy;
 }
 
-/** Returns undefined if the text is not ASCII or is longer than `sharedBytesMax`. */
+/**
+ * Encodes ASCII text into the slab. Returns undefined if the text is not ASCII or is longer than
+ * `sharedBytesMax`.
+ */
 export function tryEncodeAscii(text: string): Uint8Array | undefined {
   const { length } = text;
   if (length > sharedBytesMax) return undefined;

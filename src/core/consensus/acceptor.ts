@@ -86,8 +86,8 @@ export class Acceptor {
   }
 
   /**
-   * Updates memory first, so that requests during the write see the new vote. If the write fails,
-   * the node still honours the vote, which at worst wastes a ballot.
+   * Persists a vote. The in-memory vote is updated first, so that requests during the disk write
+   * see it. If the write fails, the node still honours the vote, which at worst wastes a ballot.
    */
   #save(vote: Vote, done: (now: Millis) => void, onError: () => void = () => {}): void {
     const { effects } = this.#deps;

@@ -26,9 +26,9 @@ import { VoteRecovery } from "./vote-recovery.ts";
 
 export interface EpochDeps extends NodeContext {
   /**
-   * True once a majority of voters has answered this node's rollback check. Before that, the node
-   * could vote twice in one epoch. A decision needs a majority anyway, so the check does not reduce
-   * availability.
+   * True once a majority of voters has checked whether this node's data directory was rolled back.
+   * The node must not vote earlier, because after a rollback it could vote twice in one epoch. A
+   * decision needs a majority anyway, so the check does not reduce availability.
    */
   isRollbackChecked(): boolean;
   /** Called once the ring is durable. `ring()` must return it after this call. */
@@ -45,7 +45,7 @@ export class Epochs {
   readonly #acceptor: Acceptor;
   readonly #recovery: VoteRecovery;
   readonly #proposer: Proposer;
-  /** The newest state that is being saved. */
+  /** The newest ring that is being written to disk. */
   #saving: RingState | undefined;
   readonly #ringSentAt = new Map<NodeId, Millis>();
   readonly #ringRequestedAt = new Map<NodeId, Millis>();
@@ -82,7 +82,10 @@ export class Epochs {
     return !this.#recovery.isDone;
   }
 
-  /** Announces a forced generation, in which this node may vote without vote recovery. */
+  /**
+   * Records that `ring force` is about to create `generation`. No votes can have been lost in a new
+   * generation, so this node may vote in it without vote recovery.
+   */
   expectForced(generation: number): void {
     this.#recovery.expectGeneration(generation);
   }
@@ -143,7 +146,10 @@ export class Epochs {
     }
   }
 
-  /** The sender must be a current voter, and the request must be for the next epoch. */
+  /**
+   * True if this node may vote on the request, which must come from a current voter and be for the
+   * next epoch. If either node has an outdated ring, sends or requests the newer ring instead.
+   */
   #mayAnswer(now: Millis, from: NodeId, { epoch, ballot }: VoteRequest): boolean {
     const { state } = this.#deps.ring();
     if (epoch > state.epoch + 1) this.#requestRing(now, from);
@@ -200,7 +206,7 @@ export class Epochs {
 
   /** Persists the ring before installing it, so that a crash cannot undo an epoch that was used. */
   #save(state: RingState, origin: "decided" | "learnt", done: RingCallback = () => {}): void {
-    // The write in progress has the same ring or a newer one.
+    // Skip this save if the same ring or a newer ring is already being written.
     if (this.#saving !== undefined && compareRings(state, this.#saving) <= 0) {
       done(failed("OVERLOADED", "another ring is being saved; try again"));
       return;
@@ -214,7 +220,8 @@ export class Epochs {
         this.#proposer.onSaveFailed(later);
         done(failed("LOG_FAILED", `cannot save the ring: ${outcome.message}`));
       } else {
-        // Decoding gives every ring the same V8 object shapes, which avoids deoptimization.
+        // Install a decoded copy: all rings then share V8 object shapes, which avoids
+        // deoptimization.
         this.#install(later, decodeRing(bytes) ?? state, origin);
         done(this.#deps.ring().state);
       }

@@ -20,7 +20,7 @@ export type ProposerMessage = Extract<EpochMessage, { kind: "promise" | "accepte
 
 export interface ProposerDeps extends NodeContext {
   readonly acceptor: Acceptor;
-  /** False while this node may have votes for the next epoch that it does not know of. */
+  /** False while this node may have lost the record of a vote that it cast for the next epoch. */
   mayVote(): boolean;
   /** Saves a ring that a majority accepted. Leads to `onInstalled` or `onSaveFailed`. */
   decide(state: RingState): void;
@@ -51,7 +51,7 @@ const resendMs = 250;
 const reserveTimeoutMs = 5_000;
 const backoffMsMin = 50;
 const backoffMsMax = 1_600;
-/** `votersOf` runs on every tick. Uncached, it took 6 % of a node's CPU in a 40-node cluster. */
+/** Caches `votersOf`, which runs on every tick and took 6 % of CPU time in a 40-node cluster. */
 const votersCache = new WeakMap<RingState, readonly NodeId[]>();
 
 export class Proposer {
@@ -198,7 +198,10 @@ export class Proposer {
     else this.#startAcceptPhase(now, attempt, next);
   }
 
-  /** Returns undefined and finishes the proposal if the change fails or has no effect. */
+  /**
+   * Applies the oldest queued proposal to the ring and returns the new ring. If the change fails or
+   * has no effect, finishes the proposal and returns undefined.
+   */
   #applyChange(now: Millis, state: RingState): RingState | undefined {
     const [proposal] = this.#queue;
     const outcome = proposal?.change(state);
@@ -273,8 +276,9 @@ export class Proposer {
       if (proposedRings.some((other) => compare(other, bytes) === 0)) this.#finish(proposal, state);
       return;
     }
-    // A skipped epoch may have contained this proposal. If the change is now a no-op, it succeeded.
-    // If it now fails, the outcome is unknown. Otherwise it is proposed again.
+    // This node skipped epochs, and one of them may have contained the proposal. Apply the change
+    // again to find out: no effect means success, and an error means that the outcome is unknown.
+    // In any other case the proposal stays queued.
     const outcome = proposal.change(state);
     if (outcome === state) this.#finish(proposal, state);
     else if ("kind" in outcome) this.#finish(proposal, { ...outcome, applied: "maybe" });

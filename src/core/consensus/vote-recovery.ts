@@ -36,14 +36,17 @@ export const allVotesLostRecord = Uint8Array.of(recordVersion, unknownEpoch);
 /** Epoch 1 is created without a vote, so it serves as the value for "no votes lost". */
 const noVotesLost = 1;
 const resendIntervalMs = 1_000;
-/** Rounds are drawn at random below this bound, which makes reusing a lost ballot unlikely. */
+/**
+ * Recovery picks a random ballot round below this bound, so that it is unlikely to repeat a ballot
+ * that the node used before it lost its votes.
+ */
 const roundsMax = 1 << 30;
 
 export class VoteRecovery {
   readonly #deps: NodeContext;
   readonly #acceptor: Acceptor;
   #isLoaded = false;
-  /** A generation that was announced to this process before being created. */
+  /** The generation that `ring force` announced to this process before creating it. */
   #announcedGeneration: number | undefined;
   /** The last epoch for which a vote may be lost; Infinity if unknown. */
   #lastAffectedEpoch = noVotesLost;
@@ -76,7 +79,10 @@ export class VoteRecovery {
     this.#save();
   }
 
-  /** Lost votes predate this process, so none can belong to a generation that is created later. */
+  /**
+   * Records that `ring force` is about to create `generation`. Installing that generation ends
+   * recovery, because all lost votes were cast before it existed.
+   */
   expectGeneration(generation: number): void {
     this.#announcedGeneration = generation;
   }
@@ -140,7 +146,10 @@ export class VoteRecovery {
     return votersOf(this.#deps.ring().state).filter((node) => node !== this.#deps.self);
   }
 
-  /** Ignores write errors. If the end of recovery is not saved, the next start repeats it. */
+  /**
+   * Persists the recovery state. Write errors are ignored: if the end of recovery is not saved, the
+   * node repeats the recovery after its next restart.
+   */
   #save(): void {
     const writer = new WireWriter(16);
     writer.u8(recordVersion);

@@ -21,7 +21,10 @@ export const gossipDefaults = {
   heartbeatsMax: 128,
   /** Number of peers that are asked whether they can reach a suspect. */
   indirectProbes: 2,
-  /** A longer gap between ticks is a local stall and does not count against peers. */
+  /**
+   * A gap between ticks above this limit means that this node stalled. Peers are not suspected for
+   * being silent during the stall.
+   */
   stallMs: 500,
 } as const;
 
@@ -203,7 +206,7 @@ export class Gossip {
     }
   }
 
-  /** Ignores reports from peers that are not live, because those reports are stale. */
+  /** Returns the nodes that live peers suspect. Reports from other peers are stale and ignored. */
   #reportedSuspects(): ReadonlySet<NodeId> {
     const { liveness } = this.#deps;
     const reported = new Set<NodeId>();

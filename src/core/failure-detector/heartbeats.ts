@@ -7,7 +7,10 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Heartbeat } from "../messages.ts";
 
-/** Rounds added to log2(cluster size), because random gossip reaches some nodes late. */
+/**
+ * A changed heartbeat has priority for log2(cluster size) gossip rounds plus this margin, because
+ * random gossip reaches some nodes late.
+ */
 const extraRounds = 4;
 /** Limit on superseded incarnations remembered per node. */
 const supersededMax = 8;
@@ -15,7 +18,10 @@ const supersededMax = 8;
 export class Heartbeats {
   readonly #perMessageMax: number;
   readonly #known = new Map<NodeId, Heartbeat>();
-  /** Start times of past incarnations that look newer than the current one after a clock jump. */
+  /**
+   * Per node, the start times of earlier process runs that appear newer than the current run
+   * because the node's clock was set back. Relayed heartbeats of those runs are ignored.
+   */
   readonly #superseded = new Map<NodeId, readonly Millis[]>();
   /** Remaining priority rounds for each recently changed node, oldest change first. */
   readonly #priorityRounds = new Map<NodeId, number>();
@@ -35,9 +41,9 @@ export class Heartbeats {
   }
 
   /**
-   * Stores a heartbeat, or returns false if it is stale. A node's own report overrides an
-   * incarnation with a later start time. Otherwise, a node that lost its incarnation record and had
-   * its clock set back would be ignored.
+   * Stores a heartbeat, or returns false if it is stale. A heartbeat received directly from its
+   * node is accepted even if its start time is earlier than the stored start time. This lets a node
+   * rejoin after it lost its incarnation record and its clock was set back.
    */
   merge(heartbeat: Heartbeat, sender: NodeId): boolean {
     const { node, started } = heartbeat;
@@ -66,12 +72,18 @@ export class Heartbeats {
     }
   }
 
-  /** `own` is undefined until this node may publish its heartbeat. */
+  /**
+   * Returns the heartbeats for a gossip message. `own` is this node's heartbeat, or undefined if
+   * the node may not publish a heartbeat yet.
+   */
   selectForGossip(own: Heartbeat | undefined): readonly Heartbeat[] {
     return this.#limitToMessage(this.#allWithOwn(own), own);
   }
 
-  /** Returns the heartbeats that the peer lacks. A list below the size limit is its full set. */
+  /**
+   * Returns the heartbeats that the peer lacks, given the list `theirs` that it sent. A list at the
+   * size limit may be truncated, so nodes absent from it are sent only if they changed recently.
+   */
   selectForReply(theirs: readonly Heartbeat[], own: Heartbeat | undefined): readonly Heartbeat[] {
     const received = new Map(theirs.map((heartbeat) => [heartbeat.node, heartbeat]));
     const isFullSet = theirs.length < this.#perMessageMax;
@@ -112,7 +124,10 @@ function isNewer(a: Heartbeat, b: Heartbeat): boolean {
   return a.started !== b.started ? a.started > b.started : a.heartbeat > b.heartbeat;
 }
 
-/** Ignores the heartbeat counter, and compares hint and rebuild counts only with zero. */
+/**
+ * True if two heartbeats report the same status. Ignores the heartbeat counter. For the hint and
+ * rebuild counts, only a change between zero and non-zero matters.
+ */
 function hasSameStatus(a: Heartbeat, b: Heartbeat): boolean {
   return (
     a.started === b.started &&

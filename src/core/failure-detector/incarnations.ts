@@ -28,7 +28,10 @@ import { WireWriter } from "../protocol/writer.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 
 const tuning = {
-  /** Heartbeats reserved per write. The reservation is renewed when half is used. */
+  /**
+   * Number of heartbeat counter values that one disk write reserves. The node reserves more when
+   * half are used.
+   */
   heartbeatReservation: 120,
   /** Retry interval for unanswered queries and failed writes. */
   retryMs: 250,
@@ -132,7 +135,10 @@ export class Incarnations {
     }
   }
 
-  /** Replies with the incarnations that the sender's record lacks, and prunes those it covers. */
+  /**
+   * Answers a peer's rollback check with the peer's incarnations that this node saw but the peer's
+   * record lacks. Forgets older incarnations that the record does list.
+   */
   #onQuery(from: NodeId, { started, lives: incarnations }: MessageOf<"lives-ask">): void {
     if (this.#seen === undefined) return;
     this.onHeartbeat({ node: from, started, heartbeat: 0 });
@@ -158,7 +164,8 @@ export class Incarnations {
     for (const incarnation of newlyLost)
       this.#lost = withIncarnation(this.#lost, incarnation, ownIncarnationsMax);
     this.#deps.effects.notice({ kind: "forgotten", teller: from, started: first.started });
-    // All lost data predates this process, so one rebuild covers later reports too.
+    // Start only one rebuild. All data was lost before this process started, so the first rebuild
+    // also restores the losses that other peers report later.
     if (this.#isRollbackDetected) return;
     this.#isRollbackDetected = true;
     this.#deps.onRollback(now);
@@ -173,7 +180,10 @@ export class Incarnations {
     this.#saveOwn();
   }
 
-  /** Raises the heartbeat ceiling. The new ceiling applies once it is durable. */
+  /**
+   * Persists this node's incarnations with a higher limit for its heartbeat counter. The new limit
+   * applies once the write is durable.
+   */
   #saveOwn(): void {
     if (this.#own === undefined || this.#isSavingOwn) return;
     const { started, effects } = this.#deps;
@@ -243,8 +253,8 @@ export function decodePeerIncarnations(
 }
 
 /**
- * True if `past` covers the incarnation and its heartbeat. An incarnation older than every entry of
- * a full record may have been evicted, so it counts as covered.
+ * True if the record `past` lists the incarnation `seen` with at least its heartbeat. Also true if
+ * the record is full and `seen` is older than every entry, because it may have been evicted.
  */
 export function isIncarnationCovered(seen: Incarnation, past: readonly Incarnation[]): boolean {
   const { started, heartbeat } = seen;

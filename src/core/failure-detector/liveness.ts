@@ -11,16 +11,17 @@ const tuning = {
   /** A peer becomes suspect when phi exceeds this value and its silence exceeds `silenceMs`. */
   phiMax: 8,
   /**
-   * Minimum silence, long enough to tolerate an event-loop stall on the peer. For slow links it is
-   * extended by `latencyFactor` times the mean latency, to at most twice its value.
+   * Minimum time without a message before a peer becomes suspect, long enough to tolerate an
+   * event-loop stall. Slow links add `latencyFactor` times their mean latency, which at most
+   * doubles the time.
    */
   silenceMs: 3_000,
   latencyFactor: 4,
-  /** Limit on how much silence before the first unanswered request counts against the peer. */
+  /** A peer's silence is timed from at most this long before the first unanswered request. */
   priorSilenceMs: 1_000,
   /** Replaces `priorSilenceMs` if other nodes already suspect the peer. */
   reportedSilenceMs: 2_000,
-  /** After this many consecutive timeouts, a third of the usual silence makes a peer suspect. */
+  /** After this many consecutive request timeouts, the suspicion timeout drops to a third. */
   missesMax: 8,
   /** A peer that failed this many times in a minute stays suspect for at least `flapPauseMs`. */
   flapsMax: 6,
@@ -123,7 +124,8 @@ export class Liveness implements LivenessView {
   recordSlowRequest(node: NodeId, askedAt: Millis): boolean {
     if (node === this.#self) return false;
     const peer = this.#peer(node);
-    // A peer that is slow but still sends messages is not stalled. Its mean latency ranks it.
+    // A peer is stalled only if it has sent nothing since the request. A peer that is merely slow
+    // is still ranked by its mean latency.
     peer.isStalled = peer.lastMessageAt < askedAt;
     return peer.isStalled;
   }
@@ -139,11 +141,11 @@ export class Liveness implements LivenessView {
     const peer = this.#peer(node);
     if (peer.silentSince !== undefined) return;
     peer.silentSince = Math.max(peer.lastMessageAt, now - tuning.priorSilenceMs);
-    // Idle time must not raise phi, or rarely probed peers would be suspected sooner.
+    // Exclude idle time from the phi detector, or rarely probed peers would be suspected sooner.
     peer.phi.resetSilence(now - tuning.priorSilenceMs);
   }
 
-  /** Shortens the wait for a peer that other nodes already suspect. */
+  /** Backdates the silence of a peer that other nodes suspect, so that it times out sooner. */
   onSuspectReported(node: NodeId, now: Millis): void {
     const peer = this.#peer(node);
     const since = Math.max(peer.lastMessageAt, now - tuning.reportedSilenceMs);
@@ -197,7 +199,10 @@ export class Liveness implements LivenessView {
     }
   }
 
-  /** Called after a local stall, when replies may have arrived but not yet been read. */
+  /**
+   * Restarts every peer's silence timer. Called after this node stalled, because replies may have
+   * arrived but not yet been read.
+   */
   resetSilence(now: Millis): void {
     for (const peer of this.#peers.values()) {
       peer.lastMessageAt = Math.max(peer.lastMessageAt, now);
@@ -208,7 +213,10 @@ export class Liveness implements LivenessView {
     }
   }
 
-  /** Called when a second observer cannot reach the suspect, or when no observer is available. */
+  /**
+   * Marks a suspect as down. Called when a second node cannot reach the suspect either, or when
+   * there is no other node to ask.
+   */
   confirmDown(node: NodeId): void {
     const peer = this.#peer(node);
     if (peer.state !== "suspect") return;

@@ -40,7 +40,10 @@ const tuning = {
 const noHintsSendsMax = 3;
 const noHintsIntervalMs = 1_000;
 const pauseMsMax = 2_000;
-/** Only one batch per target is in flight, so batches to remote data centres are larger. */
+/**
+ * Size of a hint batch for a remote data centre, in pages of `pageBytesTarget` bytes. Only one
+ * batch per target is in flight, so larger batches make up for the longer round trip.
+ */
 const remoteBatchPages = 4;
 const shareMin = 0.02;
 
@@ -87,7 +90,7 @@ export class HintedHandoff {
     this.#lastRequest = deps.random.below(2 ** 30);
   }
 
-  /** True if the last count found no hints and was made under the current ring. */
+  /** True if the latest count of stored hints was zero, and the ring has not changed since. */
   get hasNoHints(): boolean {
     return this.#ringAtLastCount === this.#deps.ring() && this.pending() === 0;
   }
@@ -164,7 +167,8 @@ export class HintedHandoff {
         target.keys = keys.get(node) ?? 0;
         if (target.keys > 0) target.noHintsSent = 0;
         else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
-        // A count that began before the target came up may have missed hints.
+        // Send `no-hints` only if the count began after the target came up. An earlier count may
+        // have missed hints.
         else if (now >= target.changedAt) this.#sendNoHints(at, node, target);
       }
     });
@@ -209,7 +213,7 @@ export class HintedHandoff {
       batch.flatMap(({ key }) => find(ring, node, key)).filter((id) => liveness.isLive(id));
     const [recipient] = liveCandidates(hintRecipientsOf);
     const fallbacks = recipient === undefined ? [...new Set(liveCandidates(hintFallbacksOf))] : [];
-    // Rotate on failure, because a fallback node may be out of hint space.
+    // Try a different fallback node after each failure, because a node may be out of hint space.
     const to = recipient ?? fallbacks[target.failures % fallbacks.length];
     if (to === undefined) {
       this.#backOff(now, target);
@@ -339,7 +343,7 @@ export class HintedHandoff {
       step(true);
       return;
     }
-    // Stale entries are already superseded, so they count as delivered.
+    // Entries that the merge rejects as stale were already overwritten, so they count as delivered.
     effects.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
   }
 

@@ -13,8 +13,8 @@ export function isInRemoteDc(ring: RingView, node: NodeId): boolean {
 }
 
 /**
- * False once a leaving node has no partitions left. From then on it can be removed from the ring
- * without notice, and any new hint would be lost.
+ * Whether this node may store new hints. A leaving node with no partitions may not, because it can
+ * be removed from the ring at any time and its hints would be lost.
  */
 export function canStoreHints(ring: RingView): boolean {
   const { state, self } = ring;
@@ -23,7 +23,10 @@ export function canStoreHints(ring: RingView): boolean {
   return selfState !== "leaving" && selfState !== "left";
 }
 
-/** Nodes that can accept a hint for `target`, the target first. If empty, use `newOwnersOf`. */
+/**
+ * Returns the nodes that can accept a hint for `target`, starting with the target itself. If the
+ * list is empty, the key has moved and the caller must reassign the hint with `newOwnersOf`.
+ */
 export function hintRecipientsOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   const replicas = ring.replicas(ring.partitionOf(key));
   const isReplica = ring.isMember(target) && replicas.includes(target);
@@ -46,8 +49,9 @@ export function hintFallbacksOf(ring: RingView, target: NodeId, key: Key): reado
 }
 
 /**
- * New targets for a hint when `target` no longer replicates the key: the owners in its data centre,
- * or in all data centres if it has none. One owner represents each remote data centre.
+ * Returns new targets for a hint after `target` stopped replicating the key. These are the key's
+ * owners in the target's data centre or, if there are none, in all data centres. One owner
+ * represents each remote data centre.
  */
 export function newOwnersOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   const partition = ring.partitionOf(key);

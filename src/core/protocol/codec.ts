@@ -46,7 +46,10 @@ const lengthBytes = 4;
 const messagesMax = 1 << 14;
 const emptyHeader: FrameHeader = { clusterTag: 0, epoch: 0 };
 
-/** The last encoded message and its byte range. `frame` is cleared when those bytes are reused. */
+/**
+ * The last encoded message and its byte range, so that a message sent to several peers is encoded
+ * once. `frame` is cleared when its buffer is reused.
+ */
 const lastEncoded: {
   message: Message | undefined;
   frame: FrameWriter | undefined;
@@ -144,7 +147,7 @@ export class FrameWriter {
   }
 }
 
-/** `versionMax` is the protocol version of the connection. */
+/** Decodes a frame into messages. `versionMax` is the protocol version of the connection. */
 export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
   const reader = new WireReader(bytes);
   const messages: Message[] = [];
@@ -194,7 +197,10 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
   }
 }
 
-/** The reply to an unsupported message, if it carries a command. Both kinds start with an ID. */
+/**
+ * Builds the error reply to an unsupported `request` or `forward` message, both of which start with
+ * a request ID. Returns undefined for other messages.
+ */
 function rejectionOf(reader: WireReader, code: number, error: Error): Message | undefined {
   if (code !== kinds.request && code !== kinds.forward) return undefined;
   const request = reader.varint();

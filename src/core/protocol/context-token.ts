@@ -30,7 +30,7 @@ export interface ContextScope {
   readonly key: Key;
 }
 
-/** Keys are numbered from 1 in creation order. A token stores the number's low byte. */
+/** A key that signs contexts. Keys are numbered from 1; a token stores the number's low byte. */
 export interface MacKey {
   readonly number: number;
   readonly bytes: Uint8Array;
@@ -71,7 +71,10 @@ export function signContext(
   return encodeAndSign({ context: minimal, fastest }, scope, macKeys[0]);
 }
 
-/** Drops older operation IDs, which replicas still have. Keeping 32 takes six times as long. */
+/**
+ * Drops older operation IDs from a context before it is signed; the replicas still store them. A
+ * token with 32 IDs takes six times as long to process.
+ */
 function trimOperations(payload: ContextPayload): ContextPayload {
   const { vector, dots, operations } = payload.context;
   if (operations.length <= operationsMax) return payload;
@@ -102,7 +105,10 @@ function encodeAndSign(
   return copyToSlab(writer.bytes, writer.at);
 }
 
-/** Accepts a signature from any of `macKeys`. The cluster keeps the newest two. */
+/**
+ * Verifies and decodes a signed context. Accepts a signature from any of `macKeys`, which are the
+ * cluster's two newest signing keys.
+ */
 export function verifyContext(
   token: Uint8Array,
   scope: ContextScope,

@@ -15,8 +15,9 @@ import { WireWriter } from "./writer.ts";
 const tags = { expiries: 1, clusterProtocol: 2, expiresAt: 4, olderSiblings: 6 } as const;
 
 /**
- * The oldest protocol version that can carry the message without changing its meaning. Voters must
- * see identical rings, but a client can route without knowing the cluster protocol.
+ * Returns the oldest protocol version that can carry the message without changing its meaning. A
+ * ring sent between nodes needs the cluster's protocol, because voters must see identical rings. A
+ * ring sent to a client needs only version 1, because the client uses it only for routing.
  */
 export function versionRequiredBy(message: Message): number {
   const put = putIn(message);
@@ -58,7 +59,10 @@ export function readExtensions(reader: WireReader, message: Message): void {
   }
 }
 
-/** Returns false, having read nothing, if the tag is unknown for this kind of message. */
+/**
+ * Reads one extension field into the message. Returns false, having read nothing, if the tag is
+ * unknown for this kind of message.
+ */
 function readField(reader: WireReader, tag: number, message: Message): boolean {
   const ring = ringIn(message);
   const put = putIn(message);

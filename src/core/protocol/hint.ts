@@ -6,7 +6,7 @@ import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
-/** Node IDs start at 1. */
+/** Encodes "no node". Real node IDs start at 1. */
 const noNode = 0;
 
 export function writeHint(writer: WireWriter, message: HintMessage): void {

@@ -9,7 +9,7 @@ import type { WireWriter } from "./writer.ts";
 /** Smallest encoded key: two length bytes, one key byte and the 8-byte token. */
 export const encodedKeyBytesMin = 11;
 
-/** Peer encoding. Includes the token, so that the key is hashed once per request. */
+/** Writes a key for a peer. Includes the ring token, so that the peer need not hash the key. */
 export function writeKey(writer: WireWriter, key: Key): void {
   writer.text(key.bucket);
   writer.block(key.bytes);
@@ -26,13 +26,16 @@ export function readKey(reader: WireReader): Key {
   return { bucket, bytes, high: reader.u32BigEndian(), low: reader.u32BigEndian() };
 }
 
-/** Client encoding. Omits the token, so that clients cannot choose a key's ring position. */
+/** Writes a key for a client request. Omits the token, so clients cannot choose a ring position. */
 export function writeClientKey(writer: WireWriter, key: Key): void {
   writer.text(key.bucket);
   writer.block(key.bytes);
 }
 
-/** Does not check the key length; the coordinator does, and returns a descriptive error. */
+/**
+ * Reads a key from a client request. The coordinator checks the key length later, so that the
+ * client gets a descriptive error.
+ */
 export function readClientKey(reader: WireReader): Key {
   const bucket = readBucket(reader);
   return keyOf(bucket, reader.block());

@@ -4,7 +4,7 @@ import type { Lane, Message } from "../messages.ts";
 
 export type MessageKind = Message["kind"];
 
-/** The high four bits are the message group. Never reuse a released code. */
+/** Wire code of each message kind. The high four bits are its group. Never reuse a code. */
 export const kinds = {
   read: 0x01,
   "read-reply": 0x02,
@@ -61,7 +61,10 @@ export const kinds = {
   rounds: 0x87,
 } as const satisfies Record<MessageKind, number>;
 
-/** The message groups in code order. Consensus and probes must not queue behind client traffic. */
+/**
+ * The lane (connection) of each message group, in wire code order. Consensus and probes use the
+ * control lane so that they do not queue behind client traffic.
+ */
 const groups = [
   { name: "replica", lane: "data" },
   { name: "hint", lane: "bulk" },
@@ -91,7 +94,7 @@ export function isInGroup<G extends keyof Groups>(message: Message, name: G): me
 }
 
 export function laneOf(kind: MessageKind): Lane {
-  // Scan pages are large and must not delay point reads.
+  // Scan pages are large, so send them on the bulk lane, where they cannot delay point reads.
   if (kind === "list" || kind === "list-reply") return "bulk";
   return groups[kinds[kind] >> 4]?.lane ?? "data";
 }

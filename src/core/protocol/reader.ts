@@ -61,7 +61,7 @@ export class WireReader {
 
   /** Throws if the message has unread bytes. */
   finish(): void {
-    if (this.at !== this.end) this.fail(`${this.end - this.at} trailing bytes`);
+    if (this.at !== this.end) this.fail(`message has ${this.end - this.at} trailing bytes`);
   }
 
   /** Restricts the reader to the range [at, end) of `frame`. */
@@ -132,7 +132,7 @@ export class WireReader {
     return this.fail(`list is too long: ${count} elements (limit ${max}) in ${rest} bytes`, start);
   }
 
-  /** Reads a list. The limits are those of `count`. */
+  /** Reads a list of at most `max` items, each at least `bytesMin` bytes long. */
   list<T>(readItem: (reader: WireReader) => T, bytesMin: number, max?: number): T[] {
     const items: T[] = [];
     for (let left = this.count(bytesMin, max); left > 0; left--) items.push(readItem(this));

@@ -127,7 +127,10 @@ export function readNodes(reader: WireReader): readonly NodeId[] {
   return nodes;
 }
 
-/** Rejects an empty list, because the canonical encoding clears the relay flag instead. */
+/**
+ * Reads the nodes to which a write must be relayed. An empty list is malformed, because the encoder
+ * clears the relay flag in that case.
+ */
 function readRelay(reader: WireReader): readonly NodeId[] {
   const start = reader.offset;
   const nodes = readNodes(reader);

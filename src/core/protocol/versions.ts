@@ -194,7 +194,10 @@ function readSibling(reader: WireReader, vector: Vector): Sibling {
   return { dot, operation, time, expiresAt, value: reader.block() };
 }
 
-/** Reads the operation ID of a sibling or command. Its time must fit the 48 bits of an ID list. */
+/**
+ * Reads the operation ID of a sibling or command. Rejects a timestamp over 48 bits, which could not
+ * be encoded later in the key's list of operation IDs.
+ */
 export function readOperation(reader: WireReader, retried: boolean): Operation {
   const start = reader.offset;
   const at = reader.varint();

@@ -5,15 +5,15 @@ import type { NodeContext } from "../node-context.ts";
 
 /** How long to wait for live members, which may still be delivering hints. */
 const liveTimeoutMs = 600_000;
-/** How long to wait for unreachable members if no member has reported. */
+/** How long to wait for unreachable members if no member has finished delivering hints. */
 const isolatedTimeoutMs = 60_000;
-/** How long to wait for unreachable members if at least one member has reported. */
+/** How long to wait for unreachable members once some member has finished delivering hints. */
 const unreachableTimeoutMs = 5_000;
 
 export class CatchUp {
   readonly #context: NodeContext;
   readonly #delivered = new Set<NodeId>();
-  /** A live member that has not reported. Cached to avoid scanning all members on each tick. */
+  /** A live member that may still have hints. Cached to avoid scanning all members on each tick. */
   #awaited: NodeId | undefined;
   #startedAt: Millis = 0;
   isDone = false;

@@ -44,7 +44,10 @@ const queryIntervalMs = 2_000;
 export class FormerOwnerCleanup {
   readonly #deps: FormerOwnerCleanupDeps;
   #nextCheck: Millis = 0;
-  /** After a restart this includes every partition not held, since any of them may have data. */
+  /**
+   * Partitions that await handover or deletion. After a restart, every partition that this node
+   * does not hold is listed, because any of them may have leftover data.
+   */
   readonly #replicas = new Map<Partition, FormerReplica>();
   readonly #dropped = new Set<Partition>();
   #handoverQueue: [Partition, FormerReplica][] = [];
@@ -150,7 +153,8 @@ export class FormerOwnerCleanup {
     this.#isDropping = true;
     effects.store({ kind: "drop-partition", partition }, (outcome, later) => {
       this.#isDropping = false;
-      // The node may have regained the partition. A failed drop waits for another grace period.
+      // Stop if the node has regained the partition. Retry a failed drop after another grace
+      // period.
       if (this.#replicas.get(partition) !== replica) return;
       if (outcome.kind === "failed") {
         this.#replicas.set(partition, { ...newFormerReplica(later), isHandedOver: true });

@@ -16,8 +16,9 @@ import type { Entry } from "../versions/versions.ts";
 import { countSetLeaves } from "./leaves.ts";
 
 /**
- * `skipped`: the local replica is nearly complete. `differs`: a stream is needed.
- * `busy`, `refused` and `timeout` are failures of the source, and `store` is a local failure.
+ * The outcome of an inbound transfer or of its initial check. `skipped`: the local replica is
+ * nearly complete. `differs`: the data must be streamed. `busy`, `refused` and `timeout` are
+ * failures of the source, and `store` is a local failure.
  */
 export type InboundResult = "streamed" | "skipped" | "differs" | InboundFailure;
 type InboundFailure = "busy" | "refused" | "timeout" | "store";
@@ -52,10 +53,16 @@ interface ChunkRequest {
   readonly buffered: Map<number, Chunk>;
 }
 
-/** With fewer empty leaves, anti-entropy is cheaper than a stream. */
+/**
+ * A partition is streamed only if at least this many local Merkle leaves are empty. Otherwise
+ * anti-entropy is cheaper.
+ */
 const emptyLeavesMin = leavesPerTree / 4;
 const attemptsMax = 3;
-/** Limit on the pause after a chunk. The pauses of one request must fit in the source's lease. */
+/**
+ * Limit on the pause after a chunk. The pauses of one request must total less than `leaseMs`, after
+ * which the source treats the transfer as abandoned.
+ */
 const pauseMsMax = 500;
 const shareMin = 0.01;
 
@@ -64,7 +71,7 @@ export class InboundTransfer {
   readonly partition: Partition;
   source: NodeId | undefined;
   startedAt: Millis | undefined;
-  /** All keys up to this one are durable locally. */
+  /** The resume position: all keys up to and including this key are durable locally. */
   after: Key | undefined;
   /** Number of received keys that changed local data. `bytes` also includes unchanged keys. */
   keys = 0;
@@ -153,7 +160,7 @@ export class InboundTransfer {
     else this.#sendRequest(now);
   }
 
-  /** Returns the pause that keeps the transfer within its share of time. */
+  /** Returns how long to pause so that the transfer stays within its background time budget. */
   pauseMs(now: Millis): Millis {
     const share = Math.max(shareMin, this.#deps.tuning.shareMax * this.#deps.share());
     return Math.min(pauseMsMax, (now - this.#busySince) * (1 / share - 1));

@@ -88,7 +88,8 @@ export class MoveCoordinator {
     if (!areAllReady && now - this.#lastCompletionAt < tuning.batchMs) return;
     this.#lastCompletionAt = now;
     this.#proposeChange(now, (current) => {
-      // In a later epoch, the pending owners may be different or may be rebuilding again.
+      // Change nothing if the epoch has advanced: the pending owners may have changed, or may be
+      // rebuilding again.
       if (current.epoch !== state.epoch || current.generation !== state.generation) return current;
       return ready.length > 0 ? finishMoves(current, ready) : finishLeaves(current, drained);
     });
@@ -121,7 +122,7 @@ export class MoveCoordinator {
     this.#proposeChange(now, (current) => redirectMoves(current, down));
   }
 
-  /** Replans once a bypassed node is live again and all moves are complete. */
+  /** Rebalances once a node that was skipped for being down is live again and no moves remain. */
   #replanForReturnedNodes(now: Millis): void {
     const { state } = this.#deps.ring();
     if (this.#isProposing || state.moves.length > 0) return;
@@ -137,8 +138,9 @@ export class MoveCoordinator {
   }
 
   /**
-   * Ignores a down owner that keeps the partition, unless the owner set shrinks. The new owner has
-   * synced with every live owner, so it can safely replace the departing one.
+   * Returns the move's target owners that have not reported a complete replica. A current owner
+   * that is down does not block the move, unless the move reduces the number of owners. This is
+   * safe because the new owner has synced with every live owner.
    */
   #blockingNodes(now: Millis, { partition, to }: Move): readonly NodeId[] {
     const { isComplete, liveness } = this.#deps;

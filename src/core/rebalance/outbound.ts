@@ -16,7 +16,7 @@ import { isLeafSet } from "./leaves.ts";
 export interface OutboundTuning {
   /** Limit on concurrent outbound transfers. */
   readonly outboundMax: number;
-  /** A transfer's slot is freed after this time without activity. */
+  /** A transfer that is idle for this long no longer counts towards `outboundMax`. */
   readonly leaseMs: Millis;
   /** Keys per chunk. Small chunks avoid delaying client requests. A byte limit also applies. */
   readonly chunkKeys: number;

@@ -68,9 +68,11 @@ const queryIntervalMs = 1_000;
 
 export class ReplicaState implements ReplicaStateView {
   readonly #deps: ReplicaStateDeps;
-  /** The ring that `#complete` and `#rebuilds` refer to. */
+  /** The ring that `#completeFlags` and `#rebuilds` refer to. */
   #state: RingState | undefined;
-  /** One flag per partition. Until the record is loaded, all replicas count as rebuilding. */
+  /**
+   * 1 for each complete partition. Undefined until loaded; all replicas then count as rebuilding.
+   */
   #complete: Uint8Array | undefined;
   readonly #rebuilds = new Map<Partition, RebuildProgress>();
   readonly #lostBeforeLoad = new Set<Partition>();
@@ -107,7 +109,7 @@ export class ReplicaState implements ReplicaStateView {
   rebuildingCount(): number {
     // All replicas count as rebuilding until the record is loaded.
     if (this.#complete === undefined) return Math.max(1, this.#deps.ring().heldPartitions().length);
-    // A ring change that has not been processed yet may add rebuilds.
+    // Report at least 1 while a ring change is unprocessed, because the change may add rebuilds.
     const isAligned = this.#state === this.#deps.ring().state;
     return isAligned ? this.#rebuilds.size : Math.max(1, this.#rebuilds.size);
   }
@@ -201,13 +203,16 @@ export class ReplicaState implements ReplicaStateView {
     const record = decodeReplicaState(bytes, partitions);
     this.#complete = record?.complete ?? new Uint8Array(partitions);
     for (const partition of this.#lostBeforeLoad) this.#complete[partition] = 0;
-    // The delay applies at startup too: peers may not have the epoch that added this node yet.
+    // Wait at startup too, because peers may not yet have the epoch that added this node.
     this.#syncWithRing(record?.epoch ?? state.epoch, now + settleMs);
     this.#checkCatchUp(now);
     this.#save(now);
   }
 
-  /** Updates the replica states, last valid in `epoch`, for the installed ring. */
+  /**
+   * Updates the replica states from `epoch` to the installed ring. New rebuilds count only the
+   * exchanges that start at or after `since`.
+   */
   #syncWithRing(epoch: number, since: Millis): void {
     const ring = this.#deps.ring();
     const complete = this.#complete;
@@ -215,12 +220,13 @@ export class ReplicaState implements ReplicaStateView {
     const before = this.#state;
     this.#state = ring.state;
     this.#isDirty = true;
-    // Discount the jump in epoch numbers that a forced generation adds.
+    // Count the epochs since the last update, excluding the jump that `ring force` adds.
     const epochGap = (ring.state.epoch - epoch) % epochsPerGeneration;
     const held = new Set(ring.heldPartitions());
     for (let partition = 0; partition < ring.partitions; partition++) {
-      // Skipped epochs may have removed the partition and given it back. For an owner with no
-      // planned move, that takes three epochs: plan the move, complete it, and regain ownership.
+      // If this node skipped epochs, it may have lost and regained the partition, and must rebuild
+      // it. A gap of two epochs is safe for an owner with no planned move, because losing and
+      // regaining takes three: plan the move, complete it, and regain ownership.
       const isOwner = ring.owners(partition).includes(ring.self);
       const wasHeldThroughout =
         epochGap <= 1 ||
@@ -259,10 +265,11 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   /**
-   * With P owners in a data centre, syncing with ceil(P / 2) complete owners intersects every write
-   * majority. The local replica counts as lost. If the local data centre has no other owner,
-   * another data centre is used. Syncing with all owners always suffices, so rebuilds finish even
-   * if every owner lost its data.
+   * True if the rebuild has synced with every live owner, and with enough owners to have every
+   * acknowledged write. Of P owners in a data centre, ceil(P / 2) complete peers suffice, because
+   * they intersect every write majority. Syncing with all owners also suffices, so rebuilds finish
+   * even if every owner lost its data. If the local data centre has no other owner, a remote data
+   * centre is used.
    */
   #canFinishRebuild(partition: Partition, progress: RebuildProgress): boolean {
     const { syncedPeers, syncedCompletePeers } = progress;
@@ -284,7 +291,10 @@ export class ReplicaState implements ReplicaStateView {
     return others.length === 0 || [...remoteDcs].some((other) => isCovered(groupOf(other)));
   }
 
-  /** Completeness matters only while an owner is down. Otherwise the rebuild syncs with all. */
+  /**
+   * Asks live owners whether their replicas are complete. A rebuild needs the answer only while
+   * some owner is down, because otherwise it syncs with all owners.
+   */
   #queryPeerCompleteness(now: Millis): void {
     if (now < this.#nextQueryAt) return;
     this.#nextQueryAt = now + queryIntervalMs;

@@ -45,12 +45,14 @@ export interface TransferDeps extends NodeContext {
 /** Progress of one inbound transfer. */
 export interface TransferReport {
   readonly partition: Partition;
-  /** Set only in the `streaming` phase. */
+  /** The node that sends the data. Set only in the `streaming` phase. */
   readonly source: NodeId | undefined;
   readonly target: NodeId;
   readonly phase: "waiting" | "streaming" | "verifying";
   readonly keysDone: number;
-  /** Extrapolated from the token range covered so far. Undefined before the first chunk. */
+  /**
+   * Estimated total keys, from the token range covered so far. Undefined before the first chunk.
+   */
   readonly keysTotal: number | undefined;
   readonly bytesDone: number;
   readonly startedAt: Millis | undefined;
@@ -63,7 +65,7 @@ interface TransferTask {
   readonly inbound: InboundTransfer;
   /** Owners that recently refused. If all refuse, anti-entropy fetches the whole partition. */
   readonly refusedBy: Map<NodeId, Millis>;
-  /** The probe found that the partition needs a stream. */
+  /** True once the Merkle root comparison has shown that the partition must be streamed. */
   isProbed: boolean;
   isStreamed: boolean;
   /** Earliest time to start or resume. */
@@ -71,7 +73,7 @@ interface TransferTask {
 }
 
 const checkIntervalMs = 50;
-/** Limit on concurrent probes. */
+/** Limit on concurrent checks of whether a partition must be streamed. */
 const probesMax = 8;
 /** Backoff from an owner that refused, usually because it is rebuilding too. */
 const refusalBackoffMs = 2_000;
@@ -80,7 +82,10 @@ export class Transfers {
   readonly #deps: TransferDeps;
   readonly #outbound: OutboundTransfers;
   readonly #tasks = new Map<Partition, TransferTask>();
-  /** End times of the pauses after finished streams. Each pause occupies a stream slot. */
+  /**
+   * End times of the throttling pauses after finished streams. A stream counts towards `inboundMax`
+   * until its pause ends.
+   */
   #slotCooldowns: Millis[] = [];
   readonly #backoffUntil = new Map<NodeId, Millis>();
   #lastRequestId: number;
@@ -89,7 +94,7 @@ export class Transfers {
 
   constructor(deps: TransferDeps) {
     this.#deps = deps;
-    // Start at random, so that replies to a previous incarnation match no request.
+    // Start at a random ID, so that late replies from before a restart match no new request.
     this.#lastRequestId = deps.random.below(2 ** 30);
     this.#outbound = new OutboundTransfers(deps);
   }
@@ -158,8 +163,8 @@ export class Transfers {
   }
 
   /**
-   * Runs once per tick instead of after each transfer. A joining node has hundreds of tasks, and
-   * rescanning them after each one blocked the event loop for 60 ms.
+   * Starts waiting transfers, up to the concurrency limits. Runs once per tick, because rescanning
+   * a joining node's hundreds of tasks after each transfer blocked the event loop for 60 ms.
    */
   #startTransfers(now: Millis): void {
     if (this.#slotCooldowns.length > 0)

@@ -75,7 +75,9 @@ export class Coordinator {
     });
   }
 
-  /** `answer` is called once, perhaps before this returns. */
+  /**
+   * Runs a client command. `answer` is called exactly once, possibly before this method returns.
+   */
   request(now: Millis, command: DataCommand, answer: ResultCallback): void {
     this.#admit(now, command, answer, true);
   }
@@ -167,7 +169,10 @@ export class Coordinator {
     this.#shedOldest();
   }
 
-  /** Excludes rebuilding owners, which could miss siblings and duplicate operations. */
+  /**
+   * True if this node may coordinate the write: it owns the key and is not rebuilding. A rebuilding
+   * owner could overlook existing siblings or fail to detect a duplicate operation.
+   */
   #mayCoordinate({ key }: PutCommand): boolean {
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
@@ -198,7 +203,11 @@ export class Coordinator {
     this.#oldestAnswered()?.finishEarly?.(this.#now);
   }
 
-  /** Walks a snapshot of the table, because the ID range may span millions of finished requests. */
+  /**
+   * Returns the oldest request that has answered its client but still waits for replicas. Iterates
+   * over a snapshot of the pending IDs, because the ID range may span millions of finished
+   * requests.
+   */
   #oldestAnswered(): PendingRequest | undefined {
     for (let isRefreshed = false; ; isRefreshed = true) {
       while (this.#shedCursor < this.#shedQueue.length) {

@@ -92,7 +92,10 @@ export class PendingForward extends PendingCommand<PutCommand> {
     else this.#finish(now, this.deps.self, this.#lastFailure);
   }
 
-  /** Prefers the owner that answered the client's read first, then the lowest latency. */
+  /**
+   * Picks an untried owner: the fastest to answer the client's last read if possible, otherwise the
+   * owner with the lowest latency.
+   */
   #chooseOwner(): NodeId | undefined {
     const { liveness, self } = this.deps;
     const { key, fastest } = this.command;
@@ -148,14 +151,17 @@ export class PendingForward extends PendingCommand<PutCommand> {
 type Coordinate = RequestTable["coordinate"];
 type ForwardMessage = MessageOf<"forward">;
 
-/** Covers a few seconds of rejections on a busy node. */
+/** Size of the cache of rejected writes, enough for a few seconds on a busy node. */
 const rejectionsKept = 4_096;
 
 /** Coordinates forwarded writes, whether or not this node owns the key. */
 export class ForwardReceiver {
   readonly #context: NodeContext;
   readonly #coordinate: Coordinate;
-  /** The client was told that these writes were not applied, so duplicates must be rejected too. */
+  /**
+   * Recently rejected writes. The client was told that they were not applied, so a duplicate of the
+   * forwarded message must get the same rejection.
+   */
   readonly #rejections = new Map<string, Failed>();
 
   constructor(context: NodeContext, coordinate: Coordinate) {
@@ -192,7 +198,10 @@ export class ForwardReceiver {
   }
 }
 
-/** A restart clears the rejection cache, so the write may have been applied before it. */
+/**
+ * Returns the error for a write addressed to an earlier run of this node. That run may have applied
+ * the write, unless the sender knew no start time (`receiver` is 0).
+ */
 function wrongIncarnationError(receiver: Millis): Failed {
   const message = "the write was forwarded to a different incarnation of this node; retry";
   return failed("NOT_READY", message, { applied: receiver === 0 ? "no" : "maybe" });

@@ -51,7 +51,10 @@ export class PendingGet extends PendingCommand<GetCommand> {
   #nextCandidate = 0;
   #quorum = 0;
   #owners = noNodes;
-  /** The second half of a joint quorum; empty unless the read is strict and the partition moves. */
+  /**
+   * The owners after the partition's move, from which a strict read needs a second quorum. Empty if
+   * the read is not strict or the partition is not moving.
+   */
   #pendingOwners = noNodes;
   #pendingQuorum = 0;
   /** When to consider a hedged read, or 0 once that is decided. */
@@ -130,7 +133,10 @@ export class PendingGet extends PendingCommand<GetCommand> {
     if (this.isAnswered) this.end();
   }
 
-  /** Queries all live owners of both sets at once, so a joint read needs no hedging. */
+  /**
+   * Starts a read that needs quorums of both the current and the pending owners. Queries all live
+   * owners at once, so no hedged read is needed.
+   */
   #startJoint(now: Millis, pending: readonly NodeId[], r: number): void {
     const { liveness, self } = this.deps;
     this.#pendingOwners = pending;
@@ -146,7 +152,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     while (this.#nextCandidate < nodes.length) this.#queryNext(now, true);
   }
 
-  /** Replaces a strict read with a new one if its owners have changed. Returns true if it ended. */
+  /** Restarts a strict read if the key's owners have changed. Returns true if it restarted. */
   #restartIfMoved(now: Millis): boolean {
     if (!this.isStrict || this.isAnswered || this.#ring === undefined) return false;
     const ring = this.deps.ring();
@@ -161,7 +167,10 @@ export class PendingGet extends PendingCommand<GetCommand> {
     return this.isStrict ? countStrictVotes(this.#reads, this.#owners) : countVotes(this.#reads);
   }
 
-  /** Rebuilding pending owners count, because the current owners cover all earlier writes. */
+  /**
+   * True if enough pending owners have replied. Rebuilding pending owners count too, because the
+   * quorum of current owners supplies all writes from before the move.
+   */
   #hasPendingQuorum(): boolean {
     if (this.#pendingQuorum === 0) return true;
     return countReplies(this.#reads, this.#pendingOwners) >= this.#pendingQuorum;
@@ -206,7 +215,10 @@ export class PendingGet extends PendingCommand<GetCommand> {
       this.#finishWithWeakVotes(now, count, "QUORUM_UNAVAILABLE", "answered");
   }
 
-  /** Called when no more replies are expected. Counts weak votes too, and succeeds or fails. */
+  /**
+   * Finishes the read when no more replies are expected. As a last resort, replies from replicas
+   * that may have missed writes (weak votes) count towards the quorum.
+   */
   #finishWithWeakVotes(now: Millis, count: VoteCount, code: string, condition: string): void {
     if (count.strong + count.weak < this.#quorum) this.#failQuorum(code, condition, []);
     else if (this.#hasPendingQuorum()) this.#succeed(now, true);
@@ -222,12 +234,14 @@ export class PendingGet extends PendingCommand<GetCommand> {
     this.#finishWithWeakVotes(now, this.#countVotes(), "READ_TIMEOUT", condition);
   }
 
-  /** Requests full versions from each replica with a digest that matches no known versions. */
+  /**
+   * Requests the full versions from each replica that sent a digest of versions not yet received.
+   */
   #fetchMismatches(now: Millis): void {
     const isMismatch = this.#reads.some(({ versions }) => versions !== undefined);
     for (const read of this.#reads) {
       if (read.state !== "answered" || isDigestResolved(read, this.#reads)) continue;
-      // A full read is still pending and may match this digest.
+      // Wait for the outstanding full read first, because its versions may match this digest.
       if (!isMismatch && this.#hasFullRead()) continue;
       read.wantsFull = true;
       read.state = "waiting";
@@ -325,9 +339,9 @@ export class PendingGet extends PendingCommand<GetCommand> {
   }
 
   /**
-   * Sends a full read to one more owner if the hedge budget allows. A replica that is silent at two
-   * consecutive checks bypasses the budget; later reads rank it last, so the extra load is small.
-   * One check is not enough, because this node may have paused with replies still unread.
+   * Sends a full read to one more owner if the hedge budget allows. The budget is ignored if a
+   * replica was silent at two consecutive checks; later reads query that replica last, so the extra
+   * load is small. Two checks are needed because this node may have paused with replies unread.
    */
   #hedge(now: Millis): void {
     const wasSilent = this.#sawSilentReplica;

@@ -7,7 +7,7 @@ import type { Millis } from "../base/ids.ts";
 
 /** Minimum window for measuring throughput, since requests complete in bursts. */
 const windowMs = 250;
-/** A longer gap between ticks marks the node as busy for `busyMs`. */
+/** A gap between ticks above this limit marks the node as busy for `busyPeriodMs`. */
 const tickGapMsMax = 100;
 const busyMs = 1_000;
 /** Never shed below this queue length, since a few slow requests do not indicate overload. */

@@ -20,7 +20,10 @@ export const quorumDefaults = {
   replicaTimeoutMs: 1_000,
   /** Retry delay for a replica that is still starting. */
   notReadyRetryMs: 100,
-  /** An answered write stores hints for replicas that have not acknowledged within this time. */
+  /**
+   * After replying to the client, the coordinator stores hints for replicas that have not
+   * acknowledged the write within this time.
+   */
   hintAfterMs: 2_000,
   /** Timeout for a relay node in another data centre. */
   relayTimeoutMs: 4_000,
@@ -50,7 +53,7 @@ export interface RequestDeps extends CoordinatorDeps {
 
 /** Callbacks from a pending request to the coordinator. */
 export interface RequestTable {
-  /** The client has its result. Replication or read repair may continue. */
+  /** Called once the client has its result. Replication or read repair may continue. */
   onAnswered(): void;
   /** Removes a finished request. */
   remove(id: RequestId): void;
@@ -75,7 +78,7 @@ export abstract class PendingRequest {
     this.deps = deps;
   }
 
-  /** Returns the time of the first timeout check. */
+  /** Starts the request and returns the time of its first timeout check. */
   abstract start(now: Millis): Millis;
   abstract receive(now: Millis, from: NodeId, message: ReplicaMessage): void;
   /** Checks timeouts and returns the time of the next check. */
@@ -121,7 +124,7 @@ export abstract class PendingCommand<C extends DataCommand> extends PendingReque
 export interface RequestDefaults {
   readonly r: number;
   readonly w: number;
-  /** 0: never expires. */
+  /** Default time to live of a write; 0 means no expiry. */
   readonly ttlMs: Millis;
   readonly resolver: Resolver;
 }

@@ -35,7 +35,10 @@ export interface WritePlacement {
   readonly writes: ReplicaWrite[];
   /** Owners that have no fallback node, so the coordinator stores their hints. */
   readonly localHintTargets: NodeId[];
-  /** Owner sets in which the local write counts once the local hints are durable. */
+  /**
+   * Bit flags of the quorums (current or pending owners) towards which the coordinator's write
+   * counts once its local hints are durable.
+   */
   localHintSets: number;
   /** Unused fallback nodes in preference order. Computed on first use. */
   unusedFallbacks: NodeId[] | undefined;
@@ -88,8 +91,9 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
     else dead.push(node);
   }
   if (local.isReplica && dead.length === 0) return placement;
-  // A coordinator that is not an owner is the fallback node for all unreachable owners. If all
-  // owners are live, its hints do not count towards the quorum, because no read would query it.
+  // A coordinator that is not an owner stores the write as hints for the unreachable owners. If all
+  // owners are live, it stores hints for all of them. Those hints do not count towards the quorum,
+  // because no read would query the coordinator.
   if (!local.isReplica) local.hintFor.push(...(dead.length === 0 ? replicas : dead));
   if (strict) {
     placement.localHintTargets.push(...dead);
@@ -170,7 +174,10 @@ function ownerSetsOf({ currentOwners, pendingOwners }: WritePlacement, node: Nod
   );
 }
 
-/** Counts acks and failures in one owner set. Undefined for the pending set outside a move. */
+/**
+ * Counts acks and failures for one quorum. `set` is `currentOwnersBit` or `pendingOwnersBit`.
+ * Returns undefined for the pending owners if the partition is not moving.
+ */
 export function tallyOf(
   placement: WritePlacement,
   set: number,
@@ -213,15 +220,16 @@ export function readCandidatesOf(options: ReadPlacementOptions): ReadCandidates 
   const owners = ring.localOwners(partition);
   const nodes = liveByLatency(owners, self, liveness);
   rotateSimilarPeers(nodes, options, keyHash);
-  // `liveByLatency` puts this node first if it is an owner.
+  // Move this node from the front of the list to the end if its replica is rebuilding.
   if (isSelfLast && nodes[0] === self) nodes.push(...nodes.splice(0, 1));
   const live = nodes.length;
-  // With all owners live, reads rarely need fallback nodes, so they look them up on demand.
+  // Omit fallback nodes if all owners are live. The read adds them later if it needs them.
   if (strict || live === owners.length) {
     return { nodes, owners: live, remoteOwners: 0, reachable: live };
   }
   nodes.push(...liveFallbacksOf(options));
-  // Fallback nodes have only recent writes. A slow remote read is better than a false "not found".
+  // If no local owner is live, query remote owners too. Fallback nodes have only recent writes, and
+  // a slow remote read is better than a false "not found".
   const remote =
     live > 0 ? [] : liveByLatency(ring.remoteReplicas(partition).flat(), self, liveness);
   nodes.push(...remote.slice(0, owners.length));
@@ -278,13 +286,16 @@ function newReplicaWrite(
   return { node, isReplica, hintFor: [], ownerSets, state: "waiting", isReplaced: false };
 }
 
-/** Adds the owner's hint to the write with the fewest hints, once fallback nodes run out. */
+/**
+ * Used when no unused fallback node remains: adds the owner's hint to the peer write that carries
+ * the fewest hints. Returns that write, or undefined if none is suitable.
+ */
 function shareFallback(placement: WritePlacement, owner: NodeId): ReplicaWrite | undefined {
   const ownerSets = ownerSetsOf(placement, owner);
   let best: ReplicaWrite | undefined;
   for (const write of placement.writes) {
     if (write.node === placement.writes[0]?.node) continue;
-    // An owner is useful only if it does not already count in these owner sets.
+    // Skip a replica that already counts towards the same quorums, because it would add no ack.
     if (write.isReplica && (write.ownerSets & ownerSets) === ownerSets) continue;
     if (best === undefined || hintLoad(write) < hintLoad(best)) best = write;
   }

@@ -68,13 +68,14 @@ export class PendingPut extends PendingCommand<PutCommand> {
       this.#remoteReplicas = new RemoteReplicas(this.deps, { id, key, deadlineMs, groups, trace });
     }
     this.#trace?.add(now, self, `coordinates: ${describePlacement(placement)} w=${this.#w}`);
-    // Fail before writing, so that a rejected write has no effect (see Jepsen on Riak's PW).
+    // Check the quorum before writing anything, so that a rejected write has no effect.
     if (this.#replicas.quorumStatus() === "impossible") this.#failUnavailable(placement);
     else if (!local.isReplica && !canStoreHints(ring)) {
       const message = `node ${self} is leaving and no longer stores hints`;
       this.#fail(failed("QUORUM_UNAVAILABLE", `${message}; retry on another node`));
     } else {
-      // An unreachable owner in any data centre, or a local hint, may hold a duplicate write.
+      // A down owner or a local hint may deliver a duplicate of a write much later. In that case,
+      // tell the store to keep the key's operation IDs longer.
       const isAnyOwnerDown = ring.replicas(partition).some((node) => !liveness.isLive(node));
       this.#writeLocally(now, local.hintFor, isAnyOwnerDown || local.hintFor.length > 0);
     }
@@ -118,8 +119,9 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const { key, context = emptyContext, operation, value, olderSiblings } = this.command;
     const ttlMs = this.command.ttlMs ?? this.#defaults.ttlMs;
     const expiresAt = this.command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(now + ttlMs));
-    // Only the first attempt may overwrite everything. A newer write may already supersede that
-    // attempt; if the retry superseded the newer write in turn, both values would be lost.
+    // In a last-write-wins bucket, a write without a context replaces all siblings, but only on its
+    // first attempt. A newer write may already have superseded that attempt; if a retry superseded
+    // the newer write in turn, both values would be lost.
     const isFirstBlindWrite = this.command.context === undefined && !operation.retried;
     const replacesAll =
       isFirstBlindWrite && this.#defaults.resolver === "lww" && !olderSiblings?.length;
@@ -185,7 +187,10 @@ export class PendingPut extends PendingCommand<PutCommand> {
     this.reply({ kind: "stored", context: this.#context, fastest: this.deps.self, acks, trace });
   }
 
-  /** The write was already sent or stored, so it may apply. Hints are still stored afterwards. */
+  /**
+   * Replies with WRITE_TIMEOUT. The write was already sent or stored, so it may still take effect,
+   * and the request goes on to store hints for replicas that did not acknowledge.
+   */
   #failWithTimeout(reason: string): void {
     const shortfall = this.#replicas?.describeShortfall();
     const message = `${shortfall} ${reason}${this.#replicaErrors}; the write may still be applied`;
@@ -217,8 +222,9 @@ export class PendingPut extends PendingCommand<PutCommand> {
 }
 
 /**
- * Gives each sibling an operation ID derived from that of the request, so a retry applies once, and
- * a write time 1 ms before that of the next sibling, so last-write-wins keeps their order.
+ * Builds the changes for the older siblings of a multi-value put. Each operation ID is derived from
+ * the request's ID, so that a retry applies once. Write times are 1 ms apart, so that
+ * last-write-wins keeps the siblings' order.
  */
 function changesBefore(newest: Change, siblings: readonly ExpiringValue[]): Change[] {
   const { at, nonce, retried } = newest.operation;

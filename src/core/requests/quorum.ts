@@ -10,14 +10,17 @@ export interface QuorumTally {
   readonly failed: number;
 }
 
-/** Works from counts alone, so a test can enumerate every outcome for every n up to 7. */
+/** Returns the quorum's status. Uses only counts, so tests can enumerate all cases up to n = 7. */
 export function evaluateQuorum({ need, asked, acked, failed }: QuorumTally): QuorumStatus {
   assert(acked + failed <= asked, "replies must not outnumber requests");
   if (acked >= need) return "met";
   return asked - failed < need ? "impossible" : "pending";
 }
 
-/** During a move, a write needs both quorums, so that a read of either owner set finds it. */
+/**
+ * Combines the quorums of the current and the pending owners. During a move a write needs both, so
+ * that a read from either set of owners finds the write.
+ */
 export function evaluateJointQuorum(
   current: QuorumTally,
   pending: QuorumTally | undefined,

@@ -37,7 +37,7 @@ export type ReadVote = "strong" | "weak" | "none";
 export function voteOf({ isOwner, isRemote, replicaState, digest }: ReplicaRead): ReadVote {
   const hasData = !isSameHash(digest, emptyDigest);
   if (!isOwner) return hasData ? "strong" : "weak";
-  // An acknowledged write may not have reached the remote data centre yet.
+  // A remote "not found" is unreliable: an acknowledged write may not have arrived there yet.
   if (isRemote && !hasData) return replicaState === "rebuilding" ? "none" : "weak";
   if (replicaState === "current") return "strong";
   if (replicaState === "catching-up") return hasData ? "strong" : "weak";
@@ -47,7 +47,9 @@ export function voteOf({ isOwner, isRemote, replicaState, digest }: ReplicaRead)
 export interface VoteCount {
   readonly strong: number;
   readonly weak: number;
-  /** Strong votes that may still arrive. Unlike `waiting`, excludes overdue replicas. */
+  /**
+   * Outstanding replies that may still count fully. Unlike `waiting`, excludes overdue replicas.
+   */
   readonly expected: number;
   readonly waiting: number;
 }

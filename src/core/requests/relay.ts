@@ -40,7 +40,7 @@ export class PendingRelay extends PendingRequest {
       this.end();
       return now;
     }
-    // The sender may have a newer ring with additional owners.
+    // Also write to the owners that the sender listed, because its ring may be newer.
     const localOwners = relay.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self));
     addOwners(placement, localOwners);
     this.#replicas = new WriteReplicas(this.deps, local, {

@@ -97,7 +97,7 @@ export class RemoteReplicas {
     });
   }
 
-  /** Rotates by request ID to spread relay traffic over the owners. */
+  /** Picks a live, untried owner as the relay. Rotates by request ID to spread the traffic. */
   #chooseRelay({ replicas, tried }: RemoteDc): NodeId | undefined {
     const { liveness } = this.#deps;
     for (let i = 0; i < replicas.length; i++) {
@@ -107,7 +107,7 @@ export class RemoteReplicas {
     return undefined;
   }
 
-  /** If the hint cannot be stored, anti-entropy delivers the write later. */
+  /** Stores one hint for the remote data centre. If that fails, anti-entropy delivers the write. */
   #storeHint(now: Millis, group: RemoteDc): void {
     group.isDone = true;
     const [target] = group.replicas;

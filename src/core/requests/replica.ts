@@ -16,7 +16,7 @@ import type { Entry } from "../versions/versions.ts";
 const repairBacklogMax = 512;
 const listKeysMax = 1_000;
 
-/** Sent until this node knows whether it missed a tombstone GC round while it was down. */
+/** The reply to reads until this node knows whether it missed a tombstone GC round while down. */
 const notReadyReply = {
   kind: "read-reply",
   replicaState: "rebuilding",
@@ -61,7 +61,7 @@ export class ReplicaHandler {
     this.#pendingStoreOps += 1;
     effects.store({ kind: "read", key, targets: isReplica ? [] : replicas }, (outcome, at) => {
       this.#pendingStoreOps -= 1;
-      // The coordinator's deadline has passed.
+      // Send no reply if the coordinator's deadline has passed.
       if (at - now > deadlineMs) return;
       const isFound = outcome.kind === "versions";
       effects.send(from, {
@@ -117,7 +117,7 @@ export class ReplicaHandler {
     };
   }
 
-  /** Read repairs are not acknowledged. */
+  /** Replies to a write, unless it is a read repair, which needs no acknowledgement. */
   #sendWriteReply(from: NodeId, message: Write, outcome: WriteOutcome, failure?: string): void {
     if (message.repair) return;
     const { request } = message;

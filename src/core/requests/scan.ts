@@ -80,7 +80,10 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
   }
 
-  /** A scan of all buckets uses the largest r, so it sees writes to buckets with a low w. */
+  /**
+   * Returns the scan's read quorum. A scan of all buckets uses the largest r of any bucket, so that
+   * it also sees the writes to buckets with a small write quorum.
+   */
   #readQuorum(): number {
     const { r } = requestDefaultsOf(this.deps, this.command.bucket);
     if (!this.command.allBuckets) return r;
@@ -146,7 +149,10 @@ export class PendingScan extends PendingCommand<ScanCommand> {
   }
 }
 
-/** A rebuilding owner's entries are merged, but its page may be incomplete. */
+/**
+ * True for a successful reply from a complete replica. A rebuilding owner's entries are merged, but
+ * its reply does not count because its page may lack keys.
+ */
 function countsTowardsQuorum(reply: ListReply | undefined): boolean {
   return isUsable(reply) && reply.replicaState !== "rebuilding";
 }
@@ -168,7 +174,9 @@ export interface MergePagesOptions extends VisibilityOptions {
   readonly bucket: string;
   readonly prefix: Uint8Array;
   readonly limit: number;
-  /** If set, the page covers all buckets, and this replaces `bucket` and `resolver`. */
+  /**
+   * Returns a bucket's resolver. If set, all buckets match; `bucket` and `resolver` are ignored.
+   */
   readonly resolverOf?: ((bucket: string) => VisibilityOptions["resolver"]) | undefined;
 }
 
@@ -205,7 +213,10 @@ export function mergePages(lists: readonly ReplicaPage[], options: MergePagesOpt
   return { entries: merged, next: endKey };
 }
 
-/** The smallest last key among pages that have a continuation. Undefined if none has one. */
+/**
+ * Returns the last key that every replica's page covers, or undefined if all pages reach the end of
+ * the partition.
+ */
 function commonEndKey(lists: readonly ReplicaPage[]): Key | undefined {
   const lastKeys = lists.flatMap(({ entries, isEnd }) =>
     isEnd ? [] : (entries.at(-1)?.key ?? []),

@@ -5,7 +5,7 @@
 import type { Millis } from "../base/ids.ts";
 
 const slotMs = 2;
-/** Must be a power of two. The wheel spans about two seconds. */
+/** Number of slots in the wheel, a power of two. Together they span about two seconds. */
 const slotsCount = 1024;
 
 export class TimerWheel<T> {

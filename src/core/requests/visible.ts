@@ -1,4 +1,7 @@
-/** Hides expired values from clients. Under last-write-wins, they also hide older siblings. */
+/**
+ * Hides expired values from clients. Under last-write-wins, siblings older than an expired value
+ * are hidden too.
+ */
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Result } from "../commands.ts";

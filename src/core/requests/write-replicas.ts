@@ -70,7 +70,9 @@ export class WriteReplicas {
     return evaluateJointQuorum(current, tallyOf(placement, pendingOwnersBit, w));
   }
 
-  /** Strict writes only: after an epoch change, counts the quorum among that epoch's owners. */
+  /**
+   * Switches a strict write to the owners of a newly installed ring, and sends it to new owners.
+   */
   reroute(): void {
     const ring = this.#deps.ring();
     if (ring === this.#ring || this.written === undefined) return;
@@ -204,7 +206,10 @@ export class WriteReplicas {
     return write !== undefined;
   }
 
-  /** The local write counts in the owner sets `sets` once these hints are durable. */
+  /**
+   * Stores local hints for `targets`. Once they are durable, the coordinator's write counts towards
+   * the quorums in the bit flags `sets` (current or pending owners).
+   */
   #storeHints(targets: readonly NodeId[], sets: number): void {
     if (this.written === undefined || targets.length === 0) return;
     const { placement, key, trace } = this.#options;
@@ -225,7 +230,9 @@ export class WriteReplicas {
   }
 }
 
-/** The owners that a write covers: its node, if that is an owner, and its hint targets. */
+/**
+ * Returns the owners that a write is meant for: the receiver, if an owner, and its hint targets.
+ */
 function targetsOf({ node, isReplica, hintFor }: ReplicaWrite): NodeId[] {
   return isReplica ? [node, ...hintFor] : [...hintFor];
 }

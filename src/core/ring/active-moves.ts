@@ -10,7 +10,9 @@
 import type { NodeId } from "../base/ids.ts";
 import { currentMemberIds, type Move, type RingState } from "./ring-state.ts";
 
-/** Scaling the limit with the member count keeps the load per node constant. */
+/**
+ * Limit on concurrent moves per member, which keeps the load per node equal at any cluster size.
+ */
 const activeMovesPerMember = 8;
 
 export function selectActiveMoves(state: RingState): readonly Move[] {
@@ -19,7 +21,8 @@ export function selectActiveMoves(state: RingState): readonly Move[] {
   const newOwnersKey = ({ partition, to }: Move): string =>
     to.filter((node) => !ownersOf(partition).includes(node)).join();
   const countsByGroup = new Map(moves.map((move) => [newOwnersKey(move), 0]));
-  // Each set of new owners has its own slots, so that a down node cannot block other moves.
+  // Split the limit evenly between the groups of moves that have the same new owners, so that moves
+  // to a down node cannot block the other moves.
   const slotsPerGroup = Math.ceil(
     (activeMovesPerMember * currentMemberIds(state).length) / countsByGroup.size,
   );

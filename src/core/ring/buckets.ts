@@ -5,7 +5,7 @@ import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
 /** The index of a resolver is its code on the wire and on disk. */
 export const resolverNames: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
 
-/** Returns undefined for the default bucket and for buckets that were never created. */
+/** Finds a bucket's record. The default bucket and buckets that were never created have none. */
 export function findBucket(
   { buckets }: Pick<RingState, "buckets">,
   name: string,

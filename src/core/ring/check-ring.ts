@@ -67,12 +67,12 @@ export function checkSuccessor(before: RingState, after: RingState): string[] {
   return problems;
 }
 
-/** Includes members that have left, because IDs are never reused. */
+/** Returns the highest node ID, including members that have left, because IDs are never reused. */
 export function highestNodeId(members: readonly Member[]): NodeId {
   return members.reduce((last, { id }) => Math.max(last, id), 0);
 }
 
-/** Returns problems as phrases that complete "the node has ...". */
+/** Validates a member's fields. Each returned problem completes the sentence "the node has ...". */
 export function checkMemberFields(member: Pick<Member, "address" | "dc" | "rack" | "weight">) {
   const problems: string[] = [];
   const { address, dc, rack, weight } = member;
@@ -196,7 +196,10 @@ function ownersValidator(eligible: readonly Member[], n: number) {
   };
 }
 
-/** `allowed` maps each eligible owner to its data centre. */
+/**
+ * Describes what is wrong with a partition's owner list `row`, or returns undefined if it is valid.
+ * `allowed` maps each eligible owner to its data centre.
+ */
 function validateOwners(
   row: readonly NodeId[],
   allowed: ReadonlyMap<NodeId, string>,

@@ -66,7 +66,10 @@ export function withCandidate(
   return { ...state, members: [...state.members, member] };
 }
 
-/** Promotes the pending owners. Skips moves that have been given a different target since. */
+/**
+ * Makes the targets of the `finished` moves the owners of their partitions. Skips a move if its
+ * target has changed in the meantime.
+ */
 export function finishMoves(state: RingState, finished: readonly Move[]): RingState {
   const targets = new Map(finished.map(({ partition, to }) => [partition, to]));
   const isFinished = ({ partition, to }: Move): boolean =>

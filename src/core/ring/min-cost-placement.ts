@@ -43,7 +43,10 @@ export function tieBreakHash(a: number, b: number): number {
   return (mixed ^ (mixed >>> 13)) >>> 0;
 }
 
-/** Vertices are numbered: partitions, then partitions × racks, then nodes. */
+/**
+ * Solves the minimum-cost flow problem. Graph vertices are numbered in this order: partitions,
+ * (partition, rack) pairs, nodes.
+ */
 class PlacementSolver {
   readonly #problem: PlacementProblem;
   readonly #nodeCount: number;
@@ -52,7 +55,7 @@ class PlacementSolver {
   readonly #costs: Int32Array;
   /** Replica count for each pair of partition and rack. */
   readonly #inRack: Uint8Array;
-  /** Replicas still to place, by partition. `#deficit` counts the same by node. */
+  /** Number of replicas still to place for each partition, and still to assign to each node. */
   readonly #unplaced: Int32Array;
   readonly #deficit: Int32Array;
   readonly #nodesOfRack: readonly (readonly number[])[];
@@ -86,7 +89,10 @@ class PlacementSolver {
     this.#isQueued = new Uint8Array(vertices);
   }
 
-  /** Keeps current replicas. A node over its share gives up those of the fullest partitions. */
+  /**
+   * Assigns replicas to their current owners. A node that exceeds its share then releases replicas,
+   * starting with the partitions that have the fewest unplaced replicas.
+   */
   keepCurrentReplicas(): void {
     const { partitions, present } = this.#problem;
     for (let p = 0; p < partitions; p++) {
@@ -148,7 +154,10 @@ class PlacementSolver {
     return best;
   }
 
-  /** Prefers the rack with fewer replicas of the partition, then the larger deficit. */
+  /**
+   * True if `node` is a better owner for partition `p` than `other`. Prefers the rack with fewer
+   * replicas of the partition, then the node that is furthest below its share.
+   */
   #isBetterNode(p: number, node: number, other: number): boolean {
     const rackLoad =
       this.#inRack[this.#rackIndex(p, node)]! - this.#inRack[this.#rackIndex(p, other)]!;

@@ -6,7 +6,7 @@
  */
 import type { NodeId } from "../base/ids.ts";
 
-/** Reorders each row in place. */
+/** Reorders each partition's owner list in place, so that each node is first in its fair share. */
 export function balancePrimaries(rows: NodeId[][]): void {
   const balancer = new PrimaryBalancer(rows);
   for (const node of balancer.nodes) balancer.balance(node, "shed");
@@ -45,8 +45,9 @@ class PrimaryBalancer {
   }
 
   /**
-   * Brings the node's primary count within its bound, using direct swaps first. One pass finds them
-   * all: other nodes only approach their own bounds, so a rejected swap cannot become valid.
+   * Brings the number of partitions for which the node is primary within its bounds. Tries direct
+   * swaps with another owner first, then chains of swaps. One pass finds all direct swaps, because
+   * other nodes only move towards their own bounds.
    */
   balance(node: NodeId, direction: Direction): void {
     for (let index = 0; index < this.#rows.length; index++) {

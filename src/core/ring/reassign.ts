@@ -32,7 +32,10 @@ export function replicaRestoringMoves({ owners, members, n, moves }: RingState):
   });
 }
 
-/** Returns a function that lists a move's new owners if a current owner is leaving, else none. */
+/**
+ * Returns a function that lists the new owners of a move. The list is empty unless one of the
+ * partition's current owners is leaving.
+ */
 export function leaveTargetsFor({ members, owners }: RingState): (move: Move) => readonly NodeId[] {
   const leaving = members.filter((one) => one.state === "leaving").map(({ id }) => id);
   return ({ partition, to }) => {
@@ -43,8 +46,9 @@ export function leaveTargetsFor({ members, owners }: RingState): (move: Move) =>
 }
 
 /**
- * Redirects moves from leaving nodes to `down` nodes, by replanning as if the down nodes were
- * leaving too. A move keeps its target if the alternative has fewer replicas.
+ * Finds new targets for moves that would transfer a leaving node's partition to a `down` node.
+ * Replans as if the down nodes were leaving too. A move keeps its target if the alternative has
+ * fewer replicas.
  */
 export function redirectMoves(state: RingState, down: readonly NodeId[]): RingState {
   const members = state.members.map((one): Member => {
@@ -118,7 +122,10 @@ function stillStaged(
   });
 }
 
-/** A change in owner order needs no move and applies immediately. */
+/**
+ * Returns the ring with the moves needed to reach the `target` owners. A change that only reorders
+ * a partition's owners needs no move and applies immediately.
+ */
 function withMovesTo(target: Owners, state: RingState): RingState {
   const targetOf = (partition: number): readonly NodeId[] => target[partition] ?? [];
   const owners = state.owners.map((row, partition) =>

@@ -31,7 +31,9 @@ export interface Move {
 /** A named key space with its own properties. Buckets without a record use the defaults. */
 export interface BucketRecord {
   readonly name: string;
-  /** Default read quorum, with `w` for writes. 0 uses the coordinator's default. */
+  /**
+   * The bucket's default read quorum `r` and write quorum `w`. 0 uses the coordinator's default.
+   */
   readonly r: number;
   readonly w: number;
   /** The default resolver with which clients merge siblings. */
@@ -66,7 +68,7 @@ export interface RingState {
    * the current owners.
    */
   readonly moves: readonly Move[];
-  /** Sorted by name. */
+  /** The buckets that have been created, sorted by name. */
   readonly buckets: readonly BucketRecord[];
   /** Uncommitted membership changes, oldest first. */
   readonly staged: readonly StagedChange[];
@@ -78,7 +80,7 @@ export function clusterProtocolOf(state: RingState): number {
   return state.protocol ?? 1;
 }
 
-/** Explains why a node that supports protocols up to `version` cannot be a member, if it cannot. */
+/** Returns an error message if a node's newest protocol `version` is too old for the cluster. */
 export function protocolMismatch(state: RingState, version: number): string | undefined {
   const required = clusterProtocolOf(state);
   if (version >= required) return undefined;

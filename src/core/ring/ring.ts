@@ -27,7 +27,7 @@ export class Ring {
   readonly state: RingState;
   readonly self: NodeId;
   readonly partitions: number;
-  /** Undefined if this node has never been a member. */
+  /** This node's membership state; undefined if it has never been a member. */
   readonly selfState: Member["state"] | undefined;
   /** The moves in progress. The rest of `state.moves` wait for these to complete. */
   readonly activeMoves: readonly Move[];
@@ -84,13 +84,15 @@ export class Ring {
     return this.#replicas[partition];
   }
 
-  /** Returns the owners in this node's data centre, or all owners if it has none. */
+  /**
+   * Returns the owners in this node's data centre, or all owners if none is in that data centre.
+   */
   localOwners(partition: Partition): readonly NodeId[] {
     this.#localOwners[partition] ??= this.#findLocalOwners(partition);
     return this.#localOwners[partition];
   }
 
-  /** Returns `localOwners` as of after the active move, or undefined if they do not change. */
+  /** Returns the local owners after the active move, or undefined if they will not change. */
   localPendingOwners(partition: Partition): readonly NodeId[] | undefined {
     const pending = this.pendingOwners(partition);
     if (pending === undefined) return undefined;
@@ -100,7 +102,7 @@ export class Ring {
     return found.length === 0 || isSameSet(found, local) ? undefined : found;
   }
 
-  /** Returns the remaining replicas, as one list per remote data centre. */
+  /** Returns the replicas in other data centres, as one list per data centre. */
   remoteReplicas(partition: Partition): readonly (readonly NodeId[])[] {
     this.#remoteReplicas[partition] ??= this.#findRemoteReplicas(partition);
     return this.#remoteReplicas[partition];
@@ -165,9 +167,9 @@ export class Ring {
   }
 
   /**
-   * Fallback nodes are the primaries of the following partitions, which spreads a down node's load
-   * over many nodes. Racks without a replica come first, because the owner's whole rack may have
-   * failed.
+   * Builds the partition's preference list. Fallback nodes are the first owners of the following
+   * partitions, which spreads a down node's load over many nodes. Racks without a replica come
+   * first, because the owner's whole rack may have failed.
    */
   #findPreference(partition: Partition): readonly NodeId[] {
     const owners = this.localOwners(partition);
@@ -201,8 +203,8 @@ export class Ring {
   }
 
   /**
-   * Computed once per ring. Searching the primaries for a new node that owns nothing, once for each
-   * of 256 partitions, blocked requests for 30 ms.
+   * Collects the nodes that can serve as fallback nodes. The result is cached per ring, because
+   * repeating the search for each of 256 partitions blocked requests for 30 ms during a join.
    */
   #findFallbacks(isEligible: (node: NodeId) => boolean): FallbackCandidates {
     const leaving = new Set(this.#leaving.filter(isEligible));

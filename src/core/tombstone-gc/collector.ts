@@ -15,15 +15,18 @@ import { dataBearingMembers, GcRound, type GcRoundResult, type GcRoundTuning } f
 import { WatermarkSync, type WatermarkSyncDeps } from "./watermark-sync.ts";
 
 export interface GcTuning extends GcRoundTuning {
-  /** Interval between rounds of a partition that has garbage to collect. */
+  /** Interval between GC rounds of a partition with tombstones or metadata to remove. */
   readonly intervalMs: Millis;
   /** Delay before retrying a failed round. */
   readonly retryMs: Millis;
-  /** Interval between polls of the store for collectable garbage. */
+  /** Interval between polls of the store for partitions that need a GC round. */
   readonly surveyMs: Millis;
   /** Assumed bound on clock skew. A value is collected only this long after it expires. */
   readonly skewMs: Millis;
-  /** Limit on rounds past their `rest` step. `attemptsMax` limits all concurrent rounds. */
+  /**
+   * Limit on GC rounds that are checking or syncing replicas. `attemptsMax` limits all concurrent
+   * rounds, including those that are still waiting for client retries to end.
+   */
   readonly busyMax: number;
   readonly attemptsMax: number;
 }
@@ -53,7 +56,7 @@ export interface TombstoneGcDeps extends WatermarkSyncDeps {
   readonly tuning: GcTuning;
 }
 
-/** This node's remaining garbage, and the rounds that it has led since it started. */
+/** Counts of this node's keys that await GC, and of the GC rounds it has led since it started. */
 export interface GcReport {
   readonly reapable: number;
   readonly tombstones: number;
@@ -68,8 +71,9 @@ export class TombstoneGc {
   readonly #watermarks: WatermarkSync;
   readonly #running = new Map<Partition, GcRound>();
   /**
-   * The round that last requested each partition's cut. Only that round may seal. This is not
-   * persisted, because a restart may use an older data directory that lacks the exchanged data.
+   * Per partition, the GC round that last requested this node's actor counters. The node confirms
+   * only that round. The map is not persisted, because a restart may use an older data directory
+   * that lacks the data synced in the round.
    */
   readonly #cuts = new Map<Partition, { readonly leader: NodeId; readonly attempt: number }>();
   /** Earliest time at which this node may lead each partition's next round. */
@@ -183,7 +187,7 @@ export class TombstoneGc {
     if (this.#running.has(partition) || !this.#canLead(partition)) return false;
     const nextAt = this.#nextRoundAt.get(partition);
     if (nextAt !== undefined) return now >= nextAt;
-    // Stagger the first rounds, because every partition with writes has garbage.
+    // Delay each partition's first round at random, or all written partitions would start at once.
     this.#nextRoundAt.set(partition, now + this.#deps.random.below(intervalMs + 1));
     return false;
   }
@@ -283,7 +287,8 @@ export class TombstoneGc {
       effects.send(from, { kind: "sealed", partition, attempt, isSealed });
     const cut = this.#cuts.get(partition);
     const matchesCut = cut?.leader === from && cut.attempt === attempt;
-    // An unchanged epoch with no move means that no new replica has appeared since the cut.
+    // Confirm the round only if the epoch is unchanged and the partition is not moving, which
+    // proves that no replica was added during the round.
     if (!matchesCut || epoch !== this.#deps.ring().state.epoch || !this.#isStable(partition)) {
       answer(false);
       return;

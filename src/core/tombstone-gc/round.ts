@@ -23,9 +23,9 @@ import type { RingView } from "../ring/ring.ts";
 import { sortedEvents, type WatermarkUpdate } from "../versions/gc-watermark.ts";
 
 export interface GcRoundTuning {
-  /** Time to wait after the cut, so that client retries can finish. */
+  /** Time to wait after choosing the new watermark, so that client retries can finish. */
   readonly restMs: Millis;
-  /** Timeout for replies in the cut and seal steps. */
+  /** Timeout for the owners to report their actor counters, and to confirm the round. */
   readonly answerMs: Millis;
   /** Poll interval while members have hints or data to hand over. `looseMsMax` is the timeout. */
   readonly looseAgainMs: Millis;
@@ -55,7 +55,7 @@ type Step = "cut" | "rest" | "strays" | "compare" | "spread" | "seal" | "done";
 type Cut = StoreOutcome & { readonly kind: "actor-counters" };
 type RoundReply = MessageOf<"cut" | "loose" | "sealed">;
 
-/** Enough for one round every ten minutes for over a year. */
+/** GC round numbers reserved per epoch: enough for a round every ten minutes for over a year. */
 const roundsPerEpoch = 1 << 16;
 
 export class GcRound {
@@ -81,7 +81,7 @@ export class GcRound {
     this.#owners = this.#ring.owners(deps.partition);
   }
 
-  /** True in the steps that count against `busyMax`. */
+  /** True while the round checks or syncs replicas. `GcTuning.busyMax` limits such rounds. */
   get isBusy(): boolean {
     return this.#step !== "cut" && this.#step !== "rest" && this.#step !== "done";
   }
@@ -122,7 +122,10 @@ export class GcRound {
     }
   }
 
-  /** The round leaves the `rest` step only if `hasFreeSlot` is true. */
+  /**
+   * Checks timeouts and advances the round. `hasFreeSlot` is false while the limit on busy rounds
+   * is reached, in which case a waiting round keeps waiting.
+   */
   tick(now: Millis, hasFreeSlot: boolean): void {
     const { tuning, liveness, self } = this.#deps;
     if (this.#step === "done") return;
@@ -152,7 +155,7 @@ export class GcRound {
     }
     if (this.#waiting.size > 0) return;
     const own = this.#cuts.get(this.#deps.self)?.round;
-    // Start above all rounds of earlier epochs, which former owners may have promised.
+    // Number this round above all rounds of earlier epochs, which former owners may have confirmed.
     this.#round = this.#ring.state.epoch * roundsPerEpoch + 1;
     for (const [owner, cut] of this.#cuts) {
       this.#round = Math.max(this.#round, cut.round + 1, cut.promised + 1);

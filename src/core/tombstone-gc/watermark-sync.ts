@@ -51,7 +51,7 @@ export class WatermarkSync {
   /** The partitions held in `#lastRing`. */
   #held: ReadonlySet<Partition> | undefined;
   #lastRing: RingView | undefined;
-  /** Partitions gained at startup or by a ring change, with the owners yet to report a round. */
+  /** Newly held partitions, each with the owners that have not yet reported their GC round. */
   readonly #pendingChecks = new Map<Partition, PendingRoundCheck>();
 
   constructor(deps: WatermarkSyncDeps) {
@@ -88,7 +88,9 @@ export class WatermarkSync {
     return this.#held?.has(partition) === true && !this.#pendingChecks.has(partition);
   }
 
-  /** Resends the rounds, because messages sent while disconnected were lost. */
+  /**
+   * Schedules a resend of this node's GC round numbers, which a disconnected peer may have missed.
+   */
   onPeerConnected(peer: NodeId): void {
     this.#announcedTo.delete(peer);
   }
@@ -172,7 +174,7 @@ export class WatermarkSync {
     }
   }
 
-  /** At startup, every held partition counts as gained. */
+  /** Starts a GC round check for each newly held partition; at startup, for all held partitions. */
   #trackGainedPartitions(now: Millis, ring: RingView): void {
     const before = this.#held;
     this.#lastRing = ring;
@@ -212,7 +214,7 @@ export class WatermarkSync {
 
   #onMissedRound(now: Millis, partition: Partition, round: number): void {
     const { replicaState, effects } = this.#deps;
-    // A replica that is already rebuilding is expected to have missed the round.
+    // A missed round indicates a rollback, unless the replica was already rebuilding.
     const isRolledBack = replicaState.of(partition) !== "rebuilding";
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);
     this.#missedRounds.add(partition);
@@ -220,7 +222,7 @@ export class WatermarkSync {
     if (isHeld) replicaState.markLost(now, partition);
   }
 
-  /** Promises the round once the rebuild has restored the data below the watermark. */
+  /** Records that the store has all data up to the round's watermark, once the rebuild is done. */
   #promiseIfRebuilt(partition: Partition, round: number, promised: number): void {
     const { replicaState, effects } = this.#deps;
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);

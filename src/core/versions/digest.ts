@@ -6,11 +6,12 @@
 import type { Hash } from "../base/ids.ts";
 import type { Dot, Versions } from "./versions.ts";
 
-// Two murmur3 lanes with different constants. Module state avoids one allocation per word.
+// The states of two 32-bit murmur3 hashes with different constants. Module-level variables avoid
+// one allocation per hashed word.
 let laneA = 0;
 let laneB = 0;
 
-/** Takes about 0.2 µs for one sibling and three vector entries. */
+/** Hashes a key's versions. Takes about 0.2 µs for one sibling and three vector entries. */
 export function digestOf({ vector, dots, siblings }: Versions): Hash {
   laneA = 0x2f1a7c3b;
   laneB = 0x6b8e4d15;

@@ -24,7 +24,10 @@ export interface GcWatermark {
   /** The GC round that produced this watermark, or 0 before the first round. */
   readonly round: number;
   readonly events: ReadonlyMap<Actor, number>;
-  /** GC removes a sibling below the watermark if it and all older ones expired by this time. */
+  /**
+   * Expiry cutoff. GC removes a sibling below the watermark if that sibling and all older siblings
+   * expired by this time.
+   */
   readonly expiredBefore: Millis;
 }
 
@@ -71,8 +74,8 @@ export function hasCausalMetadata({ vector, dots, operations, siblings }: Versio
 }
 
 /**
- * Removes causal metadata and expired siblings if the entire key is below the watermark. Removing
- * single vector entries is unsafe: the model's `entrystrip` mutant resurrects deleted values.
+ * Removes causal metadata and expired siblings if all of the key's writes are below the watermark.
+ * Removing individual vector entries any earlier could resurrect deleted values.
  */
 export function applyWatermark(versions: Versions, watermark: GcWatermark): Versions {
   if (watermark.round === 0 || isEmpty(versions)) return versions;
@@ -103,8 +106,9 @@ function withoutOperation({ dot, time, expiresAt, value }: Sibling): Sibling {
 }
 
 /**
- * Filters versions from an older GC round: drops siblings that are below the watermark and unknown
- * locally. They are not marked as superseded, so a store that lost them cannot spread the loss.
+ * Filters incoming versions from an older GC round: drops siblings that are below the watermark and
+ * unknown locally. The dropped siblings are not recorded as overwritten. If this store merely lost
+ * them, such a record would delete them on other replicas too.
  */
 export function dropStaleSiblings(
   incoming: Versions,

@@ -28,8 +28,9 @@ export function oldestFirst(siblings: readonly Sibling[]): Sibling[] {
 }
 
 /**
- * Returns when the sibling and all older ones have expired, or 0 for never. Until then it hides the
- * older ones under last-write-wins. This applies to all buckets, since a resolver can change.
+ * Returns the time at which GC may remove the sibling, or 0 for never. The sibling and all older
+ * siblings must have expired, because under last-write-wins an expired sibling hides older ones.
+ * The rule applies to all buckets, since a bucket's resolver can change.
  */
 export function collectableAt(sibling: Sibling, siblings: readonly Sibling[]): Millis {
   let end = sibling.expiresAt;

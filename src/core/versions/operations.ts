@@ -7,7 +7,10 @@ import type { Millis } from "../base/ids.ts";
 import { recentOperationsMax, retriedOperationsMax } from "../base/limits.ts";
 
 export interface Operation {
-  /** Start time by the client's clock; 48 bits. */
+  /**
+   * When the client started the operation, in Unix milliseconds by the client's clock (48 bits).
+   * Together with `nonce`, this time identifies the operation across retries.
+   */
   readonly at: Millis;
   /** 32 random bits chosen by the client. */
   readonly nonce: number;
@@ -15,7 +18,7 @@ export interface Operation {
   readonly retried: boolean;
 }
 
-/** Newest first. */
+/** A list of operation IDs, sorted newest first. */
 export type Operations = readonly Operation[];
 
 export const noOperations: Operations = [];
@@ -40,7 +43,10 @@ export function containsAllRetried(operations: Operations, others: Operations): 
   });
 }
 
-/** Returns the bounded union, which is a lattice join. Only `a` must be sorted and unique. */
+/**
+ * Returns the union of two lists of operation IDs, evicting the oldest IDs above the limits. The
+ * result does not depend on merge order. `a` must be sorted and unique; `b` need not be.
+ */
 export function joinOperations(a: Operations, b: readonly Operation[]): Operations {
   if (a === b || b.length === 0) return a;
   const others = isSorted(b) ? b : [...b].sort(newestFirst);
@@ -92,7 +98,10 @@ function evictOldest(sorted: readonly Operation[]): Operations {
   });
 }
 
-/** For equal IDs, the retried entry sorts first so that deduplication keeps it. */
+/**
+ * Orders operations newest first. For equal IDs, the retried entry sorts first so that
+ * deduplication keeps the `retried` flag.
+ */
 function newestFirst(a: Operation, b: Operation): number {
   return b.at - a.at || b.nonce - a.nonce || Number(b.retried) - Number(a.retried);
 }

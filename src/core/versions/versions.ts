@@ -35,7 +35,7 @@ export interface Dot {
 
 export interface Sibling {
   readonly dot: Dot;
-  /** Removed by tombstone GC once no late duplicate can arrive. */
+  /** The write's operation ID. Tombstone GC removes it once no late duplicate can arrive. */
   readonly operation: Operation | undefined;
   /** Write time by the coordinator's clock. Used for last-write-wins and for display. */
   readonly time: Millis;
@@ -54,7 +54,7 @@ export interface CausalContext {
 
 /** The stored state of a key. A non-empty context without siblings is a tombstone. */
 export interface Versions extends CausalContext {
-  /** Sorted by actor, then counter. */
+  /** The key's concurrent values, sorted by the actor and then the counter of their dots. */
   readonly siblings: readonly Sibling[];
 }
 
@@ -76,7 +76,7 @@ export const emptyContext: CausalContext = {
   operations: noOperations,
 };
 
-/** Uses the same field order as other `Versions`, to share their V8 hidden class. */
+/** The versions of an absent key. The usual field order keeps a single V8 hidden class. */
 export const noVersions: Versions = {
   vector: emptyVector,
   dots: emptyContext.dots,
@@ -105,7 +105,7 @@ export function merge(a: Versions, b: Versions): Versions {
   return normalize(joinVectors(a.vector, b.vector), [...a.dots, ...b.dots], operations, kept);
 }
 
-/** `isDuplicate` is true if the operation had already been applied. */
+/** The result of `applyWrite`. `isDuplicate` is true if the operation was applied before. */
 export interface AppliedWrite {
   readonly versions: Versions;
   readonly isDuplicate: boolean;
@@ -264,8 +264,9 @@ function normalize(
 }
 
 /**
- * Joins the operation IDs and the siblings' `retried` flags in one step. In two steps, an ID could
- * be evicted before its flag extends its retention.
+ * Merges the operation IDs of two replicas, including the `retried` flags on their siblings. The
+ * flags must be applied in the same step, because retried IDs are kept longer and could otherwise
+ * be evicted first.
  */
 function mergeOperations(a: Versions, b: Versions): Operations {
   const retried: Operation[] = [];
@@ -301,7 +302,7 @@ function addsOperationInfo(
   return operation.retried || !containsOperation(context.operations, operation);
 }
 
-/** Avoids copying in the common case, where the list does not contain the operation. */
+/** Returns the list without the operation. Copies the list only if it contains the operation. */
 function withoutOperation(operations: Operations, operation: Operation): Operations {
   if (!containsOperation(operations, operation)) return operations;
   return operations.filter((known) => !isSameOperation(known, operation));
@@ -321,7 +322,9 @@ function contextAfterWrite(
   const unseen = versions.siblings.filter(
     ({ dot }) => !isSameDot(dot, own.dot) && !coversDot(context, dot),
   );
-  // A locally superseded duplicate of a retried write may be another replica's only copy.
+  // If a sibling that the client has not seen was retried, do not extend the client's vector. The
+  // extended vector could cover a duplicate of that write, which may be another replica's only
+  // copy.
   const mayHaveDuplicate = unseen.some(({ operation }) => operation?.retried);
   const beyond = [...ownDots, ...unseen.map(({ dot }) => dot)];
   const vector = mayHaveDuplicate
@@ -363,7 +366,10 @@ function mergeSameDot(kept: Sibling[], match: Sibling, other: Sibling): void {
   if (merged !== match) kept[kept.indexOf(match)] = merged;
 }
 
-/** Duplicates take the earlier expiry, so a delayed duplicate cannot revive an expired value. */
+/**
+ * Returns the sibling with the earlier expiry time of two copies of one write, so that a delayed
+ * duplicate cannot revive an expired value.
+ */
 function withEarlierExpiry(sibling: Sibling, { expiresAt }: Sibling): Sibling {
   const isSooner = expiresAt !== 0 && (sibling.expiresAt === 0 || expiresAt < sibling.expiresAt);
   return isSooner ? { ...sibling, expiresAt } : sibling;
