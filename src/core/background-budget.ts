@@ -14,14 +14,14 @@ const tuning = {
 } as const;
 
 export class BackgroundBudget {
-  #share = 1;
+  #timeShare = 1;
   #lastTickAt: Millis | undefined;
   #nextTickAt: Millis = 0;
   #lastDecreaseAt: Millis = 0;
 
   /** Returns the fraction of time available to background work, in (0, 1]. */
   share(): number {
-    return this.#share;
+    return this.#timeShare;
   }
 
   tick(now: Millis, everyMs: Millis): void {
@@ -29,13 +29,14 @@ export class BackgroundBudget {
     const isLate = elapsedMs > 0 && now - this.#nextTickAt > tuning.lateMs;
     this.#lastTickAt = now;
     this.#nextTickAt = now + everyMs;
-    if (isLate) this.#decrease(now);
-    else this.#share = Math.min(1, this.#share + (tuning.growthPerSecond * elapsedMs) / 1_000);
+    if (isLate) this.#halveTimeShare(now);
+    else
+      this.#timeShare = Math.min(1, this.#timeShare + (tuning.growthPerSecond * elapsedMs) / 1_000);
   }
 
-  #decrease(now: Millis): void {
+  #halveTimeShare(now: Millis): void {
     if (now - this.#lastDecreaseAt < tuning.decreaseIntervalMs) return;
     this.#lastDecreaseAt = now;
-    this.#share = Math.max(tuning.shareMin, this.#share / 2);
+    this.#timeShare = Math.max(tuning.shareMin, this.#timeShare / 2);
   }
 }

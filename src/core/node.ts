@@ -62,10 +62,10 @@ export class Node implements EffectSink {
   readonly #handoff: HintedHandoff;
   readonly #antiEntropy: Exchanges;
   readonly #coordinator: Coordinator;
-  readonly #replica: ReplicaHandler;
+  readonly #replicaHandler: ReplicaHandler;
   readonly #admin: Admin;
   readonly #tombstoneGc: TombstoneGc;
-  readonly #budget = new BackgroundBudget();
+  readonly #backgroundBudget = new BackgroundBudget();
 
   constructor({ self, started, ring, random, r, w, gcTuning }: NodeOptions) {
     this.#self = self;
@@ -79,7 +79,7 @@ export class Node implements EffectSink {
       liveness: this.#liveness,
       ring: () => this.#ring,
       startedOf: (node) => this.#gossip.heartbeatOf(node)?.started,
-      share: () => this.#budget.share(),
+      share: () => this.#backgroundBudget.share(),
     } satisfies NodeContext;
     const propose: Propose = (...args) => this.#epochs.propose(...args);
     // Spread the context last: V8 gives each object that starts with a spread its own hidden class.
@@ -139,7 +139,7 @@ export class Node implements EffectSink {
     });
     this.#coordinator = new Coordinator({ replicaState, r, w, ...context });
     const tombstoneGc = this.#tombstoneGc;
-    this.#replica = new ReplicaHandler({ tombstoneGc, replicaState, ...context });
+    this.#replicaHandler = new ReplicaHandler({ tombstoneGc, replicaState, ...context });
     this.#admin = new Admin({
       r,
       w,
@@ -254,12 +254,12 @@ export class Node implements EffectSink {
     switch (message.kind) {
       case "write":
         if (message.relay.length > 0) this.#coordinator.receive(now, from, message);
-        else this.#replica.receive(now, from, message);
+        else this.#replicaHandler.receive(now, from, message);
         this.#tombstoneGc.onPeerWrite(now, from, message);
         return;
       case "read":
       case "list":
-        this.#replica.receive(now, from, message);
+        this.#replicaHandler.receive(now, from, message);
         return;
       case "read-reply":
       case "write-reply":
@@ -302,7 +302,7 @@ export class Node implements EffectSink {
   }
 
   #tick(now: Millis, everyMs: Millis): void {
-    this.#budget.tick(now, everyMs);
+    this.#backgroundBudget.tick(now, everyMs);
     this.#gossip.tick(now);
     this.#incarnations.tick(now);
     this.#epochs.tick(now);

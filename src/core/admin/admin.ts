@@ -94,7 +94,7 @@ export class Admin {
     this.#deps = deps;
     this.#epochWaiters = new EpochWaiters(deps.ring);
     this.#surveys = new Surveys(deps, (question, reply) =>
-      this.#answer(parseQuestion(question), reply),
+      this.#answerSurvey(parseQuestion(question), reply),
     );
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
     const membership = {
@@ -105,14 +105,14 @@ export class Admin {
         this.#broadcast({ ask: "force", generation }, done),
     };
     this.#commands = {
-      status: (request) => this.#status(request),
+      status: (request) => this.#handleStatus(request),
       ring: ({ answer }) => answer(json(deps.ring().state)),
-      locate: ({ args, answer }) => answer(this.#locate(args)),
-      versions: (request) => this.#versions(request),
-      hints: (request) => this.#hints(request),
+      locate: ({ args, answer }) => answer(this.#locateKey(args)),
+      versions: (request) => this.#handleVersions(request),
+      hints: (request) => this.#handleHints(request),
       repair: (request) => this.#listReports("repair", request),
-      sizes: (request) => this.#sizes(request),
-      transfers: (request) => this.#transfers(request),
+      sizes: (request) => this.#handleSizes(request),
+      transfers: (request) => this.#handleTransfers(request),
       cleanup: (request) => this.#listReports("cleanup", request),
       "scan-buckets": (request) => scanBuckets(request, deps.scan),
       ...membershipCommands(membership),
@@ -120,7 +120,7 @@ export class Admin {
         ...membership,
         waitForEpoch: (epoch, done) => this.#broadcast({ ask: "epoch", epoch }, done),
       }),
-      checkpoint: (request) => this.#checkpoint(request),
+      checkpoint: (request) => this.#handleCheckpoint(request),
     };
   }
 
@@ -168,29 +168,29 @@ export class Admin {
     if (!this.#surveys.ask(this.#now, question, broadcastTimeoutMs, () => done())) done();
   }
 
-  #checkpoint({ deadlineMs, args, answer }: AdminRequest): void {
+  #handleCheckpoint({ deadlineMs, args, answer }: AdminRequest): void {
     const question = parseCheckpointArguments(args, this.#deps.ring());
     if ("kind" in question) answer(question);
     else {
-      this.#survey(question, deadlineMs, answer, (reports) => {
+      this.#runSurvey(question, deadlineMs, answer, (reports) => {
         answer(checkpointResult(question, this.#deps.ring(), reports));
       });
     }
   }
 
-  #status({ deadlineMs, args, answer }: AdminRequest): void {
+  #handleStatus({ deadlineMs, args, answer }: AdminRequest): void {
     const { r, w, liveness } = this.#deps;
     const earlier = isPreviousStatus(args) ? args : undefined;
     const question = { ask: "state", partitions: earlier?.differing } as const;
-    this.#survey(question, deadlineMs, answer, (reports) => {
+    this.#runSurvey(question, deadlineMs, answer, (reports) => {
       const { state } = this.#deps.ring();
       const isLive = (node: NodeId): boolean => liveness.isLive(node);
       answer(json(buildStatus({ state, r, w, reports, earlier, isLive })));
     });
   }
 
-  #hints({ deadlineMs, answer }: AdminRequest): void {
-    this.#survey({ ask: "state" }, deadlineMs, answer, (reports) => {
+  #handleHints({ deadlineMs, answer }: AdminRequest): void {
+    this.#runSurvey({ ask: "state" }, deadlineMs, answer, (reports) => {
       const hints = [...reports].flatMap(([holder, report]) =>
         report.hints.map(({ target, keys }) => ({ holder, target, keys })),
       );
@@ -198,7 +198,7 @@ export class Admin {
     });
   }
 
-  #locate(given: AdminArguments): Result {
+  #locateKey(given: AdminArguments): Result {
     const key = parseKeyArguments(given);
     if (key === undefined) return failed("INVALID_ARGUMENT", "locate requires a hex-encoded key");
     const ring = this.#deps.ring();
@@ -220,7 +220,7 @@ export class Admin {
     });
   }
 
-  #versions({ deadlineMs, args, answer }: AdminRequest): void {
+  #handleVersions({ deadlineMs, args, answer }: AdminRequest): void {
     const key = parseKeyArguments(args);
     if (key === undefined) {
       answer(failed("INVALID_ARGUMENT", "versions requires a hex-encoded key"));
@@ -228,7 +228,7 @@ export class Admin {
     }
     const partition = this.#deps.ring().partitionOf(key);
     const question = { ask: "versions", ...key.json } as const;
-    this.#survey(question, deadlineMs, answer, (reports) => {
+    this.#runSurvey(question, deadlineMs, answer, (reports) => {
       const owners = this.#deps.ring().owners(partition);
       const replicas = [...reports]
         .map(([node, report]) => ({ node, isOwner: owners.includes(node), ...report }))
@@ -237,8 +237,8 @@ export class Admin {
     });
   }
 
-  #transfers({ deadlineMs, answer }: AdminRequest): void {
-    this.#survey({ ask: "transfers" }, deadlineMs, answer, (reports) => {
+  #handleTransfers({ deadlineMs, answer }: AdminRequest): void {
+    this.#runSurvey({ ask: "transfers" }, deadlineMs, answer, (reports) => {
       const byNode = [...reports.values()].map((report) => report.transfers);
       const { state } = this.#deps.ring();
       const timeLeftMs = estimateRebalanceTime(state, byNode.map(estimateTransferTime));
@@ -247,21 +247,21 @@ export class Admin {
   }
 
   #listReports(ask: "repair" | "cleanup", { deadlineMs, answer }: AdminRequest): void {
-    this.#survey({ ask }, deadlineMs, answer, (reports) => {
+    this.#runSurvey({ ask }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, report]) => ({ node, ...report }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
   }
 
-  #sizes({ deadlineMs, answer }: AdminRequest): void {
-    this.#survey({ ask: "state" }, deadlineMs, answer, (reports) => {
+  #handleSizes({ deadlineMs, answer }: AdminRequest): void {
+    this.#runSurvey({ ask: "state" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, { bytes }]) => ({ node, bytes }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
   }
 
   #collectReports: MembershipDeps["collectReports"] = (timeoutMs, onError, done) => {
-    this.#survey({ ask: "state" }, timeoutMs, onError, done);
+    this.#runSurvey({ ask: "state" }, timeoutMs, onError, done);
   };
 
   /** Proposes a ring change. A quorum error names the missing voters and the remedy. */
@@ -283,7 +283,7 @@ export class Admin {
     this.#deps.propose(now, change, onOutcome, (1 - diagnosisTimeFraction) * timeoutMs);
   };
 
-  #survey<Ask extends keyof SurveyAnswers>(
+  #runSurvey<Ask extends keyof SurveyAnswers>(
     question: SurveyQuestion & { readonly ask: Ask },
     deadlineMs: Millis,
     onError: (why: Failed) => void,
@@ -294,7 +294,7 @@ export class Admin {
     onError(failed("OVERLOADED", "too many admin commands are running; try again later"));
   }
 
-  #answer(question: SurveyQuestion | undefined, reply: (answer: unknown) => void): void {
+  #answerSurvey(question: SurveyQuestion | undefined, reply: (answer: unknown) => void): void {
     if (question === undefined) reply({ failure: "unknown question" });
     else if (question.ask === "state") reportState(this.#deps, question.partitions, reply);
     else if (question.ask === "transfers") reply({ transfers: this.#deps.transfers() });

@@ -132,10 +132,10 @@ function reportedVersions(report?: StateReport): Pick<NodeStatus, "version" | "p
 /** Counts the partitions with fewer than n live owners in some data centre that holds data. */
 function underReplicated(state: RingState, isLive: (node: NodeId) => boolean): number {
   const dcs = new Map(state.members.map(({ id, dc }) => [id, dc]));
-  const used = new Set(state.owners.flatMap((row) => row.map((node) => dcs.get(node))));
+  const usedDcs = new Set(state.owners.flatMap((row) => row.map((node) => dcs.get(node))));
   const hasTooFewOwners = (row: readonly NodeId[], dc: string | undefined): boolean =>
     row.filter((node) => dcs.get(node) === dc && isLive(node)).length < state.n;
-  return state.owners.filter((row) => [...used].some((dc) => hasTooFewOwners(row, dc))).length;
+  return state.owners.filter((row) => [...usedDcs].some((dc) => hasTooFewOwners(row, dc))).length;
 }
 
 /**

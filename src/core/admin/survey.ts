@@ -15,7 +15,7 @@ import { isAnswerTo, type SurveyAnswers, type SurveyQuestion } from "./survey-sc
 const surveysMax = 64;
 
 interface PendingSurvey {
-  readonly waiting: Set<NodeId>;
+  readonly awaitedNodes: Set<NodeId>;
   readonly deadline: Millis;
   onAnswer(from: NodeId, answer: unknown): void;
   done(): void;
@@ -27,7 +27,7 @@ type QuestionHandler = (question: unknown, reply: (answer: unknown) => void) => 
 export class Surveys {
   readonly #deps: NodeContext;
   readonly #onQuestion: QuestionHandler;
-  readonly #pending = new Map<RequestId, PendingSurvey>();
+  readonly #pendingSurveys = new Map<RequestId, PendingSurvey>();
   #lastRequestId = 0;
 
   constructor(deps: NodeContext, onQuestion: QuestionHandler) {
@@ -42,15 +42,15 @@ export class Surveys {
     timeoutMs: Millis,
     done: (answers: ReadonlyMap<NodeId, SurveyAnswers[Ask]>) => void,
   ): boolean {
-    if (this.#pending.size >= surveysMax) return false;
+    if (this.#pendingSurveys.size >= surveysMax) return false;
     const { effects, liveness } = this.#deps;
     const ask: Ask = question.ask;
     const present = currentMemberIds(this.#deps.ring().state);
-    const waiting = new Set(present.filter((id) => liveness.isLive(id)));
+    const awaitedNodes = new Set(present.filter((id) => liveness.isLive(id)));
     const request = ++this.#lastRequestId;
     const answers = new Map<NodeId, SurveyAnswers[Ask]>();
-    this.#pending.set(request, {
-      waiting,
+    this.#pendingSurveys.set(request, {
+      awaitedNodes,
       deadline: now + timeoutMs,
       onAnswer: (from, answer) => {
         if (isAnswerTo[ask](answer)) answers.set(from, answer);
@@ -58,29 +58,31 @@ export class Surveys {
       done: () => done(answers),
     });
     const text = JSON.stringify(question);
-    for (const node of waiting) effects.send(node, { kind: "survey", request, question: text });
+    for (const node of awaitedNodes)
+      effects.send(node, { kind: "survey", request, question: text });
     return true;
   }
 
   receive(from: NodeId, message: SurveyMessage): void {
-    if (message.kind === "survey") this.#answer(from, message);
+    if (message.kind === "survey") this.#answerQuestion(from, message);
     else {
-      const survey = this.#pending.get(message.request);
-      if (survey === undefined || !survey.waiting.delete(from)) return;
+      const survey = this.#pendingSurveys.get(message.request);
+      if (survey === undefined || !survey.awaitedNodes.delete(from)) return;
       survey.onAnswer(from, tryParseJson(message.answer));
-      if (survey.waiting.size === 0) this.#finish(message.request, survey);
+      if (survey.awaitedNodes.size === 0) this.#finish(message.request, survey);
     }
   }
 
   tick(now: Millis): void {
-    for (const [request, survey] of this.#pending) {
-      const { waiting } = survey;
-      for (const node of waiting) if (!this.#deps.liveness.isLive(node)) waiting.delete(node);
-      if (waiting.size === 0 || now >= survey.deadline) this.#finish(request, survey);
+    for (const [request, survey] of this.#pendingSurveys) {
+      const { awaitedNodes } = survey;
+      for (const node of awaitedNodes)
+        if (!this.#deps.liveness.isLive(node)) awaitedNodes.delete(node);
+      if (awaitedNodes.size === 0 || now >= survey.deadline) this.#finish(request, survey);
     }
   }
 
-  #answer(from: NodeId, { request, question }: MessageOf<"survey">): void {
+  #answerQuestion(from: NodeId, { request, question }: MessageOf<"survey">): void {
     const parsed = tryParseJson(question);
     if (parsed === undefined) return;
     this.#onQuestion(parsed, (report) => {
@@ -90,7 +92,7 @@ export class Surveys {
   }
 
   #finish(request: RequestId, survey: PendingSurvey): void {
-    this.#pending.delete(request);
+    this.#pendingSurveys.delete(request);
     survey.done();
   }
 }
@@ -109,24 +111,24 @@ interface EpochWaiter {
 /** Delays replies to `epoch` surveys until this node has installed the requested epoch. */
 export class EpochWaiters {
   readonly #ring: () => RingView;
-  #waiting: EpochWaiter[] = [];
+  #waiters: EpochWaiter[] = [];
 
   constructor(ring: () => RingView) {
     this.#ring = ring;
   }
 
   waitFor(epoch: number, reply: EpochWaiter["reply"]): void {
-    this.#waiting.push({ epoch, reply });
-    if (this.#waiting.length > epochWaitersMax)
-      this.#waiting.shift()?.reply({ epoch: this.#ring().state.epoch });
+    this.#waiters.push({ epoch, reply });
+    if (this.#waiters.length > epochWaitersMax)
+      this.#waiters.shift()?.reply({ epoch: this.#ring().state.epoch });
     this.tick();
   }
 
   tick(): void {
-    if (this.#waiting.length === 0) return;
+    if (this.#waiters.length === 0) return;
     const epoch = this.#ring().state.epoch;
-    const reached = this.#waiting.filter((waiter) => waiter.epoch <= epoch);
-    this.#waiting = this.#waiting.filter((waiter) => waiter.epoch > epoch);
+    const reached = this.#waiters.filter((waiter) => waiter.epoch <= epoch);
+    this.#waiters = this.#waiters.filter((waiter) => waiter.epoch > epoch);
     for (const { reply } of reached) reply({ epoch });
   }
 }

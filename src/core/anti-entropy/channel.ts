@@ -39,7 +39,7 @@ interface OutstandingRequest {
   readonly message: TreeMessage;
   readonly onReply: (reply: TreeMessage, now: Millis) => void;
   sentAt: Millis;
-  attempts: number;
+  attemptCount: number;
 }
 
 const attemptsMax = 3;
@@ -48,7 +48,7 @@ const pauseMsMax = 1_000;
 export class ExchangeChannel {
   readonly #deps: ExchangeChannelDeps;
   readonly partition: Partition;
-  #pending: OutstandingRequest | undefined;
+  #pendingRequest: OutstandingRequest | undefined;
   #timer: { readonly at: Millis; readonly then: (now: Millis) => void } | undefined;
   #hasEnded = false;
   #pageStartedAt: Millis = 0;
@@ -60,9 +60,9 @@ export class ExchangeChannel {
 
   /** Handles the reply to the pending request. The caller has already matched the request ID. */
   receive(now: Millis, message: TreeMessage): void {
-    const pending = this.#pending;
+    const pending = this.#pendingRequest;
     if (pending === undefined) return;
-    this.#pending = undefined;
+    this.#pendingRequest = undefined;
     const isClose = message.kind === "tree-close";
     if (isClose && (message.outcome === "busy" || message.outcome === "refused")) {
       this.fail(now, message.outcome);
@@ -75,11 +75,11 @@ export class ExchangeChannel {
       this.#timer = undefined;
       timer.then(now);
     }
-    const pending = this.#pending;
+    const pending = this.#pendingRequest;
     if (pending === undefined || now - pending.sentAt < this.#deps.timeoutMs) return;
-    if (pending.attempts >= attemptsMax) this.fail(now, "timeout");
+    if (pending.attemptCount >= attemptsMax) this.fail(now, "timeout");
     else {
-      pending.attempts += 1;
+      pending.attemptCount += 1;
       pending.sentAt = now;
       this.#deps.effects.send(this.#deps.peer, pending.message);
     }
@@ -102,7 +102,7 @@ export class ExchangeChannel {
     if (this.#hasEnded) return;
     const { peer, partition, effects } = this.#deps;
     const message: TreeMessage = { exchange: this.#deps.nextRequestId(), partition, ...body };
-    this.#pending = { message, onReply, sentAt: now, attempts: 1 };
+    this.#pendingRequest = { message, onReply, sentAt: now, attemptCount: 1 };
     effects.send(peer, message);
   }
 
@@ -146,7 +146,7 @@ export class ExchangeChannel {
   end(now: Millis, end: ExchangeResult): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    this.#pending = undefined;
+    this.#pendingRequest = undefined;
     this.#timer = undefined;
     this.#deps.onEnd(end, now);
   }

@@ -44,7 +44,7 @@ const startIntervalMs = 50;
  * milliseconds during a join.
  */
 const rebuildsPerBatchMax = 8;
-const shareMin = 0.02;
+const timeShareMin = 0.02;
 const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;
 
 export interface ExchangeDeps extends ResponderDeps {
@@ -85,12 +85,12 @@ export class Exchanges {
   readonly #responder: Responder;
   readonly #schedule = new ExchangeSchedule();
   /** Running exchanges by `pairKey`, at most one per pair. */
-  readonly #running = new Map<string, RunningExchange>();
-  readonly #byRequestId = new NumberTable<TreeComparison>();
+  readonly #runningByPair = new Map<string, RunningExchange>();
+  readonly #comparisonsByRequestId = new NumberTable<TreeComparison>();
   /** Exchanges that found differing leaves and wait for their turn to sync keys. */
   #syncQueue: RunningExchange[] = [];
   readonly #syncingByPeer = new Map<NodeId, RunningExchange>();
-  readonly #queue: QueuedExchange[] = [];
+  readonly #queuedExchanges: QueuedExchange[] = [];
   readonly #backoffUntil = new Map<string, Millis>();
   /** Counter for request IDs. An ID's lowest bit identifies the sender (`#requestIdParity`). */
   #requestCounter: number;
@@ -104,14 +104,14 @@ export class Exchanges {
   }
 
   receive(now: Millis, from: NodeId, message: TreeMessage): void {
-    const isReply = message.exchange % 2 === this.#parity(from);
+    const isReply = message.exchange % 2 === this.#requestIdParity(from);
     if (!isReply) {
       this.#responder.receive(from, message);
       return;
     }
-    const comparison = this.#byRequestId.get(message.exchange);
+    const comparison = this.#comparisonsByRequestId.get(message.exchange);
     if (comparison?.deps.peer !== from || comparison.deps.partition !== message.partition) return;
-    this.#byRequestId.take(message.exchange);
+    this.#comparisonsByRequestId.take(message.exchange);
     // Stop if this node no longer holds the partition: keys merged now would never be deleted.
     if (this.#shouldContinue(comparison.deps)) comparison.channel.receive(now, message);
     else comparison.stop(now);
@@ -140,7 +140,7 @@ export class Exchanges {
       if (counts.partitions + counts.failed === pairs.length) done(counts);
     };
     const options = { isExhaustive: true, done: count };
-    for (const pair of pairs) this.#queue.push({ pair, options });
+    for (const pair of pairs) this.#queuedExchanges.push({ pair, options });
     if (pairs.length === 0) done(counts);
   }
 
@@ -148,11 +148,11 @@ export class Exchanges {
   handOver(pair: ExchangePair, done: (succeeded: boolean) => void): void {
     const ended = (end?: ExchangeResult): void => done(end !== undefined && end.kind !== "failed");
     const options = { isExhaustive: true, isPushOnly: true, done: ended };
-    this.#queue.push({ pair, options });
+    this.#queuedExchanges.push({ pair, options });
   }
 
   tick(now: Millis): void {
-    for (const { comparison } of this.#running.values()) {
+    for (const { comparison } of this.#runningByPair.values()) {
       if (this.#shouldContinue(comparison.deps)) comparison.channel.tick(now);
       else comparison.stop(now);
     }
@@ -180,7 +180,7 @@ export class Exchanges {
       if (left === 0) return;
       // Use one peer at a time, so that each key is fetched once. Vary the first peer by partition
       // to spread the load.
-      if (peers.some((peer) => this.#running.has(pairKey({ partition, peer })))) continue;
+      if (peers.some((peer) => this.#runningByPair.has(pairKey({ partition, peer })))) continue;
       const first = partition % Math.max(1, peers.length);
       const order = [...peers.slice(first), ...peers.slice(0, first)];
       if (order.some((peer) => this.#tryStart(now, { partition, peer }, rebuildOptions))) {
@@ -190,11 +190,12 @@ export class Exchanges {
   }
 
   #startQueued(now: Millis): void {
-    if (this.#queue.length === 0) return;
+    if (this.#queuedExchanges.length === 0) return;
     // Requeue exchanges that cannot start yet.
-    for (const queued of this.#queue.splice(0)) {
+    for (const queued of this.#queuedExchanges.splice(0)) {
       if (!this.#deps.liveness.isLive(queued.pair.peer)) queued.options.done?.();
-      else if (!this.#tryStart(now, queued.pair, queued.options)) this.#queue.push(queued);
+      else if (!this.#tryStart(now, queued.pair, queued.options))
+        this.#queuedExchanges.push(queued);
     }
   }
 
@@ -212,7 +213,7 @@ export class Exchanges {
     const { effects, random, liveness } = this.#deps;
     const { partition, peer } = pair;
     const name = pairKey(pair);
-    if (!liveness.isLive(peer) || this.#running.has(name) || this.#backoffUntil.has(name)) {
+    if (!liveness.isLive(peer) || this.#runningByPair.has(name) || this.#backoffUntil.has(name)) {
       return false;
     }
     if (this.#countExchangesWith(peer) >= tuning.exchangesPerPeerMax) return false;
@@ -229,13 +230,13 @@ export class Exchanges {
       timeoutMs: tuning.timeoutMs,
       recheckMs: tuning.recheckMs,
       nextRequestId: () => this.#nextRequestId(running),
-      share: () => (isUnthrottled ? 1 : Math.max(shareMin, shareMax * this.#deps.share())),
+      share: () => (isUnthrottled ? 1 : Math.max(timeShareMin, shareMax * this.#deps.share())),
       partitionOf: ({ key }) => this.#deps.ring().partitionOf(key),
       onReady: () => this.#syncQueue.push(running),
       onEnd: (end, later) => this.#onEnd(later, running, end),
     });
     const running: RunningExchange = { comparison, pair, options, requestId: undefined };
-    this.#running.set(name, running);
+    this.#runningByPair.set(name, running);
     comparison.start(now);
     return true;
   }
@@ -258,10 +259,10 @@ export class Exchanges {
     const { pair, comparison, options } = running;
     const { partition, peer } = pair;
     const name = pairKey(pair);
-    this.#running.delete(name);
+    this.#runningByPair.delete(name);
     this.#syncQueue = this.#syncQueue.filter((each) => each !== running);
     if (this.#syncingByPeer.get(peer) === running) this.#syncingByPeer.delete(peer);
-    if (running.requestId !== undefined) this.#byRequestId.take(running.requestId);
+    if (running.requestId !== undefined) this.#comparisonsByRequestId.take(running.requestId);
     if (end.kind === "failed") {
       const { retryMs } = tuning;
       this.#backoffUntil.set(name, now + retryMs / 2 + this.#deps.random.below(retryMs));
@@ -278,15 +279,15 @@ export class Exchanges {
 
   #countExchangesWith(peer: NodeId): number {
     let count = 0;
-    for (const { pair } of this.#running.values()) if (pair.peer === peer) count += 1;
+    for (const { pair } of this.#runningByPair.values()) if (pair.peer === peer) count += 1;
     return count;
   }
 
   #nextRequestId(running: RunningExchange): number {
     this.#requestCounter += 1;
-    const exchange = this.#requestCounter * 2 + this.#parity(running.pair.peer);
+    const exchange = this.#requestCounter * 2 + this.#requestIdParity(running.pair.peer);
     running.requestId = exchange;
-    this.#byRequestId.add(exchange, running.comparison);
+    this.#comparisonsByRequestId.add(exchange, running.comparison);
     return exchange;
   }
 
@@ -294,7 +295,7 @@ export class Exchanges {
    * Returns the lowest bit of this node's request IDs for the peer, which distinguishes replies
    * from the peer's own requests. The node with the lower node ID uses even request IDs.
    */
-  #parity(peer: NodeId): number {
+  #requestIdParity(peer: NodeId): number {
     return this.#deps.self < peer ? 0 : 1;
   }
 }

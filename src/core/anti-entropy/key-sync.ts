@@ -31,34 +31,38 @@ export class KeySync {
   readonly #deps: KeySyncDeps;
   readonly #channel: ExchangeChannel;
   /** Leaves that have not been listed yet. */
-  readonly #leaves: number[];
-  #toPull: readonly Hash[] = [];
-  #toPush: readonly Hash[] = [];
+  readonly #remainingLeaves: number[];
+  #tokensToPull: readonly Hash[] = [];
+  #tokensToPush: readonly Hash[] = [];
   #leavesPerListing = leavesPerListingInitial;
   #keysPerBatch = keysPerBatchInitial;
   /** The differing tokens that exist on both sides, by `tokenName`. */
-  #shared: ReadonlySet<string> = new Set();
+  #tokensOnBothSides: ReadonlySet<string> = new Set();
   /** The peer's digest of each pulled key, to avoid pushing back identical versions. */
   readonly #peerDigests = new Map<string, Hash>();
-  #sent = 0;
+  #sentKeyCount = 0;
   /** Number of pulled keys that changed local data. */
-  #received = 0;
+  #receivedKeyCount = 0;
 
   constructor(deps: KeySyncDeps, channel: ExchangeChannel, leaves: readonly number[]) {
     this.#deps = deps;
     this.#channel = channel;
-    this.#leaves = [...leaves];
+    this.#remainingLeaves = [...leaves];
   }
 
   start(now: Millis): void {
     this.#channel.beginPage(now);
-    this.#list(now);
+    this.#compareNextLeaves(now);
   }
 
-  #list(now: Millis): void {
-    const leaves = this.#leaves.splice(0, this.#leavesPerListing);
+  #compareNextLeaves(now: Millis): void {
+    const leaves = this.#remainingLeaves.splice(0, this.#leavesPerListing);
     if (leaves.length === 0) {
-      this.#channel.end(now, { kind: "repaired", sent: this.#sent, received: this.#received });
+      this.#channel.end(now, {
+        kind: "repaired",
+        sent: this.#sentKeyCount,
+        received: this.#receivedKeyCount,
+      });
       return;
     }
     const request = { kind: "tree-leaves", leaves, digests: [] } as const;
@@ -71,9 +75,9 @@ export class KeySync {
         const { pull, shared, push } = differingKeys(local, remote);
         const { isPushOnly } = this.#deps;
         const existsLocally = (token: Hash): boolean => shared.has(tokenName(token));
-        this.#toPull = isPushOnly ? [] : pull;
-        this.#shared = shared;
-        this.#toPush = isPushOnly ? [...pull.filter(existsLocally), ...push] : push;
+        this.#tokensToPull = isPushOnly ? [] : pull;
+        this.#tokensOnBothSides = shared;
+        this.#tokensToPush = isPushOnly ? [...pull.filter(existsLocally), ...push] : push;
         this.#peerDigests.clear();
         this.#pullNext(later);
       });
@@ -81,7 +85,7 @@ export class KeySync {
   }
 
   #pullNext(now: Millis): void {
-    const tokens = this.#toPull.slice(0, this.#keysPerBatch);
+    const tokens = this.#tokensToPull.slice(0, this.#keysPerBatch);
     if (tokens.length === 0) {
       this.#pushNext(now);
       return;
@@ -92,7 +96,7 @@ export class KeySync {
         this.#channel.fail(later, "refused");
         return;
       }
-      this.#toPull = remainingTokens(this.#toPull, tokens.length, entries);
+      this.#tokensToPull = remainingTokens(this.#tokensToPull, tokens.length, entries);
       // If the peer's reply was cut off by its size limit, request only as many keys as fit next
       // time. Otherwise double the batch size.
       const isPageFull = entries.length < tokens.length;
@@ -106,39 +110,42 @@ export class KeySync {
   #merge(entries: readonly Entry[], round: number): void {
     const work = { kind: "merge", entries, round } as const;
     this.#channel.store(work, "merged", ({ changed }, now) => {
-      this.#received += changed;
+      this.#receivedKeyCount += changed;
       // If the key also existed locally, the merged result may have versions that the peer lacks.
-      const shared = entries.filter(({ key }) => this.#shared.has(tokenName(key)));
+      const shared = entries.filter(({ key }) => this.#tokensOnBothSides.has(tokenName(key)));
       for (const { key, versions } of shared)
         this.#peerDigests.set(toMapKey(key), digestOf(versions));
-      this.#toPush = [...this.#toPush, ...shared.map(({ key: { high, low } }) => ({ high, low }))];
+      this.#tokensToPush = [
+        ...this.#tokensToPush,
+        ...shared.map(({ key: { high, low } }) => ({ high, low })),
+      ];
       this.#channel.endPage(now, (later) => this.#pullNext(later));
     });
   }
 
   #pushNext(now: Millis): void {
-    const tokens = this.#toPush.slice(0, this.#keysPerBatch);
+    const tokens = this.#tokensToPush.slice(0, this.#keysPerBatch);
     if (tokens.length === 0) {
-      this.#channel.endPage(now, (later) => this.#list(later));
+      this.#channel.endPage(now, (later) => this.#compareNextLeaves(later));
       return;
     }
     const { partition } = this.#channel;
     const work = { kind: "by-token", partition, tokens, bytes: pageBytesTarget } as const;
     this.#channel.store(work, "entries", ({ entries, round }, later) => {
-      this.#toPush = remainingTokens(this.#toPush, tokens.length, entries);
+      this.#tokensToPush = remainingTokens(this.#tokensToPush, tokens.length, entries);
       const toSend = entries.filter(({ key, versions }) => {
         const remote = this.#peerDigests.get(toMapKey(key));
         return remote === undefined || !isSameHash(remote, digestOf(versions));
       });
       if (toSend.length === 0) this.#channel.endPage(later, (at) => this.#pushNext(at));
-      else this.#send(later, toSend, round);
+      else this.#pushEntries(later, toSend, round);
     });
   }
 
-  #send(now: Millis, entries: readonly Entry[], round: number): void {
+  #pushEntries(now: Millis, entries: readonly Entry[], round: number): void {
     const request = { kind: "tree-push", entries, round } as const;
     this.#channel.request(now, request, "tree-close", (_answer, later) => {
-      this.#sent += entries.length;
+      this.#sentKeyCount += entries.length;
       this.#channel.endPage(later, (at) => this.#pushNext(at));
     });
   }
@@ -204,11 +211,14 @@ function digestsByToken(digests: readonly KeyDigest[]): Map<string, KeyDigest> {
   for (const each of digests) {
     const name = tokenName(each.token);
     const collision = byToken.get(name);
-    byToken.set(name, collision ? { token: each.token, digest: sum(collision, each) } : each);
+    byToken.set(
+      name,
+      collision ? { token: each.token, digest: sumDigests(collision, each) } : each,
+    );
   }
   return byToken;
 }
 
-function sum({ digest: a }: KeyDigest, { digest: b }: KeyDigest): Hash {
+function sumDigests({ digest: a }: KeyDigest, { digest: b }: KeyDigest): Hash {
   return { high: (a.high + b.high) >>> 0, low: (a.low + b.low) >>> 0 };
 }

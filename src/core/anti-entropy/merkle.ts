@@ -35,36 +35,36 @@ const wordCount = leavesOffset + 2 * leavesPerTree;
 export class MerkleTree {
   readonly #partition: Partition;
   /** Number of bits in `token.high` below the leaf index. */
-  readonly #shift: number;
+  readonly #leafIndexShift: number;
   /**
    * The tree's hashes, as two 32-bit words each. Allocated when the first key is added, because
    * most partitions of a small cluster are empty.
    */
-  #words: Int32Array | undefined;
+  #hashWords: Int32Array | undefined;
 
   constructor({ partition, partitions }: MerkleTreeOptions) {
     this.#partition = partition;
-    this.#shift = 32 - Math.log2(partitions) - leafBits;
+    this.#leafIndexShift = 32 - Math.log2(partitions) - leafBits;
   }
 
   /** Returns the leaf index, 0 to 1023. Also accepts a `Key`, which contains its token. */
   leafOf(token: Hash): number {
-    return (token.high >>> this.#shift) & (leavesPerTree - 1);
+    return (token.high >>> this.#leafIndexShift) & (leavesPerTree - 1);
   }
 
   /** Returns the token range to scan for a leaf's keys. */
   rangeOf(leaf: number): TokenRange {
-    const width = 2 ** this.#shift;
+    const width = 2 ** this.#leafIndexShift;
     const from = (this.#partition * leavesPerTree + leaf) * width;
     return { first: { high: from, low: 0 }, last: { high: from + width - 1, low: 0xffffffff } };
   }
 
   /** Replaces a key's version digest. `undefined` means that the key is absent. */
   replace(token: Hash, before: Hash | undefined, after: Hash | undefined): void {
-    this.#words ??= new Int32Array(wordCount);
+    this.#hashWords ??= new Int32Array(wordCount);
     const leaf = this.leafOf(token);
-    if (before !== undefined) toggle(this.#words, leaf, token, before);
-    if (after !== undefined) toggle(this.#words, leaf, token, after);
+    if (before !== undefined) toggleKeyHash(this.#hashWords, leaf, token, before);
+    if (after !== undefined) toggleKeyHash(this.#hashWords, leaf, token, after);
   }
 
   root(): Hash {
@@ -85,7 +85,7 @@ export class MerkleTree {
   /** Returns a bitmap of the non-empty leaves, least significant bit first. */
   occupiedLeaves(): Uint8Array {
     const map = new Uint8Array(leafMapBytes);
-    const words = this.#words;
+    const words = this.#hashWords;
     if (words === undefined) return map;
     for (let leaf = 0; leaf < leavesPerTree; leaf++) {
       const offset = leavesOffset + 2 * leaf;
@@ -100,14 +100,14 @@ export class MerkleTree {
   }
 
   #hashAt(offset: number): Hash {
-    const words = this.#words;
+    const words = this.#hashWords;
     if (words === undefined) return zeroHash;
     return { high: (words[offset] ?? 0) >>> 0, low: (words[offset + 1] ?? 0) >>> 0 };
   }
 }
 
 /** Adds or removes a key. The operations are the same, because XOR is its own inverse. */
-function toggle(words: Int32Array, leaf: number, token: Hash, digest: Hash): void {
+function toggleKeyHash(words: Int32Array, leaf: number, token: Hash, digest: Hash): void {
   // Both halves of the hash must depend on all four input words.
   const high = hashWords(token.high, token.low, digest.high, digest.low, 0x9e3779b1);
   const low = hashWords(digest.low, token.high, token.low, digest.high, 0x85ebca77);

@@ -14,9 +14,9 @@ import { isSameHash } from "../versions/digest.ts";
 import { fanOut, leavesPerTree } from "./merkle.ts";
 
 /** Limit on concurrent store operations. Further requests get `busy`. */
-const inFlightMax = 64;
+const pendingStoreOpsMax = 64;
 /** Limit on tokens per pull request, well above the batch size of `KeySync`. */
-const tokensMax = 1 << 12;
+const tokensPerPullMax = 1 << 12;
 
 export interface ResponderDeps extends NodeContext {
   /** Called when the peer is in a different tombstone GC round. An exchange needs equal rounds. */
@@ -28,7 +28,7 @@ type Reply = (answer: TreeBody | MessageOf<"tree-close">["outcome"]) => void;
 
 export class Responder {
   readonly #deps: ResponderDeps;
-  #inFlight = 0;
+  #pendingStoreOps = 0;
 
   constructor(deps: ResponderDeps) {
     this.#deps = deps;
@@ -44,12 +44,12 @@ export class Responder {
     const ring = this.#deps.ring();
     const isHeld = partition < ring.partitions && ring.replicas(partition).includes(ring.self);
     if (!isHeld) reply("refused");
-    else if (this.#inFlight >= inFlightMax) reply("busy");
+    else if (this.#pendingStoreOps >= pendingStoreOpsMax) reply("busy");
     else if (!isValidRequest(message, ring)) reply("refused");
-    else this.#answer(from, message, reply);
+    else this.#handleRequest(from, message, reply);
   }
 
-  #answer(from: NodeId, message: TreeMessage, reply: Reply): void {
+  #handleRequest(from: NodeId, message: TreeMessage, reply: Reply): void {
     const { partition } = message;
     switch (message.kind) {
       case "tree-open":
@@ -59,21 +59,24 @@ export class Responder {
         this.#sendHashes(partition, message.level, message.parents, reply);
         return;
       case "tree-leaves":
-        this.#store({ kind: "leaf", partition, leaves: message.leaves }, (outcome) => {
+        this.#runStoreOp({ kind: "leaf", partition, leaves: message.leaves }, (outcome) => {
           reply(outcome.kind === "leaf" ? { ...message, digests: outcome.digests } : "busy");
         });
         return;
       case "tree-pull": {
         const { tokens } = message;
-        this.#store({ kind: "by-token", partition, tokens, bytes: pageBytesTarget }, (outcome) => {
-          if (outcome.kind !== "entries") reply("busy");
-          else reply({ kind: "tree-push", entries: outcome.entries, round: outcome.round });
-        });
+        this.#runStoreOp(
+          { kind: "by-token", partition, tokens, bytes: pageBytesTarget },
+          (outcome) => {
+            if (outcome.kind !== "entries") reply("busy");
+            else reply({ kind: "tree-push", entries: outcome.entries, round: outcome.round });
+          },
+        );
         return;
       }
       case "tree-push": {
         const { entries, round } = message;
-        this.#store({ kind: "merge", entries, round }, ({ kind }) => {
+        this.#runStoreOp({ kind: "merge", entries, round }, ({ kind }) => {
           reply(kind === "merged" ? "repaired" : "busy");
         });
         return;
@@ -88,7 +91,7 @@ export class Responder {
 
   #compareRoots(from: NodeId, message: MessageOf<"tree-open">, reply: Reply): void {
     const { partition, root, round } = message;
-    this.#store(rootQuery(partition), (outcome, now) => {
+    this.#runStoreOp(rootQuery(partition), (outcome, now) => {
       const localRoot = rootOf(outcome);
       const isRoundMismatch = outcome.kind === "tree" && outcome.round !== round;
       if (isRoundMismatch) this.#deps.onRoundMismatch(now, from, { partition, round });
@@ -101,16 +104,16 @@ export class Responder {
   /** Replies with the root's children for level 0, otherwise with the leaves under `parents`. */
   #sendHashes(partition: Partition, level: number, parents: readonly number[], reply: Reply): void {
     const levelName = level === 0 ? "children" : "leaves";
-    this.#store({ kind: "tree", partition, level: levelName, parents }, (outcome) => {
+    this.#runStoreOp({ kind: "tree", partition, level: levelName, parents }, (outcome) => {
       if (outcome.kind !== "tree" || !outcome.ready) reply("busy");
       else reply({ kind: "tree-nodes", level, parents, hashes: outcome.hashes });
     });
   }
 
-  #store(work: StoreWork, done: (outcome: StoreOutcome, now: Millis) => void): void {
-    this.#inFlight += 1;
+  #runStoreOp(work: StoreWork, done: (outcome: StoreOutcome, now: Millis) => void): void {
+    this.#pendingStoreOps += 1;
     this.#deps.effects.store(work, (outcome, now) => {
-      this.#inFlight -= 1;
+      this.#pendingStoreOps -= 1;
       done(outcome, now);
     });
   }
@@ -125,7 +128,7 @@ function isValidRequest(message: TreeMessage, ring: RingView): boolean {
     case "tree-leaves":
       return areInRange(message.leaves, leavesPerTree);
     case "tree-pull":
-      return message.tokens.length <= tokensMax;
+      return message.tokens.length <= tokensPerPullMax;
     case "tree-push":
       return message.entries.every(({ key }) => ring.partitionOf(key) === message.partition);
     default:

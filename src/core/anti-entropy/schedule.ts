@@ -22,24 +22,27 @@ export interface ScheduleOptions {
 }
 
 /** Limit on partitions per batch, which prevents a burst after a stall. */
-const creditMax = 32;
+const partitionsPerBatchMax = 32;
 /**
  * Minimum partitions per batch. Batched exchanges share frames and cause fewer wake-ups, which are
  * the main CPU cost of an idle node.
  */
-const batchMin = 12;
+const partitionsPerBatchMin = 12;
 
 export class ExchangeSchedule {
-  readonly #local = new RoundRobin();
-  readonly #remote = new RoundRobin();
-  #lastAt: Millis | undefined;
+  readonly #localDcRotation = new RoundRobin();
+  readonly #remoteDcRotation = new RoundRobin();
+  #lastCheckAt: Millis | undefined;
 
   takeDue(now: Millis, ring: RingView, options: ScheduleOptions): readonly ExchangePair[] {
     const { localIntervalMs, remoteIntervalMs, isLive } = options;
-    const elapsedMs = now - (this.#lastAt ?? now);
-    this.#lastAt = now;
-    const local = this.#local.takeDue(ring.heldPartitions(), elapsedMs / localIntervalMs);
-    const remote = this.#remote.takeDue(ring.heldPartitions(), elapsedMs / remoteIntervalMs);
+    const elapsedMs = now - (this.#lastCheckAt ?? now);
+    this.#lastCheckAt = now;
+    const local = this.#localDcRotation.takeDue(ring.heldPartitions(), elapsedMs / localIntervalMs);
+    const remote = this.#remoteDcRotation.takeDue(
+      ring.heldPartitions(),
+      elapsedMs / remoteIntervalMs,
+    );
     return [
       ...local.flatMap((partition) => localPairs(ring, partition)),
       ...remote.flatMap((partition) => remotePairs(ring, partition, isLive)),
@@ -52,17 +55,20 @@ export class ExchangeSchedule {
  * precomputing them cost every node several milliseconds at each ring change.
  */
 class RoundRobin {
-  #next = 0;
-  #credit = 0;
+  #cursor = 0;
+  #duePartitionCount = 0;
 
   takeDue(held: readonly Partition[], passes: number): readonly Partition[] {
     if (held.length === 0) return [];
-    this.#credit = Math.min(creditMax, this.#credit + held.length * passes);
+    this.#duePartitionCount = Math.min(
+      partitionsPerBatchMax,
+      this.#duePartitionCount + held.length * passes,
+    );
     const taken: Partition[] = [];
-    if (this.#credit < Math.min(batchMin, held.length / 4)) return taken;
-    for (; this.#credit >= 1; this.#credit -= 1) {
-      this.#next = (this.#next + 1) % held.length;
-      const partition = held[this.#next];
+    if (this.#duePartitionCount < Math.min(partitionsPerBatchMin, held.length / 4)) return taken;
+    for (; this.#duePartitionCount >= 1; this.#duePartitionCount -= 1) {
+      this.#cursor = (this.#cursor + 1) % held.length;
+      const partition = held[this.#cursor];
       if (partition !== undefined) taken.push(partition);
     }
     return taken;

@@ -37,7 +37,7 @@ export class TreeComparison {
   readonly channel: ExchangeChannel;
   startedAt: Millis = 0;
   /** Indexes of the root's children that differ. */
-  #parents: readonly number[] = [];
+  #differingSubtrees: readonly number[] = [];
   #differingLeaves: readonly number[] = [];
 
   constructor(deps: TreeComparisonDeps) {
@@ -70,14 +70,14 @@ export class TreeComparison {
       this.channel.fail(now, "refused");
     } else {
       this.#readLocalHashes("children", [], (local, later) => {
-        this.#parents = differingIndexes(local, reply.hashes);
+        this.#differingSubtrees = differingIndexes(local, reply.hashes);
         this.#compareLeaves(later, (differing, at) => this.#onLeavesCompared(at, differing));
       });
     }
   }
 
   #compareLeaves(now: Millis, done: (differing: DifferingLeaf[], now: Millis) => void): void {
-    const parents = this.#parents;
+    const parents = this.#differingSubtrees;
     if (parents.length === 0) {
       done([], now);
       return;
@@ -104,7 +104,9 @@ export class TreeComparison {
     else if (this.deps.isExhaustive) this.#queueKeySync(differing);
     else {
       const before = new Map(differing.map((each) => [each.leaf, each]));
-      this.#parents = [...new Set(differing.map(({ leaf }) => Math.floor(leaf / fanOut)))];
+      this.#differingSubtrees = [
+        ...new Set(differing.map(({ leaf }) => Math.floor(leaf / fanOut))),
+      ];
       this.channel.sleep(now, this.deps.recheckMs, (later) =>
         this.#compareLeaves(later, (again, at) => this.#onLeavesRechecked(at, before, again)),
       );

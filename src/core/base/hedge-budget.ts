@@ -7,22 +7,22 @@
 const burstMax = 16;
 
 export class HedgeBudget {
-  readonly #oneIn: number;
+  readonly #readsPerHedge: number;
   /** Each read adds one token. A hedged read costs `oneIn` tokens. */
   #tokens: number;
 
   constructor(oneIn: number) {
-    this.#oneIn = oneIn;
+    this.#readsPerHedge = oneIn;
     this.#tokens = oneIn;
   }
 
   recordRead(): void {
-    if (this.#tokens < burstMax * this.#oneIn) this.#tokens += 1;
+    if (this.#tokens < burstMax * this.#readsPerHedge) this.#tokens += 1;
   }
 
   tryAcquire(): boolean {
-    if (this.#tokens < this.#oneIn) return false;
-    this.#tokens -= this.#oneIn;
+    if (this.#tokens < this.#readsPerHedge) return false;
+    this.#tokens -= this.#readsPerHedge;
     return true;
   }
 }

@@ -10,7 +10,7 @@ export const sharedBytesMax = 2 << 10;
 
 /** The current slab. `reserveInSlab` replaces it when it is full. */
 export let slab = new Uint8Array(slabBytes);
-let used = 0;
+let usedBytes = 0;
 
 /** Copies the first `length` bytes. The caller owns the copy. */
 export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array {
@@ -45,10 +45,10 @@ function allocate(length: number): Uint8Array {
 
 /** Reserves `length` bytes, at most `sharedBytesMax`, and returns their offset in `slab`. */
 export function reserveInSlab(length: number): number {
-  if (used + length > slabBytes) {
+  if (usedBytes + length > slabBytes) {
     slab = new Uint8Array(slabBytes);
-    used = 0;
+    usedBytes = 0;
   }
-  used += length;
-  return used - length;
+  usedBytes += length;
+  return usedBytes - length;
 }

@@ -32,7 +32,7 @@ const voteRecordName = "vote";
 
 export class Acceptor {
   readonly #deps: AcceptorDeps;
-  #saved: Vote | undefined;
+  #savedVote: Vote | undefined;
   #isLoaded = false;
 
   constructor(deps: AcceptorDeps) {
@@ -43,7 +43,7 @@ export class Acceptor {
     this.#deps.effects.store({ kind: "load-meta", name: voteRecordName }, (outcome) => {
       if (outcome.kind !== "meta") this.#logError("cannot read the vote record");
       else if (outcome.bytes === undefined) this.#isLoaded = true;
-      else this.#load(outcome.bytes);
+      else this.#loadVote(outcome.bytes);
     });
   }
 
@@ -65,7 +65,7 @@ export class Acceptor {
     }
     const accepted = state === undefined ? vote.accepted : { ballot, state };
     const next = { ...vote, promised: ballot, accepted };
-    this.#save(next, (later) => done({ kind: "granted", accepted }, later));
+    this.#saveVote(next, (later) => done({ kind: "granted", accepted }, later));
   }
 
   /** Saves the vote that was recovered from the other voters (vote-recovery.ts). */
@@ -74,13 +74,13 @@ export class Acceptor {
     const known = latestAccepted([accepted, this.#currentVote().accepted]);
     const vote = { generation, epoch: epoch + 1, promised: ballot, accepted: known };
     const onError = (): void => done(false);
-    this.#save(vote, () => done(true), onError);
+    this.#saveVote(vote, () => done(true), onError);
   }
 
   /** Returns the vote for the next epoch, ignoring a saved vote for a decided epoch. */
   #currentVote(): Vote {
     const { generation, epoch } = this.#deps.ring().state;
-    const saved = this.#saved;
+    const saved = this.#savedVote;
     if (saved?.generation === generation && saved.epoch === epoch + 1) return saved;
     return { generation, epoch: epoch + 1, promised: noBallot, accepted: undefined };
   }
@@ -89,9 +89,9 @@ export class Acceptor {
    * Persists a vote. The in-memory vote is updated first, so that requests during the disk write
    * see it. If the write fails, the node still honours the vote, which at worst wastes a ballot.
    */
-  #save(vote: Vote, done: (now: Millis) => void, onError: () => void = () => {}): void {
+  #saveVote(vote: Vote, done: (now: Millis) => void, onError: () => void = () => {}): void {
     const { effects } = this.#deps;
-    this.#saved = vote;
+    this.#savedVote = vote;
     const bytes = encodeVote(vote);
     effects.store({ kind: "save-meta", name: voteRecordName, bytes }, (outcome, now) => {
       if (outcome.kind !== "failed") done(now);
@@ -102,10 +102,10 @@ export class Acceptor {
     });
   }
 
-  #load(bytes: Uint8Array): void {
+  #loadVote(bytes: Uint8Array): void {
     const vote = decodeVote(bytes);
     this.#isLoaded = true;
-    this.#saved = vote;
+    this.#savedVote = vote;
     if (vote !== undefined) return;
     const epoch = this.#deps.ring().state.epoch + 1;
     const why = `the vote record is corrupt; voting on epoch ${epoch} must wait for vote recovery`;

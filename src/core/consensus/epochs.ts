@@ -46,7 +46,7 @@ export class Epochs {
   readonly #recovery: VoteRecovery;
   readonly #proposer: Proposer;
   /** The newest ring that is being written to disk. */
-  #saving: RingState | undefined;
+  #ringBeingSaved: RingState | undefined;
   readonly #ringSentAt = new Map<NodeId, Millis>();
   readonly #ringRequestedAt = new Map<NodeId, Millis>();
 
@@ -58,7 +58,7 @@ export class Epochs {
     this.#proposer = new Proposer({
       acceptor: this.#acceptor,
       mayVote: () => this.#mayVote(),
-      decide: (ring) => this.#save(ring, "decided"),
+      decide: (ring) => this.#saveAndInstallRing(ring, "decided"),
       ...deps,
     });
   }
@@ -107,7 +107,7 @@ export class Epochs {
     if ("kind" in next) done(next);
     else if (problem === undefined) {
       this.#recovery.expectGeneration(next.generation);
-      this.#save(next, "decided", done);
+      this.#saveAndInstallRing(next, "decided", done);
     } else done(failed("INTERNAL", `the forced ring would be invalid: ${problem}`));
   }
 
@@ -122,7 +122,7 @@ export class Epochs {
     switch (message.kind) {
       case "prepare":
       case "accept":
-        if (this.#mayAnswer(now, from, message)) this.#handleVoteRequest(now, from, message);
+        if (this.#admitVoteRequest(now, from, message)) this.#handleVoteRequest(now, from, message);
         return;
       case "promise":
         this.#recovery.onPromise(from, message);
@@ -150,7 +150,7 @@ export class Epochs {
    * True if this node may vote on the request, which must come from a current voter and be for the
    * next epoch. If either node has an outdated ring, sends or requests the newer ring instead.
    */
-  #mayAnswer(now: Millis, from: NodeId, { epoch, ballot }: VoteRequest): boolean {
+  #admitVoteRequest(now: Millis, from: NodeId, { epoch, ballot }: VoteRequest): boolean {
     const { state } = this.#deps.ring();
     if (epoch > state.epoch + 1) this.#requestRing(now, from);
     else if (epoch <= state.epoch || !votersOf(state).includes(from))
@@ -186,7 +186,7 @@ export class Epochs {
     const order = compareRings(state, installed);
     const problem = this.#validatePeerRing(state, installed);
     if (problem !== undefined) this.#logRejection("ring", from, problem);
-    else if (order > 0) this.#save(state, "learnt");
+    else if (order > 0) this.#saveAndInstallRing(state, "learnt");
     if (order < 0 && state.clusterId === installed.clusterId) this.#sendCurrentRing(now, from);
   }
 
@@ -205,16 +205,20 @@ export class Epochs {
   }
 
   /** Persists the ring before installing it, so that a crash cannot undo an epoch that was used. */
-  #save(state: RingState, origin: "decided" | "learnt", done: RingCallback = () => {}): void {
+  #saveAndInstallRing(
+    state: RingState,
+    origin: "decided" | "learnt",
+    done: RingCallback = () => {},
+  ): void {
     // Skip this save if the same ring or a newer ring is already being written.
-    if (this.#saving !== undefined && compareRings(state, this.#saving) <= 0) {
+    if (this.#ringBeingSaved !== undefined && compareRings(state, this.#ringBeingSaved) <= 0) {
       done(failed("OVERLOADED", "another ring is being saved; try again"));
       return;
     }
-    this.#saving = state;
+    this.#ringBeingSaved = state;
     const bytes = encodeRing(state);
     this.#deps.effects.store({ kind: "save-meta", name: "ring", bytes }, (outcome, later) => {
-      if (this.#saving === state) this.#saving = undefined;
+      if (this.#ringBeingSaved === state) this.#ringBeingSaved = undefined;
       if (outcome.kind === "failed") {
         this.#deps.effects.notice({ kind: "refused", what: "ring", why: outcome.message });
         this.#proposer.onSaveFailed(later);
@@ -222,19 +226,19 @@ export class Epochs {
       } else {
         // Install a decoded copy: all rings then share V8 object shapes, which avoids
         // deoptimization.
-        this.#install(later, decodeRing(bytes) ?? state, origin);
+        this.#installRing(later, decodeRing(bytes) ?? state, origin);
         done(this.#deps.ring().state);
       }
     });
   }
 
-  #install(now: Millis, state: RingState, origin: "decided" | "learnt"): void {
+  #installRing(now: Millis, state: RingState, origin: "decided" | "learnt"): void {
     const before = this.#deps.ring().state;
     if (compareRings(state, before) <= 0) return;
     // Notify departing members first, because installing the ring closes their connections.
     const departing = new Set(currentMemberIds(before));
     for (const node of currentMemberIds(state)) departing.delete(node);
-    if (origin === "decided") for (const node of departing) this.#send(node, state);
+    if (origin === "decided") for (const node of departing) this.#sendRing(node, state);
     this.#deps.onDecided(state, now);
     this.#recovery.onGenerationInstalled(state.generation);
     this.#ringSentAt.clear();
@@ -246,10 +250,10 @@ export class Epochs {
   }
 
   #sendCurrentRing(now: Millis, node: NodeId): void {
-    if (passesRateLimit(this.#ringSentAt, node, now)) this.#send(node, this.#deps.ring().state);
+    if (passesRateLimit(this.#ringSentAt, node, now)) this.#sendRing(node, this.#deps.ring().state);
   }
 
-  #send(node: NodeId, state: RingState): void {
+  #sendRing(node: NodeId, state: RingState): void {
     if (node !== this.#deps.self) this.#deps.effects.send(node, { kind: "ring", state });
   }
 

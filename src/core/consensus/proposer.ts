@@ -38,7 +38,7 @@ interface BallotAttempt {
   readonly epoch: number;
   readonly ballot: Ballot;
   readonly promises: Map<NodeId, Accepted | undefined>;
-  readonly accepts: Set<NodeId>;
+  readonly acceptedBy: Set<NodeId>;
   phase: "reserving" | "promising" | "accepting" | "deciding";
   /** The ring for phase 2: this node's proposal, or a ring accepted under an earlier ballot. */
   value: RingState | undefined;
@@ -46,7 +46,7 @@ interface BallotAttempt {
 }
 
 const proposalsMax = 64;
-const resendMs = 250;
+const resendIntervalMs = 250;
 /** Timeout for saving the local promise, after which the proposer tries a new ballot. */
 const reserveTimeoutMs = 5_000;
 const backoffMsMin = 50;
@@ -56,12 +56,12 @@ const votersCache = new WeakMap<RingState, readonly NodeId[]>();
 
 export class Proposer {
   readonly #deps: ProposerDeps;
-  readonly #queue: Proposal[] = [];
+  readonly #proposalQueue: Proposal[] = [];
   #attempt: BallotAttempt | undefined;
   /** The highest ballot round seen in a rejection. */
-  #round = 0;
+  #highestSeenRound = 0;
   /** Rejections since the last installed ring. */
-  #rejections = 0;
+  #rejectionCount = 0;
   #backoffUntil: Millis = 0;
 
   constructor(deps: ProposerDeps) {
@@ -69,11 +69,11 @@ export class Proposer {
   }
 
   propose(now: Millis, change: RingChange, done: RingCallback, timeoutMs: Millis): void {
-    if (this.#queue.length >= proposalsMax) {
+    if (this.#proposalQueue.length >= proposalsMax) {
       done(failed("OVERLOADED", `${proposalsMax} ring changes are queued; try again later`));
       return;
     }
-    this.#queue.push({ change, done, deadline: now + timeoutMs, proposedRings: [] });
+    this.#proposalQueue.push({ change, done, deadline: now + timeoutMs, proposedRings: [] });
     this.#startNextAttempt(now);
   }
 
@@ -88,27 +88,27 @@ export class Proposer {
   }
 
   tick(now: Millis): void {
-    const expired = this.#queue.filter(({ deadline }) => now >= deadline);
+    const expired = this.#proposalQueue.filter(({ deadline }) => now >= deadline);
     for (const proposal of expired) {
-      if (proposal === this.#queue[0] && this.#attempt?.phase !== "deciding") {
+      if (proposal === this.#proposalQueue[0] && this.#attempt?.phase !== "deciding") {
         this.#attempt = undefined;
       }
-      this.#finish(proposal, this.#quorumError(proposal));
+      this.#finishProposal(proposal, this.#quorumError(proposal));
     }
     const attempt = this.#attempt;
     if (attempt === undefined) this.#startNextAttempt(now);
     else if (now < attempt.resendAt) return;
     else if (attempt.phase === "reserving") this.onSaveFailed(now);
-    else this.#send(now, attempt);
+    else this.#sendPhaseRequests(now, attempt);
   }
 
   /** Called for every installed ring, including those that other nodes proposed. */
   onInstalled(now: Millis, before: RingState): void {
     this.#attempt = undefined;
-    this.#round = 0;
-    this.#rejections = 0;
+    this.#highestSeenRound = 0;
+    this.#rejectionCount = 0;
     this.#backoffUntil = now;
-    for (const proposal of [...this.#queue]) this.#resolveProposal(proposal, before);
+    for (const proposal of [...this.#proposalQueue]) this.#resolveProposal(proposal, before);
     this.#startNextAttempt(now);
   }
 
@@ -125,21 +125,24 @@ export class Proposer {
 
   #startNextAttempt(now: Millis): void {
     const { self, acceptor } = this.#deps;
-    const [proposal] = this.#queue;
+    const [proposal] = this.#proposalQueue;
     if (proposal === undefined || this.#attempt !== undefined || now < this.#backoffUntil) return;
     const voters = this.#voters();
     if (!voters.includes(self)) {
-      this.#finish(proposal, failed("NOT_READY", `node ${self} is not a voter; use another node`));
+      this.#finishProposal(
+        proposal,
+        failed("NOT_READY", `node ${self} is not a voter; use another node`),
+      );
       this.#startNextAttempt(now);
       return;
     }
     if (!this.#deps.mayVote()) return;
-    const round = Math.max(this.#round, acceptor.promised.round) + 1;
+    const round = Math.max(this.#highestSeenRound, acceptor.promised.round) + 1;
     const attempt: BallotAttempt = {
       epoch: this.#deps.ring().state.epoch + 1,
       ballot: { round, node: self },
       promises: new Map(),
-      accepts: new Set(),
+      acceptedBy: new Set(),
       phase: "reserving",
       value: undefined,
       resendAt: now + reserveTimeoutMs,
@@ -162,7 +165,7 @@ export class Proposer {
         return;
       }
       attempt.phase = "promising";
-      this.#send(later, attempt);
+      this.#sendPhaseRequests(later, attempt);
       this.#onPromise(later, self, answer.accepted);
     });
   }
@@ -185,15 +188,15 @@ export class Proposer {
       this.#deps.effects.notice({ kind: "refused", what: "ring", why: problem });
       this.#attempt = undefined;
       this.#backOff(now);
-      const [proposal] = this.#queue;
+      const [proposal] = this.#proposalQueue;
       const message = `the change would produce an invalid ring: ${problem}`;
       if (earlier === undefined && proposal !== undefined) {
-        this.#finish(proposal, failed("INTERNAL", message));
+        this.#finishProposal(proposal, failed("INTERNAL", message));
       }
       return;
     }
     attempt.value = next;
-    if (earlier === undefined) this.#queue[0]?.proposedRings.push(encodeRing(next));
+    if (earlier === undefined) this.#proposalQueue[0]?.proposedRings.push(encodeRing(next));
     if (this.#voters().length === 1) this.#decide(attempt);
     else this.#startAcceptPhase(now, attempt, next);
   }
@@ -203,18 +206,18 @@ export class Proposer {
    * has no effect, finishes the proposal and returns undefined.
    */
   #applyChange(now: Millis, state: RingState): RingState | undefined {
-    const [proposal] = this.#queue;
+    const [proposal] = this.#proposalQueue;
     const outcome = proposal?.change(state);
     if (outcome !== undefined && !("kind" in outcome) && outcome !== state) return outcome;
     this.#attempt = undefined;
-    if (proposal !== undefined && outcome !== undefined) this.#finish(proposal, outcome);
+    if (proposal !== undefined && outcome !== undefined) this.#finishProposal(proposal, outcome);
     this.#startNextAttempt(now);
     return undefined;
   }
 
   #startAcceptPhase(now: Millis, attempt: BallotAttempt, value: RingState): void {
     attempt.phase = "accepting";
-    this.#send(now, attempt);
+    this.#sendPhaseRequests(now, attempt);
     const { self, acceptor } = this.#deps;
     acceptor.vote(now, attempt.ballot, value, (answer, later) => {
       if (this.#attempt !== attempt) return;
@@ -226,8 +229,8 @@ export class Proposer {
   #onAccepted(from: NodeId): void {
     const attempt = this.#attempt;
     if (attempt?.phase !== "accepting") return;
-    attempt.accepts.add(from);
-    if (this.#isMajority(attempt.accepts.size)) this.#decide(attempt);
+    attempt.acceptedBy.add(from);
+    if (this.#isMajority(attempt.acceptedBy.size)) this.#decide(attempt);
   }
 
   #decide(attempt: BallotAttempt): void {
@@ -236,31 +239,31 @@ export class Proposer {
   }
 
   /** Sends the current phase's request to the voters that have not replied. */
-  #send(now: Millis, attempt: BallotAttempt): void {
-    const { epoch, ballot, phase, value, promises, accepts } = attempt;
-    attempt.resendAt = now + resendMs;
+  #sendPhaseRequests(now: Millis, attempt: BallotAttempt): void {
+    const { epoch, ballot, phase, value, promises, acceptedBy } = attempt;
+    attempt.resendAt = now + resendIntervalMs;
     const { self, effects } = this.#deps;
     for (const node of this.#voters()) {
       if (node === self) continue;
       if (phase === "promising" && !promises.has(node)) {
         effects.send(node, { kind: "prepare", epoch, ballot });
-      } else if (phase === "accepting" && !accepts.has(node) && value !== undefined) {
+      } else if (phase === "accepting" && !acceptedBy.has(node) && value !== undefined) {
         effects.send(node, { kind: "accept", epoch, ballot, state: value });
       }
     }
   }
 
   #onRejected(now: Millis, attempt: BallotAttempt, by: Ballot): void {
-    this.#round = Math.max(this.#round, by.round);
+    this.#highestSeenRound = Math.max(this.#highestSeenRound, by.round);
     if (attempt.phase === "deciding" || compareBallots(by, attempt.ballot) <= 0) return;
     this.#attempt = undefined;
-    this.#rejections += 1;
+    this.#rejectionCount += 1;
     this.#backOff(now);
   }
 
   /** Randomized exponential backoff prevents a livelock between competing proposers. */
   #backOff(now: Millis): void {
-    const ceiling = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(this.#rejections, 10));
+    const ceiling = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(this.#rejectionCount, 10));
     this.#backoffUntil = now + 1 + this.#deps.random.below(ceiling);
   }
 
@@ -273,15 +276,16 @@ export class Proposer {
     const isNext = state.generation === before.generation && state.epoch === before.epoch + 1;
     if (isNext) {
       const bytes = encodeRing(state);
-      if (proposedRings.some((other) => compare(other, bytes) === 0)) this.#finish(proposal, state);
+      if (proposedRings.some((other) => compare(other, bytes) === 0))
+        this.#finishProposal(proposal, state);
       return;
     }
     // This node skipped epochs, and one of them may have contained the proposal. Apply the change
     // again to find out: no effect means success, and an error means that the outcome is unknown.
     // In any other case the proposal stays queued.
     const outcome = proposal.change(state);
-    if (outcome === state) this.#finish(proposal, state);
-    else if ("kind" in outcome) this.#finish(proposal, { ...outcome, applied: "maybe" });
+    if (outcome === state) this.#finishProposal(proposal, state);
+    else if ("kind" in outcome) this.#finishProposal(proposal, { ...outcome, applied: "maybe" });
   }
 
   #quorumError({ proposedRings }: Proposal): Failed {
@@ -290,10 +294,10 @@ export class Proposer {
     return failed("QUORUM_UNAVAILABLE", message, { applied });
   }
 
-  #finish(proposal: Proposal, outcome: RingState | Failed): void {
-    const at = this.#queue.indexOf(proposal);
+  #finishProposal(proposal: Proposal, outcome: RingState | Failed): void {
+    const at = this.#proposalQueue.indexOf(proposal);
     if (at === -1) return;
-    this.#queue.splice(at, 1);
+    this.#proposalQueue.splice(at, 1);
     proposal.done(outcome);
   }
 

@@ -40,7 +40,7 @@ const resendIntervalMs = 1_000;
  * Recovery picks a random ballot round below this bound, so that it is unlikely to repeat a ballot
  * that the node used before it lost its votes.
  */
-const roundsMax = 1 << 30;
+const ballotRoundMax = 1 << 30;
 
 export class VoteRecovery {
   readonly #deps: NodeContext;
@@ -76,7 +76,7 @@ export class VoteRecovery {
     if (lastEpoch <= this.#lastAffectedEpoch) return;
     this.#lastAffectedEpoch = lastEpoch;
     this.#round = undefined;
-    this.#save();
+    this.#saveRecoveryState();
   }
 
   /**
@@ -88,13 +88,13 @@ export class VoteRecovery {
   }
 
   onGenerationInstalled(generation: number): void {
-    if (generation === this.#announcedGeneration) this.#finish();
+    if (generation === this.#announcedGeneration) this.#finishRecovery();
   }
 
-  #finish(): void {
+  #finishRecovery(): void {
     if (this.#lastAffectedEpoch === noVotesLost) return;
     this.#lastAffectedEpoch = noVotesLost;
-    this.#save();
+    this.#saveRecoveryState();
   }
 
   tick(now: Millis): void {
@@ -104,21 +104,21 @@ export class VoteRecovery {
     const epoch = this.#deps.ring().state.epoch + 1;
     if (!votersOf(this.#deps.ring().state).includes(self)) return;
     if (this.#round?.epoch !== epoch) {
-      const ballot = { round: 1 + random.below(roundsMax), node: self };
+      const ballot = { round: 1 + random.below(ballotRoundMax), node: self };
       this.#round = { epoch, ballot, promises: new Map() };
     }
     const { ballot, promises } = this.#round;
     for (const node of this.#otherVoters()) {
       if (!promises.has(node)) effects.send(node, { kind: "prepare", epoch, ballot });
     }
-    this.#tryRestore(this.#round);
+    this.#tryRestoreVote(this.#round);
   }
 
   onPromise(from: NodeId, { epoch, ballot, accepted }: MessageOf<"promise">): void {
     const round = this.#round;
     if (round?.epoch !== epoch || compareBallots(ballot, round.ballot) !== 0) return;
     round.promises.set(from, accepted);
-    this.#tryRestore(round);
+    this.#tryRestoreVote(round);
   }
 
   /** Retries with a ballot above the competing one. */
@@ -129,7 +129,7 @@ export class VoteRecovery {
     this.#round = { epoch, ballot: { round: next, node: this.#deps.self }, promises: new Map() };
   }
 
-  #tryRestore(round: RecoveryRound): void {
+  #tryRestoreVote(round: RecoveryRound): void {
     const { epoch, ballot, promises } = round;
     if (this.#isRestoring || epoch !== this.#deps.ring().state.epoch + 1) return;
     if (!this.#otherVoters().every((node) => promises.has(node))) return;
@@ -138,7 +138,7 @@ export class VoteRecovery {
     this.#acceptor.restore(ballot, accepted, (isDurable) => {
       this.#isRestoring = false;
       this.#round = undefined;
-      if (isDurable) this.#finish();
+      if (isDurable) this.#finishRecovery();
     });
   }
 
@@ -150,7 +150,7 @@ export class VoteRecovery {
    * Persists the recovery state. Write errors are ignored: if the end of recovery is not saved, the
    * node repeats the recovery after its next restart.
    */
-  #save(): void {
+  #saveRecoveryState(): void {
     const writer = new WireWriter(16);
     writer.u8(recordVersion);
     writer.varint(

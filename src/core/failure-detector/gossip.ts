@@ -29,7 +29,7 @@ export const gossipDefaults = {
 } as const;
 
 /** Limit on unanswered probes tracked per peer. */
-const probesMax = 8;
+const pendingProbesPerPeerMax = 8;
 
 export interface GossipDeps extends NodeContext {
   readonly liveness: Liveness;
@@ -42,8 +42,8 @@ export interface GossipDeps extends NodeContext {
 }
 
 interface IndirectProbe {
-  readonly since: Millis;
-  answered: boolean;
+  readonly sentAt: Millis;
+  isAnswered: boolean;
 }
 
 export class Gossip {
@@ -54,18 +54,18 @@ export class Gossip {
   readonly #indirectProbes = new Map<NodeId, IndirectProbe>();
   /** The last ring from which members were registered with `Liveness`. */
   #registeredRing: RingState | undefined;
-  #sequence = 0;
-  #heartbeat = 0;
-  #lastTick: Millis | undefined;
-  #nextGossip: Millis = 0;
-  #nextProbe: Millis = 0;
+  #probeSequence = 0;
+  #heartbeatCounter = 0;
+  #lastTickAt: Millis | undefined;
+  #nextGossipAt: Millis = 0;
+  #nextProbeAt: Millis = 0;
 
   constructor(deps: GossipDeps) {
     this.#deps = deps;
   }
 
   get heartbeat(): number {
-    return this.#heartbeat;
+    return this.#heartbeatCounter;
   }
 
   heartbeatOf(node: NodeId): Heartbeat | undefined {
@@ -99,7 +99,7 @@ export class Gossip {
         return;
       case "pong-for": {
         const indirect = this.#indirectProbes.get(message.target);
-        if (indirect !== undefined) indirect.answered = true;
+        if (indirect !== undefined) indirect.isAnswered = true;
         this.#deps.liveness.refuteDown(message.target);
         return;
       }
@@ -117,17 +117,17 @@ export class Gossip {
   tick(now: Millis): void {
     const { liveness } = this.#deps;
     this.registerPeers(now);
-    const gap = this.#lastTick === undefined ? 0 : now - this.#lastTick;
-    this.#lastTick = now;
+    const gap = this.#lastTickAt === undefined ? 0 : now - this.#lastTickAt;
+    this.#lastTickAt = now;
     if (gap > gossipDefaults.stallMs) liveness.resetSilence(now);
     liveness.tick(now);
-    if (now >= this.#nextProbe) {
-      this.#nextProbe = now + gossipDefaults.probeMs;
-      this.#probe(now);
+    if (now >= this.#nextProbeAt) {
+      this.#nextProbeAt = now + gossipDefaults.probeMs;
+      this.#sendProbes(now);
     }
     this.#confirmSuspects(now);
-    if (now >= this.#nextGossip) {
-      this.#nextGossip = now + gossipDefaults.gossipMs;
+    if (now >= this.#nextGossipAt) {
+      this.#nextGossipAt = now + gossipDefaults.gossipMs;
       this.#incrementHeartbeat();
       for (const peer of this.#pickGossipTargets()) this.#sendGossip(peer);
       this.#heartbeats.endRound();
@@ -142,7 +142,7 @@ export class Gossip {
   }
 
   #incrementHeartbeat(): void {
-    this.#heartbeat = Math.min(this.#heartbeat + 1, this.#deps.heartbeatMax());
+    this.#heartbeatCounter = Math.min(this.#heartbeatCounter + 1, this.#deps.heartbeatMax());
   }
 
   #sendGossip(peer: NodeId): void {
@@ -158,7 +158,7 @@ export class Gossip {
     const { self, started, liveness } = this.#deps;
     const epoch = this.#deps.ring().state.epoch;
     const suspects = liveness.suspects().filter((node) => this.#deps.ring().isMember(node));
-    const heartbeat = this.#heartbeat;
+    const heartbeat = this.#heartbeatCounter;
     return { node: self, started, heartbeat, epoch, ...this.#deps.report(), suspects };
   }
 
@@ -182,7 +182,7 @@ export class Gossip {
     return partners;
   }
 
-  #probe(now: Millis): void {
+  #sendProbes(now: Millis): void {
     const { self, liveness, effects } = this.#deps;
     const peers = this.#peers();
     const after = peers.filter((peer) => peer > self);
@@ -198,11 +198,11 @@ export class Gossip {
     for (const peer of probed) {
       if (reported.has(peer)) liveness.onSuspectReported(peer, now);
       liveness.onRequestSent(peer, now);
-      this.#sequence += 1;
+      this.#probeSequence += 1;
       const sent = this.#pendingProbes.get(peer) ?? [];
-      sent.push({ sequence: this.#sequence, at: now });
-      this.#pendingProbes.set(peer, sent.slice(-probesMax));
-      effects.send(peer, { kind: "ping", sequence: this.#sequence });
+      sent.push({ sequence: this.#probeSequence, at: now });
+      this.#pendingProbes.set(peer, sent.slice(-pendingProbesPerPeerMax));
+      effects.send(peer, { kind: "ping", sequence: this.#probeSequence });
     }
   }
 
@@ -243,9 +243,9 @@ export class Gossip {
         continue;
       }
       const indirect = this.#indirectProbes.get(node);
-      if (indirect === undefined || now - indirect.since > 2 * gossipDefaults.probeMs) {
-        if (indirect !== undefined && !indirect.answered) liveness.confirmDown(node);
-        this.#indirectProbes.set(node, { since: now, answered: false });
+      if (indirect === undefined || now - indirect.sentAt > 2 * gossipDefaults.probeMs) {
+        if (indirect !== undefined && !indirect.isAnswered) liveness.confirmDown(node);
+        this.#indirectProbes.set(node, { sentAt: now, isAnswered: false });
         for (let i = 0; i < gossipDefaults.indirectProbes && observers.length > 0; i++) {
           const observer = this.#takeRandom(observers);
           effects.send(observer, { kind: "ping-for", sequence: 0, target: node });

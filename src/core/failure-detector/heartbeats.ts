@@ -11,33 +11,33 @@ import type { Heartbeat } from "../messages.ts";
  * A changed heartbeat has priority for log2(cluster size) gossip rounds plus this margin, because
  * random gossip reaches some nodes late.
  */
-const extraRounds = 4;
+const extraPriorityRounds = 4;
 /** Limit on superseded incarnations remembered per node. */
-const supersededMax = 8;
+const supersededStartTimesMax = 8;
 
 export class Heartbeats {
-  readonly #perMessageMax: number;
-  readonly #known = new Map<NodeId, Heartbeat>();
+  readonly #heartbeatsPerMessageMax: number;
+  readonly #latestByNode = new Map<NodeId, Heartbeat>();
   /**
    * Per node, the start times of earlier process runs that appear newer than the current run
    * because the node's clock was set back. Relayed heartbeats of those runs are ignored.
    */
-  readonly #superseded = new Map<NodeId, readonly Millis[]>();
+  readonly #supersededStartTimes = new Map<NodeId, readonly Millis[]>();
   /** Remaining priority rounds for each recently changed node, oldest change first. */
   readonly #priorityRounds = new Map<NodeId, number>();
   /** Round-robin positions in the changed and the unchanged heartbeats. */
   readonly #cursors = { changed: 0, unchanged: 0 };
 
   constructor(max: number) {
-    this.#perMessageMax = max;
+    this.#heartbeatsPerMessageMax = max;
   }
 
   of(node: NodeId): Heartbeat | undefined {
-    return this.#known.get(node);
+    return this.#latestByNode.get(node);
   }
 
   all(): Iterable<Heartbeat> {
-    return this.#known.values();
+    return this.#latestByNode.values();
   }
 
   /**
@@ -47,20 +47,23 @@ export class Heartbeats {
    */
   merge(heartbeat: Heartbeat, sender: NodeId): boolean {
     const { node, started } = heartbeat;
-    const known = this.#known.get(node);
-    const superseded = this.#superseded.get(node) ?? [];
+    const known = this.#latestByNode.get(node);
+    const superseded = this.#supersededStartTimes.get(node) ?? [];
     const hasClockGoneBack = node === sender && known !== undefined && known.started > started;
     if (node !== sender && superseded.includes(started)) return false;
     if (!hasClockGoneBack && known !== undefined && !isNewer(heartbeat, known)) return false;
     if (hasClockGoneBack || superseded.includes(started)) {
       const others = superseded.filter((startTime) => startTime !== started);
       if (hasClockGoneBack) others.push(known.started);
-      this.#superseded.set(node, others.slice(-supersededMax));
+      this.#supersededStartTimes.set(node, others.slice(-supersededStartTimesMax));
     }
-    this.#known.set(node, heartbeat);
+    this.#latestByNode.set(node, heartbeat);
     if (known === undefined || !hasSameStatus(heartbeat, known)) {
       this.#priorityRounds.delete(node);
-      this.#priorityRounds.set(node, Math.ceil(Math.log2(this.#known.size + 1)) + extraRounds);
+      this.#priorityRounds.set(
+        node,
+        Math.ceil(Math.log2(this.#latestByNode.size + 1)) + extraPriorityRounds,
+      );
     }
     return true;
   }
@@ -77,7 +80,7 @@ export class Heartbeats {
    * the node may not publish a heartbeat yet.
    */
   selectForGossip(own: Heartbeat | undefined): readonly Heartbeat[] {
-    return this.#limitToMessage(this.#allWithOwn(own), own);
+    return this.#trimToMessageLimit(this.#heartbeatsIncludingOwn(own), own);
   }
 
   /**
@@ -86,28 +89,31 @@ export class Heartbeats {
    */
   selectForReply(theirs: readonly Heartbeat[], own: Heartbeat | undefined): readonly Heartbeat[] {
     const received = new Map(theirs.map((heartbeat) => [heartbeat.node, heartbeat]));
-    const isFullSet = theirs.length < this.#perMessageMax;
-    const missing = this.#allWithOwn(own).filter((mine) => {
+    const isFullSet = theirs.length < this.#heartbeatsPerMessageMax;
+    const missing = this.#heartbeatsIncludingOwn(own).filter((mine) => {
       const their = received.get(mine.node);
       return their ? isNewer(mine, their) : isFullSet || this.#priorityRounds.has(mine.node);
     });
-    return this.#limitToMessage(missing, own);
+    return this.#trimToMessageLimit(missing, own);
   }
 
-  #allWithOwn(own: Heartbeat | undefined): readonly Heartbeat[] {
-    return own === undefined ? [...this.#known.values()] : [own, ...this.#known.values()];
+  #heartbeatsIncludingOwn(own: Heartbeat | undefined): readonly Heartbeat[] {
+    return own === undefined
+      ? [...this.#latestByNode.values()]
+      : [own, ...this.#latestByNode.values()];
   }
 
-  #limitToMessage(all: readonly Heartbeat[], own: Heartbeat | undefined): readonly Heartbeat[] {
-    if (all.length <= this.#perMessageMax) return all;
+  #trimToMessageLimit(all: readonly Heartbeat[], own: Heartbeat | undefined): readonly Heartbeat[] {
+    if (all.length <= this.#heartbeatsPerMessageMax) return all;
     const isChanged = ({ node }: Heartbeat): boolean =>
       node !== own?.node && this.#priorityRounds.has(node);
     const first = all.filter(({ node }) => node === own?.node);
     // Reserve a quarter of the message for unchanged heartbeats.
-    const changedMax = this.#perMessageMax - (this.#perMessageMax >> 2) - first.length;
+    const changedMax =
+      this.#heartbeatsPerMessageMax - (this.#heartbeatsPerMessageMax >> 2) - first.length;
     const changed = this.#takeRoundRobin("changed", all.filter(isChanged), changedMax);
     const unchanged = all.filter((one) => one.node !== own?.node && !isChanged(one));
-    const room = this.#perMessageMax - first.length - changed.length;
+    const room = this.#heartbeatsPerMessageMax - first.length - changed.length;
     return [...first, ...changed, ...this.#takeRoundRobin("unchanged", unchanged, room)];
   }
 

@@ -55,22 +55,22 @@ const queriesMax = 32;
 export class Incarnations {
   readonly #deps: IncarnationsDeps;
   /** This directory's incarnations, ordered by start time. Undefined until loaded. */
-  #own: readonly Incarnation[] | undefined;
+  #ownIncarnations: readonly Incarnation[] | undefined;
   /** The incarnations of each peer that this node has seen. Undefined until loaded. */
-  #seen: Map<NodeId, readonly Incarnation[]> | undefined;
+  #peerIncarnations: Map<NodeId, readonly Incarnation[]> | undefined;
   #heartbeatCeiling = 0;
-  readonly #answered = new Set<NodeId>();
+  readonly #answeredPeers = new Set<NodeId>();
   /** Incarnations that peers reported and the local record lacks. Cleared after the rebuild. */
-  #lost: readonly Incarnation[] = [];
+  #lostIncarnations: readonly Incarnation[] = [];
   #isRollbackDetected = false;
-  #isSavingOwn = false;
-  #isSavingSeen = false;
+  #isSavingOwnRecord = false;
+  #isSavingPeerRecord = false;
   #hasUnsavedIncarnation = false;
   #hasUnsavedHeartbeat = false;
   #nextQueryAt: Millis = 0;
-  #saveAt: Millis = 0;
+  #nextPeerSaveAt: Millis = 0;
   /** Earliest time to retry a failed write of the local record. */
-  #retryAt: Millis = 0;
+  #saveRetryAt: Millis = 0;
 
   constructor(deps: IncarnationsDeps) {
     this.#deps = deps;
@@ -79,11 +79,15 @@ export class Incarnations {
   start(): void {
     const { effects } = this.#deps;
     effects.store({ kind: "load-meta", name: ownIncarnationsRecordName }, (outcome) => {
-      this.#own = decodeIncarnations(outcome.kind === "meta" ? outcome.bytes : undefined);
-      this.#saveOwn();
+      this.#ownIncarnations = decodeIncarnations(
+        outcome.kind === "meta" ? outcome.bytes : undefined,
+      );
+      this.#saveOwnRecord();
     });
     effects.store({ kind: "load-meta", name: peerIncarnationsRecordName }, (outcome) => {
-      this.#seen = decodePeerIncarnations(outcome.kind === "meta" ? outcome.bytes : undefined);
+      this.#peerIncarnations = decodePeerIncarnations(
+        outcome.kind === "meta" ? outcome.bytes : undefined,
+      );
     });
   }
 
@@ -95,17 +99,17 @@ export class Incarnations {
   /** True once a majority of `voters`, counting this node, has answered the rollback check. */
   isCheckedByMajority(voters: readonly NodeId[]): boolean {
     const { self } = this.#deps;
-    const answered = voters.filter((node) => node === self || this.#answered.has(node));
+    const answered = voters.filter((node) => node === self || this.#answeredPeers.has(node));
     return 2 * answered.length > voters.length;
   }
 
   onHeartbeat({ node, started, heartbeat }: Incarnation & { readonly node: NodeId }): void {
-    if (this.#seen === undefined || node === this.#deps.self) return;
-    const incarnations = this.#seen.get(node) ?? [];
+    if (this.#peerIncarnations === undefined || node === this.#deps.self) return;
+    const incarnations = this.#peerIncarnations.get(node) ?? [];
     const known = incarnations.find((incarnation) => incarnation.started === started);
     if (known !== undefined && known.heartbeat >= heartbeat) return;
     const updated = withIncarnation(incarnations, { started, heartbeat }, peerIncarnationsMax);
-    this.#seen.set(node, updated);
+    this.#peerIncarnations.set(node, updated);
     if (known === undefined) this.#hasUnsavedIncarnation = true;
     else this.#hasUnsavedHeartbeat = true;
   }
@@ -117,21 +121,22 @@ export class Incarnations {
 
   tick(now: Millis): void {
     const isLow = this.#heartbeatCeiling - this.#deps.heartbeat() < tuning.heartbeatReservation / 2;
-    if (isLow && now >= this.#retryAt) this.#saveOwn();
-    if (this.#lost.length > 0 && this.#deps.isRebuilt()) this.#recordLost();
+    if (isLow && now >= this.#saveRetryAt) this.#saveOwnRecord();
+    if (this.#lostIncarnations.length > 0 && this.#deps.isRebuilt()) this.#recordLostIncarnations();
     if (now >= this.#nextQueryAt && this.#heartbeatCeiling > 0) {
       this.#nextQueryAt = now + tuning.retryMs;
       this.#queryPeers();
     }
-    if (this.#hasUnsavedIncarnation || (this.#hasUnsavedHeartbeat && now >= this.#saveAt))
-      this.#saveSeen(now);
+    if (this.#hasUnsavedIncarnation || (this.#hasUnsavedHeartbeat && now >= this.#nextPeerSaveAt))
+      this.#savePeerRecord(now);
   }
 
   #queryPeers(): void {
     const { self, started, effects, liveness } = this.#deps;
-    const isDue = (id: NodeId) => id !== self && !this.#answered.has(id) && liveness.isLive(id);
+    const isDue = (id: NodeId) =>
+      id !== self && !this.#answeredPeers.has(id) && liveness.isLive(id);
     for (const id of currentMemberIds(this.#deps.ring().state).filter(isDue).slice(0, queriesMax)) {
-      effects.send(id, { kind: "lives-ask", started, lives: this.#own ?? [] });
+      effects.send(id, { kind: "lives-ask", started, lives: this.#ownIncarnations ?? [] });
     }
   }
 
@@ -140,29 +145,34 @@ export class Incarnations {
    * record lacks. Forgets older incarnations that the record does list.
    */
   #onQuery(from: NodeId, { started, lives: incarnations }: MessageOf<"lives-ask">): void {
-    if (this.#seen === undefined) return;
+    if (this.#peerIncarnations === undefined) return;
     this.onHeartbeat({ node: from, started, heartbeat: 0 });
-    const seen = this.#seen.get(from) ?? [];
+    const seen = this.#peerIncarnations.get(from) ?? [];
     const others = seen.filter((one) => one.started !== started);
     const forgotten = others.filter((one) => !isIncarnationCovered(one, incarnations));
     const kept = seen.filter((one) => one.started >= started || forgotten.includes(one));
     if (kept.length < seen.length) {
-      this.#seen.set(from, kept);
+      this.#peerIncarnations.set(from, kept);
       this.#hasUnsavedHeartbeat = true;
     }
     this.#deps.effects.send(from, { kind: "lives", started, forgotten });
   }
 
   #onReply(now: Millis, from: NodeId, forgotten: readonly Incarnation[]): void {
-    this.#answered.add(from);
-    const own = this.#own ?? [];
+    this.#answeredPeers.add(from);
+    const own = this.#ownIncarnations ?? [];
     const newlyLost = forgotten.filter(
-      (one) => !isIncarnationCovered(one, own) && !isIncarnationCovered(one, this.#lost),
+      (one) =>
+        !isIncarnationCovered(one, own) && !isIncarnationCovered(one, this.#lostIncarnations),
     );
     const [first] = newlyLost;
     if (first === undefined) return;
     for (const incarnation of newlyLost)
-      this.#lost = withIncarnation(this.#lost, incarnation, ownIncarnationsMax);
+      this.#lostIncarnations = withIncarnation(
+        this.#lostIncarnations,
+        incarnation,
+        ownIncarnationsMax,
+      );
     this.#deps.effects.notice({ kind: "forgotten", teller: from, started: first.started });
     // Start only one rebuild. All data was lost before this process started, so the first rebuild
     // also restores the losses that other peers report later.
@@ -172,45 +182,54 @@ export class Incarnations {
   }
 
   /** Adds the lost incarnations to the local record once the rebuild is complete. */
-  #recordLost(): void {
-    for (const incarnation of this.#lost) {
-      this.#own = withIncarnation(this.#own ?? [], incarnation, ownIncarnationsMax);
+  #recordLostIncarnations(): void {
+    for (const incarnation of this.#lostIncarnations) {
+      this.#ownIncarnations = withIncarnation(
+        this.#ownIncarnations ?? [],
+        incarnation,
+        ownIncarnationsMax,
+      );
     }
-    this.#lost = [];
-    this.#saveOwn();
+    this.#lostIncarnations = [];
+    this.#saveOwnRecord();
   }
 
   /**
    * Persists this node's incarnations with a higher limit for its heartbeat counter. The new limit
    * applies once the write is durable.
    */
-  #saveOwn(): void {
-    if (this.#own === undefined || this.#isSavingOwn) return;
+  #saveOwnRecord(): void {
+    if (this.#ownIncarnations === undefined || this.#isSavingOwnRecord) return;
     const { started, effects } = this.#deps;
     const heartbeat = this.#deps.heartbeat() + tuning.heartbeatReservation;
-    this.#own = withIncarnation(this.#own, { started, heartbeat }, ownIncarnationsMax);
-    this.#isSavingOwn = true;
-    const bytes = encodeIncarnations(this.#own);
+    this.#ownIncarnations = withIncarnation(
+      this.#ownIncarnations,
+      { started, heartbeat },
+      ownIncarnationsMax,
+    );
+    this.#isSavingOwnRecord = true;
+    const bytes = encodeIncarnations(this.#ownIncarnations);
     const work = { kind: "save-meta", name: ownIncarnationsRecordName, bytes } as const;
     effects.store(work, (outcome, later) => {
-      this.#isSavingOwn = false;
-      if (outcome.kind === "failed") this.#retryAt = later + tuning.retryMs;
+      this.#isSavingOwnRecord = false;
+      if (outcome.kind === "failed") this.#saveRetryAt = later + tuning.retryMs;
       else this.#heartbeatCeiling = Math.max(this.#heartbeatCeiling, heartbeat);
     });
   }
 
-  #saveSeen(now: Millis): void {
-    if (this.#seen === undefined || this.#isSavingSeen) return;
+  #savePeerRecord(now: Millis): void {
+    if (this.#peerIncarnations === undefined || this.#isSavingPeerRecord) return;
     const { effects, ring } = this.#deps;
     const members = currentMemberIds(ring().state);
-    for (const node of this.#seen.keys()) if (!members.includes(node)) this.#seen.delete(node);
+    for (const node of this.#peerIncarnations.keys())
+      if (!members.includes(node)) this.#peerIncarnations.delete(node);
     this.#hasUnsavedIncarnation = false;
     this.#hasUnsavedHeartbeat = false;
-    this.#isSavingSeen = true;
-    this.#saveAt = now + tuning.saveMs;
-    const bytes = encodePeerIncarnations(this.#seen);
+    this.#isSavingPeerRecord = true;
+    this.#nextPeerSaveAt = now + tuning.saveMs;
+    const bytes = encodePeerIncarnations(this.#peerIncarnations);
     effects.store({ kind: "save-meta", name: peerIncarnationsRecordName, bytes }, (outcome) => {
-      this.#isSavingSeen = false;
+      this.#isSavingPeerRecord = false;
       if (outcome.kind === "failed") this.#hasUnsavedHeartbeat = true;
     });
   }

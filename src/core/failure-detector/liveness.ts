@@ -44,7 +44,7 @@ class Peer {
   lastMessageAt: Millis = 0;
   /** Start of the current silence; undefined if no reply is outstanding. */
   silentSince: Millis | undefined;
-  misses = 0;
+  consecutiveTimeouts = 0;
   /** A reply is overdue, and the peer has sent nothing since the request. */
   isStalled = false;
   latencyMs = 1;
@@ -56,8 +56,8 @@ export class Liveness implements LivenessView {
   readonly #self: NodeId;
   readonly #peers = new Map<NodeId, Peer>();
   /** Nodes that are queried last because they are rebuilding. See `updateRebuilding`. */
-  readonly #rebuilding = new Set<NodeId>();
-  #changed = false;
+  readonly #rebuildingNodes = new Set<NodeId>();
+  #hasStateChanged = false;
 
   constructor(self: NodeId) {
     this.#self = self;
@@ -70,7 +70,7 @@ export class Liveness implements LivenessView {
   registerPeers(nodes: readonly NodeId[], now: Millis): void {
     for (const node of nodes) {
       if (node === this.#self || this.#peers.has(node)) continue;
-      const peer = this.#peer(node);
+      const peer = this.#getOrAddPeer(node);
       peer.state = "live";
       peer.lastMessageAt = now;
       peer.silentSince = now;
@@ -89,7 +89,7 @@ export class Liveness implements LivenessView {
     const peer = this.#peers.get(node);
     // The local node needs no network round trip. Unknown peers tie at 1 ms.
     if (peer === undefined) return node === this.#self ? 0 : 1;
-    const isRebuilding = node !== this.#self && this.#rebuilding.has(node);
+    const isRebuilding = node !== this.#self && this.#rebuildingNodes.has(node);
     const estimate = isRebuilding ? peer.latencyMs + rebuildingPenaltyMs : peer.latencyMs;
     return peer.isStalled ? Math.max(stalledLatencyMs, estimate) : estimate;
   }
@@ -105,25 +105,25 @@ export class Liveness implements LivenessView {
    * would send every request to the leaving node.
    */
   updateRebuilding(node: NodeId, missing: number, held: () => number): boolean {
-    if (missing === 0 || 8 * missing < held()) return this.#rebuilding.delete(node);
-    if (this.#rebuilding.has(node) || 2 * missing <= held()) return false;
-    this.#rebuilding.add(node);
+    if (missing === 0 || 8 * missing < held()) return this.#rebuildingNodes.delete(node);
+    if (this.#rebuildingNodes.has(node) || 2 * missing <= held()) return false;
+    this.#rebuildingNodes.add(node);
     return true;
   }
 
   rebuildingNodes(): readonly NodeId[] {
-    return [...this.#rebuilding].sort((a, b) => a - b);
+    return [...this.#rebuildingNodes].sort((a, b) => a - b);
   }
 
   recordReply(node: NodeId, now: Millis, tookMs: number): void {
-    const peer = this.#peer(node);
+    const peer = this.#getOrAddPeer(node);
     peer.latencyMs += latencySmoothing * (tookMs - peer.latencyMs);
     if (node !== this.#self) this.onMessage(node, now);
   }
 
   recordSlowRequest(node: NodeId, askedAt: Millis): boolean {
     if (node === this.#self) return false;
-    const peer = this.#peer(node);
+    const peer = this.#getOrAddPeer(node);
     // A peer is stalled only if it has sent nothing since the request. A peer that is merely slow
     // is still ranked by its mean latency.
     peer.isStalled = peer.lastMessageAt < askedAt;
@@ -133,12 +133,12 @@ export class Liveness implements LivenessView {
   recordTimeout(node: NodeId, now: Millis): void {
     if (node === this.#self) return;
     this.onRequestSent(node, now);
-    this.#peer(node).misses += 1;
+    this.#getOrAddPeer(node).consecutiveTimeouts += 1;
   }
 
   /** Starts timing the peer's silence, unless a reply is already outstanding. */
   onRequestSent(node: NodeId, now: Millis): void {
-    const peer = this.#peer(node);
+    const peer = this.#getOrAddPeer(node);
     if (peer.silentSince !== undefined) return;
     peer.silentSince = Math.max(peer.lastMessageAt, now - tuning.priorSilenceMs);
     // Exclude idle time from the phi detector, or rarely probed peers would be suspected sooner.
@@ -147,7 +147,7 @@ export class Liveness implements LivenessView {
 
   /** Backdates the silence of a peer that other nodes suspect, so that it times out sooner. */
   onSuspectReported(node: NodeId, now: Millis): void {
-    const peer = this.#peer(node);
+    const peer = this.#getOrAddPeer(node);
     const since = Math.max(peer.lastMessageAt, now - tuning.reportedSilenceMs);
     peer.silentSince = Math.min(peer.silentSince ?? since, since);
   }
@@ -161,22 +161,22 @@ export class Liveness implements LivenessView {
 
   /** Records a message received directly from the peer. */
   onMessage(node: NodeId, now: Millis): void {
-    const peer = this.#peer(node);
+    const peer = this.#getOrAddPeer(node);
     peer.lastMessageAt = now;
     peer.silentSince = undefined;
-    peer.misses = 0;
+    peer.consecutiveTimeouts = 0;
     peer.isStalled = false;
     if (peer.state !== "live") this.#markLive(peer, now);
   }
 
   /** Only probe replies feed the phi detector, because they arrive at regular intervals. */
   onProbeReply(node: NodeId, now: Millis, tookMs: number): void {
-    this.#peer(node).phi.recordArrival(now);
+    this.#getOrAddPeer(node).phi.recordArrival(now);
     this.recordReply(node, now, tookMs);
   }
 
   linkChanged(node: NodeId, up: boolean, now: Millis): void {
-    const peer = this.#peer(node);
+    const peer = this.#getOrAddPeer(node);
     if (up) {
       peer.lastMessageAt = now;
       peer.silentSince = now;
@@ -188,12 +188,13 @@ export class Liveness implements LivenessView {
   tick(now: Millis): void {
     for (const peer of this.#peers.values()) {
       if (peer.state !== "live" || peer.silentSince === undefined) continue;
-      const { silenceMs, latencyFactor, phiMax, missesMax } = tuning;
+      const { silenceMs, latencyFactor, phiMax, missesMax: consecutiveTimeoutsMax } = tuning;
       const silence = now - peer.silentSince;
       const timeoutMs = silenceMs + Math.min(silenceMs, latencyFactor * peer.latencyMs);
       const isPhiExceeded = (): boolean =>
         !peer.phi.hasEnoughSamples || peer.phi.valueAt(now) > phiMax;
-      const hasMissedTooMany = peer.misses >= missesMax && silence > timeoutMs / 3;
+      const hasMissedTooMany =
+        peer.consecutiveTimeouts >= consecutiveTimeoutsMax && silence > timeoutMs / 3;
       if ((silence > timeoutMs && isPhiExceeded()) || hasMissedTooMany)
         this.#markSuspect(peer, now);
     }
@@ -207,7 +208,7 @@ export class Liveness implements LivenessView {
     for (const peer of this.#peers.values()) {
       peer.lastMessageAt = Math.max(peer.lastMessageAt, now);
       if (peer.silentSince !== undefined) peer.silentSince = now;
-      peer.misses = 0;
+      peer.consecutiveTimeouts = 0;
       peer.isStalled = false;
       peer.phi.resetSilence(now);
     }
@@ -218,18 +219,18 @@ export class Liveness implements LivenessView {
    * there is no other node to ask.
    */
   confirmDown(node: NodeId): void {
-    const peer = this.#peer(node);
+    const peer = this.#getOrAddPeer(node);
     if (peer.state !== "suspect") return;
     peer.state = "down";
-    this.#changed = true;
+    this.#hasStateChanged = true;
   }
 
   /** Reverts `down` to `suspect` because another node can reach the peer. */
   refuteDown(node: NodeId): void {
-    const peer = this.#peer(node);
+    const peer = this.#getOrAddPeer(node);
     if (peer.state !== "down") return;
     peer.state = "suspect";
-    this.#changed = true;
+    this.#hasStateChanged = true;
   }
 
   suspects(): readonly NodeId[] {
@@ -240,8 +241,8 @@ export class Liveness implements LivenessView {
 
   /** Returns true if any peer's state changed since the last call. */
   takeChanged(): boolean {
-    const changed = this.#changed;
-    this.#changed = false;
+    const changed = this.#hasStateChanged;
+    this.#hasStateChanged = false;
     return changed;
   }
 
@@ -250,7 +251,7 @@ export class Liveness implements LivenessView {
     peer.failureTimes.push(now);
     while (peer.failureTimes[0] !== undefined && peer.failureTimes[0] < now - minuteMs)
       peer.failureTimes.shift();
-    this.#changed = true;
+    this.#hasStateChanged = true;
   }
 
   #markLive(peer: Peer, now: Millis): void {
@@ -259,10 +260,10 @@ export class Liveness implements LivenessView {
     const isFlapping = peer.failureTimes.length >= flapsMax;
     if (isFlapping && last !== undefined && now - last < flapPauseMs) return;
     peer.state = "live";
-    this.#changed = true;
+    this.#hasStateChanged = true;
   }
 
-  #peer(node: NodeId): Peer {
+  #getOrAddPeer(node: NodeId): Peer {
     let peer = this.#peers.get(node);
     if (peer === undefined) {
       peer = new Peer();

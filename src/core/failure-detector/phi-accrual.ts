@@ -10,13 +10,13 @@ const deviationMsMin = 100;
 
 export class PhiAccrualDetector {
   readonly #intervals: number[] = [];
-  #next = 0;
-  #sum = 0;
+  #nextSampleIndex = 0;
+  #intervalSum = 0;
   #sumOfSquares = 0;
   #lastArrivalAt: number | undefined;
 
   recordArrival(now: number): void {
-    if (this.#lastArrivalAt !== undefined) this.#add(now - this.#lastArrivalAt);
+    if (this.#lastArrivalAt !== undefined) this.#addInterval(now - this.#lastArrivalAt);
     this.#lastArrivalAt = now;
   }
 
@@ -33,21 +33,21 @@ export class PhiAccrualDetector {
   valueAt(now: number): number {
     const count = this.#intervals.length;
     if (this.#lastArrivalAt === undefined || count < 2) return 0;
-    const mean = this.#sum / count;
+    const mean = this.#intervalSum / count;
     const variance = Math.max(0, this.#sumOfSquares / count - mean * mean);
     const deviation = Math.max(deviationMsMin, Math.sqrt(variance));
     return phiOf((now - this.#lastArrivalAt - mean) / deviation);
   }
 
-  #add(interval: number): void {
-    const old = this.#intervals[this.#next];
+  #addInterval(interval: number): void {
+    const old = this.#intervals[this.#nextSampleIndex];
     if (old !== undefined) {
-      this.#sum -= old;
+      this.#intervalSum -= old;
       this.#sumOfSquares -= old * old;
     }
-    this.#intervals[this.#next] = interval;
-    this.#next = (this.#next + 1) % windowLength;
-    this.#sum += interval;
+    this.#intervals[this.#nextSampleIndex] = interval;
+    this.#nextSampleIndex = (this.#nextSampleIndex + 1) % windowLength;
+    this.#intervalSum += interval;
     this.#sumOfSquares += interval * interval;
   }
 }

@@ -45,7 +45,7 @@ const pauseMsMax = 2_000;
  * batch per target is in flight, so larger batches make up for the longer round trip.
  */
 const remoteBatchPages = 4;
-const shareMin = 0.02;
+const timeShareMin = 0.02;
 
 export interface HintedHandoffDeps extends NodeContext {
   /** Called when a peer has no hints for the incarnation of this node that started at `since`. */
@@ -55,15 +55,15 @@ export interface HintedHandoffDeps extends NodeContext {
 class TargetState {
   keys = 0;
   isLive = false;
-  started: Millis | undefined;
+  processStartedAt: Millis | undefined;
   /** When the target last became reachable or restarted. */
-  changedAt: Millis = 0;
+  reachableSince: Millis = 0;
   nextSendAt: Millis = 0;
-  failures = 0;
+  failureCount = 0;
   /** True while a batch is being read, sent, reassigned or deleted. */
   isBusy = false;
-  inFlight: Batch | undefined;
-  noHintsSent = 0;
+  batchInFlight: Batch | undefined;
+  noHintsSendCount = 0;
   nextNoHintsAt: Millis = 0;
 }
 
@@ -71,23 +71,23 @@ interface Batch {
   readonly to: NodeId;
   readonly request: RequestId;
   readonly entries: readonly Entry[];
-  readonly at: Millis;
+  readonly sentAt: Millis;
 }
 
 export class HintedHandoff {
   readonly #deps: HintedHandoffDeps;
   readonly #targets = new Map<NodeId, TargetState>();
-  #lastRequest: RequestId;
-  #nextCountAt: Millis = 0;
-  #isCounting = false;
+  #lastRequestId: RequestId;
+  #nextHintCountAt: Millis = 0;
+  #isCountingHints = false;
   /** The ring at the time of the last hint count. Undefined before the first count. */
   #ringAtLastCount: RingView | undefined;
-  #inboundBatches = 0;
+  #inboundBatchCount = 0;
 
   constructor(deps: HintedHandoffDeps) {
     this.#deps = deps;
     // Start at a random ID so that replies to a previous incarnation match no batch.
-    this.#lastRequest = deps.random.below(2 ** 30);
+    this.#lastRequestId = deps.random.below(2 ** 30);
   }
 
   /** True if the latest count of stored hints was zero, and the ring has not changed since. */
@@ -113,13 +113,13 @@ export class HintedHandoff {
     for (const { id } of ring.state.members) {
       if (id !== this.#deps.self && ring.isMember(id)) this.#trackLiveness(now, id);
     }
-    if (now >= this.#nextCountAt && !this.#isCounting) this.#countHints(now);
+    if (now >= this.#nextHintCountAt && !this.#isCountingHints) this.#countHints(now);
     for (const [node, target] of this.#targets) {
-      const { inFlight } = target;
-      if (inFlight !== undefined) {
-        const isLate = now - inFlight.at >= tuning.timeoutMs;
-        if (isLate) this.#deps.liveness.recordTimeout(inFlight.to, now);
-        if (isLate || !this.#deps.liveness.isLive(inFlight.to)) this.#backOff(now, target);
+      const { batchInFlight } = target;
+      if (batchInFlight !== undefined) {
+        const isLate = now - batchInFlight.sentAt >= tuning.timeoutMs;
+        if (isLate) this.#deps.liveness.recordTimeout(batchInFlight.to, now);
+        if (isLate || !this.#deps.liveness.isLive(batchInFlight.to)) this.#backOff(now, target);
       }
       const isReady = target.keys > 0 && !target.isBusy && now >= target.nextSendAt;
       if (isReady && this.#isReachable(node)) this.#readBatch(now, node, target);
@@ -128,20 +128,20 @@ export class HintedHandoff {
 
   /** Resets a member's delivery state when it becomes reachable or restarts. */
   #trackLiveness(now: Millis, node: NodeId): void {
-    const target = this.#target(node);
+    const target = this.#getOrAddTarget(node);
     const isLive = this.#deps.liveness.isLive(node);
     const started = this.#deps.startedOf(node);
-    if (isLive === target.isLive && started === target.started) return;
+    if (isLive === target.isLive && started === target.processStartedAt) return;
     if (isLive) {
-      target.changedAt = now;
-      target.failures = 0;
-      target.noHintsSent = 0;
+      target.reachableSince = now;
+      target.failureCount = 0;
+      target.noHintsSendCount = 0;
       target.nextNoHintsAt = now;
       target.nextSendAt = now + this.#deps.random.below(tuning.jitterMs + 1);
-      this.#nextCountAt = now;
+      this.#nextHintCountAt = now;
     }
     target.isLive = isLive;
-    target.started = started;
+    target.processStartedAt = started;
   }
 
   #isReachable(node: NodeId): boolean {
@@ -154,33 +154,33 @@ export class HintedHandoff {
   }
 
   #countHints(now: Millis): void {
-    this.#isCounting = true;
-    this.#nextCountAt = now + tuning.countIntervalMs;
+    this.#isCountingHints = true;
+    this.#nextHintCountAt = now + tuning.countIntervalMs;
     const ring = this.#deps.ring();
     this.#deps.effects.store({ kind: "count-hints" }, (outcome, at) => {
-      this.#isCounting = false;
+      this.#isCountingHints = false;
       if (outcome.kind !== "counts") return;
       this.#ringAtLastCount = ring;
       const keys = new Map(outcome.hints.map((count) => [count.target, count.keys]));
-      for (const node of keys.keys()) this.#target(node);
+      for (const node of keys.keys()) this.#getOrAddTarget(node);
       for (const [node, target] of this.#targets) {
         target.keys = keys.get(node) ?? 0;
-        if (target.keys > 0) target.noHintsSent = 0;
+        if (target.keys > 0) target.noHintsSendCount = 0;
         else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
         // Send `no-hints` only if the count began after the target came up. An earlier count may
         // have missed hints.
-        else if (now >= target.changedAt) this.#sendNoHints(at, node, target);
+        else if (now >= target.reachableSince) this.#sendNoHints(at, node, target);
       }
     });
   }
 
   #sendNoHints(now: Millis, node: NodeId, target: TargetState): void {
-    const { isLive, started, noHintsSent, nextNoHintsAt } = target;
-    if (!isLive || started === undefined) return;
-    if (noHintsSent >= noHintsSendsMax || now < nextNoHintsAt) return;
-    target.noHintsSent += 1;
+    const { isLive, processStartedAt, noHintsSendCount, nextNoHintsAt } = target;
+    if (!isLive || processStartedAt === undefined) return;
+    if (noHintsSendCount >= noHintsSendsMax || now < nextNoHintsAt) return;
+    target.noHintsSendCount += 1;
     target.nextNoHintsAt = now + noHintsIntervalMs;
-    this.#deps.effects.send(node, { kind: "no-hints", since: started });
+    this.#deps.effects.send(node, { kind: "no-hints", since: processStartedAt });
   }
 
   #readBatch(now: Millis, node: NodeId, target: TargetState): void {
@@ -200,13 +200,13 @@ export class HintedHandoff {
           ({ key }) => hintRecipientsOf(ring, node, key).length === 0,
         );
         if (moved.length > 0) this.#reassignHints(at, node, target, moved);
-        else this.#send(now, node, target, outcome.entries);
+        else this.#sendBatch(now, node, target, outcome.entries);
       }
     });
   }
 
   /** Picks a live recipient and sends it the entries of the batch that it can accept. */
-  #send(now: Millis, node: NodeId, target: TargetState, batch: readonly Entry[]): void {
+  #sendBatch(now: Millis, node: NodeId, target: TargetState, batch: readonly Entry[]): void {
     const { liveness } = this.#deps;
     const ring = this.#deps.ring();
     const liveCandidates = (find: typeof hintRecipientsOf): readonly NodeId[] =>
@@ -214,7 +214,7 @@ export class HintedHandoff {
     const [recipient] = liveCandidates(hintRecipientsOf);
     const fallbacks = recipient === undefined ? [...new Set(liveCandidates(hintFallbacksOf))] : [];
     // Try a different fallback node after each failure, because a node may be out of hint space.
-    const to = recipient ?? fallbacks[target.failures % fallbacks.length];
+    const to = recipient ?? fallbacks[target.failureCount % fallbacks.length];
     if (to === undefined) {
       this.#backOff(now, target);
       return;
@@ -222,24 +222,26 @@ export class HintedHandoff {
     const findRecipients = recipient === undefined ? hintFallbacksOf : hintRecipientsOf;
     const entries = batch.filter(({ key }) => findRecipients(ring, node, key).includes(to));
     const keepFor = recipient === undefined ? node : undefined;
-    const request = ++this.#lastRequest;
-    target.inFlight = { to, request, entries, at: now };
+    const request = ++this.#lastRequestId;
+    target.batchInFlight = { to, request, entries, sentAt: now };
     this.#deps.effects.send(to, { kind: "hints", request, entries, keepFor });
   }
 
   #onBatchReply(now: Millis, from: NodeId, request: RequestId, stored: boolean): void {
-    const found = [...this.#targets].find(([, { inFlight }]) => inFlight?.request === request);
+    const found = [...this.#targets].find(
+      ([, { batchInFlight }]) => batchInFlight?.request === request,
+    );
     const [node, target] = found ?? [];
-    const sent = target?.inFlight;
+    const sent = target?.batchInFlight;
     if (node === undefined || target === undefined || sent?.to !== from) return;
-    this.#deps.liveness.recordReply(from, now, now - sent.at);
-    target.inFlight = undefined;
+    this.#deps.liveness.recordReply(from, now, now - sent.sentAt);
+    target.batchInFlight = undefined;
     if (!stored) {
       this.#backOff(now, target);
       return;
     }
     this.#deps.effects.notice({ kind: "hints-delivered", target: node, keys: sent.entries.length });
-    this.#deleteHints(sent.at, node, target, sent.entries);
+    this.#deleteHints(sent.sentAt, node, target, sent.entries);
   }
 
   /** Stores the hints for the keys' current owners, merging locally if this node is an owner. */
@@ -282,21 +284,21 @@ export class HintedHandoff {
         this.#backOff(now, target);
         return;
       }
-      const pause = (now - since) * (1 / Math.max(shareMin, this.#deps.share()) - 1);
+      const pause = (now - since) * (1 / Math.max(timeShareMin, this.#deps.share()) - 1);
       target.isBusy = false;
-      target.failures = 0;
+      target.failureCount = 0;
       target.nextSendAt = now + Math.min(pause, pauseMsMax);
       target.keys = Math.max(1, target.keys - entries.length);
-      this.#nextCountAt = Math.min(this.#nextCountAt, now);
+      this.#nextHintCountAt = Math.min(this.#nextHintCountAt, now);
     });
   }
 
   #backOff(now: Millis, target: TargetState): void {
     const { retryMs, retryMsMax } = tuning;
-    const pause = Math.min(retryMsMax, retryMs * 2 ** Math.min(target.failures, 10));
-    target.failures += 1;
+    const pause = Math.min(retryMsMax, retryMs * 2 ** Math.min(target.failureCount, 10));
+    target.failureCount += 1;
     target.isBusy = false;
-    target.inFlight = undefined;
+    target.batchInFlight = undefined;
     target.nextSendAt = now + pause / 2 + this.#deps.random.below(Math.ceil(pause / 2) + 1);
   }
 
@@ -314,18 +316,18 @@ export class HintedHandoff {
       keepFor === undefined
         ? entries.every(({ key }) => held.has(ring.partitionOf(key)))
         : canStoreHints(ring) && ring.isMember(keepFor) && !liveness.isLive(keepFor);
-    const isAccepted = isValidRecipient && this.#inboundBatches < tuning.inboundBatchesMax;
+    const isAccepted = isValidRecipient && this.#inboundBatchCount < tuning.inboundBatchesMax;
     if (!isAccepted) {
       effects.send(from, { kind: "hints-reply", request, stored: false });
       return;
     }
-    this.#inboundBatches += 1;
+    this.#inboundBatchCount += 1;
     let [remaining, stored] = [1, true];
     const step = (isDone: boolean): void => {
       remaining -= 1;
       stored &&= isDone;
       if (remaining > 0) return;
-      this.#inboundBatches -= 1;
+      this.#inboundBatchCount -= 1;
       effects.send(from, { kind: "hints-reply", request, stored });
     };
     const isRelayed = keepFor !== undefined || isInRemoteDc(ring, from);
@@ -347,7 +349,7 @@ export class HintedHandoff {
     effects.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
   }
 
-  #target(node: NodeId): TargetState {
+  #getOrAddTarget(node: NodeId): TargetState {
     let target = this.#targets.get(node);
     if (target === undefined) {
       target = new TargetState();

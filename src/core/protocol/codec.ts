@@ -41,9 +41,9 @@ export type Frame =
   | { readonly kind: "invalid"; readonly at: number; readonly why: string };
 
 const knownKinds: ReadonlySet<number> = new Set(Object.values(kinds));
-const lengthBytes = 4;
+const lengthPrefixBytes = 4;
 /** Messages per frame. A frame of `frameBytesTarget` bytes cannot reach this limit. */
-const messagesMax = 1 << 14;
+const messagesPerFrameMax = 1 << 14;
 const emptyHeader: FrameHeader = { clusterTag: 0, epoch: 0 };
 
 /**
@@ -98,14 +98,14 @@ export class FrameWriter {
     }
     const end = writer.at;
     writer.at = start;
-    writer.u32(end - start - lengthBytes);
+    writer.u32(end - start - lengthPrefixBytes);
     writer.at = end;
     lastEncoded.message = message;
     lastEncoded.frame = this;
     lastEncoded.start = start;
     lastEncoded.end = end;
     this.#messageCount += 1;
-    if (end >= frameBytesTarget || this.#messageCount === messagesMax) this.#finishFrame();
+    if (end >= frameBytesTarget || this.#messageCount === messagesPerFrameMax) this.#finishFrame();
     return true;
   }
 
@@ -166,10 +166,10 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
     for (let count = 0; at < bytes.length; count++) {
       reader.setRange(bytes, at, bytes.length);
       const length = reader.u32();
-      const start = at + lengthBytes;
+      const start = at + lengthPrefixBytes;
       const rest = bytes.length - start;
-      if (length > rest || count === messagesMax) {
-        const problem = `message ${count + 1} (limit ${messagesMax}) needs ${length} bytes`;
+      if (length > rest || count === messagesPerFrameMax) {
+        const problem = `message ${count + 1} (limit ${messagesPerFrameMax}) needs ${length} bytes`;
         reader.fail(`${problem}; ${rest} remain`, at);
       }
       at = start + length;
@@ -184,7 +184,7 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
       } catch (error) {
         if (version === 1 || !(error instanceof UnsupportedError)) throw error;
         reader.setRange(bytes, start + 1, at);
-        const reply = rejectionOf(reader, code, error);
+        const reply = buildUnsupportedReply(reader, code, error);
         if (reply !== undefined) rejections.push(reply);
       }
     }
@@ -201,7 +201,11 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
  * Builds the error reply to an unsupported `request` or `forward` message, both of which start with
  * a request ID. Returns undefined for other messages.
  */
-function rejectionOf(reader: WireReader, code: number, error: Error): Message | undefined {
+function buildUnsupportedReply(
+  reader: WireReader,
+  code: number,
+  error: Error,
+): Message | undefined {
   if (code !== kinds.request && code !== kinds.forward) return undefined;
   const request = reader.varint();
   const result = failed("PROTOCOL_UNSUPPORTED", `${error.message}; upgrade Everwrite on the node`);

@@ -8,18 +8,18 @@ import type { WireWriter } from "./writer.ts";
 
 const commandCodes = { get: 1, put: 2, scan: 3, admin: 4 } as const;
 
-const isStrict = 1;
-const isTraced = 2;
+const strictFlag = 1;
+const traceFlag = 2;
 /** Flags that only a put uses. */
-const hasContext = 4;
-const hasValue = 8;
-const isRetried = 16;
+const contextFlag = 4;
+const valueFlag = 8;
+const retriedFlag = 16;
 
 export function writeCommand(writer: WireWriter, command: Command): void {
   writer.u8(commandCodes[command.kind]);
   switch (command.kind) {
     case "get":
-      writer.u8((command.strict ? isStrict : 0) | (command.trace ? isTraced : 0));
+      writer.u8((command.strict ? strictFlag : 0) | (command.trace ? traceFlag : 0));
       writeClientKey(writer, command.key);
       writeOptional(writer, command.r);
       writer.millis(command.deadlineMs);
@@ -54,8 +54,8 @@ export function readCommand(reader: WireReader): Command {
       const key = readClientKey(reader);
       const r = readOptional(reader);
       const deadlineMs = reader.varint();
-      const strict = (flags & isStrict) !== 0;
-      return { kind: "get", key, r, strict, deadlineMs, trace: (flags & isTraced) !== 0 };
+      const strict = (flags & strictFlag) !== 0;
+      return { kind: "get", key, r, strict, deadlineMs, trace: (flags & traceFlag) !== 0 };
     }
     case commandCodes.put:
       return readPut(reader);
@@ -80,11 +80,11 @@ export function readCommand(reader: WireReader): Command {
 function writePut(writer: WireWriter, command: PutCommand): void {
   const { context, value, operation } = command;
   writer.u8(
-    (command.strict ? isStrict : 0) |
-      (command.trace ? isTraced : 0) |
-      (context === undefined ? 0 : hasContext) |
-      (value === undefined ? 0 : hasValue) |
-      (operation.retried ? isRetried : 0),
+    (command.strict ? strictFlag : 0) |
+      (command.trace ? traceFlag : 0) |
+      (context === undefined ? 0 : contextFlag) |
+      (value === undefined ? 0 : valueFlag) |
+      (operation.retried ? retriedFlag : 0),
   );
   writeClientKey(writer, command.key);
   if (context !== undefined) writeContext(writer, context);
@@ -99,14 +99,14 @@ function writePut(writer: WireWriter, command: PutCommand): void {
 function readPut(reader: WireReader): Command {
   const flags = reader.u8Below(32, "put flags");
   const key = readClientKey(reader);
-  const context = (flags & hasContext) === 0 ? undefined : readContext(reader);
-  const value = (flags & hasValue) === 0 ? undefined : reader.block();
+  const context = (flags & contextFlag) === 0 ? undefined : readContext(reader);
+  const value = (flags & valueFlag) === 0 ? undefined : reader.block();
   const ttlMs = readOptional(reader);
-  const operation = readOperation(reader, (flags & isRetried) !== 0);
+  const operation = readOperation(reader, (flags & retriedFlag) !== 0);
   const w = readOptional(reader);
   const deadlineMs = reader.varint();
-  const strict = (flags & isStrict) !== 0;
-  const trace = (flags & isTraced) !== 0;
+  const strict = (flags & strictFlag) !== 0;
+  const trace = (flags & traceFlag) !== 0;
   return { kind: "put", key, context, value, ttlMs, operation, w, strict, deadlineMs, trace };
 }
 

@@ -43,8 +43,8 @@ const headerBytes = 10;
 const macBytes = 8;
 /** A token keeps the newest 8 operation IDs, and the retried ones among the newest 64. */
 const operationsMax = 8;
-const retriedMax = 64;
-const readAgain = "read the key again and use the returned context";
+const retriedOperationsMax = 64;
+const readAgainAdvice = "read the key again and use the returned context";
 
 /** Sharing one buffer is safe because signing and verification are synchronous. */
 const writer = new WireWriter(1024);
@@ -79,7 +79,7 @@ function trimOperations(payload: ContextPayload): ContextPayload {
   const { vector, dots, operations } = payload.context;
   if (operations.length <= operationsMax) return payload;
   const kept = operations.filter(
-    ({ retried }, rank) => rank < (retried ? retriedMax : operationsMax),
+    ({ retried }, rank) => rank < (retried ? retriedOperationsMax : operationsMax),
   );
   return { context: { vector, dots, operations: kept }, fastest: payload.fastest };
 }
@@ -90,7 +90,7 @@ function encodeAndSign(
   newest: MacKey,
 ): Uint8Array {
   const { key } = scope;
-  useCluster(scope.clusterId);
+  cacheClusterId(scope.clusterId);
   writer.at = 0;
   writer.u8(version);
   writer.u8(newest.number & 0xff);
@@ -116,9 +116,9 @@ export function verifyContext(
 ): ContextVerification {
   const { key } = scope;
   const { length } = token;
-  useCluster(scope.clusterId);
+  cacheClusterId(scope.clusterId);
   if (length > contextBytesMax) {
-    const message = `context is ${length} bytes, limit ${contextBytesMax}; ${readAgain}`;
+    const message = `context is ${length} bytes, limit ${contextBytesMax}; ${readAgainAdvice}`;
     return failed("CONTEXT_TOO_LARGE", message);
   }
   if (length < headerBytes + macBytes || token[0] !== version) {
@@ -129,10 +129,10 @@ export function verifyContext(
   const tag = reader.u32();
   if (tag !== clusterTag) {
     const problem = `context is from cluster ${wordToHex(tag)}…, not ${wordToHex(clusterTag)}…`;
-    return failed("CONTEXT_WRONG_CLUSTER", `${problem}; ${readAgain}`);
+    return failed("CONTEXT_WRONG_CLUSTER", `${problem}; ${readAgainAdvice}`);
   }
   if (reader.u32() !== key.low) {
-    return failed("CONTEXT_WRONG_KEY", `the context belongs to another key; ${readAgain}`);
+    return failed("CONTEXT_WRONG_KEY", `the context belongs to another key; ${readAgainAdvice}`);
   }
   const number = token[1];
   const macKey = macKeys.find((known) => (known.number & 0xff) === number);
@@ -183,7 +183,7 @@ function macMatches(token: Uint8Array, at: number, { high, low }: Hash): boolean
   return difference === 0;
 }
 
-function useCluster(id: string): void {
+function cacheClusterId(id: string): void {
   if (id === clusterId) return;
   writer.at = 0;
   writer.hex(id, 16);
@@ -193,5 +193,5 @@ function useCluster(id: string): void {
 }
 
 function invalidContext(reason: string): Failed {
-  return failed("CONTEXT_INVALID", `${reason}; ${readAgain}`);
+  return failed("CONTEXT_INVALID", `${reason}; ${readAgainAdvice}`);
 }

@@ -20,9 +20,9 @@ const tags = { expiries: 1, clusterProtocol: 2, expiresAt: 4, olderSiblings: 6 }
  * ring sent to a client needs only version 1, because the client uses it only for routing.
  */
 export function versionRequiredBy(message: Message): number {
-  const put = putIn(message);
+  const put = putCommandOf(message);
   if (put !== undefined) return versionRequiredByCommand(put);
-  const ring = message.kind === "ring-news" ? undefined : ringIn(message);
+  const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);
   return ring === undefined ? 1 : clusterProtocolOf(ring);
 }
 
@@ -36,9 +36,9 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     writeNumbers(writer, tags.expiries, message.result.expiries);
     return;
   }
-  const protocol = ringIn(message)?.protocol;
+  const protocol = ringStateOf(message)?.protocol;
   if (protocol !== undefined) writeNumbers(writer, tags.clusterProtocol, [protocol]);
-  const put = putIn(message);
+  const put = putCommandOf(message);
   if (put?.expiresAt !== undefined) writeNumbers(writer, tags.expiresAt, [put.expiresAt]);
   if (put?.olderSiblings !== undefined) writeSiblings(writer, put.olderSiblings);
 }
@@ -64,8 +64,8 @@ export function readExtensions(reader: WireReader, message: Message): void {
  * unknown for this kind of message.
  */
 function readField(reader: WireReader, tag: number, message: Message): boolean {
-  const ring = ringIn(message);
-  const put = putIn(message);
+  const ring = ringStateOf(message);
+  const put = putCommandOf(message);
   if (tag === tags.expiries && message.kind === "result" && message.result.kind === "found") {
     mutable(message.result).expiries = message.result.values.map(() => reader.varint());
   } else if (tag === tags.clusterProtocol && ring !== undefined) {
@@ -106,12 +106,12 @@ function writeField(writer: WireWriter, tag: number, field: WireWriter): void {
   writer.block(field.bytes.subarray(0, field.at));
 }
 
-function putIn(message: Message): PutCommand | undefined {
+function putCommandOf(message: Message): PutCommand | undefined {
   const hasCommand = message.kind === "request" || message.kind === "forward";
   return hasCommand && message.command.kind === "put" ? message.command : undefined;
 }
 
-function ringIn(message: Message): RingState | undefined {
+function ringStateOf(message: Message): RingState | undefined {
   switch (message.kind) {
     case "promise":
       return message.accepted?.state;

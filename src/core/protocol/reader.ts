@@ -25,15 +25,15 @@ export class MalformedError extends Error {
 export class UnsupportedError extends MalformedError {}
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-const double = new Float64Array(1);
-const doubleBytes = new Uint8Array(double.buffer);
+const float64Scratch = new Float64Array(1);
+const float64ScratchBytes = new Uint8Array(float64Scratch.buffer);
 const emptyBytes = new Uint8Array(0);
 
 /** A direct-mapped cache of actor IDs, which avoids formatting the same hex string repeatedly. */
-const actorSlots = 1024;
-const actorHighs = new Int32Array(actorSlots);
-const actorLows = new Int32Array(actorSlots);
-const actorNames: string[] = new Array(actorSlots).fill("0".repeat(16));
+const actorCacheSize = 1024;
+const cachedActorHighWords = new Int32Array(actorCacheSize);
+const cachedActorLowWords = new Int32Array(actorCacheSize);
+const cachedActorIds: string[] = new Array(actorCacheSize).fill("0".repeat(16));
 
 export class WireReader {
   bytes: Uint8Array;
@@ -41,8 +41,8 @@ export class WireReader {
   /** End offset of the current message, exclusive. */
   end: number;
   /** Add to an offset in `bytes` to get the offset in the original input. */
-  #shift = 0;
-  #isCopied = false;
+  #inputOffsetDelta = 0;
+  #isMessageCopied = false;
 
   constructor(bytes: Uint8Array) {
     this.bytes = bytes;
@@ -52,7 +52,7 @@ export class WireReader {
 
   /** The current offset in the original input. */
   get offset(): number {
-    return this.at + this.#shift;
+    return this.at + this.#inputOffsetDelta;
   }
 
   fail(reason: string, offset = this.offset): never {
@@ -69,8 +69,8 @@ export class WireReader {
     this.bytes = frame;
     this.at = at;
     this.end = end;
-    this.#shift = 0;
-    this.#isCopied = false;
+    this.#inputOffsetDelta = 0;
+    this.#isMessageCopied = false;
   }
 
   u8(): number {
@@ -143,13 +143,13 @@ export class WireReader {
   actor(): string {
     const high = this.u32BigEndian() | 0;
     const low = this.u32BigEndian() | 0;
-    const slot = (low ^ (low >>> 11) ^ Math.imul(high, 31)) & (actorSlots - 1);
-    if (actorHighs[slot] !== high || actorLows[slot] !== low) {
-      actorHighs[slot] = high;
-      actorLows[slot] = low;
-      actorNames[slot] = wordToHex(high) + wordToHex(low);
+    const slot = (low ^ (low >>> 11) ^ Math.imul(high, 31)) & (actorCacheSize - 1);
+    if (cachedActorHighWords[slot] !== high || cachedActorLowWords[slot] !== low) {
+      cachedActorHighWords[slot] = high;
+      cachedActorLowWords[slot] = low;
+      cachedActorIds[slot] = wordToHex(high) + wordToHex(low);
     }
-    return actorNames[slot]!;
+    return cachedActorIds[slot]!;
   }
 
   hex(length: number): string {
@@ -159,15 +159,15 @@ export class WireReader {
   }
 
   float64(): number {
-    for (let i = 0; i < 8; i++) doubleBytes[i] = this.u8();
-    return double[0]!;
+    for (let i = 0; i < 8; i++) float64ScratchBytes[i] = this.u8();
+    return float64Scratch[0]!;
   }
 
   /** Reads length-prefixed bytes. The result stays valid after the frame buffer is reused. */
   block(): Uint8Array {
     const length = this.length();
     if (length === 0) return emptyBytes;
-    if (!this.#isCopied) this.#copyRemaining();
+    if (!this.#isMessageCopied) this.#copyRemaining();
     const { bytes, at } = this;
     this.at = at + length;
     return new Uint8Array(bytes.buffer, bytes.byteOffset + at, length);
@@ -213,8 +213,8 @@ export class WireReader {
       slab.set(rest, this.at);
     }
     this.end = this.at + rest.length;
-    this.#shift += start - this.at;
-    this.#isCopied = true;
+    this.#inputOffsetDelta += start - this.at;
+    this.#isMessageCopied = true;
   }
 }
 

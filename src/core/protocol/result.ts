@@ -13,10 +13,10 @@ type ResultOf<K extends Result["kind"]> = Extract<Result, { readonly kind: K }>;
 const resultCodes = { found: 1, stored: 2, page: 3, answer: 4, failed: 5 } as const;
 const appliedStates: readonly Failed["applied"][] = ["no", "maybe", "yes"];
 
-const isTraced = 1;
-const isDegraded = 2;
+const traceFlag = 1;
+const degradedFlag = 2;
 /** Smallest encoded value: a length byte, a time byte and the 8-byte actor. */
-const foundBytesMin = 10;
+const encodedValueBytesMin = 10;
 
 export function writeResult(writer: WireWriter, result: Result): void {
   writer.u8(resultCodes[result.kind]);
@@ -25,7 +25,7 @@ export function writeResult(writer: WireWriter, result: Result): void {
       writeFound(writer, result);
       break;
     case "stored":
-      writer.u8(result.trace === undefined ? 0 : isTraced);
+      writer.u8(result.trace === undefined ? 0 : traceFlag);
       writeContext(writer, result.context);
       writer.varint(result.fastest);
       writer.varint(result.acks);
@@ -60,7 +60,7 @@ export function readResult(reader: WireReader): Result {
       const context = readContext(reader);
       const fastest = reader.varint();
       const acks = reader.varint();
-      const trace = (flags & isTraced) === 0 ? undefined : reader.text();
+      const trace = (flags & traceFlag) === 0 ? undefined : reader.text();
       return { kind: "stored", context, fastest, acks, trace };
     }
     case resultCodes.page: {
@@ -83,7 +83,7 @@ export function readResult(reader: WireReader): Result {
 function writeFound(writer: WireWriter, result: ResultOf<"found">): void {
   const { values, written, trace } = result;
   assert(values.length === written.length, "each value must have a write time");
-  writer.u8((trace === undefined ? 0 : isTraced) | (result.degraded ? isDegraded : 0));
+  writer.u8((trace === undefined ? 0 : traceFlag) | (result.degraded ? degradedFlag : 0));
   writeContext(writer, result.context);
   writer.varint(result.fastest);
   writer.count(values.length);
@@ -101,11 +101,11 @@ function readFound(reader: WireReader): Result {
   const fastest = reader.varint();
   const values: Uint8Array[] = [];
   const written: { readonly time: Millis; readonly actor: Actor }[] = [];
-  for (let left = reader.count(foundBytesMin); left > 0; left--) {
+  for (let left = reader.count(encodedValueBytesMin); left > 0; left--) {
     written.push({ time: reader.varint(), actor: reader.actor() });
     values.push(reader.block());
   }
-  const trace = (flags & isTraced) === 0 ? undefined : reader.text();
-  const degraded = (flags & isDegraded) !== 0;
+  const trace = (flags & traceFlag) === 0 ? undefined : reader.text();
+  const degraded = (flags & degradedFlag) !== 0;
   return { kind: "found", values, context, fastest, degraded, written, trace };
 }

@@ -13,10 +13,10 @@ import { tryDecode, type WireReader } from "./reader.ts";
 import { readNodes, writeNodes } from "./replica.ts";
 import { WireWriter } from "./writer.ts";
 
-const states: readonly Member["state"][] = ["member", "leaving", "left", "joining"];
-const changes: readonly StagedChange["kind"][] = ["join", "leave", "remove", "weight"];
+const memberStates: readonly Member["state"][] = ["member", "leaving", "left", "joining"];
+const stagedChangeKinds: readonly StagedChange["kind"][] = ["join", "leave", "remove", "weight"];
 /** Flag in a member's state byte: `weightBefore` follows the weight. */
-const hasWeightBefore = 4;
+const weightBeforeFlag = 4;
 const partitionBitsMax = 12;
 const weightMax = 100;
 const memberBytesMin = 13;
@@ -84,7 +84,7 @@ function writeState(writer: WireWriter, state: RingState): void {
   }
   writer.count(state.staged.length);
   for (const change of state.staged) {
-    writer.u8(changes.indexOf(change.kind));
+    writer.u8(stagedChangeKinds.indexOf(change.kind));
     writer.varint(change.node);
     if (change.kind === "join") writer.varint(change.replaces ?? 0);
     if (change.kind === "weight") writer.float64(change.weight);
@@ -130,7 +130,7 @@ function readBucket(reader: WireReader): BucketRecord {
 }
 
 function readChange(reader: WireReader): StagedChange {
-  const kind = changes[reader.u8Below(changes.length, "staged change kind")]!;
+  const kind = stagedChangeKinds[reader.u8Below(stagedChangeKinds.length, "staged change kind")]!;
   const node = reader.varint();
   if (node === 0) reader.fail("invalid node ID: 0");
   if (kind === "join") return { kind, node, replaces: reader.varint() || undefined };
@@ -147,7 +147,7 @@ function readWeight(reader: WireReader): number {
 function writeMember(writer: WireWriter, member: Member): void {
   const { id, address, dc, rack, weight, weightBefore, state } = member;
   writer.varint(id);
-  writer.u8(states.indexOf(state) + (weightBefore === undefined ? 0 : hasWeightBefore));
+  writer.u8(memberStates.indexOf(state) + (weightBefore === undefined ? 0 : weightBeforeFlag));
   writer.float64(weight);
   if (weightBefore !== undefined) writer.float64(weightBefore);
   writer.text(address);
@@ -158,10 +158,10 @@ function writeMember(writer: WireWriter, member: Member): void {
 function readMember(reader: WireReader): Member {
   const id = reader.varint();
   if (id === 0) reader.fail("invalid node ID: 0");
-  const flags = reader.u8Below(2 * hasWeightBefore, "member state");
-  const state = states[flags % hasWeightBefore]!;
+  const flags = reader.u8Below(2 * weightBeforeFlag, "member state");
+  const state = memberStates[flags % weightBeforeFlag]!;
   const weight = readWeight(reader);
-  const before = flags < hasWeightBefore ? {} : { weightBefore: readWeight(reader) };
+  const before = flags < weightBeforeFlag ? {} : { weightBefore: readWeight(reader) };
   const location = { address: reader.text(), dc: reader.text(), rack: reader.text() };
   return { id, ...location, weight, state, ...before };
 }

@@ -20,9 +20,9 @@ import { encodedKeyBytesMin, readKey, writeKey } from "./key.ts";
 import type { WireReader } from "./reader.ts";
 import type { WireWriter } from "./writer.ts";
 
-const hasOperation = 1;
-const isRetried = 2;
-const hasExpiry = 4;
+const operationFlag = 1;
+const retriedFlag = 2;
+const expiryFlag = 4;
 
 /** Minimum encoded sizes, used to validate list lengths. */
 const entryBytesMin = 10;
@@ -64,7 +64,7 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
   writer.count(siblings.length);
   for (const { dot, operation, time, expiresAt, value } of siblings) {
     const operationFlags = operation === undefined ? 0 : operation.retried ? 3 : 1;
-    writer.u8(operationFlags | (expiresAt === 0 ? 0 : hasExpiry));
+    writer.u8(operationFlags | (expiresAt === 0 ? 0 : expiryFlag));
     writeDot(writer, vector, dot);
     writer.varint(time);
     if (operation !== undefined) {
@@ -182,14 +182,14 @@ function readOperations(reader: WireReader): Operations {
 
 function readSibling(reader: WireReader, vector: Vector): Sibling {
   const flags = reader.u8Below(8, "sibling flags");
-  if ((flags & (hasOperation | isRetried)) === isRetried)
+  if ((flags & (operationFlag | retriedFlag)) === retriedFlag)
     reader.fail("retried flag is set without an operation ID");
   const dot = readDot(reader, vector);
   const time = reader.varint();
   const operation =
-    (flags & hasOperation) === 0 ? undefined : readOperation(reader, (flags & isRetried) !== 0);
-  const expiresAt = (flags & hasExpiry) === 0 ? 0 : reader.varint();
-  if ((flags & hasExpiry) !== 0 && expiresAt === 0)
+    (flags & operationFlag) === 0 ? undefined : readOperation(reader, (flags & retriedFlag) !== 0);
+  const expiresAt = (flags & expiryFlag) === 0 ? 0 : reader.varint();
+  if ((flags & expiryFlag) !== 0 && expiresAt === 0)
     reader.fail("expiry flag is set but the expiry time is 0");
   return { dot, operation, time, expiresAt, value: reader.block() };
 }

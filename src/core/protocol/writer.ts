@@ -16,12 +16,13 @@ export class TooLongError extends Error {
 }
 
 const encoder = new TextEncoder();
-const double = new Float64Array(1);
-const doubleBytes = new Uint8Array(double.buffer);
+const float64Scratch = new Float64Array(1);
+const float64ScratchBytes = new Uint8Array(float64Scratch.buffer);
 
 /** The value of each hex digit by its character code; 255 for all others. */
-const digits = new Uint8Array(128).fill(255);
-for (let digit = 0; digit < 16; digit++) digits["0123456789abcdef".charCodeAt(digit)] = digit;
+const hexDigitValues = new Uint8Array(128).fill(255);
+for (let digit = 0; digit < 16; digit++)
+  hexDigitValues["0123456789abcdef".charCodeAt(digit)] = digit;
 
 export class WireWriter {
   bytes: Uint8Array;
@@ -106,8 +107,8 @@ export class WireWriter {
     const { bytes, at } = this;
     let digitBits = 0;
     for (let i = 0; i < length; i++) {
-      const high = digits[text.charCodeAt(2 * i) & 127]!;
-      const low = digits[text.charCodeAt(2 * i + 1) & 127]!;
+      const high = hexDigitValues[text.charCodeAt(2 * i) & 127]!;
+      const low = hexDigitValues[text.charCodeAt(2 * i + 1) & 127]!;
       digitBits |= high | low;
       bytes[at + i] = (high << 4) | low;
     }
@@ -116,8 +117,8 @@ export class WireWriter {
   }
 
   float64(value: number): void {
-    double[0] = value;
-    this.raw(doubleBytes);
+    float64Scratch[0] = value;
+    this.raw(float64ScratchBytes);
   }
 
   /** Writes bytes without a length prefix. */

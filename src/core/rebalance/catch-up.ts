@@ -12,9 +12,9 @@ const unreachableTimeoutMs = 5_000;
 
 export class CatchUp {
   readonly #context: NodeContext;
-  readonly #delivered = new Set<NodeId>();
+  readonly #peersWithNoHints = new Set<NodeId>();
   /** A live member that may still have hints. Cached to avoid scanning all members on each tick. */
-  #awaited: NodeId | undefined;
+  #awaitedPeer: NodeId | undefined;
   #startedAt: Millis = 0;
   isDone = false;
 
@@ -27,7 +27,7 @@ export class CatchUp {
   }
 
   hintsDelivered(from: NodeId): void {
-    this.#delivered.add(from);
+    this.#peersWithNoHints.add(from);
   }
 
   /** Returns true once, on the call that ends the catch-up. */
@@ -38,18 +38,18 @@ export class CatchUp {
   }
 
   #timeoutMs(): Millis {
-    if (this.#isAwaited(this.#awaited)) return liveTimeoutMs;
+    if (this.#isAwaited(this.#awaitedPeer)) return liveTimeoutMs;
     const ring = this.#context.ring();
     const peers = ring.state.members.filter(({ id }) => id !== ring.self && ring.isMember(id));
-    const pending = peers.filter(({ id }) => !this.#delivered.has(id));
+    const pending = peers.filter(({ id }) => !this.#peersWithNoHints.has(id));
     if (pending.length === 0) return Number.NEGATIVE_INFINITY;
-    this.#awaited = pending.find(({ id }) => this.#isAwaited(id))?.id;
-    if (this.#awaited !== undefined) return liveTimeoutMs;
+    this.#awaitedPeer = pending.find(({ id }) => this.#isAwaited(id))?.id;
+    if (this.#awaitedPeer !== undefined) return liveTimeoutMs;
     return pending.length < peers.length ? unreachableTimeoutMs : isolatedTimeoutMs;
   }
 
   #isAwaited(node: NodeId | undefined): boolean {
-    if (node === undefined || this.#delivered.has(node)) return false;
+    if (node === undefined || this.#peersWithNoHints.has(node)) return false;
     return this.#context.ring().isMember(node) && this.#context.liveness.isLive(node);
   }
 }

@@ -29,7 +29,7 @@ export interface FormerOwnerCleanupDeps extends NodeContext, CompletenessView {
 }
 
 interface FormerReplica {
-  readonly since: Millis;
+  readonly releasedAt: Millis;
   isHandedOver: boolean;
   isHandingOver: boolean;
   /** An empty partition can be dropped without asking its owners. */
@@ -43,15 +43,15 @@ const queryIntervalMs = 2_000;
 
 export class FormerOwnerCleanup {
   readonly #deps: FormerOwnerCleanupDeps;
-  #nextCheck: Millis = 0;
+  #nextCheckAt: Millis = 0;
   /**
    * Partitions that await handover or deletion. After a restart, every partition that this node
    * does not hold is listed, because any of them may have leftover data.
    */
-  readonly #replicas = new Map<Partition, FormerReplica>();
-  readonly #dropped = new Set<Partition>();
+  readonly #formerReplicas = new Map<Partition, FormerReplica>();
+  readonly #droppedPartitions = new Set<Partition>();
   #handoverQueue: [Partition, FormerReplica][] = [];
-  #activeHandovers = 0;
+  #activeHandoverCount = 0;
   #isDropping = false;
   #nextQueryAt: Millis = 0;
   #ring: RingView | undefined;
@@ -62,8 +62,8 @@ export class FormerOwnerCleanup {
 
   tick(now: Millis): void {
     this.#syncWithRing(now);
-    if (now < this.#nextCheck) return;
-    this.#nextCheck = now + this.#deps.tuning.checkMs;
+    if (now < this.#nextCheckAt) return;
+    this.#nextCheckAt = now + this.#deps.tuning.checkMs;
     if (this.#handoverQueue.length === 0) this.#handoverQueue = this.#dueHandovers(now);
     this.#startHandovers();
     this.#dropNext(now);
@@ -71,7 +71,10 @@ export class FormerOwnerCleanup {
 
   /** True if the owners have received all local data of the partition. */
   isHandedOver(partition: Partition): boolean {
-    return this.#dropped.has(partition) || this.#replicas.get(partition)?.isHandedOver === true;
+    return (
+      this.#droppedPartitions.has(partition) ||
+      this.#formerReplicas.get(partition)?.isHandedOver === true
+    );
   }
 
   #syncWithRing(now: Millis): void {
@@ -81,37 +84,37 @@ export class FormerOwnerCleanup {
     const held = new Set(ring.heldPartitions());
     for (let partition = 0; partition < ring.partitions; partition++) {
       if (held.has(partition)) {
-        this.#replicas.delete(partition);
-        this.#dropped.delete(partition);
-      } else if (!this.#replicas.has(partition) && !this.#dropped.has(partition)) {
-        this.#replicas.set(partition, newFormerReplica(now));
+        this.#formerReplicas.delete(partition);
+        this.#droppedPartitions.delete(partition);
+      } else if (!this.#formerReplicas.has(partition) && !this.#droppedPartitions.has(partition)) {
+        this.#formerReplicas.set(partition, newFormerReplica(now));
       }
     }
   }
 
   #dueHandovers(now: Millis): [Partition, FormerReplica][] {
-    const isDue = ({ since, isHandedOver, isHandingOver }: FormerReplica): boolean =>
-      !isHandedOver && !isHandingOver && now - since >= this.#deps.tuning.settleMs;
-    return [...this.#replicas].filter(([, replica]) => isDue(replica)).reverse();
+    const isDue = ({ releasedAt, isHandedOver, isHandingOver }: FormerReplica): boolean =>
+      !isHandedOver && !isHandingOver && now - releasedAt >= this.#deps.tuning.settleMs;
+    return [...this.#formerReplicas].filter(([, replica]) => isDue(replica)).reverse();
   }
 
   #startHandovers(): void {
-    while (this.#activeHandovers < handoversMax) {
+    while (this.#activeHandoverCount < handoversMax) {
       const next = this.#handoverQueue.pop();
       if (next === undefined) return;
       const [partition, replica] = next;
       // Skip a partition that this node has regained since it was queued.
-      if (this.#replicas.get(partition) === replica) this.#handOver(partition, replica);
+      if (this.#formerReplicas.get(partition) === replica) this.#handOver(partition, replica);
     }
   }
 
   #handOver(partition: Partition, replica: FormerReplica): void {
     replica.isHandingOver = true;
-    this.#activeHandovers += 1;
+    this.#activeHandoverCount += 1;
     const done = (isHandedOver: boolean): void => {
       replica.isHandingOver = false;
       replica.isHandedOver ||= isHandedOver;
-      this.#activeHandovers -= 1;
+      this.#activeHandoverCount -= 1;
       // After a failure, wait for the next check instead of continuing at once.
       if (isHandedOver) this.#startHandovers();
     };
@@ -122,14 +125,14 @@ export class FormerOwnerCleanup {
         replica.isEmpty = true;
         done(true);
       } else {
-        const peer = this.#ownerFor(partition);
+        const peer = this.#pickHandoverTarget(partition);
         if (peer === undefined) done(false);
         else this.#deps.handOver({ partition, peer }, done);
       }
     });
   }
 
-  #ownerFor(partition: Partition): NodeId | undefined {
+  #pickHandoverTarget(partition: Partition): NodeId | undefined {
     const ring = this.#deps.ring();
     const live = ring.owners(partition).filter((node) => this.#deps.liveness.isLive(node));
     const near = live.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self));
@@ -140,8 +143,8 @@ export class FormerOwnerCleanup {
   #dropNext(now: Millis): void {
     if (this.#isDropping) return;
     const { effects, tuning } = this.#deps;
-    const due = [...this.#replicas].filter(
-      ([, { since, isHandedOver }]) => isHandedOver && now - since >= tuning.graceMs,
+    const due = [...this.#formerReplicas].filter(
+      ([, { releasedAt, isHandedOver }]) => isHandedOver && now - releasedAt >= tuning.graceMs,
     );
     const safe = due.find(([partition, replica]) => this.#isSafeToDrop(now, partition, replica));
     if (safe === undefined) {
@@ -155,13 +158,13 @@ export class FormerOwnerCleanup {
       this.#isDropping = false;
       // Stop if the node has regained the partition. Retry a failed drop after another grace
       // period.
-      if (this.#replicas.get(partition) !== replica) return;
+      if (this.#formerReplicas.get(partition) !== replica) return;
       if (outcome.kind === "failed") {
-        this.#replicas.set(partition, { ...newFormerReplica(later), isHandedOver: true });
+        this.#formerReplicas.set(partition, { ...newFormerReplica(later), isHandedOver: true });
         return;
       }
-      this.#replicas.delete(partition);
-      this.#dropped.add(partition);
+      this.#formerReplicas.delete(partition);
+      this.#droppedPartitions.add(partition);
       this.#dropNext(later);
     });
   }
@@ -182,6 +185,6 @@ export class FormerOwnerCleanup {
   }
 }
 
-function newFormerReplica(since: Millis): FormerReplica {
-  return { since, isHandedOver: false, isHandingOver: false, isEmpty: false };
+function newFormerReplica(releasedAt: Millis): FormerReplica {
+  return { releasedAt, isHandedOver: false, isHandingOver: false, isEmpty: false };
 }

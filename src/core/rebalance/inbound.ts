@@ -42,15 +42,15 @@ export interface InboundTransferDeps extends NodeContext {
 }
 
 type Chunk = MessageOf<"transfer-chunk">;
-type Close = MessageOf<"transfer-close">;
+type CloseMessage = MessageOf<"transfer-close">;
 
 interface ChunkRequest {
-  readonly transfer: number;
+  readonly requestId: number;
   /** Time of the request or of its latest chunk. */
   lastActivityAt: Millis;
   /** Index of the next chunk to merge. */
-  index: number;
-  readonly buffered: Map<number, Chunk>;
+  nextChunkIndex: number;
+  readonly bufferedChunks: Map<number, Chunk>;
 }
 
 /**
@@ -64,7 +64,7 @@ const attemptsMax = 3;
  * which the source treats the transfer as abandoned.
  */
 const pauseMsMax = 500;
-const shareMin = 0.01;
+const timeShareMin = 0.01;
 
 export class InboundTransfer {
   readonly #deps: InboundTransferDeps;
@@ -75,14 +75,14 @@ export class InboundTransfer {
   after: Key | undefined;
   /** Number of received keys that changed local data. `bytes` also includes unchanged keys. */
   keys = 0;
-  keysUnchanged = 0;
+  unchangedKeyCount = 0;
   bytes = 0;
-  #root: Hash = { high: 0, low: 0 };
+  #localMerkleRoot: Hash = { high: 0, low: 0 };
   #occupiedLeaves: Uint8Array = new Uint8Array(0);
-  #isProbed = false;
+  #hasStartedStream = false;
   #request: ChunkRequest | undefined;
   #isMerging = false;
-  #attempts = 0;
+  #timeoutCount = 0;
   /** Start of the work on the current chunk. The first chunk includes the request's round trip. */
   #busySince: Millis = 0;
   #resumeAt: Millis | undefined;
@@ -95,7 +95,7 @@ export class InboundTransfer {
   /** Checks whether the partition needs a stream, without fetching keys. */
   probe(source: NodeId): void {
     this.source = source;
-    this.#attempts = 0;
+    this.#timeoutCount = 0;
     const { partition, effects } = this.#deps;
     effects.store({ kind: "occupied", partition }, (outcome, now) => {
       if (this.source !== source) return;
@@ -103,7 +103,7 @@ export class InboundTransfer {
         this.#end(now, "store");
         return;
       }
-      this.#root = outcome.root;
+      this.#localMerkleRoot = outcome.root;
       this.#occupiedLeaves = outcome.leaves;
       const empty = leavesPerTree - countSetLeaves(this.#occupiedLeaves);
       if (empty < emptyLeavesMin) this.#end(now, "skipped");
@@ -114,9 +114,9 @@ export class InboundTransfer {
   /** Starts streaming, or resumes where the previous source stopped. */
   stream(now: Millis, source: NodeId): void {
     this.source = source;
-    this.#isProbed = true;
+    this.#hasStartedStream = true;
     this.startedAt ??= now;
-    this.#attempts = 0;
+    this.#timeoutCount = 0;
     this.#sendRequest(now);
   }
 
@@ -127,9 +127,9 @@ export class InboundTransfer {
     this.#resumeAt = undefined;
   }
 
-  receive(now: Millis, from: NodeId, message: Chunk | Close): void {
+  receive(now: Millis, from: NodeId, message: Chunk | CloseMessage): void {
     const request = this.#request;
-    if (request?.transfer !== message.transfer || from !== this.source) return;
+    if (request?.requestId !== message.transfer || from !== this.source) return;
     if (message.kind === "transfer-close") {
       this.#end(now, message.outcome === "equal" ? "skipped" : message.outcome);
       return;
@@ -140,9 +140,9 @@ export class InboundTransfer {
       this.#end(now, "refused");
       return;
     }
-    if (message.index < request.index) return;
+    if (message.index < request.nextChunkIndex) return;
     request.lastActivityAt = now;
-    request.buffered.set(message.index, message);
+    request.bufferedChunks.set(message.index, message);
     this.#mergeNext(now, request);
   }
 
@@ -155,14 +155,14 @@ export class InboundTransfer {
     const request = this.#request;
     if (request === undefined || this.#isMerging) return;
     if (now - request.lastActivityAt < this.#deps.tuning.timeoutMs) return;
-    this.#attempts += 1;
-    if (this.#attempts >= attemptsMax) this.#end(now, "timeout");
+    this.#timeoutCount += 1;
+    if (this.#timeoutCount >= attemptsMax) this.#end(now, "timeout");
     else this.#sendRequest(now);
   }
 
   /** Returns how long to pause so that the transfer stays within its background time budget. */
   pauseMs(now: Millis): Millis {
-    const share = Math.max(shareMin, this.#deps.tuning.shareMax * this.#deps.share());
+    const share = Math.max(timeShareMin, this.#deps.tuning.shareMax * this.#deps.share());
     return Math.min(pauseMsMax, (now - this.#busySince) * (1 / share - 1));
   }
 
@@ -170,20 +170,33 @@ export class InboundTransfer {
     const { source, partition, after } = this;
     if (source === undefined) return;
     const { effects, tuning } = this.#deps;
-    const transfer = this.#deps.nextRequestId();
-    this.#request = { transfer, lastActivityAt: now, index: 0, buffered: new Map() };
+    const requestId = this.#deps.nextRequestId();
+    this.#request = {
+      requestId,
+      lastActivityAt: now,
+      nextChunkIndex: 0,
+      bufferedChunks: new Map(),
+    };
     this.#busySince = now;
-    const [root, skip] = [this.#root, this.#occupiedLeaves];
-    const chunks = this.#isProbed ? tuning.chunks : 0;
-    effects.send(source, { kind: "transfer-ask", transfer, partition, root, skip, chunks, after });
+    const [root, skip] = [this.#localMerkleRoot, this.#occupiedLeaves];
+    const chunks = this.#hasStartedStream ? tuning.chunks : 0;
+    effects.send(source, {
+      kind: "transfer-ask",
+      transfer: requestId,
+      partition,
+      root,
+      skip,
+      chunks,
+      after,
+    });
   }
 
   #mergeNext(now: Millis, request: ChunkRequest): void {
     if (this.#isMerging || this.#resumeAt !== undefined) return;
-    const chunk = request.buffered.get(request.index);
+    const chunk = request.bufferedChunks.get(request.nextChunkIndex);
     if (chunk === undefined) return;
-    request.buffered.delete(request.index);
-    if (request.index > 0) this.#busySince = now;
+    request.bufferedChunks.delete(request.nextChunkIndex);
+    if (request.nextChunkIndex > 0) this.#busySince = now;
     if (chunk.entries.length === 0) {
       this.#onMerged(now, request, chunk);
       return;
@@ -194,7 +207,7 @@ export class InboundTransfer {
       this.#isMerging = false;
       if (outcome.kind === "merged") {
         this.keys += outcome.changed;
-        this.keysUnchanged += entries.length - outcome.changed;
+        this.unchangedKeyCount += entries.length - outcome.changed;
         this.bytes += bytesOf(entries);
       }
       if (this.#request !== request) {
@@ -206,9 +219,9 @@ export class InboundTransfer {
   }
 
   #onMerged(now: Millis, request: ChunkRequest, { next }: Chunk): void {
-    request.index += 1;
+    request.nextChunkIndex += 1;
     request.lastActivityAt = now;
-    this.#attempts = 0;
+    this.#timeoutCount = 0;
     if (next === undefined) {
       this.#end(now, "streamed");
       return;
@@ -222,7 +235,7 @@ export class InboundTransfer {
 
   #resume(now: Millis): void {
     const request = this.#request;
-    if (request !== undefined && request.index < this.#deps.tuning.chunks) {
+    if (request !== undefined && request.nextChunkIndex < this.#deps.tuning.chunks) {
       request.lastActivityAt = now;
       this.#mergeNext(now, request);
     } else this.#sendRequest(now);

@@ -37,12 +37,12 @@ export interface MoveCoordinatorDeps extends NodeContext, CompletenessView {
 
 export class MoveCoordinator {
   readonly #deps: MoveCoordinatorDeps;
-  #nextCheck: Millis = 0;
+  #nextCheckAt: Millis = 0;
   #isProposing = false;
   #lastCompletionAt: Millis = Number.NEGATIVE_INFINITY;
   readonly #downSince = new Map<NodeId, Millis>();
   /** Nodes that were down when their moves were redirected. */
-  readonly #bypassed = new Set<NodeId>();
+  readonly #bypassedNodes = new Set<NodeId>();
   #nextRedirectAt: Millis = 0;
   /** The number of remaining moves, and when it last changed. */
   #progress = { moves: 0, since: 0 };
@@ -52,12 +52,12 @@ export class MoveCoordinator {
   }
 
   tick(now: Millis): void {
-    if (now < this.#nextCheck) return;
-    this.#nextCheck = now + tuning.checkMs;
+    if (now < this.#nextCheckAt) return;
+    this.#nextCheckAt = now + tuning.checkMs;
     if (!this.#isLowestLiveVoter()) return;
     this.#pollCompleteness();
     this.#completeReadyMoves(now);
-    this.#redirect(now);
+    this.#redirectBlockedMoves(now);
     this.#replanForReturnedNodes(now);
     this.#warnIfStuck(now);
   }
@@ -103,7 +103,7 @@ export class MoveCoordinator {
     this.#deps.propose(now, change, done, tuning.proposeMsMax);
   }
 
-  #redirect(now: Millis): void {
+  #redirectBlockedMoves(now: Millis): void {
     const { liveness } = this.#deps;
     const { state } = this.#deps.ring();
     for (const { id } of state.members) {
@@ -115,7 +115,7 @@ export class MoveCoordinator {
       now - (this.#downSince.get(node) ?? now) >= tuning.redirectAfterMs;
     const downTargets = state.moves.flatMap(leaveTargetsFor(state)).filter(isLongDown);
     if (downTargets.length === 0) return;
-    for (const node of downTargets) this.#bypassed.add(node);
+    for (const node of downTargets) this.#bypassedNodes.add(node);
     // Back off, in case no other node can take the partitions.
     this.#nextRedirectAt = now + tuning.redirectAfterMs;
     const down = [...this.#downSince.keys()].filter(isLongDown);
@@ -126,9 +126,9 @@ export class MoveCoordinator {
   #replanForReturnedNodes(now: Millis): void {
     const { state } = this.#deps.ring();
     if (this.#isProposing || state.moves.length > 0) return;
-    const returned = [...this.#bypassed].filter((node) => this.#deps.liveness.isLive(node));
+    const returned = [...this.#bypassedNodes].filter((node) => this.#deps.liveness.isLive(node));
     if (returned.length === 0) return;
-    for (const node of returned) this.#bypassed.delete(node);
+    for (const node of returned) this.#bypassedNodes.delete(node);
     this.#proposeChange(now, (current) => reassignOwners(current, current.members));
   }
 

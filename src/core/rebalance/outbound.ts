@@ -36,16 +36,16 @@ interface SendTask {
   readonly to: NodeId;
   readonly request: TransferRequest;
   after: Key | undefined;
-  index: number;
+  nextChunkIndex: number;
   /** Earliest time to read the next chunk. */
   notBefore: Millis;
   isReading: boolean;
 }
 
 /** Limit on chunks per request, well above the number that a receiver asks for. */
-const chunksMax = 16;
+const chunksPerRequestMax = 16;
 const pauseMsMax = 1_000;
-const shareMin = 0.02;
+const timeShareMin = 0.02;
 
 export class OutboundTransfers {
   readonly #deps: OutboundTransfersDeps;
@@ -60,10 +60,11 @@ export class OutboundTransfers {
     const { partition, skip, chunks } = request;
     const ring = this.#deps.ring();
     const isHeld = partition < ring.partitions && ring.replicas(partition).includes(ring.self);
-    const isValid = chunks <= chunksMax && (skip.length === 0 || skip.length === leafMapBytes);
-    if (!isHeld || !isValid) this.#close(from, request, "refused");
+    const isValid =
+      chunks <= chunksPerRequestMax && (skip.length === 0 || skip.length === leafMapBytes);
+    if (!isHeld || !isValid) this.#sendClose(from, request, "refused");
     else if (request.after === undefined) this.#compareRoots(from, request);
-    else this.#serve(now, from, request);
+    else this.#serveChunks(now, from, request);
   }
 
   tick(now: Millis): void {
@@ -81,19 +82,19 @@ export class OutboundTransfers {
     this.#deps.effects.store(rootQuery(request.partition), (outcome, now) => {
       const localRoot = rootOf(outcome);
       if (localRoot !== undefined && isSameHash(localRoot, request.root))
-        this.#close(from, request, "equal");
-      else if (request.chunks === 0) this.#close(from, request, "differs");
-      else this.#serve(now, from, request);
+        this.#sendClose(from, request, "equal");
+      else if (request.chunks === 0) this.#sendClose(from, request, "differs");
+      else this.#serveChunks(now, from, request);
     });
   }
 
-  #serve(now: Millis, from: NodeId, request: TransferRequest): void {
+  #serveChunks(now: Millis, from: NodeId, request: TransferRequest): void {
     const { partition, after } = request;
     const leaseKey = `${from}/${partition}`;
     const isFull = this.#leases.size >= this.#deps.tuning.outboundMax;
     if (this.#deps.replicaState.of(partition) === "rebuilding")
-      this.#close(from, request, "refused");
-    else if (isFull && !this.#leases.has(leaseKey)) this.#close(from, request, "busy");
+      this.#sendClose(from, request, "refused");
+    else if (isFull && !this.#leases.has(leaseKey)) this.#sendClose(from, request, "busy");
     else {
       const task = { to: from, request, after, index: 0, notBefore: now, isReading: false };
       this.#leases.set(leaseKey, { at: now, task });
@@ -114,39 +115,39 @@ export class OutboundTransfers {
       if (lease?.task !== task) return;
       if (outcome.kind !== "entries") {
         this.#leases.delete(leaseKey);
-        this.#close(task.to, task.request, "refused");
+        this.#sendClose(task.to, task.request, "refused");
         return;
       }
       lease.at = later;
       const isEnd = outcome.isEnd || outcome.entries.length === 0;
-      this.#send(task, outcome, isEnd);
+      this.#sendChunk(task, outcome, isEnd);
       if (isEnd) this.#leases.delete(leaseKey);
-      else if (task.index >= task.request.chunks) lease.task = undefined;
+      else if (task.nextChunkIndex >= task.request.chunks) lease.task = undefined;
       else this.#throttle(later, later - now, task);
     });
   }
 
-  #send(task: SendTask, page: Page, isEnd: boolean): void {
+  #sendChunk(task: SendTask, page: Page, isEnd: boolean): void {
     const { transfer, partition, skip } = task.request;
     const tree = new MerkleTree({ partition, partitions: this.#deps.ring().partitions });
     const { entries: listed, round } = page;
     const entries = listed.filter(({ key }) => !isLeafSet(skip, tree.leafOf(key)));
     const last = listed.at(-1)?.key;
     const next = isEnd ? undefined : last;
-    const { index } = task;
-    task.index += 1;
+    const { nextChunkIndex } = task;
+    task.nextChunkIndex += 1;
     task.after = last;
-    const header = { transfer, partition, index, round } as const;
+    const header = { transfer, partition, index: nextChunkIndex, round } as const;
     this.#deps.effects.send(task.to, { kind: "transfer-chunk", ...header, entries, next });
   }
 
   /** Delays the next chunk according to the background budget, at least until the next tick. */
   #throttle(now: Millis, elapsedMs: Millis, task: SendTask): void {
-    const pause = elapsedMs * (1 / Math.max(shareMin, this.#deps.share()) - 1);
+    const pause = elapsedMs * (1 / Math.max(timeShareMin, this.#deps.share()) - 1);
     task.notBefore = now + Math.min(pause, pauseMsMax);
   }
 
-  #close(to: NodeId, { transfer, partition }: TransferRequest, outcome: Outcome): void {
+  #sendClose(to: NodeId, { transfer, partition }: TransferRequest, outcome: Outcome): void {
     this.#deps.effects.send(to, { kind: "transfer-close", transfer, partition, outcome });
   }
 }

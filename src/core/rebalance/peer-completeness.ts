@@ -22,7 +22,7 @@ export class PeerCompleteness {
   readonly #deps: PeerCompletenessDeps;
   /** When each node last reported each partition as complete. */
   readonly #reportedAt = new Map<NodeId, Map<Partition, Millis>>();
-  #state: RingState | undefined;
+  #lastRingState: RingState | undefined;
 
   constructor(deps: PeerCompletenessDeps) {
     this.#deps = deps;
@@ -63,8 +63,8 @@ export class PeerCompleteness {
 
   #clearOnRingChange(): void {
     const { state } = this.#deps.ring();
-    if (state === this.#state) return;
-    this.#state = state;
+    if (state === this.#lastRingState) return;
+    this.#lastRingState = state;
     this.#reportedAt.clear();
   }
 }

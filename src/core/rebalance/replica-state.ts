@@ -32,7 +32,7 @@ import { decodeReplicaState, encodeReplicaState } from "./replica-state-record.t
  * Exchanges count toward a rebuild only after this delay following an epoch change. Until then,
  * coordinators with the old ring may omit the new owner from writes.
  */
-const settleMs = 1_000;
+const ringPropagationDelayMs = 1_000;
 
 export interface ReplicaStateDeps extends NodeContext {
   readonly members: MembersView;
@@ -69,13 +69,13 @@ const queryIntervalMs = 1_000;
 export class ReplicaState implements ReplicaStateView {
   readonly #deps: ReplicaStateDeps;
   /** The ring that `#completeFlags` and `#rebuilds` refer to. */
-  #state: RingState | undefined;
+  #lastRingState: RingState | undefined;
   /**
    * 1 for each complete partition. Undefined until loaded; all replicas then count as rebuilding.
    */
-  #complete: Uint8Array | undefined;
+  #completeFlags: Uint8Array | undefined;
   readonly #rebuilds = new Map<Partition, RebuildProgress>();
-  readonly #lostBeforeLoad = new Set<Partition>();
+  readonly #partitionsLostBeforeLoad = new Set<Partition>();
   readonly #catchUp: CatchUp;
   #isDirty = false;
   #isSaving = false;
@@ -101,16 +101,17 @@ export class ReplicaState implements ReplicaStateView {
     const ring = this.#deps.ring();
     // A fallback node has only some writes, so its "not found" is not authoritative.
     if (!ring.replicas(partition).includes(ring.self)) return "catching-up";
-    if (this.#complete?.[partition] !== 1) return "rebuilding";
+    if (this.#completeFlags?.[partition] !== 1) return "rebuilding";
     return this.#catchUp.isDone ? "current" : "catching-up";
   }
 
   /** Returns the number of rebuilding replicas, for this node's heartbeat. */
   rebuildingCount(): number {
     // All replicas count as rebuilding until the record is loaded.
-    if (this.#complete === undefined) return Math.max(1, this.#deps.ring().heldPartitions().length);
+    if (this.#completeFlags === undefined)
+      return Math.max(1, this.#deps.ring().heldPartitions().length);
     // Report at least 1 while a ring change is unprocessed, because the change may add rebuilds.
-    const isAligned = this.#state === this.#deps.ring().state;
+    const isAligned = this.#lastRingState === this.#deps.ring().state;
     return isAligned ? this.#rebuilds.size : Math.max(1, this.#rebuilds.size);
   }
 
@@ -162,11 +163,11 @@ export class ReplicaState implements ReplicaStateView {
 
   /** Starts a rebuild because the partition's data is lost or cannot be trusted. */
   markLost(now: Millis, partition: Partition): void {
-    if (this.#complete === undefined) {
-      this.#lostBeforeLoad.add(partition);
+    if (this.#completeFlags === undefined) {
+      this.#partitionsLostBeforeLoad.add(partition);
       return;
     }
-    this.#complete[partition] = 0;
+    this.#completeFlags[partition] = 0;
     this.#isDirty = true;
     this.#rebuilds.delete(partition);
     // Do not rebuild a partition that the node no longer holds.
@@ -176,14 +177,14 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   ringChanged(now: Millis): void {
-    if (this.#complete === undefined || this.#state === undefined) return;
-    if (this.#state === this.#deps.ring().state) return;
-    this.#syncWithRing(this.#state.epoch, now + settleMs);
+    if (this.#completeFlags === undefined || this.#lastRingState === undefined) return;
+    if (this.#lastRingState === this.#deps.ring().state) return;
+    this.#syncWithRing(this.#lastRingState.epoch, now + ringPropagationDelayMs);
     this.#save(now);
   }
 
   tick(now: Millis): void {
-    if (this.#complete === undefined) return;
+    if (this.#completeFlags === undefined) return;
     this.ringChanged(now);
     if (now >= this.#nextCheckAt) {
       this.#nextCheckAt = now + checkIntervalMs;
@@ -201,10 +202,10 @@ export class ReplicaState implements ReplicaStateView {
   #load(now: Millis, bytes: Uint8Array | undefined): void {
     const { partitions, state } = this.#deps.ring();
     const record = decodeReplicaState(bytes, partitions);
-    this.#complete = record?.complete ?? new Uint8Array(partitions);
-    for (const partition of this.#lostBeforeLoad) this.#complete[partition] = 0;
+    this.#completeFlags = record?.complete ?? new Uint8Array(partitions);
+    for (const partition of this.#partitionsLostBeforeLoad) this.#completeFlags[partition] = 0;
     // Wait at startup too, because peers may not yet have the epoch that added this node.
-    this.#syncWithRing(record?.epoch ?? state.epoch, now + settleMs);
+    this.#syncWithRing(record?.epoch ?? state.epoch, now + ringPropagationDelayMs);
     this.#checkCatchUp(now);
     this.#save(now);
   }
@@ -215,10 +216,10 @@ export class ReplicaState implements ReplicaStateView {
    */
   #syncWithRing(epoch: number, since: Millis): void {
     const ring = this.#deps.ring();
-    const complete = this.#complete;
+    const complete = this.#completeFlags;
     if (complete === undefined) return;
-    const before = this.#state;
-    this.#state = ring.state;
+    const before = this.#lastRingState;
+    this.#lastRingState = ring.state;
     this.#isDirty = true;
     // Count the epochs since the last update, excluding the jump that `ring force` adds.
     const epochGap = (ring.state.epoch - epoch) % epochsPerGeneration;
@@ -240,7 +241,7 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   #startRebuild(since: Millis, partition: Partition): void {
-    if (this.#complete?.[partition] === 1) return;
+    if (this.#completeFlags?.[partition] === 1) return;
     const known = this.#rebuilds.get(partition);
     const { epoch } = this.#deps.ring().state;
     const progress: RebuildProgress = known ?? {
@@ -258,7 +259,7 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   #finishRebuild(partition: Partition): void {
-    if (this.#complete !== undefined) this.#complete[partition] = 1;
+    if (this.#completeFlags !== undefined) this.#completeFlags[partition] = 1;
     this.#rebuilds.delete(partition);
     this.#hasUnsavedCompletions = true;
     this.#logState(partition);
@@ -320,7 +321,7 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   #checkCatchUp(now: Millis): void {
-    if (this.#complete === undefined || !this.#catchUp.tryFinish(now)) return;
+    if (this.#completeFlags === undefined || !this.#catchUp.tryFinish(now)) return;
     for (const partition of this.#deps.ring().heldPartitions()) this.#logState(partition);
   }
 
@@ -332,12 +333,12 @@ export class ReplicaState implements ReplicaStateView {
   #save(now: Millis): void {
     const isDue = this.#isDirty || (this.#hasUnsavedCompletions && now >= this.#nextSaveAt);
     if (!isDue || this.#isSaving || now < this.#saveRetryAt) return;
-    if (this.#complete === undefined || this.#state === undefined) return;
+    if (this.#completeFlags === undefined || this.#lastRingState === undefined) return;
     this.#isDirty = false;
     this.#hasUnsavedCompletions = false;
     this.#nextSaveAt = now + saveIntervalMs;
     this.#isSaving = true;
-    const bytes = encodeReplicaState(this.#state.epoch, this.#complete);
+    const bytes = encodeReplicaState(this.#lastRingState.epoch, this.#completeFlags);
     const work = { kind: "save-meta", name: replicaStateRecordName, bytes } as const;
     this.#deps.effects.store(work, (outcome, later) => {
       this.#isSaving = false;

@@ -66,7 +66,7 @@ interface TransferTask {
   /** Owners that recently refused. If all refuse, anti-entropy fetches the whole partition. */
   readonly refusedBy: Map<NodeId, Millis>;
   /** True once the Merkle root comparison has shown that the partition must be streamed. */
-  isProbed: boolean;
+  needsStream: boolean;
   isStreamed: boolean;
   /** Earliest time to start or resume. */
   notBefore: Millis;
@@ -86,7 +86,7 @@ export class Transfers {
    * End times of the throttling pauses after finished streams. A stream counts towards `inboundMax`
    * until its pause ends.
    */
-  #slotCooldowns: Millis[] = [];
+  #cooldownEndTimes: Millis[] = [];
   readonly #backoffUntil = new Map<NodeId, Millis>();
   #lastRequestId: number;
   #nextCheckAt: Millis = 0;
@@ -128,7 +128,7 @@ export class Transfers {
   }
 
   report(): readonly TransferReport[] {
-    return [...this.#tasks.values()].map((task) => this.#describe(task));
+    return [...this.#tasks.values()].map((task) => this.#reportProgress(task));
   }
 
   /** Keeps exactly one task per rebuilding partition. */
@@ -155,7 +155,7 @@ export class Transfers {
     const task: TransferTask = {
       inbound,
       refusedBy: new Map(),
-      isProbed: false,
+      needsStream: false,
       isStreamed: false,
       notBefore: this.#now + this.#deps.tuning.startDelayMs,
     };
@@ -167,28 +167,28 @@ export class Transfers {
    * a joining node's hundreds of tasks after each transfer blocked the event loop for 60 ms.
    */
   #startTransfers(now: Millis): void {
-    if (this.#slotCooldowns.length > 0)
-      this.#slotCooldowns = this.#slotCooldowns.filter((until) => now < until);
+    if (this.#cooldownEndTimes.length > 0)
+      this.#cooldownEndTimes = this.#cooldownEndTimes.filter((until) => now < until);
     if (this.#tasks.size === 0) return;
     const { inboundMax } = this.#deps.tuning;
-    const freeSlots = { streams: inboundMax - this.#slotCooldowns.length, probes: probesMax };
+    const freeSlots = { streams: inboundMax - this.#cooldownEndTimes.length, probes: probesMax };
     const streamsBySource = new Map<NodeId, number>();
     const takeSlot = (source: NodeId, isStream: boolean): void => {
       freeSlots[isStream ? "streams" : "probes"] -= 1;
       if (isStream) streamsBySource.set(source, (streamsBySource.get(source) ?? 0) + 1);
     };
-    for (const { inbound, isProbed } of this.#tasks.values()) {
-      if (inbound.source !== undefined) takeSlot(inbound.source, isProbed);
+    for (const { inbound, needsStream } of this.#tasks.values()) {
+      if (inbound.source !== undefined) takeSlot(inbound.source, needsStream);
     }
     if (freeSlots.streams <= 0 && freeSlots.probes <= 0) return;
     for (const task of this.#tasks.values()) {
-      const { inbound, isProbed, isStreamed, notBefore } = task;
+      const { inbound, needsStream, isStreamed, notBefore } = task;
       if (isStreamed || inbound.source !== undefined || now < notBefore) continue;
-      if (freeSlots[isProbed ? "streams" : "probes"] <= 0) continue;
+      if (freeSlots[needsStream ? "streams" : "probes"] <= 0) continue;
       const source = this.#pickSource(now, task, streamsBySource);
       if (source === undefined) continue;
-      takeSlot(source, isProbed);
-      if (isProbed) inbound.stream(now, source);
+      takeSlot(source, needsStream);
+      if (needsStream) inbound.stream(now, source);
       else inbound.probe(source);
     }
   }
@@ -219,7 +219,7 @@ export class Transfers {
     const { partition, source, keys, bytes } = inbound;
     inbound.stop();
     if (source === undefined) return;
-    if (task.isProbed) this.#slotCooldowns.push(now + inbound.pauseMs(now));
+    if (task.needsStream) this.#cooldownEndTimes.push(now + inbound.pauseMs(now));
     const { retryMs } = this.#deps.tuning;
     const owners = this.#deps.ring().owners(partition);
     const pause = retryMs / 2 + this.#deps.random.below(retryMs);
@@ -230,7 +230,7 @@ export class Transfers {
         this.#deps.effects.notice({ kind: "streamed", partition, source, keys, bytes });
         break;
       case "differs":
-        task.isProbed = true;
+        task.needsStream = true;
         break;
       case "refused":
         task.refusedBy.set(source, now);
@@ -251,13 +251,13 @@ export class Transfers {
     }
   }
 
-  #describe({ inbound, isProbed, isStreamed }: TransferTask): TransferReport {
-    const { partition, source, startedAt, keys, keysUnchanged, bytes, after } = inbound;
+  #reportProgress({ inbound, needsStream, isStreamed }: TransferTask): TransferReport {
+    const { partition, source, startedAt, keys, unchangedKeyCount, bytes, after } = inbound;
     const covered = after ? fractionBefore(after, partition, this.#deps.ring().partitions) : 0;
     const fraction = isStreamed ? 1 : covered;
-    const keysDone = keys + keysUnchanged;
+    const keysDone = keys + unchangedKeyCount;
     const tookMs = startedAt === undefined ? 0 : this.#now - startedAt;
-    const isStreaming = isProbed && source !== undefined;
+    const isStreaming = needsStream && source !== undefined;
     const hasEstimate = isStreamed || (after !== undefined && fraction > 0);
     return {
       partition,

@@ -25,7 +25,7 @@ import { TimerWheel } from "./timer-wheel.ts";
 import { type DataCommand, validateCommand } from "./validate.ts";
 
 /** Request start times kept to measure the latency of replies that arrive after completion. */
-const startTimesKept = 4_096;
+const startTimeHistorySize = 4_096;
 /** Minimum and random jitter of the retry delay in an OVERLOADED error. */
 const retryMsMin = 20;
 const retryJitterMs = 80;
@@ -39,39 +39,39 @@ interface ReplicaReply {
 
 export class Coordinator {
   readonly #deps: RequestDeps;
-  readonly #pending = new NumberTable<PendingRequest>();
+  readonly #pendingRequests = new NumberTable<PendingRequest>();
   /** A snapshot of pending request IDs, oldest first, consumed by `#oldestAnswered`. */
   #shedQueue: readonly RequestId[] = [];
   #shedCursor = 0;
   /** Holds IDs, not requests, so that a finished request can be freed before its timer fires. */
   readonly #timers = new TimerWheel<RequestId>();
-  readonly #startTimes = new Float64Array(startTimesKept);
+  readonly #startTimes = new Float64Array(startTimeHistorySize);
   readonly #forwardReceiver: ForwardReceiver;
   readonly #loadShedder = new LoadShedder();
   /** Replies to unanswered strict requests, waiting for this node to install their epoch. */
-  #deferred: ReplicaReply[] = [];
-  #unanswered = 0;
-  #lastId: RequestId;
+  #deferredReplies: ReplicaReply[] = [];
+  #unansweredCount = 0;
+  #lastRequestId: RequestId;
   #now: Millis = 0;
   readonly #onTimer = (id: RequestId): void => this.#fireTimer(id);
 
   constructor(deps: CoordinatorDeps) {
     const tuning = deps.tuning ?? quorumDefaults;
     // Start at a random ID so that replies to a previous incarnation match no request.
-    this.#lastId = deps.random.below(2 ** 30);
+    this.#lastRequestId = deps.random.below(2 ** 30);
     this.#deps = {
       hedgeBudget: new HedgeBudget(tuning.hedgeOneIn),
       ...deps,
       tuning,
       table: {
         onAnswered: () => this.#onAnswered(),
-        remove: (id) => void this.#pending.take(id),
+        remove: (id) => void this.#pendingRequests.take(id),
         coordinate: (now, command, answer) =>
-          this.#launch(now, this.#createRequest(command, answer)),
+          this.#startRequest(now, this.#createRequest(command, answer)),
       },
     };
     this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer) => {
-      this.#admit(now, command, answer, false);
+      this.#admitRequest(now, command, answer, false);
     });
   }
 
@@ -79,7 +79,7 @@ export class Coordinator {
    * Runs a client command. `answer` is called exactly once, possibly before this method returns.
    */
   request(now: Millis, command: DataCommand, answer: ResultCallback): void {
-    this.#admit(now, command, answer, true);
+    this.#admitRequest(now, command, answer, true);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
@@ -92,7 +92,7 @@ export class Coordinator {
       if (message.deadlineMs > 0) this.#relay(now, from, message);
       return;
     }
-    const pending = this.#pending.get(message.request);
+    const pending = this.#pendingRequests.get(message.request);
     if (pending !== undefined) pending.receive(now, from, message);
     else if (message.kind === "read-reply") this.#recordLateReply(now, from, message.request);
   }
@@ -105,17 +105,17 @@ export class Coordinator {
    */
   defer(reply: ReplicaReply): boolean {
     if (reply.epoch <= this.#deps.ring().state.epoch) return false;
-    const pending = this.#pending.get(reply.message.request);
+    const pending = this.#pendingRequests.get(reply.message.request);
     if (pending?.isStrict !== true || pending.isAnswered) return false;
-    this.#deferred.push(reply);
+    this.#deferredReplies.push(reply);
     return true;
   }
 
   /** Delivers each deferred reply once its epoch is installed or its request is answered. */
   deliverDeferred(now: Millis): void {
-    if (this.#deferred.length === 0) return;
-    const replies = this.#deferred;
-    this.#deferred = [];
+    if (this.#deferredReplies.length === 0) return;
+    const replies = this.#deferredReplies;
+    this.#deferredReplies = [];
     for (const reply of replies) {
       if (!this.defer(reply)) this.receive(now, reply.from, reply.message);
     }
@@ -129,43 +129,51 @@ export class Coordinator {
 
   /** Number of client requests waiting for a result. */
   get unanswered(): number {
-    return this.#unanswered;
+    return this.#unansweredCount;
   }
 
   /** Number of pending requests, including answered ones that still wait for replicas. */
   get inFlight(): number {
-    return this.#pending.size;
+    return this.#pendingRequests.size;
   }
 
-  #admit(now: Millis, command: DataCommand, answer: ResultCallback, mayForward: boolean): void {
+  #admitRequest(
+    now: Millis,
+    command: DataCommand,
+    answer: ResultCallback,
+    mayForward: boolean,
+  ): void {
     this.#advanceTimers(now);
     const { state, partitions } = this.#deps.ring();
     const error = validateCommand(command, { n: state.n, partitions });
     if (error !== undefined) answer(error);
     else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
     else if (command.kind === "put" && mayForward && !this.#mayCoordinate(command)) {
-      this.#launch(now, new PendingForward(this.#deps, ++this.#lastId, command, answer));
-    } else this.#launch(now, this.#createRequest(command, answer));
+      this.#startRequest(
+        now,
+        new PendingForward(this.#deps, ++this.#lastRequestId, command, answer),
+      );
+    } else this.#startRequest(now, this.#createRequest(command, answer));
   }
 
   #createRequest(command: DataCommand, answer: ResultCallback): PendingRequest {
-    const id = ++this.#lastId;
+    const id = ++this.#lastRequestId;
     if (command.kind === "get") return new PendingGet(this.#deps, id, command, answer);
     if (command.kind === "put") return new PendingPut(this.#deps, id, command, answer);
     return new PendingScan(this.#deps, id, command, answer);
   }
 
-  #launch(now: Millis, pending: PendingRequest): void {
-    if (!pending.isAnswered) this.#unanswered += 1;
-    this.#pending.add(pending.id, pending);
-    this.#startTimes[pending.id % startTimesKept] = now;
+  #startRequest(now: Millis, pending: PendingRequest): void {
+    if (!pending.isAnswered) this.#unansweredCount += 1;
+    this.#pendingRequests.add(pending.id, pending);
+    this.#startTimes[pending.id % startTimeHistorySize] = now;
     const wakeAt = pending.start(now);
     if (!pending.isDone) this.#timers.add(pending.id, wakeAt);
   }
 
   /** Relays a write from another data centre to the local owners. */
   #relay(now: Millis, from: NodeId, message: RelayedWrite): void {
-    this.#launch(now, new PendingRelay(this.#deps, ++this.#lastId, from, message));
+    this.#startRequest(now, new PendingRelay(this.#deps, ++this.#lastRequestId, from, message));
     this.#shedOldest();
   }
 
@@ -181,25 +189,29 @@ export class Coordinator {
   }
 
   #isOverloaded(now: Millis, deadlineMs: Millis): boolean {
-    if (this.#unanswered >= this.#deps.tuning.requestsMax) return true;
-    return this.#loadShedder.shouldShed(now, this.#unanswered, deadlineMs);
+    if (this.#unansweredCount >= this.#deps.tuning.requestsMax) return true;
+    return this.#loadShedder.shouldShed(now, this.#unansweredCount, deadlineMs);
   }
 
   #overloadedError() {
     const retryAfterMs = retryMsMin + this.#deps.random.below(retryJitterMs);
-    const message = `node is overloaded with ${this.#unanswered} pending requests; retry later`;
+    const message = `node is overloaded with ${this.#unansweredCount} pending requests; retry later`;
     return failed("OVERLOADED", message, { retryAfterMs });
   }
 
   #onAnswered(): void {
-    this.#unanswered -= 1;
-    if (this.#unanswered > 0) this.#loadShedder.recordCompletion(this.#now);
+    this.#unansweredCount -= 1;
+    if (this.#unansweredCount > 0) this.#loadShedder.recordCompletion(this.#now);
     else this.#loadShedder.onIdle();
     this.#shedOldest();
   }
 
   #shedOldest(): void {
-    if (this.#pending.size - this.#unanswered <= this.#deps.tuning.backgroundRequestsMax) return;
+    if (
+      this.#pendingRequests.size - this.#unansweredCount <=
+      this.#deps.tuning.backgroundRequestsMax
+    )
+      return;
     this.#oldestAnswered()?.finishEarly?.(this.#now);
   }
 
@@ -211,11 +223,11 @@ export class Coordinator {
   #oldestAnswered(): PendingRequest | undefined {
     for (let isRefreshed = false; ; isRefreshed = true) {
       while (this.#shedCursor < this.#shedQueue.length) {
-        const pending = this.#pending.get(this.#shedQueue[this.#shedCursor++] ?? 0);
+        const pending = this.#pendingRequests.get(this.#shedQueue[this.#shedCursor++] ?? 0);
         if (pending?.isAnswered) return pending;
       }
       if (isRefreshed) return undefined;
-      this.#shedQueue = this.#pending.keys();
+      this.#shedQueue = this.#pendingRequests.keys();
       this.#shedCursor = 0;
     }
   }
@@ -226,7 +238,7 @@ export class Coordinator {
   }
 
   #fireTimer(id: RequestId): void {
-    const pending = this.#pending.get(id);
+    const pending = this.#pendingRequests.get(id);
     if (pending === undefined) return;
     const wakeAt = pending.onTimer(this.#now);
     if (!pending.isDone) this.#timers.add(pending.id, wakeAt);
@@ -234,8 +246,9 @@ export class Coordinator {
 
   /** Records the latency of a reply to a finished request. */
   #recordLateReply(now: Millis, from: NodeId, request: RequestId): void {
-    const isRemembered = request > this.#lastId - startTimesKept && request <= this.#lastId;
-    const startedAt = this.#startTimes[request % startTimesKept];
+    const isRemembered =
+      request > this.#lastRequestId - startTimeHistorySize && request <= this.#lastRequestId;
+    const startedAt = this.#startTimes[request % startTimeHistorySize];
     if (!isRemembered || startedAt === undefined || from === this.#deps.self) return;
     this.#deps.liveness.recordReply(from, now, now - startedAt);
   }

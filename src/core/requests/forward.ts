@@ -30,7 +30,7 @@ const failoverCodes: ReadonlySet<string> = new Set([
 
 export class PendingForward extends PendingCommand<PutCommand> {
   /** Nodes tried so far. The last one is the current target. */
-  readonly #tried: NodeId[] = [];
+  readonly #triedNodes: NodeId[] = [];
   #trace: Trace | undefined;
   #sentAt: Millis = 0;
   /** An earlier target may have applied the write. */
@@ -45,7 +45,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "forward-reply" || this.isDone || !this.#tried.includes(from)) return;
+    if (message.kind !== "forward-reply" || this.isDone || !this.#triedNodes.includes(from)) return;
     const { result } = message;
     const shouldFailOver = result.kind === "failed" && failoverCodes.has(result.code);
     if (!shouldFailOver) {
@@ -55,11 +55,11 @@ export class PendingForward extends PendingCommand<PutCommand> {
     this.#trace?.add(now, from, `rejected: ${result.code}`);
     this.#lastFailure = result;
     if (result.applied !== "no") this.#mayBeApplied = true;
-    if (from === this.#tried.at(-1)) this.#tryNextOwner(now);
+    if (from === this.#triedNodes.at(-1)) this.#tryNextOwner(now);
   }
 
   onTimer(now: Millis): Millis {
-    const target = this.#tried.at(-1);
+    const target = this.#triedNodes.at(-1);
     const { liveness, tuning } = this.deps;
     const { deadlineMs } = this.command;
     const isDead = target !== undefined && !liveness.isLive(target);
@@ -80,7 +80,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     const deadlineMs = this.startedAt + this.command.deadlineMs - now;
     if (deadlineMs < deadlineMsMin) this.#failWithTimeout(this.command.deadlineMs);
     else if (target !== undefined) {
-      this.#tried.push(target);
+      this.#triedNodes.push(target);
       this.#sentAt = now;
       this.#trace?.add(now, target, "asked to coordinate");
       const command = { ...this.#commandForAttempt(), deadlineMs };
@@ -102,7 +102,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
     const { nodes } = readCandidatesOf({ ring, partition, liveness, strict: true });
-    const untried = nodes.filter((node) => node !== self && !this.#tried.includes(node));
+    const untried = nodes.filter((node) => node !== self && !this.#triedNodes.includes(node));
     if (fastest !== undefined && untried.includes(fastest)) return fastest;
     return untried[0];
   }
@@ -125,7 +125,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   }
 
   #failWithTimeout(deadlineMs: Millis): void {
-    const nodes = this.#tried.map((node) => `node ${node}`).join(", ");
+    const nodes = this.#triedNodes.map((node) => `node ${node}`).join(", ");
     const message = `no answer from ${nodes} within ${deadlineMs} ms; the write may still be applied`;
     this.reply(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
   }
@@ -152,7 +152,7 @@ type Coordinate = RequestTable["coordinate"];
 type ForwardMessage = MessageOf<"forward">;
 
 /** Size of the cache of rejected writes, enough for a few seconds on a busy node. */
-const rejectionsKept = 4_096;
+const rejectionCacheSize = 4_096;
 
 /** Coordinates forwarded writes, whether or not this node owns the key. */
 export class ForwardReceiver {
@@ -192,7 +192,7 @@ export class ForwardReceiver {
 
   #cacheRejection(cacheKey: string, rejection: Failed): void {
     this.#rejections.set(cacheKey, rejection);
-    if (this.#rejections.size <= rejectionsKept) return;
+    if (this.#rejections.size <= rejectionCacheSize) return;
     const [oldest = ""] = this.#rejections.keys();
     this.#rejections.delete(oldest);
   }

@@ -48,22 +48,22 @@ export class PendingGet extends PendingCommand<GetCommand> {
   /** The ring from which the candidates were chosen. */
   #ring: RingView | undefined;
   #candidates: ReadCandidates = { nodes: [], owners: 0, remoteOwners: 0, reachable: 0 };
-  #nextCandidate = 0;
-  #quorum = 0;
+  #nextCandidateIndex = 0;
+  #quorumSize = 0;
   #owners = noNodes;
   /**
    * The owners after the partition's move, from which a strict read needs a second quorum. Empty if
    * the read is not strict or the partition is not moving.
    */
   #pendingOwners = noNodes;
-  #pendingQuorum = 0;
+  #pendingQuorumSize = 0;
   /** When to consider a hedged read, or 0 once that is decided. */
   #hedgeAt: Millis = 0;
   /** At the last hedge check, some queried replica had sent nothing since it was queried. */
   #sawSilentReplica = false;
-  #fastest: NodeId | undefined;
+  #fastestOwner: NodeId | undefined;
   #trace: Trace | undefined;
-  #merged: Versions = noVersions;
+  #mergedVersions: Versions = noVersions;
   #mergedDigest: Hash = emptyDigest;
   #answeredAt: Millis = 0;
 
@@ -78,27 +78,27 @@ export class PendingGet extends PendingCommand<GetCommand> {
     this.isStrict = strict;
     this.#owners = owners;
     const r = this.command.r ?? requestDefaultsOf(this.deps, key.bucket).r;
-    this.#quorum = Math.min(r, owners.length);
+    this.#quorumSize = Math.min(r, owners.length);
     const isSelfLast = replicaState.of(partition) === "rebuilding";
     const options = { ring, partition, liveness, strict, isSelfLast, keyHash: key.low };
     this.#candidates = readCandidatesOf(options);
     if (trace) this.#trace = new Trace(now);
     const location = `partition ${partition}, owners ${owners.join(" ")}`;
-    this.#trace?.add(now, ring.self, `coordinates: ${location}, r=${this.#quorum}`);
-    if (this.#candidates.reachable < this.#quorum) {
+    this.#trace?.add(now, ring.self, `coordinates: ${location}, r=${this.#quorumSize}`);
+    if (this.#candidates.reachable < this.#quorumSize) {
       this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", owners);
       return now;
     }
     const pending = strict ? ring.localPendingOwners(partition) : undefined;
     if (pending !== undefined) {
-      this.#startJoint(now, pending, r);
+      this.#startJointQuorumRead(now, pending, r);
       return now + Math.min(deadlineMs, timeoutCheckIntervalMs);
     }
     let slowestMs = 0;
-    while (this.#nextCandidate < this.#quorum) {
-      const node = this.#candidates.nodes[this.#nextCandidate] ?? ring.self;
+    while (this.#nextCandidateIndex < this.#quorumSize) {
+      const node = this.#candidates.nodes[this.#nextCandidateIndex] ?? ring.self;
       slowestMs = Math.max(slowestMs, liveness.latencyMs(node));
-      this.#queryNext(now, this.#nextCandidate === 0);
+      this.#queryNext(now, this.#nextCandidateIndex === 0);
     }
     hedgeBudget.recordRead();
     this.#hedgeAt = now + Math.max(tuning.hedgeMsMin, slowestMs * tuning.hedgeFactor);
@@ -111,7 +111,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     if (read === undefined || read.state === "answered") return;
     if (message.failure === undefined && read.wantsFull && message.versions === undefined) return;
     this.#recordReply(now, read, message);
-    if (this.isAnswered) this.#repairLate(read);
+    if (this.isAnswered) this.#repairAfterLateReply(read);
     else this.#checkQuorum(now);
   }
 
@@ -137,19 +137,19 @@ export class PendingGet extends PendingCommand<GetCommand> {
    * Starts a read that needs quorums of both the current and the pending owners. Queries all live
    * owners at once, so no hedged read is needed.
    */
-  #startJoint(now: Millis, pending: readonly NodeId[], r: number): void {
+  #startJointQuorumRead(now: Millis, pending: readonly NodeId[], r: number): void {
     const { liveness, self } = this.deps;
     this.#pendingOwners = pending;
-    this.#pendingQuorum = Math.min(r, pending.length);
+    this.#pendingQuorumSize = Math.min(r, pending.length);
     this.#trace?.add(now, self, `joint quorum: pending owners ${pending.join(" ")}`);
     const live = pending.filter((node) => liveness.isLive(node));
-    if (live.length < this.#pendingQuorum) {
+    if (live.length < this.#pendingQuorumSize) {
       this.#failPendingQuorum(now, "QUORUM_UNAVAILABLE", "can be reached", live.length);
       return;
     }
     const nodes = unionOf(this.#candidates.nodes, live);
     this.#candidates = { ...this.#candidates, nodes };
-    while (this.#nextCandidate < nodes.length) this.#queryNext(now, true);
+    while (this.#nextCandidateIndex < nodes.length) this.#queryNext(now, true);
   }
 
   /** Restarts a strict read if the key's owners have changed. Returns true if it restarted. */
@@ -172,14 +172,14 @@ export class PendingGet extends PendingCommand<GetCommand> {
    * quorum of current owners supplies all writes from before the move.
    */
   #hasPendingQuorum(): boolean {
-    if (this.#pendingQuorum === 0) return true;
-    return countReplies(this.#reads, this.#pendingOwners) >= this.#pendingQuorum;
+    if (this.#pendingQuorumSize === 0) return true;
+    return countReplies(this.#reads, this.#pendingOwners) >= this.#pendingQuorumSize;
   }
 
   #failPendingQuorum(now: Millis, code: string, condition: string, got: number): void {
-    const problem = `${got} of ${this.#pendingQuorum} required pending owners ${condition}`;
+    const problem = `${got} of ${this.#pendingQuorumSize} required pending owners ${condition}`;
     const move = `the partition is moving to nodes ${this.#pendingOwners.join(", ")}`;
-    this.#replyAt(now, failed(code, `${problem} (${move}); retry, or read without strict`));
+    this.#replyToClient(now, failed(code, `${problem} (${move}); retry, or read without strict`));
     this.end();
   }
 
@@ -196,18 +196,18 @@ export class PendingGet extends PendingCommand<GetCommand> {
     read.replicaState = message.replicaState;
     read.digest = message.digest;
     read.versions = message.versions;
-    if (read.isOwner) this.#fastest ??= read.node;
+    if (read.isOwner) this.#fastestOwner ??= read.node;
     this.#trace?.add(now, read.node, describeReply(message));
   }
 
   #checkQuorum(now: Millis): void {
     this.#fetchMismatches(now);
     let count = this.#countVotes();
-    if (count.strong >= this.#quorum && this.#hasPendingQuorum()) {
+    if (count.strong >= this.#quorumSize && this.#hasPendingQuorum()) {
       this.#succeed(now, false);
       return;
     }
-    while (count.strong + count.expected < this.#quorum) {
+    while (count.strong + count.expected < this.#quorumSize) {
       if (!this.#queryNext(now, !this.#hasFullRead())) break;
       count = this.#countVotes();
     }
@@ -220,7 +220,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
    * that may have missed writes (weak votes) count towards the quorum.
    */
   #finishWithWeakVotes(now: Millis, count: VoteCount, code: string, condition: string): void {
-    if (count.strong + count.weak < this.#quorum) this.#failQuorum(code, condition, []);
+    if (count.strong + count.weak < this.#quorumSize) this.#failQuorum(code, condition, []);
     else if (this.#hasPendingQuorum()) this.#succeed(now, true);
     else
       this.#failPendingQuorum(now, code, condition, countReplies(this.#reads, this.#pendingOwners));
@@ -247,7 +247,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
       read.state = "waiting";
       read.sentAt = now;
       this.#trace?.add(now, read.node, "digest mismatch: asked for full data");
-      this.#send(read.node, true, now);
+      this.#sendRead(read.node, true, now);
     }
   }
 
@@ -261,14 +261,14 @@ export class PendingGet extends PendingCommand<GetCommand> {
   /** Queries the next live candidate. Returns false if there is none. */
   #queryNext(now: Millis, wantsFull: boolean): boolean {
     for (;;) {
-      if (this.#nextCandidate === this.#candidates.nodes.length) this.#addFallbacks();
+      if (this.#nextCandidateIndex === this.#candidates.nodes.length) this.#addFallbacks();
       const { nodes, owners, remoteOwners } = this.#candidates;
-      const node = nodes[this.#nextCandidate];
+      const node = nodes[this.#nextCandidateIndex];
       if (node === undefined) return false;
-      this.#nextCandidate += 1;
+      this.#nextCandidateIndex += 1;
       if (!this.deps.liveness.isLive(node)) continue;
-      const isRemote = this.#nextCandidate > nodes.length - remoteOwners;
-      const isOwner = isRemote || this.#nextCandidate <= owners;
+      const isRemote = this.#nextCandidateIndex > nodes.length - remoteOwners;
+      const isOwner = isRemote || this.#nextCandidateIndex <= owners;
       this.#reads.push({
         node,
         isOwner,
@@ -283,7 +283,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
         failure: undefined,
       });
       this.#trace?.add(now, node, wantsFull ? "asked" : "asked for a digest");
-      this.#send(node, wantsFull, now);
+      this.#sendRead(node, wantsFull, now);
       return true;
     }
   }
@@ -301,7 +301,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     this.#candidates = { ...this.#candidates, nodes: [...nodes, ...fallbacks] };
   }
 
-  #send(to: NodeId, full: boolean, now: Millis): void {
+  #sendRead(to: NodeId, full: boolean, now: Millis): void {
     const { key } = this.command;
     const deadlineMs = Math.max(1, this.startedAt + this.command.deadlineMs - now);
     this.deps.effects.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
@@ -335,7 +335,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     read.failure = undefined;
     read.sentAt = now;
     this.#trace?.add(now, read.node, "was starting: asked again");
-    this.#send(read.node, read.wantsFull, now);
+    this.#sendRead(read.node, read.wantsFull, now);
   }
 
   /**
@@ -347,8 +347,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const wasSilent = this.#sawSilentReplica;
     this.#sawSilentReplica = this.#isAnyReplicaSilent();
     this.#hedgeAt = 0;
-    const node = this.#candidates.nodes[this.#nextCandidate];
-    if (node === undefined || this.#nextCandidate >= this.#candidates.owners) return;
+    const node = this.#candidates.nodes[this.#nextCandidateIndex];
+    if (node === undefined || this.#nextCandidateIndex >= this.#candidates.owners) return;
     if (this.deps.hedgeBudget.tryAcquire() || (wasSilent && this.#sawSilentReplica)) {
       if (this.#queryNext(now, true)) this.deps.effects.notice({ kind: "hedged", node });
     } else if (this.#sawSilentReplica) this.#hedgeAt = now + timeoutCheckIntervalMs;
@@ -364,34 +364,37 @@ export class PendingGet extends PendingCommand<GetCommand> {
 
   #succeed(now: Millis, isWeak: boolean): void {
     const { self } = this.deps;
-    this.#merged = mergeReplies(this.#reads);
-    this.#mergedDigest = mergedDigestOf(this.#reads, this.#merged);
+    this.#mergedVersions = mergeReplies(this.#reads);
+    this.#mergedDigest = mergedDigestOf(this.#reads, this.#mergedVersions);
     const stale = this.#reads.filter((read) => needsReadRepair(read, this.#mergedDigest));
     for (const { node } of stale) this.#trace?.add(now, node, "is stale: read repair scheduled");
-    this.#trace?.add(now, self, `answers: ${this.#merged.siblings.length} values`);
-    const fastest = this.#fastest ?? self;
-    const degraded = isWeak && isEmpty(this.#merged);
+    this.#trace?.add(now, self, `answers: ${this.#mergedVersions.siblings.length} values`);
+    const fastest = this.#fastestOwner ?? self;
+    const degraded = isWeak && isEmpty(this.#mergedVersions);
     const trace = this.#trace?.text();
     const { resolver } = requestDefaultsOf(this.deps, this.command.key.bucket);
-    this.#replyAt(now, toFoundResult(this.#merged, { now, resolver, fastest, degraded, trace }));
-    for (const { node } of stale) this.#repair(node);
+    this.#replyToClient(
+      now,
+      toFoundResult(this.#mergedVersions, { now, resolver, fastest, degraded, trace }),
+    );
+    for (const { node } of stale) this.#sendReadRepair(node);
     if (!this.#reads.some(({ state }) => state === "waiting")) this.end();
   }
 
-  #repairLate(read: ReplicaRead): void {
-    if (needsReadRepair(read, this.#mergedDigest)) this.#repair(read.node);
+  #repairAfterLateReply(read: ReplicaRead): void {
+    if (needsReadRepair(read, this.#mergedDigest)) this.#sendReadRepair(read.node);
     if (!this.#reads.some(({ state }) => state === "waiting")) this.end();
   }
 
-  #repair(node: NodeId): void {
-    if (isEmpty(this.#merged)) return;
+  #sendReadRepair(node: NodeId): void {
+    if (isEmpty(this.#mergedVersions)) return;
     const { key } = this.command;
     this.deps.effects.notice({ kind: "read-repair", key, node });
     this.deps.effects.send(node, {
       kind: "write",
       request: this.id,
       key,
-      versions: this.#merged,
+      versions: this.#mergedVersions,
       round: 0,
       hintFor: [],
       relay: [],
@@ -412,12 +415,12 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const got = owners.length > 0 ? this.#candidates.reachable : strong + weak;
     const role = this.command.strict ? "owners" : "replicas";
     const details = reasons.length === 0 ? "" : ` (${reasons.join(", ")})`;
-    const message = `${got} of ${this.#quorum} required ${role} ${condition}${details}`;
-    this.#replyAt(this.startedAt, failed(code, message));
+    const message = `${got} of ${this.#quorumSize} required ${role} ${condition}${details}`;
+    this.#replyToClient(this.startedAt, failed(code, message));
     this.end();
   }
 
-  #replyAt(now: Millis, result: Result): void {
+  #replyToClient(now: Millis, result: Result): void {
     this.#answeredAt = now;
     this.reply(result);
   }

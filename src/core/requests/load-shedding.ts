@@ -6,25 +6,25 @@
 import type { Millis } from "../base/ids.ts";
 
 /** Minimum window for measuring throughput, since requests complete in bursts. */
-const windowMs = 250;
+const throughputWindowMs = 250;
 /** A gap between ticks above this limit marks the node as busy for `busyPeriodMs`. */
 const tickGapMsMax = 100;
-const busyMs = 1_000;
+const busyPeriodMs = 1_000;
 /** Never shed below this queue length, since a few slow requests do not indicate overload. */
 const queueLengthMin = 64;
 /** Fraction of its deadline that a request may spend queued. */
-const waitShare = 0.5;
+const queueTimeFractionMax = 0.5;
 
 export class LoadShedder {
   #windowStart: Millis | undefined;
-  #completions = 0;
+  #completionsInWindow = 0;
   #msPerRequest = 0;
   #lastTickAt: Millis | undefined;
   #busyUntil: Millis = 0;
 
   tick(now: Millis): void {
     if (this.#lastTickAt !== undefined && now - this.#lastTickAt > tickGapMsMax)
-      this.#busyUntil = now + busyMs;
+      this.#busyUntil = now + busyPeriodMs;
     this.#lastTickAt = now;
   }
 
@@ -36,15 +36,15 @@ export class LoadShedder {
   recordCompletion(now: Millis): void {
     if (this.#windowStart === undefined) {
       this.#windowStart = now;
-      this.#completions = 0;
+      this.#completionsInWindow = 0;
       return;
     }
-    this.#completions += 1;
+    this.#completionsInWindow += 1;
     const ms = now - this.#windowStart;
-    if (ms < windowMs) return;
-    this.#msPerRequest = ms / this.#completions;
+    if (ms < throughputWindowMs) return;
+    this.#msPerRequest = ms / this.#completionsInWindow;
     this.#windowStart = now;
-    this.#completions = 0;
+    this.#completionsInWindow = 0;
   }
 
   /**
@@ -53,6 +53,6 @@ export class LoadShedder {
    */
   shouldShed(now: Millis, waiting: number, deadlineMs: Millis): boolean {
     if (now >= this.#busyUntil || waiting < queueLengthMin) return false;
-    return waiting * this.#msPerRequest > waitShare * deadlineMs;
+    return waiting * this.#msPerRequest > queueTimeFractionMax * deadlineMs;
   }
 }

@@ -101,7 +101,7 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
   }
   if (!local.isReplica) for (const node of dead) local.ownerSets |= ownerSetsOf(placement, node);
   for (const node of local.isReplica ? dead : dead.slice(1)) {
-    const write = assignFallback(placement, node) ?? shareFallback(placement, node);
+    const write = assignFallback(placement, node) ?? addHintToExistingWrite(placement, node);
     if (write === undefined && local.isReplica) {
       placement.localHintTargets.push(node);
       placement.localHintSets |= ownerSetsOf(placement, node);
@@ -219,7 +219,7 @@ export function readCandidatesOf(options: ReadPlacementOptions): ReadCandidates 
   const { self } = ring;
   const owners = ring.localOwners(partition);
   const nodes = liveByLatency(owners, self, liveness);
-  rotateSimilarPeers(nodes, options, keyHash);
+  rotateEquallyFastPeers(nodes, options, keyHash);
   // Move this node from the front of the list to the end if its replica is rebuilding.
   if (isSelfLast && nodes[0] === self) nodes.push(...nodes.splice(0, 1));
   const live = nodes.length;
@@ -259,7 +259,7 @@ function liveByLatency(nodes: readonly NodeId[], self: NodeId, liveness: Livenes
 }
 
 /** Rotates the fastest peers by key hash, so that no owner serves all reads of a partition. */
-function rotateSimilarPeers(nodes: NodeId[], options: PlacementOptions, keyHash: number): void {
+function rotateEquallyFastPeers(nodes: NodeId[], options: PlacementOptions, keyHash: number): void {
   const { ring, liveness } = options;
   const from = nodes[0] === ring.self ? 1 : 0;
   const first = nodes[from];
@@ -290,7 +290,10 @@ function newReplicaWrite(
  * Used when no unused fallback node remains: adds the owner's hint to the peer write that carries
  * the fewest hints. Returns that write, or undefined if none is suitable.
  */
-function shareFallback(placement: WritePlacement, owner: NodeId): ReplicaWrite | undefined {
+function addHintToExistingWrite(
+  placement: WritePlacement,
+  owner: NodeId,
+): ReplicaWrite | undefined {
   const ownerSets = ownerSetsOf(placement, owner);
   let best: ReplicaWrite | undefined;
   for (const write of placement.writes) {

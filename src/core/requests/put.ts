@@ -27,7 +27,7 @@ import { WriteReplicas } from "./write-replicas.ts";
 
 export class PendingPut extends PendingCommand<PutCommand> {
   readonly #defaults: RequestDefaults;
-  readonly #w: number;
+  readonly #writeQuorum: number;
   #trace: Trace | undefined;
   #replicas: WriteReplicas | undefined;
   #remoteReplicas: RemoteReplicas | undefined;
@@ -38,7 +38,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
   constructor(deps: RequestDeps, id: RequestId, command: PutCommand, answer: ResultCallback) {
     super(deps, id, command, answer);
     this.#defaults = requestDefaultsOf(deps, command.key.bucket);
-    this.#w = command.w ?? this.#defaults.w;
+    this.#writeQuorum = command.w ?? this.#defaults.w;
   }
 
   start(now: Millis): Millis {
@@ -55,7 +55,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     this.#replicas = new WriteReplicas(this.deps, local, {
       id: this.id,
       key,
-      w: this.#w,
+      w: this.#writeQuorum,
       deadlineMs,
       placement,
       trace: this.#trace,
@@ -67,7 +67,11 @@ export class PendingPut extends PendingCommand<PutCommand> {
       const trace = this.#trace;
       this.#remoteReplicas = new RemoteReplicas(this.deps, { id, key, deadlineMs, groups, trace });
     }
-    this.#trace?.add(now, self, `coordinates: ${describePlacement(placement)} w=${this.#w}`);
+    this.#trace?.add(
+      now,
+      self,
+      `coordinates: ${describePlacement(placement)} w=${this.#writeQuorum}`,
+    );
     // Check the quorum before writing anything, so that a rejected write has no effect.
     if (this.#replicas.quorumStatus() === "impossible") this.#failUnavailable(placement);
     else if (!local.isReplica && !canStoreHints(ring)) {
@@ -127,7 +131,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
       isFirstBlindWrite && this.#defaults.resolver === "lww" && !olderSiblings?.length;
     const time = Math.floor(now);
     const change = { operation, time, expiresAt, value, isOwnerDown, replacesAll };
-    const olderChanges = olderSiblings && changesBefore(change, olderSiblings);
+    const olderChanges = olderSiblings && olderSiblingChanges(change, olderSiblings);
     this.deps.effects.store(
       { kind: "write", key, context, change, olderChanges, targets, siblingsMax, siblingBytesMax },
       (outcome, at) => this.#onStoreOutcome(at, outcome),
@@ -205,7 +209,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
       dead.length === 0 ? "" : ` (down: ${dead.map((node) => `node ${node}`).join(", ")})`;
     const kind = this.command.strict ? "owners" : "replicas";
     const live = placement.writes.filter(({ ownerSets }) => ownerSets !== 0).length;
-    const message = `w=${this.#w}, but only ${live} of the key's ${kind} can be reached${details}`;
+    const message = `w=${this.#writeQuorum}, but only ${live} of the key's ${kind} can be reached${details}`;
     this.#fail(failed("QUORUM_UNAVAILABLE", message));
   }
 
@@ -226,7 +230,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
  * the request's ID, so that a retry applies once. Write times are 1 ms apart, so that
  * last-write-wins keeps the siblings' order.
  */
-function changesBefore(newest: Change, siblings: readonly ExpiringValue[]): Change[] {
+function olderSiblingChanges(newest: Change, siblings: readonly ExpiringValue[]): Change[] {
   const { at, nonce, retried } = newest.operation;
   return siblings.map(({ value, expiresAt }, i) => {
     const age = siblings.length - i;

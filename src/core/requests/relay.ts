@@ -15,7 +15,7 @@ export type RelayedWrite = MessageOf<"write">;
 type Outcome = MessageOf<"write-reply">["outcome"];
 
 export class PendingRelay extends PendingRequest {
-  readonly #from: NodeId;
+  readonly #senderId: NodeId;
   readonly #message: RelayedWrite;
   #replicas: WriteReplicas | undefined;
   #hasReplied = false;
@@ -24,7 +24,7 @@ export class PendingRelay extends PendingRequest {
 
   constructor(deps: RequestDeps, id: RequestId, from: NodeId, message: RelayedWrite) {
     super(deps, id);
-    this.#from = from;
+    this.#senderId = from;
     this.#message = message;
   }
 
@@ -105,6 +105,6 @@ export class PendingRelay extends PendingRequest {
     if (this.#hasReplied) return;
     this.#hasReplied = true;
     const { request } = this.#message;
-    this.deps.effects.send(this.#from, { kind: "write-reply", request, outcome, failure });
+    this.deps.effects.send(this.#senderId, { kind: "write-reply", request, outcome, failure });
   }
 }

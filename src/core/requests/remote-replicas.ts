@@ -8,7 +8,7 @@ import type { RequestDeps } from "./pending-request.ts";
 import type { WritePayload, WriteRequest } from "./write-replicas.ts";
 
 /** Relay attempts per data centre before the write is stored as a hint. */
-const attemptsMax = 2;
+const relayAttemptsMax = 2;
 
 export interface RemoteReplicasOptions extends WriteRequest {
   /** The key's replicas, grouped by remote data centre. */
@@ -18,7 +18,7 @@ export interface RemoteReplicasOptions extends WriteRequest {
 interface RemoteDc {
   readonly replicas: readonly NodeId[];
   /** Relay nodes tried so far. The last one is current. */
-  readonly tried: NodeId[];
+  readonly triedRelays: NodeId[];
   sentAt: Millis;
   isDone: boolean;
 }
@@ -26,37 +26,37 @@ interface RemoteDc {
 export class RemoteReplicas {
   readonly #deps: RequestDeps;
   readonly #options: RemoteReplicasOptions;
-  readonly #groups: readonly RemoteDc[];
-  #written: WritePayload | undefined;
+  readonly #remoteDcs: readonly RemoteDc[];
+  #payload: WritePayload | undefined;
 
   constructor(deps: RequestDeps, options: RemoteReplicasOptions) {
     this.#deps = deps;
     this.#options = options;
     const { groups } = options;
-    this.#groups = groups.map((replicas) => ({ replicas, tried: [], sentAt: 0, isDone: false }));
+    this.#remoteDcs = groups.map((replicas) => ({ replicas, tried: [], sentAt: 0, isDone: false }));
   }
 
   send(now: Millis, written: WritePayload): void {
-    this.#written = written;
-    for (const group of this.#groups) this.#tryNextRelay(now, group);
+    this.#payload = written;
+    for (const group of this.#remoteDcs) this.#tryNextRelay(now, group);
   }
 
   acknowledge(now: Millis, from: NodeId, refusal: string | undefined): void {
-    const group = this.#groups.find(({ tried }) => tried.includes(from));
+    const group = this.#remoteDcs.find(({ triedRelays }) => triedRelays.includes(from));
     if (group === undefined || group.isDone) return;
     this.#options.trace?.add(now, from, refusal ?? "durable in its data centre");
     if (refusal === undefined) {
       group.isDone = true;
       this.#deps.liveness.recordReply(from, now, now - group.sentAt);
-    } else if (from === group.tried.at(-1)) this.#tryNextRelay(now, group);
+    } else if (from === group.triedRelays.at(-1)) this.#tryNextRelay(now, group);
   }
 
   /** Replaces relay nodes that are down or have timed out. */
   checkTimeouts(now: Millis): void {
-    if (this.#written === undefined) return;
+    if (this.#payload === undefined) return;
     const { liveness, tuning } = this.#deps;
-    for (const group of this.#groups) {
-      const relayNode = group.tried.at(-1);
+    for (const group of this.#remoteDcs) {
+      const relayNode = group.triedRelays.at(-1);
       if (group.isDone || relayNode === undefined) continue;
       const isDead = !liveness.isLive(relayNode);
       if (!isDead && now - group.sentAt < tuning.relayTimeoutMs) continue;
@@ -67,22 +67,23 @@ export class RemoteReplicas {
   }
 
   convertPendingToHints(now: Millis): void {
-    for (const group of this.#groups) if (!group.isDone) this.#storeHint(now, group);
+    for (const group of this.#remoteDcs) if (!group.isDone) this.#storeHint(now, group);
   }
 
   hasPendingAcks(): boolean {
-    return this.#written !== undefined && this.#groups.some(({ isDone }) => !isDone);
+    return this.#payload !== undefined && this.#remoteDcs.some(({ isDone }) => !isDone);
   }
 
   #tryNextRelay(now: Millis, group: RemoteDc): void {
-    const target = group.tried.length < attemptsMax ? this.#chooseRelay(group) : undefined;
-    if (target === undefined || this.#written === undefined) {
+    const target =
+      group.triedRelays.length < relayAttemptsMax ? this.#chooseRelay(group) : undefined;
+    if (target === undefined || this.#payload === undefined) {
       this.#storeHint(now, group);
       return;
     }
     const { id, key, deadlineMs } = this.#options;
-    const { versions, round } = this.#written;
-    group.tried.push(target);
+    const { versions, round } = this.#payload;
+    group.triedRelays.push(target);
     group.sentAt = now;
     this.#deps.effects.send(target, {
       kind: "write",
@@ -98,11 +99,11 @@ export class RemoteReplicas {
   }
 
   /** Picks a live, untried owner as the relay. Rotates by request ID to spread the traffic. */
-  #chooseRelay({ replicas, tried }: RemoteDc): NodeId | undefined {
+  #chooseRelay({ replicas, triedRelays }: RemoteDc): NodeId | undefined {
     const { liveness } = this.#deps;
     for (let i = 0; i < replicas.length; i++) {
       const node = replicas[(this.#options.id + i) % replicas.length];
-      if (node !== undefined && !tried.includes(node) && liveness.isLive(node)) return node;
+      if (node !== undefined && !triedRelays.includes(node) && liveness.isLive(node)) return node;
     }
     return undefined;
   }
@@ -111,9 +112,9 @@ export class RemoteReplicas {
   #storeHint(now: Millis, group: RemoteDc): void {
     group.isDone = true;
     const [target] = group.replicas;
-    if (this.#written === undefined || target === undefined) return;
+    if (this.#payload === undefined || target === undefined) return;
     const { key, trace } = this.#options;
-    const { versions } = this.#written;
+    const { versions } = this.#payload;
     const { effects, self } = this.#deps;
     trace?.add(now, self, `stores a hint for the data centre of ${target}`);
     effects.store(

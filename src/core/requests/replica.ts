@@ -45,7 +45,7 @@ export class ReplicaHandler {
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
     if (message.kind === "read" && message.deadlineMs > 0) this.#read(now, from, message);
     else if (message.kind === "write" && message.deadlineMs > 0) this.#write(from, message);
-    else if (message.kind === "list") this.#list(from, message);
+    else if (message.kind === "list") this.#serveScanPage(from, message);
   }
 
   #read(now: Millis, from: NodeId, { key, request, full, deadlineMs }: MessageOf<"read">): void {
@@ -90,7 +90,11 @@ export class ReplicaHandler {
       return;
     }
     if (repair && this.#pendingStoreOps >= repairBacklogMax) return;
-    const answer = this.#ackAfter(from, message, Number(isReplica) + Number(targets.length > 0));
+    const answer = this.#createAckCountdown(
+      from,
+      message,
+      Number(isReplica) + Number(targets.length > 0),
+    );
     if (isReplica) effects.store({ kind: "merge", entries: [entry], round }, answer);
     if (targets.length === 0) return;
     effects.store({ kind: "store-hints", targets, entry }, (outcome) => {
@@ -102,7 +106,11 @@ export class ReplicaHandler {
   }
 
   /** Returns a callback that acks after `count` durable outcomes, or reports the first failure. */
-  #ackAfter(from: NodeId, message: Write, count: number): (outcome: StoreOutcome) => void {
+  #createAckCountdown(
+    from: NodeId,
+    message: Write,
+    count: number,
+  ): (outcome: StoreOutcome) => void {
     let remaining = count;
     let isRefused = false;
     this.#pendingStoreOps += count;
@@ -110,7 +118,7 @@ export class ReplicaHandler {
       remaining -= 1;
       this.#pendingStoreOps -= 1;
       if (isRefused) return;
-      const refusal = refusalOf(outcome);
+      const refusal = writeFailureOf(outcome);
       isRefused = refusal !== undefined;
       if (refusal !== undefined) this.#sendWriteReply(from, message, refusal, errorCodeOf(outcome));
       else if (remaining === 0) this.#sendWriteReply(from, message, "stored");
@@ -124,7 +132,10 @@ export class ReplicaHandler {
     this.#deps.effects.send(from, { kind: "write-reply", request, outcome, failure });
   }
 
-  #list(from: NodeId, { request, partition, after, limit: requested }: MessageOf<"list">): void {
+  #serveScanPage(
+    from: NodeId,
+    { request, partition, after, limit: requested }: MessageOf<"list">,
+  ): void {
     const { effects, replicaState, tombstoneGc } = this.#deps;
     const reply = (failure?: string, entries: readonly Entry[] = [], isEnd = true): void => {
       const state = this.#isReplicaOf(partition) ? replicaState.of(partition) : "rebuilding";
@@ -158,7 +169,7 @@ export class ReplicaHandler {
   }
 }
 
-function refusalOf(outcome: StoreOutcome): WriteOutcome | undefined {
+function writeFailureOf(outcome: StoreOutcome): WriteOutcome | undefined {
   if (outcome.kind === "durable") return undefined;
   if (outcome.kind !== "merged") return "refused";
   return outcome.stale > 0 ? "stale-round" : undefined;

@@ -36,8 +36,8 @@ interface ReplicaScan {
 export class PendingScan extends PendingCommand<ScanCommand> {
   readonly #scans: ReplicaScan[] = [];
   #owners: readonly NodeId[] = [];
-  #nextOwner = 0;
-  #quorum = 0;
+  #nextOwnerIndex = 0;
+  #quorumSize = 0;
 
   start(now: Millis): Millis {
     const { liveness } = this.deps;
@@ -45,10 +45,10 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     const ring = this.deps.ring();
     this.startedAt = now;
     this.#owners = readCandidatesOf({ ring, partition, liveness, strict: true }).nodes;
-    this.#quorum = Math.min(this.#readQuorum(), ring.localOwners(partition).length);
-    if (this.#owners.length < this.#quorum)
+    this.#quorumSize = Math.min(this.#readQuorum(), ring.localOwners(partition).length);
+    if (this.#owners.length < this.#quorumSize)
       this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached");
-    while (!this.isDone && this.#nextOwner < this.#quorum) this.#queryNext(now);
+    while (!this.isDone && this.#nextOwnerIndex < this.#quorumSize) this.#queryNext(now);
     return now + Math.min(timeoutCheckIntervalMs, deadlineMs);
   }
 
@@ -93,8 +93,8 @@ export class PendingScan extends PendingCommand<ScanCommand> {
   #checkQuorum(now: Millis): void {
     if (this.isDone) return;
     const counted = this.#scans.filter(({ reply }) => countsTowardsQuorum(reply)).length;
-    if (counted >= this.#quorum) {
-      const lists = this.#scans.flatMap(({ reply }) => (isUsable(reply) ? [reply] : []));
+    if (counted >= this.#quorumSize) {
+      const lists = this.#scans.flatMap(({ reply }) => (isSuccessfulReply(reply) ? [reply] : []));
       const { resolver } = requestDefaultsOf(this.deps, this.command.bucket);
       const resolverOf = this.command.allBuckets
         ? (bucket: string) => requestDefaultsOf(this.deps, bucket).resolver
@@ -103,8 +103,8 @@ export class PendingScan extends PendingCommand<ScanCommand> {
       this.reply({ kind: "page", ...page });
       return;
     }
-    let expected = this.#scans.filter((scan) => isExpected(scan)).length;
-    while (counted + expected < this.#quorum && this.#queryNext(now)) expected += 1;
+    let expected = this.#scans.filter((scan) => isReplyExpected(scan)).length;
+    while (counted + expected < this.#quorumSize && this.#queryNext(now)) expected += 1;
     const isWaiting = this.#scans.some(
       ({ reply, node }) => reply === undefined && this.deps.liveness.isLive(node),
     );
@@ -112,9 +112,9 @@ export class PendingScan extends PendingCommand<ScanCommand> {
   }
 
   #queryNext(now: Millis): boolean {
-    const node = this.#owners[this.#nextOwner];
+    const node = this.#owners[this.#nextOwnerIndex];
     if (node === undefined) return false;
-    this.#nextOwner += 1;
+    this.#nextOwnerIndex += 1;
     const scan = { node, sentAt: now, isStarting: false, isAbandoned: false, reply: undefined };
     this.#scans.push(scan);
     this.#query(now, scan);
@@ -140,7 +140,9 @@ export class PendingScan extends PendingCommand<ScanCommand> {
       reply?.failure === undefined ? [] : [`node ${node} ${reply.failure}`],
     );
     const details = failures.length === 0 ? "" : ` (${failures.join(", ")})`;
-    this.reply(failed(code, `${got} of ${this.#quorum} required owners ${condition}${details}`));
+    this.reply(
+      failed(code, `${got} of ${this.#quorumSize} required owners ${condition}${details}`),
+    );
   }
 
   protected override reply(result: Result): void {
@@ -154,14 +156,14 @@ export class PendingScan extends PendingCommand<ScanCommand> {
  * its reply does not count because its page may lack keys.
  */
 function countsTowardsQuorum(reply: ListReply | undefined): boolean {
-  return isUsable(reply) && reply.replicaState !== "rebuilding";
+  return isSuccessfulReply(reply) && reply.replicaState !== "rebuilding";
 }
 
-function isUsable(reply: ListReply | undefined): reply is ListReply {
+function isSuccessfulReply(reply: ListReply | undefined): reply is ListReply {
   return reply !== undefined && reply.failure === undefined;
 }
 
-function isExpected({ reply, isStarting, isAbandoned }: ReplicaScan): boolean {
+function isReplyExpected({ reply, isStarting, isAbandoned }: ReplicaScan): boolean {
   return reply === undefined && !isStarting && !isAbandoned;
 }
 

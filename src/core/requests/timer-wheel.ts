@@ -6,29 +6,29 @@ import type { Millis } from "../base/ids.ts";
 
 const slotMs = 2;
 /** Number of slots in the wheel, a power of two. Together they span about two seconds. */
-const slotsCount = 1024;
+const slotCount = 1024;
 
 export class TimerWheel<T> {
-  readonly #slots: T[][] = Array.from({ length: slotsCount }, () => []);
+  readonly #slots: T[][] = Array.from({ length: slotCount }, () => []);
   /** The newest slot that was drained, counted from time 0. */
-  #current = 0;
+  #lastDrainedSlot = 0;
 
   add(item: T, at: Millis): void {
-    const wanted = Math.max(Math.ceil(at / slotMs), this.#current + 1);
-    const slot = Math.min(wanted, this.#current + slotsCount - 1);
-    this.#slots[slot & (slotsCount - 1)]?.push(item);
+    const wanted = Math.max(Math.ceil(at / slotMs), this.#lastDrainedSlot + 1);
+    const slot = Math.min(wanted, this.#lastDrainedSlot + slotCount - 1);
+    this.#slots[slot & (slotCount - 1)]?.push(item);
   }
 
   /** Fires all due timers. The callback may add new ones. */
   advance(now: Millis, onTimer: (item: T) => void): void {
     const last = Math.floor(now / slotMs);
-    if (last <= this.#current) return;
+    if (last <= this.#lastDrainedSlot) return;
     // After a long pause, drain each slot only once.
-    const first = Math.max(this.#current + 1, last - slotsCount + 1);
+    const first = Math.max(this.#lastDrainedSlot + 1, last - slotCount + 1);
     for (let slot = first; slot <= last; slot++) {
-      const at = slot & (slotsCount - 1);
+      const at = slot & (slotCount - 1);
       const due = this.#slots[at];
-      this.#current = slot;
+      this.#lastDrainedSlot = slot;
       if (due === undefined || due.length === 0) continue;
       this.#slots[at] = [];
       for (const item of due) onTimer(item);

@@ -51,7 +51,7 @@ export class WriteReplicas {
   readonly local: ReplicaWrite;
   written: WritePayload | undefined;
   #sentAt: Millis = 0;
-  #pendingHints = 0;
+  #pendingHintCount = 0;
   /** Once closed, failed writes become local hints instead of going to fallback nodes. */
   #isClosed = false;
   /** The ring that the placement's owner sets come from. */
@@ -162,7 +162,7 @@ export class WriteReplicas {
   }
 
   get hasPendingHints(): boolean {
-    return this.#pendingHints > 0;
+    return this.#pendingHintCount > 0;
   }
 
   /** Returns the time since the write was sent, or 0 if it has not been sent. */
@@ -214,9 +214,9 @@ export class WriteReplicas {
     if (this.written === undefined || targets.length === 0) return;
     const { placement, key, trace } = this.#options;
     const entry = { key, versions: this.written.versions };
-    this.#pendingHints += 1;
+    this.#pendingHintCount += 1;
     this.#deps.effects.store({ kind: "store-hints", targets, entry }, (outcome, now) => {
-      this.#pendingHints -= 1;
+      this.#pendingHintCount -= 1;
       if (outcome.kind === "durable") {
         for (const target of targets) this.#deps.effects.notice({ kind: "hint-kept", target });
         trace?.add(now, this.#deps.self, `stores a hint for ${targets.join(", ")}`);

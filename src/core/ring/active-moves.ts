@@ -23,7 +23,7 @@ export function selectActiveMoves(state: RingState): readonly Move[] {
   const countsByGroup = new Map(moves.map((move) => [newOwnersKey(move), 0]));
   // Split the limit evenly between the groups of moves that have the same new owners, so that moves
   // to a down node cannot block the other moves.
-  const slotsPerGroup = Math.ceil(
+  const movesPerGroupMax = Math.ceil(
     (activeMovesPerMember * currentMemberIds(state).length) / countsByGroup.size,
   );
   return moves.filter((move) => {
@@ -32,6 +32,6 @@ export function selectActiveMoves(state: RingState): readonly Move[] {
     if (group === "" || move.to.length > ownersOf(move.partition).length) return true;
     const count = (countsByGroup.get(group) ?? 0) + 1;
     countsByGroup.set(group, count);
-    return count <= slotsPerGroup;
+    return count <= movesPerGroupMax;
   });
 }

@@ -39,7 +39,7 @@ export function checkRing(state: RingState): string[] {
   checkOwners(state, problems);
   checkMoves(state, problems);
   checkBuckets(state, problems);
-  checkStaged(state, problems);
+  checkStagedChanges(state, problems);
   return problems;
 }
 
@@ -145,15 +145,15 @@ function checkBuckets({ buckets, n }: RingState, problems: string[]): void {
     if (name === "" || bytes > bucketBytesMax)
       problems.push(`bucket name must be 1 to ${bucketBytesMax} bytes, got ${bytes}`);
     if (name <= last) problems.push(`bucket ${name} is out of order`);
-    if (!isQuorum(r, n)) problems.push(`bucket ${name} has r = ${r}, must be 0 to ${n}`);
-    if (!isQuorum(w, n)) problems.push(`bucket ${name} has w = ${w}, must be 0 to ${n}`);
+    if (!isValidQuorumSize(r, n)) problems.push(`bucket ${name} has r = ${r}, must be 0 to ${n}`);
+    if (!isValidQuorumSize(w, n)) problems.push(`bucket ${name} has w = ${w}, must be 0 to ${n}`);
     const isTtl = Number.isSafeInteger(ttlMs) && ttlMs >= 0 && ttlMs <= ttlMsMax;
     if (!isTtl) problems.push(`bucket ${name} has an invalid TTL of ${ttlMs} ms`);
     last = name;
   }
 }
 
-function checkStaged({ members, staged }: RingState, problems: string[]): void {
+function checkStagedChanges({ members, staged }: RingState, problems: string[]): void {
   if (staged.length > stagedChangesMax)
     problems.push(`${staged.length} staged changes exceed the limit of ${stagedChangesMax}`);
   const stateOf = new Map(members.map(({ id, state }) => [id, state]));
@@ -178,7 +178,7 @@ function checkStaged({ members, staged }: RingState, problems: string[]): void {
   }
 }
 
-function isQuorum(value: number, n: number): boolean {
+function isValidQuorumSize(value: number, n: number): boolean {
   return Number.isSafeInteger(value) && value >= 0 && value <= n;
 }
 

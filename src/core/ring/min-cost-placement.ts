@@ -24,7 +24,7 @@ export interface PlacementProblem {
 /** A new move costs slightly more than a planned one, so that ties preserve planned moves. */
 const plannedMoveCost = 1 << 16;
 const newMoveCost = plannedMoveCost + 1;
-const unreached = 0x7fffffff;
+const infiniteDistance = 0x7fffffff;
 
 export function placeReplicas(problem: PlacementProblem): number[][] {
   const placement = new PlacementSolver(problem);
@@ -32,8 +32,8 @@ export function placeReplicas(problem: PlacementProblem): number[][] {
   placement.placeAtCost(0);
   if (problem.pending.some((nodes) => nodes.length > 0)) placement.placeAtCost(plannedMoveCost);
   placement.placeAtCost(newMoveCost);
-  placement.finish();
-  return placement.rows();
+  placement.placeRemainingReplicas();
+  return placement.ownersByPartition();
 }
 
 /** A deterministic hash that spreads tie-breaks evenly over the ring. */
@@ -51,15 +51,15 @@ class PlacementSolver {
   readonly #problem: PlacementProblem;
   readonly #nodeCount: number;
   readonly #rackCount: number;
-  readonly #holds: Uint8Array;
+  readonly #assignments: Uint8Array;
   readonly #costs: Int32Array;
   /** Replica count for each pair of partition and rack. */
-  readonly #inRack: Uint8Array;
+  readonly #replicasInRack: Uint8Array;
   /** Number of replicas still to place for each partition, and still to assign to each node. */
-  readonly #unplaced: Int32Array;
-  readonly #deficit: Int32Array;
+  readonly #unplacedReplicas: Int32Array;
+  readonly #nodeDeficit: Int32Array;
   readonly #nodesOfRack: readonly (readonly number[])[];
-  readonly #firstNode: number;
+  readonly #firstNodeVertex: number;
   readonly #distance: Int32Array;
   readonly #predecessor: Int32Array;
   readonly #isQueued: Uint8Array;
@@ -69,11 +69,11 @@ class PlacementSolver {
     this.#problem = problem;
     this.#nodeCount = shares.length;
     this.#rackCount = rackMax.length;
-    this.#holds = new Uint8Array(partitions * this.#nodeCount);
+    this.#assignments = new Uint8Array(partitions * this.#nodeCount);
     this.#costs = new Int32Array(partitions * this.#nodeCount).fill(newMoveCost);
-    this.#inRack = new Uint8Array(partitions * this.#rackCount);
-    this.#unplaced = new Int32Array(partitions).fill(replicas);
-    this.#deficit = Int32Array.from(shares);
+    this.#replicasInRack = new Uint8Array(partitions * this.#rackCount);
+    this.#unplacedReplicas = new Int32Array(partitions).fill(replicas);
+    this.#nodeDeficit = Int32Array.from(shares);
     this.#nodesOfRack = rackMax.map((_, rack) =>
       racks.flatMap((of, node) => (of === rack ? [node] : [])),
     );
@@ -82,8 +82,8 @@ class PlacementSolver {
         this.#costs[p * this.#nodeCount + node] = plannedMoveCost;
       for (const node of present[p] ?? []) this.#costs[p * this.#nodeCount + node] = 0;
     }
-    this.#firstNode = partitions * (1 + this.#rackCount);
-    const vertices = this.#firstNode + this.#nodeCount;
+    this.#firstNodeVertex = partitions * (1 + this.#rackCount);
+    const vertices = this.#firstNodeVertex + this.#nodeCount;
     this.#distance = new Int32Array(vertices);
     this.#predecessor = new Int32Array(vertices);
     this.#isQueued = new Uint8Array(vertices);
@@ -99,25 +99,25 @@ class PlacementSolver {
       for (const node of present[p] ?? []) if (this.#canAssign(p, node)) this.#assign(p, node);
     }
     for (let node = 0; node < this.#nodeCount; node++) {
-      const surplus = -this.#deficit[node]!;
+      const surplus = -this.#nodeDeficit[node]!;
       if (surplus <= 0) continue;
-      const rows: number[] = [];
-      for (let p = 0; p < partitions; p++) if (this.#isAssigned(p, node)) rows.push(p);
-      const rackLoad = (p: number): number => this.#inRack[this.#rackIndex(p, node)]!;
-      rows.sort(
+      const ownersByPartition: number[] = [];
+      for (let p = 0; p < partitions; p++) if (this.#isAssigned(p, node)) ownersByPartition.push(p);
+      const rackLoad = (p: number): number => this.#replicasInRack[this.#rackIndex(p, node)]!;
+      ownersByPartition.sort(
         (a, b) =>
-          this.#unplaced[a]! - this.#unplaced[b]! ||
+          this.#unplacedReplicas[a]! - this.#unplacedReplicas[b]! ||
           rackLoad(b) - rackLoad(a) ||
           tieBreakHash(a, node) - tieBreakHash(b, node),
       );
-      for (const p of rows.slice(0, surplus)) this.#release(p, node);
+      for (const p of ownersByPartition.slice(0, surplus)) this.#release(p, node);
     }
   }
 
   /** Places replicas at the given cost, first greedily and then along augmenting paths. */
   placeAtCost(cost: number): void {
     for (let p = 0; p < this.#problem.partitions; p++) {
-      while (this.#unplaced[p]! > 0) {
+      while (this.#unplacedReplicas[p]! > 0) {
         const node = this.#bestNode(p, cost);
         if (node === undefined) break;
         this.#assign(p, node);
@@ -126,16 +126,16 @@ class PlacementSolver {
     while (this.#augment(cost)) {}
   }
 
-  finish(): void {
-    while (this.#augment(unreached - 1)) {}
+  placeRemainingReplicas(): void {
+    while (this.#augment(infiniteDistance - 1)) {}
     assert(
-      this.#unplaced.every((unplaced) => unplaced === 0) &&
-        this.#deficit.every((deficit) => deficit === 0),
+      this.#unplacedReplicas.every((unplaced) => unplaced === 0) &&
+        this.#nodeDeficit.every((deficit) => deficit === 0),
       "rack limits must leave room for every replica",
     );
   }
 
-  rows(): number[][] {
+  ownersByPartition(): number[][] {
     return Array.from({ length: this.#problem.partitions }, (_, p) => {
       const row: number[] = [];
       for (let node = 0; node < this.#nodeCount; node++)
@@ -147,7 +147,8 @@ class PlacementSolver {
   #bestNode(p: number, cost: number): number | undefined {
     let best: number | undefined;
     for (let node = 0; node < this.#nodeCount; node++) {
-      if (this.#deficit[node]! <= 0 || this.#costs[p * this.#nodeCount + node] !== cost) continue;
+      if (this.#nodeDeficit[node]! <= 0 || this.#costs[p * this.#nodeCount + node] !== cost)
+        continue;
       if (this.#canAssign(p, node) && (best === undefined || this.#isBetterNode(p, node, best)))
         best = node;
     }
@@ -160,34 +161,35 @@ class PlacementSolver {
    */
   #isBetterNode(p: number, node: number, other: number): boolean {
     const rackLoad =
-      this.#inRack[this.#rackIndex(p, node)]! - this.#inRack[this.#rackIndex(p, other)]!;
-    const deficit = this.#deficit[node]! - this.#deficit[other]!;
+      this.#replicasInRack[this.#rackIndex(p, node)]! -
+      this.#replicasInRack[this.#rackIndex(p, other)]!;
+    const deficit = this.#nodeDeficit[node]! - this.#nodeDeficit[other]!;
     if (rackLoad !== 0) return rackLoad < 0;
     return deficit !== 0 ? deficit > 0 : tieBreakHash(p, node) < tieBreakHash(p, other);
   }
 
   #canAssign(p: number, node: number): boolean {
     const rack = this.#problem.racks[node]!;
-    const isFull = this.#inRack[this.#rackIndex(p, node)]! >= this.#problem.rackMax[rack]!;
-    return this.#unplaced[p]! > 0 && !isFull && !this.#isAssigned(p, node);
+    const isFull = this.#replicasInRack[this.#rackIndex(p, node)]! >= this.#problem.rackMax[rack]!;
+    return this.#unplacedReplicas[p]! > 0 && !isFull && !this.#isAssigned(p, node);
   }
 
   #assign(p: number, node: number): void {
-    this.#holds[p * this.#nodeCount + node] = 1;
-    this.#inRack[this.#rackIndex(p, node)]! += 1;
-    this.#unplaced[p]! -= 1;
-    this.#deficit[node]! -= 1;
+    this.#assignments[p * this.#nodeCount + node] = 1;
+    this.#replicasInRack[this.#rackIndex(p, node)]! += 1;
+    this.#unplacedReplicas[p]! -= 1;
+    this.#nodeDeficit[node]! -= 1;
   }
 
   #release(p: number, node: number): void {
-    this.#holds[p * this.#nodeCount + node] = 0;
-    this.#inRack[this.#rackIndex(p, node)]! -= 1;
-    this.#unplaced[p]! += 1;
-    this.#deficit[node]! += 1;
+    this.#assignments[p * this.#nodeCount + node] = 0;
+    this.#replicasInRack[this.#rackIndex(p, node)]! -= 1;
+    this.#unplacedReplicas[p]! += 1;
+    this.#nodeDeficit[node]! += 1;
   }
 
   #isAssigned(p: number, node: number): boolean {
-    return this.#holds[p * this.#nodeCount + node] === 1;
+    return this.#assignments[p * this.#nodeCount + node] === 1;
   }
 
   #rackIndex(p: number, node: number): number {
@@ -199,53 +201,53 @@ class PlacementSolver {
     this.#findShortestPaths();
     let end: number | undefined;
     for (let node = 0; node < this.#nodeCount; node++) {
-      if (this.#deficit[node]! <= 0) continue;
+      if (this.#nodeDeficit[node]! <= 0) continue;
       if (end === undefined || this.#distanceTo(node) < this.#distanceTo(end)) end = node;
     }
     if (end === undefined || this.#distanceTo(end) > costMax) return false;
-    this.#deficit[end]! -= 1;
-    let vertex = this.#firstNode + end;
+    this.#nodeDeficit[end]! -= 1;
+    let vertex = this.#firstNodeVertex + end;
     for (;;) {
       const before = this.#predecessor[vertex]!;
       if (before === -1) break;
       this.#applyEdge(before, vertex);
       vertex = before;
     }
-    this.#unplaced[vertex]! -= 1;
+    this.#unplacedReplicas[vertex]! -= 1;
     return true;
   }
 
   #distanceTo(node: number): number {
-    return this.#distance[this.#firstNode + node]!;
+    return this.#distance[this.#firstNodeVertex + node]!;
   }
 
   /** Adds flow on a forward edge, or cancels it on a reverse edge. */
   #applyEdge(from: number, to: number): void {
     const { partitions } = this.#problem;
-    const isToNode = to >= this.#firstNode;
-    const isFromNode = from >= this.#firstNode;
+    const isToNode = to >= this.#firstNodeVertex;
+    const isFromNode = from >= this.#firstNodeVertex;
     if (isToNode || isFromNode) {
       const pair = (isToNode ? from : to) - partitions;
-      const node = (isToNode ? to : from) - this.#firstNode;
+      const node = (isToNode ? to : from) - this.#firstNodeVertex;
       const p = Math.floor(pair / this.#rackCount);
-      this.#holds[p * this.#nodeCount + node] = isToNode ? 1 : 0;
-    } else if (from < partitions) this.#inRack[to - partitions]! += 1;
-    else this.#inRack[from - partitions]! -= 1;
+      this.#assignments[p * this.#nodeCount + node] = isToNode ? 1 : 0;
+    } else if (from < partitions) this.#replicasInRack[to - partitions]! += 1;
+    else this.#replicasInRack[from - partitions]! -= 1;
   }
 
   /** Queue-based Bellman-Ford from all partitions that have unplaced replicas. */
   #findShortestPaths(): void {
     const { partitions } = this.#problem;
-    this.#distance.fill(unreached);
+    this.#distance.fill(infiniteDistance);
     const queue: number[] = [];
     for (let p = 0; p < partitions; p++) {
-      if (this.#unplaced[p]! > 0) this.#relax(-1, p, 0, queue);
+      if (this.#unplacedReplicas[p]! > 0) this.#relax(-1, p, 0, queue);
     }
     for (let at = 0; at < queue.length; at++) {
       const vertex = queue[at]!;
       this.#isQueued[vertex] = 0;
       if (vertex < partitions) this.#relaxFromPartition(vertex, queue);
-      else if (vertex < this.#firstNode) this.#relaxFromRack(vertex, queue);
+      else if (vertex < this.#firstNodeVertex) this.#relaxFromRack(vertex, queue);
       else this.#relaxFromNode(vertex, queue);
     }
   }
@@ -253,7 +255,7 @@ class PlacementSolver {
   #relaxFromPartition(p: number, queue: number[]): void {
     for (let rack = 0; rack < this.#rackCount; rack++) {
       const pair = p * this.#rackCount + rack;
-      if (this.#inRack[pair]! >= this.#problem.rackMax[rack]!) continue;
+      if (this.#replicasInRack[pair]! >= this.#problem.rackMax[rack]!) continue;
       this.#relax(p, this.#problem.partitions + pair, this.#distance[p]!, queue);
     }
   }
@@ -262,16 +264,16 @@ class PlacementSolver {
     const pair = vertex - this.#problem.partitions;
     const p = Math.floor(pair / this.#rackCount);
     const distance = this.#distance[vertex]!;
-    if (this.#inRack[pair]! > 0) this.#relax(vertex, p, distance, queue);
+    if (this.#replicasInRack[pair]! > 0) this.#relax(vertex, p, distance, queue);
     for (const node of this.#nodesOfRack[pair % this.#rackCount]!) {
       if (this.#isAssigned(p, node)) continue;
       const cost = this.#costs[p * this.#nodeCount + node]!;
-      this.#relax(vertex, this.#firstNode + node, distance + cost, queue);
+      this.#relax(vertex, this.#firstNodeVertex + node, distance + cost, queue);
     }
   }
 
   #relaxFromNode(vertex: number, queue: number[]): void {
-    const node = vertex - this.#firstNode;
+    const node = vertex - this.#firstNodeVertex;
     const distance = this.#distance[vertex]!;
     for (let p = 0; p < this.#problem.partitions; p++) {
       if (!this.#isAssigned(p, node)) continue;

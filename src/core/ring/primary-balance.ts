@@ -16,23 +16,23 @@ export function balancePrimaries(rows: NodeId[][]): void {
 /** Whether the node is the primary of too many partitions or too few. */
 type Direction = "shed" | "gain";
 
-interface Bound {
+interface PrimaryCountBounds {
   readonly max: number;
   readonly min: number;
 }
 
 class PrimaryBalancer {
-  readonly #rows: NodeId[][];
-  readonly #counts = new Map<NodeId, number>();
-  readonly #bounds = new Map<NodeId, Bound>();
+  readonly #ownerLists: NodeId[][];
+  readonly #primaryCounts = new Map<NodeId, number>();
+  readonly #bounds = new Map<NodeId, PrimaryCountBounds>();
 
   constructor(rows: NodeId[][]) {
-    this.#rows = rows;
+    this.#ownerLists = rows;
     const shares = new Map<NodeId, number>();
     for (const row of rows) {
       for (const node of row) shares.set(node, (shares.get(node) ?? 0) + 1 / row.length);
       const [first] = row;
-      if (first !== undefined) this.#counts.set(first, this.#count(first) + 1);
+      if (first !== undefined) this.#primaryCounts.set(first, this.#primaryCountOf(first) + 1);
     }
     for (const [node, share] of shares) {
       const bound = { max: Math.ceil(share - 1e-6), min: Math.floor(share + 1e-6) };
@@ -50,9 +50,9 @@ class PrimaryBalancer {
    * other nodes only move towards their own bounds.
    */
   balance(node: NodeId, direction: Direction): void {
-    for (let index = 0; index < this.#rows.length; index++) {
+    for (let index = 0; index < this.#ownerLists.length; index++) {
       if (!this.#isOutOfBounds(node, direction)) return;
-      const row = this.#rows[index] ?? [];
+      const row = this.#ownerLists[index] ?? [];
       const [first] = row;
       if ((first === node) !== (direction === "shed") || !row.includes(node)) continue;
       const other =
@@ -65,7 +65,9 @@ class PrimaryBalancer {
 
   #isOutOfBounds(node: NodeId, direction: Direction): boolean {
     const { max, min } = this.#bounds.get(node) ?? { max: 0, min: 0 };
-    return direction === "shed" ? this.#count(node) > max : this.#count(node) < min;
+    return direction === "shed"
+      ? this.#primaryCountOf(node) > max
+      : this.#primaryCountOf(node) < min;
   }
 
   /** Moves one primary role along a chain of nodes found by breadth-first search. */
@@ -74,8 +76,8 @@ class PrimaryBalancer {
     reachedBy.set(node, undefined);
     for (const at of reachedBy.keys()) {
       // An indexed loop is faster. Planning blocks the event loop and spends most of its time here.
-      for (let index = 0; index < this.#rows.length; index++) {
-        const row = this.#rows[index] ?? [];
+      for (let index = 0; index < this.#ownerLists.length; index++) {
+        const row = this.#ownerLists[index] ?? [];
         const first = row[0];
         if ((first === at) !== (direction === "shed") || !row.includes(at)) continue;
         for (const next of direction === "shed" ? row : [first ?? at]) {
@@ -92,7 +94,9 @@ class PrimaryBalancer {
 
   #hasSlack(node: NodeId, direction: Direction): boolean {
     const { max, min } = this.#bounds.get(node) ?? { max: 0, min: 0 };
-    return direction === "shed" ? this.#count(node) < max : this.#count(node) > min;
+    return direction === "shed"
+      ? this.#primaryCountOf(node) < max
+      : this.#primaryCountOf(node) > min;
   }
 
   #applyPath(
@@ -109,14 +113,19 @@ class PrimaryBalancer {
   }
 
   #setPrimary(index: number, primary: NodeId): void {
-    const row = this.#rows[index] ?? [];
+    const row = this.#ownerLists[index] ?? [];
     const [former] = row;
-    if (former !== undefined) this.#counts.set(former, this.#count(former) - 1);
-    this.#counts.set(primary, this.#count(primary) + 1);
-    this.#rows[index]?.splice(0, row.length, primary, ...row.filter((node) => node !== primary));
+    if (former !== undefined) this.#primaryCounts.set(former, this.#primaryCountOf(former) - 1);
+    this.#primaryCounts.set(primary, this.#primaryCountOf(primary) + 1);
+    this.#ownerLists[index]?.splice(
+      0,
+      row.length,
+      primary,
+      ...row.filter((node) => node !== primary),
+    );
   }
 
-  #count(node: NodeId): number {
-    return this.#counts.get(node) ?? 0;
+  #primaryCountOf(node: NodeId): number {
+    return this.#primaryCounts.get(node) ?? 0;
   }
 }

@@ -77,7 +77,7 @@ export function replaceOwner(state: RingState, replaced: NodeId, replacement: No
 /** Drops obsolete staged changes, and clears `weightBefore` once a member's moves are complete. */
 export function normalizeRing(state: RingState): RingState {
   const members = state.members.map((member) => withFinalWeight(member, state));
-  return { ...state, members, staged: stillStaged(state.staged, members) };
+  return { ...state, members, staged: pruneStagedChanges(state.staged, members) };
 }
 
 /**
@@ -106,7 +106,7 @@ function withFinalWeight(member: Member, { owners, moves }: RingState): Member {
 }
 
 /** Drops changes to departed members. A replacement for a departed member becomes a plain join. */
-function stillStaged(
+function pruneStagedChanges(
   staged: readonly StagedChange[],
   members: readonly Member[],
 ): readonly StagedChange[] {

@@ -33,18 +33,18 @@ export class Ring {
   readonly activeMoves: readonly Move[];
   readonly #pendingOwners = new Map<Partition, readonly NodeId[]>();
   readonly #replicas: (readonly NodeId[])[] = [];
-  readonly #preferences: (readonly NodeId[])[] = [];
+  readonly #preferenceLists: (readonly NodeId[])[] = [];
   readonly #localOwners: (readonly NodeId[])[] = [];
   readonly #remoteReplicas: (readonly (readonly NodeId[])[])[] = [];
-  readonly #racks = new Map<NodeId, string>();
-  readonly #dcs = new Map<NodeId, string>();
-  readonly #dc: string | undefined;
+  readonly #rackByNode = new Map<NodeId, string>();
+  readonly #dcByNode = new Map<NodeId, string>();
+  readonly #localDc: string | undefined;
   readonly #isMultiDc: boolean;
-  readonly #staying: readonly NodeId[];
+  readonly #stayingNodes: readonly NodeId[];
   /** Leaving nodes are the last choice as fallback nodes. */
-  readonly #leaving: readonly NodeId[];
-  #held: readonly Partition[] | undefined;
-  #heldBy: ReadonlyMap<NodeId, number> | undefined;
+  readonly #leavingNodes: readonly NodeId[];
+  #heldPartitions: readonly Partition[] | undefined;
+  #partitionCountByNode: ReadonlyMap<NodeId, number> | undefined;
   #localFallbacks: FallbackCandidates | undefined;
   #globalFallbacks: FallbackCandidates | undefined;
 
@@ -55,13 +55,13 @@ export class Ring {
     this.selfState = state.members.find(({ id }) => id === self)?.state;
     this.activeMoves = selectActiveMoves(state);
     for (const { partition, to } of this.activeMoves) this.#pendingOwners.set(partition, to);
-    for (const { id, dc } of state.members) this.#dcs.set(id, dc);
-    this.#dc = this.#dcs.get(self);
-    this.#isMultiDc = new Set(this.#dcs.values()).size > 1;
+    for (const { id, dc } of state.members) this.#dcByNode.set(id, dc);
+    this.#localDc = this.#dcByNode.get(self);
+    this.#isMultiDc = new Set(this.#dcByNode.values()).size > 1;
     const present = state.members.filter((member) => member.state !== "left");
-    for (const { id, dc, rack } of present) this.#racks.set(id, `${dc}\0${rack}`);
-    this.#staying = present.filter((member) => member.state === "member").map(({ id }) => id);
-    this.#leaving = present.filter((member) => member.state === "leaving").map(({ id }) => id);
+    for (const { id, dc, rack } of present) this.#rackByNode.set(id, `${dc}\0${rack}`);
+    this.#stayingNodes = present.filter((member) => member.state === "member").map(({ id }) => id);
+    this.#leavingNodes = present.filter((member) => member.state === "leaving").map(({ id }) => id);
   }
 
   partitionOf(key: Key): Partition {
@@ -110,7 +110,7 @@ export class Ring {
 
   /** Returns the data centre of a current or former member, otherwise undefined. */
   dcOf(node: NodeId): string | undefined {
-    return this.#dcs.get(node);
+    return this.#dcByNode.get(node);
   }
 
   /**
@@ -118,26 +118,26 @@ export class Ring {
    * local data centre, unless it has no owner of the partition yet.
    */
   preferenceList(partition: Partition): readonly NodeId[] {
-    this.#preferences[partition] ??= this.#findPreference(partition);
-    return this.#preferences[partition];
+    this.#preferenceLists[partition] ??= this.#buildPreferenceList(partition);
+    return this.#preferenceLists[partition];
   }
 
   /** Returns the partitions of which this node is an owner or a pending owner. */
   heldPartitions(): readonly Partition[] {
-    this.#held ??= [...this.state.owners.keys()].filter((partition) =>
+    this.#heldPartitions ??= [...this.state.owners.keys()].filter((partition) =>
       this.replicas(partition).includes(this.self),
     );
-    return this.#held;
+    return this.#heldPartitions;
   }
 
   /** Returns the number of partitions of which the node is an owner or a pending owner. */
   countHeldBy(node: NodeId): number {
-    this.#heldBy ??= this.#countHeld();
-    return this.#heldBy.get(node) ?? 0;
+    this.#partitionCountByNode ??= this.#countPartitionsByNode();
+    return this.#partitionCountByNode.get(node) ?? 0;
   }
 
   isMember(node: NodeId): boolean {
-    return this.#racks.has(node);
+    return this.#rackByNode.has(node);
   }
 
   #findReplicas(partition: Partition): readonly NodeId[] {
@@ -171,7 +171,7 @@ export class Ring {
    * partitions, which spreads a down node's load over many nodes. Racks without a replica come
    * first, because the owner's whole rack may have failed.
    */
-  #findPreference(partition: Partition): readonly NodeId[] {
+  #buildPreferenceList(partition: Partition): readonly NodeId[] {
     const owners = this.localOwners(partition);
     const { staying, leaving, primaries, distinctPrimaries } = this.#fallbacksFor(owners);
     const found = new Set(owners);
@@ -181,9 +181,9 @@ export class Ring {
       if (primary !== undefined) found.add(primary);
     }
     for (const node of staying) found.add(node);
-    const racks = new Set(owners.map((node) => this.#racks.get(node)));
+    const racks = new Set(owners.map((node) => this.#rackByNode.get(node)));
     const fallbacks = [...found].slice(owners.length);
-    const isInOtherRack = (node: NodeId): boolean => !racks.has(this.#racks.get(node));
+    const isInOtherRack = (node: NodeId): boolean => !racks.has(this.#rackByNode.get(node));
     return [
       ...owners,
       ...fallbacks.filter(isInOtherRack),
@@ -207,16 +207,21 @@ export class Ring {
    * repeating the search for each of 256 partitions blocked requests for 30 ms during a join.
    */
   #findFallbacks(isEligible: (node: NodeId) => boolean): FallbackCandidates {
-    const leaving = new Set(this.#leaving.filter(isEligible));
+    const leaving = new Set(this.#leavingNodes.filter(isEligible));
     const primaries = this.state.owners.map((_owners, partition) => {
       const primary = this.localOwners(partition).find(isEligible);
       return primary === undefined || leaving.has(primary) ? undefined : primary;
     });
     const distinctPrimaries = new Set(primaries.filter((primary) => primary !== undefined));
-    return { staying: this.#staying.filter(isEligible), leaving, primaries, distinctPrimaries };
+    return {
+      staying: this.#stayingNodes.filter(isEligible),
+      leaving,
+      primaries,
+      distinctPrimaries,
+    };
   }
 
-  #countHeld(): ReadonlyMap<NodeId, number> {
+  #countPartitionsByNode(): ReadonlyMap<NodeId, number> {
     const counts = new Map<NodeId, number>();
     for (let partition = 0; partition < this.partitions; partition++) {
       for (const node of this.replicas(partition)) counts.set(node, (counts.get(node) ?? 0) + 1);
@@ -225,6 +230,6 @@ export class Ring {
   }
 
   #isInLocalDc(node: NodeId): boolean {
-    return this.#dcs.get(node) === this.#dc;
+    return this.#dcByNode.get(node) === this.#localDc;
   }
 }

@@ -69,45 +69,48 @@ export interface GcReport {
 export class TombstoneGc {
   readonly #deps: TombstoneGcDeps;
   readonly #watermarks: WatermarkSync;
-  readonly #running = new Map<Partition, GcRound>();
+  readonly #runningRounds = new Map<Partition, GcRound>();
   /**
    * Per partition, the GC round that last requested this node's actor counters. The node confirms
    * only that round. The map is not persisted, because a restart may use an older data directory
    * that lacks the data synced in the round.
    */
-  readonly #cuts = new Map<Partition, { readonly leader: NodeId; readonly attempt: number }>();
+  readonly #lastCounterRequests = new Map<
+    Partition,
+    { readonly leader: NodeId; readonly attempt: number }
+  >();
   /** Earliest time at which this node may lead each partition's next round. */
   readonly #nextRoundAt = new Map<Partition, Millis>();
-  #states: readonly PartitionGcState[] = [];
+  #partitionStates: readonly PartitionGcState[] = [];
   #nextPollAt: Millis = 0;
   #isPolling = false;
-  #lastAttempt: number;
+  #lastAttemptId: number;
   #completedRounds = 0;
   #lastFailure = "";
 
   constructor(deps: TombstoneGcDeps) {
     this.#deps = deps;
-    this.#lastAttempt = deps.random.below(2 ** 30);
+    this.#lastAttemptId = deps.random.below(2 ** 30);
     this.#watermarks = new WatermarkSync(deps);
   }
 
   receive(now: Millis, from: NodeId, message: GcMessage): void {
     switch (message.kind) {
       case "cut-ask":
-        this.#answerCut(now, from, message);
+        this.#sendActorCounters(now, from, message);
         return;
       case "loose-ask":
-        this.#answerStrayCheck(from, message);
+        this.#reportUndeliveredData(from, message);
         return;
       case "seal":
-        this.#answerSeal(from, message);
+        this.#confirmRound(from, message);
         return;
       case "floor":
       case "rounds":
         this.#watermarks.receive(now, from, message);
         return;
       default: {
-        const round = this.#running.get(message.partition);
+        const round = this.#runningRounds.get(message.partition);
         if (round?.attempt === message.attempt) round.receive(now, from, message);
       }
     }
@@ -141,22 +144,22 @@ export class TombstoneGc {
   report(): GcReport {
     let [reapable, tombstones] = [0, 0];
     const held = new Set(this.#deps.ring().heldPartitions());
-    for (const state of this.#states) {
+    for (const state of this.#partitionStates) {
       // Former replicas are dropped whole and need no GC round.
       if (!held.has(state.partition)) continue;
       reapable += state.reapable;
       tombstones += state.tombstones;
     }
     const rounds = this.#completedRounds;
-    const running = this.#running.size;
+    const running = this.#runningRounds.size;
     return { reapable, tombstones, rounds, running, lastFailure: this.#lastFailure };
   }
 
   tick(now: Millis): void {
     const { tuning } = this.#deps;
     this.#watermarks.tick(now);
-    let busy = [...this.#running.values()].filter(({ isBusy }) => isBusy).length;
-    for (const attempt of [...this.#running.values()]) {
+    let busy = [...this.#runningRounds.values()].filter(({ isBusy }) => isBusy).length;
+    for (const attempt of [...this.#runningRounds.values()]) {
       const wasBusy = attempt.isBusy;
       attempt.tick(now, busy < tuning.busyMax);
       if (!wasBusy && attempt.isBusy) busy += 1;
@@ -170,21 +173,21 @@ export class TombstoneGc {
     this.#deps.effects.store({ kind: "read-gc-states" }, (outcome, later) => {
       this.#isPolling = false;
       if (outcome.kind !== "rounds") return;
-      this.#states = outcome.rounds;
+      this.#partitionStates = outcome.rounds;
       this.#watermarks.onStorePolled(later, outcome.rounds);
       for (const state of outcome.rounds) {
-        if (this.#running.size >= this.#deps.tuning.attemptsMax) break;
-        if (this.#isDue(later, state)) this.#startRound(later, state.partition);
+        if (this.#runningRounds.size >= this.#deps.tuning.attemptsMax) break;
+        if (this.#isRoundDue(later, state)) this.#startRound(later, state.partition);
       }
     });
   }
 
-  #isDue(now: Millis, state: PartitionGcState): boolean {
+  #isRoundDue(now: Millis, state: PartitionGcState): boolean {
     const { partition, reapable, expiresFrom, isSweeping } = state;
     const { intervalMs, skewMs } = this.#deps.tuning;
     const hasExpired = expiresFrom > 0 && expiresFrom <= now - skewMs;
     if (isSweeping || (reapable === 0 && !hasExpired)) return false;
-    if (this.#running.has(partition) || !this.#canLead(partition)) return false;
+    if (this.#runningRounds.has(partition) || !this.#canLeadRound(partition)) return false;
     const nextAt = this.#nextRoundAt.get(partition);
     if (nextAt !== undefined) return now >= nextAt;
     // Delay each partition's first round at random, or all written partitions would start at once.
@@ -193,16 +196,16 @@ export class TombstoneGc {
   }
 
   /** True if the partition is stable, this node is its lowest owner, and all members are live. */
-  #canLead(partition: Partition): boolean {
+  #canLeadRound(partition: Partition): boolean {
     const { self, liveness } = this.#deps;
     const ring = this.#deps.ring();
-    if (!this.#isStable(partition)) return false;
+    if (!this.#isPartitionStable(partition)) return false;
     if (Math.min(...ring.owners(partition)) !== self) return false;
     return dataBearingMembers(ring).every((id) => id === self || liveness.isLive(id));
   }
 
   /** True if this node owns the partition, its replica is current, and no move is active. */
-  #isStable(partition: Partition): boolean {
+  #isPartitionStable(partition: Partition): boolean {
     const ring = this.#deps.ring();
     if (partition >= ring.partitions || !ring.owners(partition).includes(ring.self)) return false;
     if (ring.pendingOwners(partition) !== undefined || this.#watermarks.hasMissedRound(partition))
@@ -214,21 +217,21 @@ export class TombstoneGc {
     const { tuning } = this.#deps;
     const attempt = new GcRound({
       partition,
-      attempt: ++this.#lastAttempt,
+      attempt: ++this.#lastAttemptId,
       expiredBefore: Math.floor(now - tuning.skewMs),
       ...this.#deps,
-      compare: (done) => this.#compare(partition, done),
+      compare: (done) => this.#syncWithOwners(partition, done),
       onRoundMismatch: (at, peer, round) =>
         this.#watermarks.reconcile(at, peer, { partition, round }),
       onEnd: (at, end) => this.#onRoundEnd(at, partition, end),
     });
-    this.#running.set(partition, attempt);
+    this.#runningRounds.set(partition, attempt);
     attempt.start(now);
   }
 
   #onRoundEnd(now: Millis, partition: Partition, end: GcRoundResult): void {
     const { self, tuning, effects } = this.#deps;
-    this.#running.delete(partition);
+    this.#runningRounds.delete(partition);
     const pauseMs = end.kind === "proven" ? tuning.intervalMs : tuning.retryMs;
     this.#nextRoundAt.set(partition, now + pauseMs);
     this.#lastFailure = end.kind === "failed" ? end.why : "";
@@ -242,17 +245,17 @@ export class TombstoneGc {
     effects.notice({ kind: "cleaned", partition, round: end.watermark.round });
   }
 
-  #compare(partition: Partition, done: (succeeded: boolean) => void): void {
+  #syncWithOwners(partition: Partition, done: (succeeded: boolean) => void): void {
     const others = this.#deps.ring().owners(partition).length - 1;
     this.#deps.exchanges.exchangeNow((counts) => done(counts.partitions === others), [partition]);
   }
 
-  #answerCut(now: Millis, from: NodeId, message: MessageOf<"cut-ask">): void {
+  #sendActorCounters(now: Millis, from: NodeId, message: MessageOf<"cut-ask">): void {
     const { partition, attempt, epoch, expiredBefore } = message;
     const { effects } = this.#deps;
     const isSameEpoch = epoch === this.#deps.ring().state.epoch;
     // Reject a cutoff in the future: a leader with a fast clock would expire values early.
-    const canTakePart = isSameEpoch && this.#isStable(partition) && expiredBefore <= now;
+    const canTakePart = isSameEpoch && this.#isPartitionStable(partition) && expiredBefore <= now;
     const header = { kind: "cut", partition, attempt } as const;
     const round = this.#watermarks.roundOf(partition);
     if (!canTakePart) {
@@ -262,12 +265,12 @@ export class TombstoneGc {
     effects.store({ kind: "actor-counters", partition }, (outcome) => {
       if (outcome.kind !== "actor-counters") return;
       const { ready, round, promised, events } = outcome;
-      this.#cuts.set(partition, { leader: from, attempt });
+      this.#lastCounterRequests.set(partition, { leader: from, attempt });
       effects.send(from, { ...header, isReady: ready, round, promised, events });
     });
   }
 
-  #answerStrayCheck(from: NodeId, message: MessageOf<"loose-ask">): void {
+  #reportUndeliveredData(from: NodeId, message: MessageOf<"loose-ask">): void {
     const { partition, attempt, epoch } = message;
     const { effects, self, formerOwnerCleanup } = this.#deps;
     const ring = this.#deps.ring();
@@ -280,20 +283,24 @@ export class TombstoneGc {
     });
   }
 
-  #answerSeal(from: NodeId, message: MessageOf<"seal">): void {
+  #confirmRound(from: NodeId, message: MessageOf<"seal">): void {
     const { partition, attempt, epoch, round } = message;
     const { effects } = this.#deps;
     const answer = (isSealed: boolean): void =>
       effects.send(from, { kind: "sealed", partition, attempt, isSealed });
-    const cut = this.#cuts.get(partition);
+    const cut = this.#lastCounterRequests.get(partition);
     const matchesCut = cut?.leader === from && cut.attempt === attempt;
     // Confirm the round only if the epoch is unchanged and the partition is not moving, which
     // proves that no replica was added during the round.
-    if (!matchesCut || epoch !== this.#deps.ring().state.epoch || !this.#isStable(partition)) {
+    if (
+      !matchesCut ||
+      epoch !== this.#deps.ring().state.epoch ||
+      !this.#isPartitionStable(partition)
+    ) {
       answer(false);
       return;
     }
-    this.#cuts.delete(partition);
+    this.#lastCounterRequests.delete(partition);
     effects.store({ kind: "promise-round", partition, round }, ({ kind }) =>
       answer(kind === "durable"),
     );

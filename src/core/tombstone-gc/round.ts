@@ -52,7 +52,7 @@ export type GcRoundResult =
   | { readonly kind: "failed"; readonly why: string };
 
 type Step = "cut" | "rest" | "strays" | "compare" | "spread" | "seal" | "done";
-type Cut = StoreOutcome & { readonly kind: "actor-counters" };
+type ActorCounters = StoreOutcome & { readonly kind: "actor-counters" };
 type RoundReply = MessageOf<"cut" | "loose" | "sealed">;
 
 /** GC round numbers reserved per epoch: enough for a round every ten minutes for over a year. */
@@ -66,12 +66,12 @@ export class GcRound {
   #step: Step = "cut";
   #startedAt: Millis = 0;
   #stepStartedAt: Millis = 0;
-  #strayCheckSentAt: Millis = 0;
+  #handoffCheckSentAt: Millis = 0;
   /** Nodes that have not yet replied in the current step. */
-  #waiting = new Set<NodeId>();
+  #awaitedNodes = new Set<NodeId>();
   #exchangeSucceeded: boolean | undefined;
-  #round = 0;
-  readonly #cuts = new Map<NodeId, Pick<Cut, "round" | "promised">>();
+  #roundNumber = 0;
+  readonly #roundsByOwner = new Map<NodeId, Pick<ActorCounters, "round" | "promised">>();
   readonly #maxCounters = new Map<Actor, number>();
 
   constructor(deps: GcRoundDeps) {
@@ -96,7 +96,8 @@ export class GcRound {
       effects.send(owner, { kind: "cut-ask", partition, attempt, epoch, expiredBefore });
     }
     effects.store({ kind: "actor-counters", partition }, (outcome, later) => {
-      if (outcome.kind === "actor-counters" && outcome.ready) this.#onCut(later, self, outcome);
+      if (outcome.kind === "actor-counters" && outcome.ready)
+        this.#onActorCounters(later, self, outcome);
       else this.#fail(later, "this node is not ready");
     });
   }
@@ -105,18 +106,18 @@ export class GcRound {
     switch (message.kind) {
       case "cut":
         if (this.#step !== "cut") return;
-        if (message.isReady) this.#onCut(now, from, message);
+        if (message.isReady) this.#onActorCounters(now, from, message);
         else {
           this.#deps.onRoundMismatch(now, from, message.round);
           this.#fail(now, `node ${from} is not ready`);
         }
         return;
       case "loose":
-        if (this.#step === "strays" && message.hasNoStrays) this.#onNoStrays(now, from);
+        if (this.#step === "strays" && message.hasNoStrays) this.#onHandoffComplete(now, from);
         return;
       case "sealed":
         if (this.#step !== "seal") return;
-        if (message.isSealed) this.#onSealed(now, from);
+        if (message.isSealed) this.#onConfirmed(now, from);
         else this.#fail(now, `node ${from} refused to seal the GC round`);
         return;
     }
@@ -133,32 +134,36 @@ export class GcRound {
     if (this.#deps.ring().state !== this.#ring.state) this.#fail(now, "the ring has changed");
     else if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
     else if (this.#step === "rest") {
-      if (now - this.#startedAt >= tuning.restMs && hasFreeSlot) this.#startStrayCheck(now);
-    } else if (this.#step === "strays") this.#tickStrayCheck(now);
+      if (now - this.#startedAt >= tuning.restMs && hasFreeSlot) this.#startHandoffCheck(now);
+    } else if (this.#step === "strays") this.#tickHandoffCheck(now);
     else if (this.#step === "compare" || this.#step === "spread") this.#tickExchange(now);
     else if (now - this.#stepStartedAt >= tuning.answerMs) {
-      this.#fail(now, `no answer from node ${[...this.#waiting].join(", ")}`);
+      this.#fail(now, `no answer from node ${[...this.#awaitedNodes].join(", ")}`);
     }
   }
 
   #enterStep(now: Millis, step: Step, waiting: readonly NodeId[]): void {
     this.#step = step;
     this.#stepStartedAt = now;
-    this.#waiting = new Set(waiting);
+    this.#awaitedNodes = new Set(waiting);
   }
 
-  #onCut(now: Millis, from: NodeId, { round, promised, events }: Omit<Cut, "kind" | "ready">) {
-    if (this.#step !== "cut" || !this.#waiting.delete(from)) return;
-    this.#cuts.set(from, { round, promised });
+  #onActorCounters(
+    now: Millis,
+    from: NodeId,
+    { round, promised, events }: Omit<ActorCounters, "kind" | "ready">,
+  ) {
+    if (this.#step !== "cut" || !this.#awaitedNodes.delete(from)) return;
+    this.#roundsByOwner.set(from, { round, promised });
     for (const { actor, counter } of events) {
       if ((this.#maxCounters.get(actor) ?? 0) < counter) this.#maxCounters.set(actor, counter);
     }
-    if (this.#waiting.size > 0) return;
-    const own = this.#cuts.get(this.#deps.self)?.round;
+    if (this.#awaitedNodes.size > 0) return;
+    const own = this.#roundsByOwner.get(this.#deps.self)?.round;
     // Number this round above all rounds of earlier epochs, which former owners may have confirmed.
-    this.#round = this.#ring.state.epoch * roundsPerEpoch + 1;
-    for (const [owner, cut] of this.#cuts) {
-      this.#round = Math.max(this.#round, cut.round + 1, cut.promised + 1);
+    this.#roundNumber = this.#ring.state.epoch * roundsPerEpoch + 1;
+    for (const [owner, cut] of this.#roundsByOwner) {
+      this.#roundNumber = Math.max(this.#roundNumber, cut.round + 1, cut.promised + 1);
       if (cut.round === own) continue;
       this.#deps.onRoundMismatch(now, owner, cut.round);
       this.#fail(now, `node ${owner} is in a different GC round (${cut.round})`);
@@ -167,42 +172,46 @@ export class GcRound {
     this.#enterStep(now, "rest", []);
   }
 
-  #startStrayCheck(now: Millis): void {
+  #startHandoffCheck(now: Millis): void {
     this.#enterStep(now, "strays", dataBearingMembers(this.#ring));
-    this.#sendStrayCheck(now);
+    this.#sendHandoffCheck(now);
   }
 
-  #sendStrayCheck(now: Millis): void {
+  #sendHandoffCheck(now: Millis): void {
     const { self, partition, attempt, effects } = this.#deps;
     const { epoch } = this.#ring.state;
-    this.#strayCheckSentAt = now;
-    for (const node of this.#waiting) {
+    this.#handoffCheckSentAt = now;
+    for (const node of this.#awaitedNodes) {
       if (node === self) {
         effects.store({ kind: "stray-data", partition, hintsOnly: true }, (outcome, later) => {
           if (this.#step !== "strays") return;
-          if (outcome.kind === "stray-data" && outcome.hasNoStrays) this.#onNoStrays(later, self);
+          if (outcome.kind === "stray-data" && outcome.hasNoStrays)
+            this.#onHandoffComplete(later, self);
         });
       } else effects.send(node, { kind: "loose-ask", partition, attempt, epoch });
     }
   }
 
-  #tickStrayCheck(now: Millis): void {
+  #tickHandoffCheck(now: Millis): void {
     const { looseAgainMs, looseMsMax } = this.#deps.tuning;
-    const dead = [...this.#waiting].find(
+    const dead = [...this.#awaitedNodes].find(
       (node) => node !== this.#deps.self && !this.#deps.liveness.isLive(node),
     );
     if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
     else if (now - this.#stepStartedAt >= looseMsMax) {
-      this.#fail(now, `node ${[...this.#waiting].join(", ")} still has hints or data to hand over`);
-    } else if (now - this.#strayCheckSentAt >= looseAgainMs) this.#sendStrayCheck(now);
+      this.#fail(
+        now,
+        `node ${[...this.#awaitedNodes].join(", ")} still has hints or data to hand over`,
+      );
+    } else if (now - this.#handoffCheckSentAt >= looseAgainMs) this.#sendHandoffCheck(now);
   }
 
-  #onNoStrays(now: Millis, from: NodeId): void {
-    this.#waiting.delete(from);
-    if (this.#waiting.size === 0) this.#compare(now, "compare");
+  #onHandoffComplete(now: Millis, from: NodeId): void {
+    this.#awaitedNodes.delete(from);
+    if (this.#awaitedNodes.size === 0) this.#syncWithOwners(now, "compare");
   }
 
-  #compare(now: Millis, step: "compare" | "spread"): void {
+  #syncWithOwners(now: Millis, step: "compare" | "spread"): void {
     this.#enterStep(now, step, []);
     this.#exchangeSucceeded = undefined;
     this.#deps.compare((succeeded) => {
@@ -215,41 +224,44 @@ export class GcRound {
       const isLate = now - this.#stepStartedAt >= this.#deps.tuning.compareMsMax;
       if (isLate) this.#fail(now, "anti-entropy with the owners timed out");
     } else if (!this.#exchangeSucceeded) this.#fail(now, "anti-entropy with an owner failed");
-    else if (this.#step === "spread") this.#seal(now);
-    else this.#promise(now);
+    else if (this.#step === "spread") this.#requestConfirmations(now);
+    else this.#persistRound(now);
   }
 
   /** Makes the collected writes durable before distributing them. */
-  #promise(now: Millis): void {
+  #persistRound(now: Millis): void {
     const { partition, effects, self } = this.#deps;
     this.#enterStep(now, "seal", [self]);
-    effects.store({ kind: "promise-round", partition, round: this.#round }, (outcome, later) => {
-      if (this.#step !== "seal") return;
-      if (outcome.kind === "durable") this.#compare(later, "spread");
-      else this.#fail(later, "this node could not persist the GC round");
-    });
+    effects.store(
+      { kind: "promise-round", partition, round: this.#roundNumber },
+      (outcome, later) => {
+        if (this.#step !== "seal") return;
+        if (outcome.kind === "durable") this.#syncWithOwners(later, "spread");
+        else this.#fail(later, "this node could not persist the GC round");
+      },
+    );
   }
 
-  #seal(now: Millis): void {
+  #requestConfirmations(now: Millis): void {
     const { self, partition, attempt, effects } = this.#deps;
     const { epoch } = this.#ring.state;
     const others = this.#owners.filter((owner) => owner !== self);
     this.#enterStep(now, "seal", others);
-    const round = this.#round;
+    const round = this.#roundNumber;
     for (const owner of others)
       effects.send(owner, { kind: "seal", partition, attempt, epoch, round });
     if (others.length === 0) this.#succeed(now);
   }
 
-  #onSealed(now: Millis, from: NodeId): void {
-    if (this.#waiting.delete(from) && this.#waiting.size === 0) this.#succeed(now);
+  #onConfirmed(now: Millis, from: NodeId): void {
+    if (this.#awaitedNodes.delete(from) && this.#awaitedNodes.size === 0) this.#succeed(now);
   }
 
   #succeed(now: Millis): void {
     this.#step = "done";
     const { expiredBefore } = this.#deps;
     const events = sortedEvents(this.#maxCounters);
-    const watermark = { round: this.#round, events, expiredBefore };
+    const watermark = { round: this.#roundNumber, events, expiredBefore };
     this.#deps.onEnd(now, { kind: "proven", watermark });
   }
 

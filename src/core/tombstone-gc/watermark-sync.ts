@@ -37,19 +37,19 @@ interface PendingRoundCheck {
 export class WatermarkSync {
   readonly #deps: WatermarkSyncDeps;
   /** The round of each partition's installed watermark. */
-  readonly #rounds = new Map<Partition, number>();
+  readonly #installedRounds = new Map<Partition, number>();
   /** Rounds of the watermarks that are being written to the store. */
-  readonly #installing = new Map<Partition, number>();
-  readonly #missedRounds = new Set<Partition>();
-  readonly #promising = new Set<Partition>();
+  readonly #installingRounds = new Map<Partition, number>();
+  readonly #partitionsWithMissedRound = new Set<Partition>();
+  readonly #confirmingPartitions = new Set<Partition>();
   readonly #requestedAt = new Map<Partition, Millis>();
   /** Peers to which this node has sent its rounds in the current epoch. */
-  readonly #announcedTo = new Set<NodeId>();
+  readonly #notifiedPeers = new Set<NodeId>();
   #announcedRing: RingView | undefined;
   #reannounceAt: Millis = 0;
   #isLoaded = false;
   /** The partitions held in `#lastRing`. */
-  #held: ReadonlySet<Partition> | undefined;
+  #heldPartitions: ReadonlySet<Partition> | undefined;
   #lastRing: RingView | undefined;
   /** Newly held partitions, each with the owners that have not yet reported their GC round. */
   readonly #pendingChecks = new Map<Partition, PendingRoundCheck>();
@@ -59,12 +59,12 @@ export class WatermarkSync {
   }
 
   roundOf(partition: Partition): number {
-    return this.#rounds.get(partition) ?? 0;
+    return this.#installedRounds.get(partition) ?? 0;
   }
 
   /** True if the node missed the watermark's round and has not finished the resulting rebuild. */
   hasMissedRound(partition: Partition): boolean {
-    return this.#missedRounds.has(partition);
+    return this.#partitionsWithMissedRound.has(partition);
   }
 
   receive(now: Millis, from: NodeId, message: MessageOf<"floor" | "rounds">): void {
@@ -84,15 +84,15 @@ export class WatermarkSync {
    * that regains a partition, could otherwise serve values after their tombstones were collected.
    */
   isCurrent(partition: Partition): boolean {
-    if (!this.#isLoaded || this.#installing.has(partition)) return false;
-    return this.#held?.has(partition) === true && !this.#pendingChecks.has(partition);
+    if (!this.#isLoaded || this.#installingRounds.has(partition)) return false;
+    return this.#heldPartitions?.has(partition) === true && !this.#pendingChecks.has(partition);
   }
 
   /**
    * Schedules a resend of this node's GC round numbers, which a disconnected peer may have missed.
    */
   onPeerConnected(peer: NodeId): void {
-    this.#announcedTo.delete(peer);
+    this.#notifiedPeers.delete(peer);
   }
 
   /** Requests the peer's watermark if its message carries a newer round. */
@@ -113,18 +113,19 @@ export class WatermarkSync {
 
   install(partition: Partition, watermark: WatermarkUpdate): void {
     const { effects } = this.#deps;
-    const known = Math.max(this.roundOf(partition), this.#installing.get(partition) ?? 0);
+    const known = Math.max(this.roundOf(partition), this.#installingRounds.get(partition) ?? 0);
     if (watermark.round <= known || partition >= this.#deps.ring().partitions) return;
-    this.#installing.set(partition, watermark.round);
+    this.#installingRounds.set(partition, watermark.round);
     effects.store({ kind: "read-watermark", partition }, (outcome, later) => {
       if (outcome.kind !== "watermark") {
-        this.#installing.delete(partition);
+        this.#installingRounds.delete(partition);
         return;
       }
       const hasMissed = outcome.promised < watermark.round;
       if (hasMissed) this.#onMissedRound(later, partition, watermark.round);
       effects.store({ kind: "install-watermark", partition, watermark }, ({ kind }, at) => {
-        if (this.#installing.get(partition) === watermark.round) this.#installing.delete(partition);
+        if (this.#installingRounds.get(partition) === watermark.round)
+          this.#installingRounds.delete(partition);
         if (kind === "durable") this.#advanceRound(partition, watermark.round);
         this.#pendingChecks.delete(partition);
         // Restart the rebuild: exchanges made before the store discarded the data do not count.
@@ -136,14 +137,15 @@ export class WatermarkSync {
 
   onStorePolled(now: Millis, states: readonly PartitionGcState[]): void {
     // Dropping a partition also drops its watermark, so rebuild the map from the store.
-    this.#rounds.clear();
+    this.#installedRounds.clear();
     for (const { partition, round, promised } of states) {
       this.#advanceRound(partition, round);
       const isMissedAtStartup = !this.#isLoaded && promised < round;
       // The node may have crashed after saving the watermark but before recording the rebuild.
-      if (isMissedAtStartup && !this.#missedRounds.has(partition))
+      if (isMissedAtStartup && !this.#partitionsWithMissedRound.has(partition))
         this.#onMissedRound(now, partition, round);
-      if (this.#missedRounds.has(partition)) this.#promiseIfRebuilt(partition, round, promised);
+      if (this.#partitionsWithMissedRound.has(partition))
+        this.#confirmRoundIfRebuilt(partition, round, promised);
     }
     this.#isLoaded = true;
   }
@@ -155,14 +157,14 @@ export class WatermarkSync {
     // Resend while owners have not reported, because messages may have been lost.
     const isRetryDue = this.#pendingChecks.size > 0 && now >= this.#reannounceAt;
     if (this.#announcedRing !== ring || isRetryDue) {
-      this.#announcedTo.clear();
+      this.#notifiedPeers.clear();
       this.#reannounceAt = now + retryMs;
     }
     this.#announcedRing = ring;
     for (const { id } of ring.state.members) {
       const isPeer = id !== this.#deps.self && ring.isMember(id);
-      if (!isPeer || !this.#deps.liveness.isLive(id)) this.#announcedTo.delete(id);
-      else if (!this.#announcedTo.has(id)) this.#announceRounds(ring, id);
+      if (!isPeer || !this.#deps.liveness.isLive(id)) this.#notifiedPeers.delete(id);
+      else if (!this.#notifiedPeers.has(id)) this.#announceRounds(ring, id);
     }
   }
 
@@ -176,13 +178,13 @@ export class WatermarkSync {
 
   /** Starts a GC round check for each newly held partition; at startup, for all held partitions. */
   #trackGainedPartitions(now: Millis, ring: RingView): void {
-    const before = this.#held;
+    const before = this.#heldPartitions;
     this.#lastRing = ring;
-    this.#held = new Set(ring.heldPartitions());
+    this.#heldPartitions = new Set(ring.heldPartitions());
     for (const partition of this.#pendingChecks.keys()) {
-      if (!this.#held.has(partition)) this.#pendingChecks.delete(partition);
+      if (!this.#heldPartitions.has(partition)) this.#pendingChecks.delete(partition);
     }
-    for (const partition of this.#held) {
+    for (const partition of this.#heldPartitions) {
       if (before?.has(partition)) continue;
       const owners = ring.owners(partition).filter((owner) => owner !== ring.self);
       const deadline = now + roundCheckTimeoutMs;
@@ -191,7 +193,7 @@ export class WatermarkSync {
   }
 
   #announceRounds(ring: RingView, peer: NodeId): void {
-    this.#announcedTo.add(peer);
+    this.#notifiedPeers.add(peer);
     const rounds = ring
       .heldPartitions()
       .filter((partition) => ring.replicas(partition).includes(peer))
@@ -200,7 +202,7 @@ export class WatermarkSync {
   }
 
   #requestWatermark(now: Millis, peer: NodeId, partition: Partition): void {
-    if (this.#installing.has(partition)) return;
+    if (this.#installingRounds.has(partition)) return;
     const requestedAt = this.#requestedAt.get(partition);
     if (requestedAt !== undefined && now - requestedAt < retryMs) return;
     this.#requestedAt.set(partition, now);
@@ -209,7 +211,7 @@ export class WatermarkSync {
   }
 
   #advanceRound(partition: Partition, round: number): void {
-    if (round > this.roundOf(partition)) this.#rounds.set(partition, round);
+    if (round > this.roundOf(partition)) this.#installedRounds.set(partition, round);
   }
 
   #onMissedRound(now: Millis, partition: Partition, round: number): void {
@@ -217,26 +219,30 @@ export class WatermarkSync {
     // A missed round indicates a rollback, unless the replica was already rebuilding.
     const isRolledBack = replicaState.of(partition) !== "rebuilding";
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);
-    this.#missedRounds.add(partition);
+    this.#partitionsWithMissedRound.add(partition);
     if (isRolledBack && isHeld) effects.notice({ kind: "rolled-back", partition, round });
     if (isHeld) replicaState.markLost(now, partition);
   }
 
   /** Records that the store has all data up to the round's watermark, once the rebuild is done. */
-  #promiseIfRebuilt(partition: Partition, round: number, promised: number): void {
+  #confirmRoundIfRebuilt(partition: Partition, round: number, promised: number): void {
     const { replicaState, effects } = this.#deps;
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);
-    if (!isHeld || replicaState.of(partition) === "rebuilding" || this.#promising.has(partition))
+    if (
+      !isHeld ||
+      replicaState.of(partition) === "rebuilding" ||
+      this.#confirmingPartitions.has(partition)
+    )
       return;
-    if (this.#installing.has(partition)) return;
+    if (this.#installingRounds.has(partition)) return;
     if (promised >= round) {
-      this.#missedRounds.delete(partition);
+      this.#partitionsWithMissedRound.delete(partition);
       return;
     }
-    this.#promising.add(partition);
+    this.#confirmingPartitions.add(partition);
     effects.store({ kind: "promise-round", partition, round }, ({ kind }) => {
-      this.#promising.delete(partition);
-      if (kind === "durable") this.#missedRounds.delete(partition);
+      this.#confirmingPartitions.delete(partition);
+      if (kind === "durable") this.#partitionsWithMissedRound.delete(partition);
     });
   }
 }

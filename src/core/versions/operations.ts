@@ -33,7 +33,7 @@ export function containsOperation(operations: Operations, operation: Operation):
 }
 
 /** Whether every retried ID in `others` is also retried in `operations`. Both must be sorted. */
-export function containsAllRetried(operations: Operations, others: Operations): boolean {
+export function containsAllRetriedOperations(operations: Operations, others: Operations): boolean {
   let i = 0;
   return others.every((other) => {
     if (!other.retried) return true;

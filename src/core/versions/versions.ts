@@ -8,7 +8,7 @@
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import {
-  containsAllRetried,
+  containsAllRetriedOperations,
   containsOperation,
   isSameOperation,
   joinOperations,
@@ -217,7 +217,7 @@ export function isNoOpMerge(versions: Versions, merged: Versions): boolean {
   if (!isEqual(merged, versions)) return false;
   const { operations, siblings } = versions;
   return (
-    containsAllRetried(operations, merged.operations) &&
+    containsAllRetriedOperations(operations, merged.operations) &&
     merged.siblings.every((s, i) => !s.operation?.retried || siblings[i]?.operation?.retried)
   );
 }
