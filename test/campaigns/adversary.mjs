@@ -71,7 +71,8 @@ async function run() {
       });
       byAttack.get(attack).push(await runLoad(client, seconds));
       attacker.kill("SIGKILL");
-      // Exclude the closing of the attacker's 1,000 sockets from the next baseline.
+      // Run unmeasured load while the node closes the attacker's 1,000 sockets, so that this work
+      // does not affect the next baseline.
       await runLoad(client, cooldownSeconds);
     }
   }
@@ -158,7 +159,7 @@ function startNode() {
   });
 }
 
-/** Resolves when the attacker has opened its connections. */
+/** Starts the attacker process. Resolves when the attacker has opened its connections. */
 function startAttacker(task) {
   const child = fork(fileURLToPath(new URL("../support/attacker.mjs", import.meta.url)));
   children.push(child);

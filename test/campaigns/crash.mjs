@@ -17,7 +17,10 @@ const { values } = parseArgs({
 const targetStates = Number(values.states);
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-crash-"));
 const countFile = join(scratch, "tally");
-/** Exceeds the number of seeds that a round uses, so rounds do not overlap. */
+/**
+ * Distance between the first seeds of consecutive rounds. A round uses fewer seeds than this, so no
+ * seed runs twice.
+ */
 const seedsPerRound = 1000;
 
 let seed = Number(values.seed);

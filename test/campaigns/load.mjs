@@ -62,7 +62,8 @@ async function runPhase(name, work) {
       formatDelay(own),
   );
   if (peak >= memoryBytesMax) failures.push(`memory during ${name}`);
-  // Exclude waits for a CPU if they exceed 2 % of the run, because the machine is then busy.
+  // If the process waited for a CPU for more than 2 % of the run (20 ms per second), the machine is
+  // busy. Check the event-loop delay without those waits in that case.
   const delay = waitedMs > 20 * seconds ? own : total;
   if (delay.p99 >= delayMsMax) failures.push(`loop delay during ${name}`);
 }

@@ -37,11 +37,14 @@ const [records, rate, seconds, rounds] = [
 const valueBytes = 100;
 const settleMsMax = 600_000;
 const rollbackDetectionMsMax = 60_000;
-/** Time for a new process to finish starting up, because all nodes share the CPUs. */
+/**
+ * Wait after starting a node. All nodes share the CPUs, so startup work would otherwise distort the
+ * measured latency.
+ */
 const startupMs = 2_000;
 /** Extra writes that force flushes and compactions: 16 MiB in 10 s. */
 const bulk = { rate: 100, bytes: 16 << 10 };
-/** Minimum CPU time within a pause that is reported. */
+/** An event-loop pause is reported as a CPU burst if it used at least this much CPU time. */
 const reportedCpuMsMin = 8;
 /** --verbose prints each request that takes at least this long. */
 const slowMs = 25;
@@ -52,7 +55,7 @@ const pauses = fileURLToPath(new URL("../support/pauses.mjs", import.meta.url));
 /** Running nodes, oldest first. */
 let nodes = [];
 let started = 0;
-/** Key counts and pauses that the nodes logged during the current phase. */
+/** Streamed keys, repaired keys and pauses that the nodes logged in the current phase. */
 let logStats = emptyLogStats();
 let isRollbackDetected = false;
 
@@ -99,7 +102,8 @@ async function run() {
         await wait(1_000);
         await waitForStatus(client, isFullyReplicated);
       });
-      // Each of four nodes holds 3/4 of the records, the minimum that a join or leave must move.
+      // Compare the streamed keys with the minimum that a join or leave must move: one node's
+      // share, which is 3/4 of the records with three replicas on four nodes.
       const isMoving = scenario === "join" || scenario === "leave";
       const movedRatio = isMoving ? changed.logStats.streamed / ((records * 3) / 4) : undefined;
       print(name, changed, movedRatio);
@@ -330,7 +334,10 @@ async function update(client, key, i) {
   await client.put(key, valueFor(i), { context });
 }
 
-/** Requires all nodes to be live, because an unreachable node does not report its rebuilds. */
+/**
+ * Whether no transfer or rebuild is pending. All nodes must also be live, because an unreachable
+ * node does not report its rebuilds.
+ */
 function isFullyReplicated({ nodes: all, transfers, rebuilding }) {
   return transfers + rebuilding === 0 && all.every(({ live }) => live);
 }
@@ -341,7 +348,10 @@ function waitForConvergence(client) {
   });
 }
 
-/** Polls the status once a second. Polling loads every node, so baseline phases poll too. */
+/**
+ * Polls the cluster status once a second until `condition` holds. Polling adds load to every node,
+ * so baseline phases also poll to keep the comparison fair.
+ */
 async function waitForStatus(client, condition) {
   const deadline = performance.now() + settleMsMax;
   for (;;) {

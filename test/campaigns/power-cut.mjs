@@ -30,7 +30,10 @@ const imageBytes = 96 << 20;
 /** Maximum time from a cycle's first write to the power cut. */
 const cutDelayMsMax = 40;
 
-/** Issues one ioctl per input line. Starting a process per cut would take longer than a cycle. */
+/**
+ * Python helper that shuts down the file system once per input line. The helper keeps running,
+ * because starting a process for each power cut would take longer than a test cycle.
+ */
 const shutdownScript = `
 import fcntl, os, struct, sys
 for line in sys.stdin:
@@ -72,14 +75,16 @@ async function run() {
     issued = await runScript(engine, from, {
       shouldStop: () => isOff && random() < 0.5,
       onAcknowledged: (i) => {
-        // Ignore syncs that overlap the shutdown. The kernel can falsely report success (13 of 150
-        // shutdowns, measured without an engine), which no caller sees in a real power cut.
+        // Do not count a sync as acknowledged once the shutdown has begun. The kernel can falsely
+        // report success for such a sync (13 of 150 shutdowns, measured without an engine). In a
+        // real power cut, the process would stop before it saw that result.
         if (isSynced(i) && !isOff) acknowledged = Math.max(acknowledged, i + 1);
       },
     });
     await cutting;
     counts.acknowledged += acknowledged - from;
-    // Release the file descriptors. No further write reaches the disk.
+    // Close the engine to release its file descriptors before unmounting. The file system is shut
+    // down, so closing writes nothing to the disk.
     await engine.close().catch(() => {});
     unmount();
     mount();
@@ -152,7 +157,7 @@ function cleanUp() {
   try {
     if (mounted) runCommand("umount", [mountPoint]);
   } catch {
-    // A lazy unmount completes when the last open file is closed.
+    // The mount is still busy. A lazy unmount completes when the last open file is closed.
     execFileSync("umount", ["--lazy", mountPoint]);
   }
   rmSync(scratch, { recursive: true, force: true });

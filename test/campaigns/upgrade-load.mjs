@@ -65,7 +65,7 @@ export class Load {
     }
   }
 
-  /** Returns a test of whether every worker has completed `count` more operations. */
+  /** Returns a predicate that is true once every worker has completed `count` more operations. */
   progress(count) {
     const before = Object.entries(this.completed);
     return () => {
@@ -125,7 +125,10 @@ export class Load {
     }
   }
 
-  /** Runs a write that leaves `values`. No key is written again after a failure. */
+  /**
+   * Runs `write` and records `values` as the expected contents of `key`. If the write fails,
+   * records the possible contents instead; the key is then never written again.
+   */
   async #write(key, values, write) {
     const before = this.#expected.get(key) ?? [];
     try {
@@ -142,7 +145,10 @@ export class Load {
     return this.#write(key, [value], () => client.put(key, value, options));
   }
 
-  /** `client` overwrites or deletes a key that `creator`, of the other version, has written. */
+  /**
+   * Writes a key with `creator`, then overwrites the key with `client`, or deletes it if `value` is
+   * undefined. One client is from the old release and the other from the new build.
+   */
   async #replace(creator, client, key, value) {
     await this.#put(creator, key, "first", strict);
     const found = await client.get(key, strict);

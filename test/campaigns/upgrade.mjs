@@ -114,7 +114,10 @@ function isUpgraded() {
   return [...nodes.values()].every(({ version }) => version === "new");
 }
 
-/** Every new node reports each member's version, and protocol 2 only once all are upgraded. */
+/**
+ * Checks that every upgraded node reports each member's software version, and reports cluster
+ * protocol 2 only after all members are upgraded.
+ */
 async function checkVersions() {
   const expected = [1, 2, 3].map((id) => {
     const { version } = nodes.get(id);
@@ -134,7 +137,10 @@ async function checkVersions() {
   }
 }
 
-/** Uses several keys, so that both old and new nodes coordinate. */
+/**
+ * Checks that `update` preserves a key's expiry time. Uses several keys, so that both old and
+ * upgraded nodes act as coordinator.
+ */
 async function checkUpdateKeepsTtl() {
   const options = { w: 3, strict: true };
   for (let count = 0; count < 8; count++) {
@@ -143,7 +149,8 @@ async function checkUpdateKeepsTtl() {
     const [before] = await expiryTimes(clients.new, "ttl", key);
     const startedAt = Date.now();
     await clients.new.bucket("ttl").update(key, () => "second", options);
-    // Protocol 1 carries a relative TTL, which adds the request's latency and the clock skew.
+    // Allow the expiry time to shift until all nodes are upgraded. Protocol 1 sends a relative TTL,
+    // so request latency and clock skew change the resulting expiry time.
     const toleranceMs = isUpgraded() ? 0 : Date.now() - startedAt + 250;
     for (const after of await expiryTimes(clients.new, "ttl", key)) {
       assert(Math.abs(after - before) <= toleranceMs, `update moved expiry ${before} to ${after}`);
@@ -151,7 +158,10 @@ async function checkUpdateKeepsTtl() {
   }
 }
 
-/** After the switch to protocol 2, the release refuses a node's directory and leaves it usable. */
+/**
+ * Checks that the old release refuses a data directory after the switch to protocol 2, and that the
+ * new build can still open the directory afterwards.
+ */
 async function checkLateRollback() {
   log("try to roll back node 3 after the upgrade");
   await stop(3, "SIGTERM");

@@ -88,7 +88,10 @@ export function concatParts(...parts: readonly Uint8Array[]): Uint8Array {
   return bytes;
 }
 
-/** Mutates one to three fields, last first, because a new length shifts later offsets. */
+/**
+ * Mutates one to three numeric fields. Works from the last field to the first, because a varint
+ * that changes length shifts the offsets of later fields.
+ */
 function mutateFields(random: () => number, { bytes, fields }: FuzzSample): Uint8Array {
   if (fields.length === 0) return mutate(random, bytes);
   const chosen = Array.from({ length: 1 + pick(random, 3) }, () => pick(random, fields.length));
@@ -131,7 +134,8 @@ function swapSectors(random: () => number, original: Uint8Array): Uint8Array {
   const a = size * pick(random, count);
   const b = size * pick(random, count);
   bytes.set(original.subarray(b, b + size), a);
-  // In the other 30 % the sector is duplicated, as after a misdirected write.
+  // Complete the swap in 70 % of cases. Otherwise sector `b` stays duplicated at `a`, as after a
+  // misdirected write.
   if (random() < 0.7) bytes.set(original.subarray(a, a + size), b);
   return bytes;
 }

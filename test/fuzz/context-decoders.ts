@@ -123,7 +123,10 @@ function sessionTokenCases(): CaseGenerator {
   };
 }
 
-/** Parsing a token never calls the bucket, so an empty object is enough. */
+/**
+ * Creates a session from a token. Parsing the token never uses the bucket, so the bucket is an
+ * empty stub.
+ */
 export function sessionOf(token: string): ClusterSession {
   return new ClusterSession({ bucket: {} as never, timeoutMs: 1000, n: () => 3 }, token);
 }
@@ -172,7 +175,7 @@ function findRecordFields(bytes: Uint8Array, decode: () => unknown): readonly Nu
   return fields;
 }
 
-/** Store metadata: the format marker and the GC watermarks. */
+/** Generates fuzz cases for store metadata: the format marker and the GC watermarks. */
 function metadataCases(): CaseGenerator {
   const mark = { bytes: new TextEncoder().encode("everwrite-store 2"), fields: [] };
   const watermark = [1, 9, 2, 0, 3, 0, 5, 1, 200, 1, 2, 7];
@@ -185,7 +188,7 @@ function metadataCases(): CaseGenerator {
   for (let i = 1; i < 5; i++) actors.indexOf(String(i).padStart(16, "0"));
   return (random) => {
     const bytes = mutateSample(random, samples);
-    // The metadata readers call only get().
+    // Stub the engine with get(), the only method that the metadata readers call.
     const engine = { get: async () => bytes } as Partial<Engine> as Engine;
     return bytesCase(bytes, async () => {
       const { kind } = await detectStoreFormat(engine);

@@ -79,7 +79,7 @@ async function fileCases(
     const file = files[at];
     const sample = samples[at];
     if (file === undefined || sample === undefined) throw new Error(`the sample has no ${kind}`);
-    // Draw on the other files in 20 % of the cases.
+    // In 20 % of cases, build the input from all sample files instead of only the chosen file.
     const bytes = mutateSample(random, random() < 0.8 ? [sample] : samples);
     if (random() < 0.5) fixChecksums(bytes, file);
     return bytesCase(bytes, () => isFileAccepted(() => check(bytes, file)));
@@ -143,7 +143,7 @@ function checkTable(bytes: Uint8Array, { file, number }: SampleFile): void {
   }
 }
 
-/** Mutated block bodies, which represent corruption that the checksum missed. */
+/** Generates mutated SSTable block bodies, to simulate corruption that the checksum missed. */
 async function blockCases(): Promise<CaseGenerator> {
   const files = filesOf(await sampleDisk()).filter(({ kind }) => kind === "table");
   const samples = files.flatMap(blockBodiesOf).map((bytes): FuzzSample => {
@@ -173,7 +173,10 @@ async function blockCases(): Promise<CaseGenerator> {
   };
 }
 
-/** Returns whether the packed block unpacks to a valid body in both modes. */
+/**
+ * Returns whether a block with compressed values unpacks to a valid block body, with both settings
+ * of the last argument of `unpackBody`.
+ */
 function checkPackedBlock(bytes: Uint8Array, columns: BlockColumns): boolean {
   const bodies = [false, true].map((keeps) => unpackBody(bytes, 0, bytes.length, keeps)?.slice());
   return bodies.every((body) => {
@@ -223,7 +226,10 @@ async function checkDatabase(
   }
 }
 
-/** CURRENT, the lock record, and the JSON in manifest records and table properties. */
+/**
+ * Generates fuzz cases for the engine's text formats: the CURRENT file, the lock record, and the
+ * JSON in manifest records and table properties.
+ */
 function textFileCases(): CaseGenerator {
   const lock = {
     pid: 5,

@@ -47,7 +47,10 @@ export function fieldsOfTable(bytes: Uint8Array): readonly NumericField[] {
   return [...offsets, u64(footer), u32(footer + 8), u32(footer + 12), ...sections];
 }
 
-/** Treats every 32-bit word as a field, which covers the header and the entry offsets. */
+/**
+ * Returns every 32-bit word of an SSTable block as a field to mutate. This includes the block
+ * header and the entry offsets.
+ */
 export function fieldsOfBlock(bytes: Uint8Array): readonly NumericField[] {
   const words = Math.floor(bytes.length / 4);
   return Array.from({ length: words }, (_, i) => u32(4 * i));

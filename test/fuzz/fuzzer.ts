@@ -18,7 +18,7 @@ export type CaseGenerator = (random: () => number) => FuzzCase;
 
 export interface FuzzTarget {
   readonly name: string;
-  /** Relative share of the inputs. Faster decoders get more. */
+  /** This target's relative share of all fuzz inputs. Faster decoders have higher weights. */
   readonly weight: number;
   /** Builds the samples and loads lazy dependencies before timing starts. */
   prepare(): CaseGenerator | Promise<CaseGenerator>;
@@ -36,20 +36,23 @@ export interface FuzzStats {
   readonly inputs: number;
   readonly accepted: number;
   readonly slowestMs: number;
-  /** Largest memory growth for one input, less four times the input size. */
+  /** Largest memory growth for one input, beyond the allowance of four times the input size. */
   readonly grownBytesMax: number;
 }
 
-/** The slowest inputs take 10 ms on an idle machine. A quadratic decoder takes seconds. */
+/**
+ * Time limit for decoding one input. The slowest inputs take 10 ms on an idle machine, while a
+ * decoder with quadratic run time takes seconds.
+ */
 const inputMsMax = 250;
-/** Allowance for fixed-size buffers and JIT compilation. */
+/** Memory growth allowed for any input, to cover fixed-size buffers and JIT compilation. */
 const memoryAllowanceBytes = 16 << 20;
 const measurementsMax = 8;
 
 export async function fuzz(decoder: FuzzTarget, options: FuzzOptions): Promise<FuzzStats> {
   const generate = await decoder.prepare();
   const { stackTraceLimit } = Error;
-  // Capturing stacks for rejected inputs would take a third of the run time.
+  // Disable stack traces. Capturing them for rejected inputs would take a third of the run time.
   Error.stackTraceLimit = 0;
   try {
     return await runCases(decoder, generate, options);

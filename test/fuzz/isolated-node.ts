@@ -52,7 +52,10 @@ export class IsolatedNode {
     this.#perform(this.#node.step({ kind: "tick", now: this.#now, everyMs: 100 }));
   }
 
-  /** Delivers the event and a tick. Returns whether the event had an effect other than a notice. */
+  /**
+   * Delivers the event, then a timer tick. Returns whether the node did anything in response to the
+   * event other than emit a notice for the log.
+   */
   deliver(event: InputEvent): boolean {
     this.#now = Math.max(this.#now, event.now);
     const message = event.kind === "message" ? roundTrip(event.message) : undefined;
@@ -84,7 +87,10 @@ export class IsolatedNode {
     if (result.kind === "answer") parseStrictJson(result.json);
   }
 
-  /** Throws on an out-of-range partition, for which a real store has no state. */
+  /**
+   * Runs a store operation in memory or returns a fixed result. Throws if the partition is out of
+   * range, because a real store has no state for such a partition.
+   */
   #runStoreWork(work: StoreWork): StoreOutcome {
     if ("partition" in work && !(work.partition >= 0 && work.partition < partitions)) {
       throw new Error(`store operation ${work.kind} on invalid partition ${work.partition}`);

@@ -77,7 +77,7 @@ function importLineCases(): CaseGenerator {
   };
 }
 
-/** Line splitting must not depend on chunk boundaries. */
+/** Generates cases that check that a stream yields the same lines however it is chunked. */
 function streamCases(): CaseGenerator {
   const text = `\ufeff${lineSamples.ndjson.join("\n")}\n\n${lineSamples.tsv.join("\n")}`;
   return (random) => {
@@ -165,7 +165,10 @@ function argumentCases(): CaseGenerator {
   };
 }
 
-/** Returns false for errors that kvctl maps to an exit code. Rethrows other errors. */
+/**
+ * Returns whether `parse` succeeds. Errors that kvctl maps to an exit code count as a rejection;
+ * other errors are rethrown.
+ */
 function isArgumentAccepted(parse: () => unknown): boolean {
   try {
     parse();

@@ -136,7 +136,10 @@ function helloCases(): CaseGenerator {
   };
 }
 
-/** The server at a node's address may be another program and send any HTTP body. */
+/**
+ * Generates HTTP error bodies for a rejected handshake. Any body is possible, because another
+ * program may be listening at a node's address.
+ */
 function rejectionCases(): CaseGenerator {
   const texts = [
     JSON.stringify({ code: "AUTH_REQUIRED", message: "token required", clock: 1_700_000_000_000 }),

@@ -21,9 +21,12 @@ import type { CaseGenerator, FuzzTarget } from "./fuzzer.ts";
 
 const headerBytes = 10;
 const lengthBytes = 4;
-/** Large enough for every message field, and small enough to decode millions of inputs. */
+/**
+ * Size limit of a sample frame: large enough to include every message field, and small enough to
+ * decode millions of inputs.
+ */
 const sampleBytesMax = 1200;
-/** The samples are fixed. Only the mutations depend on the run's seed. */
+/** Fixed seed for generating the valid samples. Only the mutations depend on the run's seed. */
 const sampleSeed = 1;
 
 export const wireDecoders: readonly FuzzTarget[] = [
@@ -78,7 +81,10 @@ function withExtensions(message: Message): Message[] {
   return [];
 }
 
-/** `decodeFrame` must never throw, so any exception fails the case. */
+/**
+ * Returns whether the frame decodes, and checks that a protocol 1 frame re-encodes to the same
+ * bytes. `decodeFrame` must never throw, so any exception fails the case.
+ */
 function checkFrame(bytes: Uint8Array, version: number): boolean {
   const frame = decodeFrame(bytes, version);
   if (frame.kind === "invalid") {
@@ -199,7 +205,10 @@ export function expectSameBytes(encoded: Uint8Array, bytes: Uint8Array): void {
   throw new Error(`round trip changed the bytes to ${Buffer.from(encoded).toString("hex")}`);
 }
 
-/** Finds a sample's varints by instrumenting Reader during `decode`. */
+/**
+ * Builds a fuzz sample with the positions of its varints, found by instrumenting `WireReader`
+ * during `decode`. `others` lists additional fields to mutate.
+ */
 export function annotateSample(
   bytes: Uint8Array,
   decode: () => unknown,

@@ -21,7 +21,7 @@ export interface CheckerInput {
   readonly api: PackageApi;
   readonly writes: readonly HistoryWrite[];
   readonly ring: Pick<RingState, "owners" | "n">;
-  /** Exports by node ID. */
+  /** The `kvctl export` output of each node, by node ID. */
   readonly contents: ReadonlyMap<number, NodeExport>;
   /** Results of the final client reads, by key. */
   readonly reads: ReadonlyMap<string, readonly string[]>;
@@ -29,7 +29,7 @@ export interface CheckerInput {
 
 const absent: StoredKey = { values: [], versions: "" };
 
-/** Returns one message per violation. */
+/** Checks the final replicas and reads against the writes. Returns one message per violation. */
 export function checkFinalState({ api, writes, ring, contents, reads }: CheckerInput): string[] {
   const violations: string[] = [];
   const replicasByKey = new Map<string, readonly StoredKey[]>();
@@ -58,7 +58,10 @@ export function checkFinalState({ api, writes, ring, contents, reads }: CheckerI
   return [...violations, ...checkHistory(writes, replicasByKey)];
 }
 
-/** Compares only dots if tombstone GC has stripped the version metadata from some replicas. */
+/**
+ * Makes replicas comparable when tombstone GC has stripped the version metadata from only some of
+ * them. In that case, reduces each replica's versions to the dots of its values.
+ */
 function normalizeVersions(replicas: readonly StoredKey[]): readonly StoredKey[] {
   const isStripped = ({ versions }: StoredKey): boolean =>
     versions === "" || versions.startsWith(";;");

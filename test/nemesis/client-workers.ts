@@ -54,7 +54,7 @@ export class ClientWorkers {
     this.#history = history;
   }
 
-  /** Resolves when all pending calls have completed. */
+  /** Stops the workers. Resolves when all pending calls have completed. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await Promise.all(this.#running);

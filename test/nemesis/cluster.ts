@@ -41,13 +41,17 @@ const settings = {
     "cleanup.surveyMs": 500,
     "cleanup.intervalMs": 3_000,
     "cleanup.retryMs": 2_000,
-    // As in production, this exceeds twice the longest request timeout.
+    // Grace period of tombstone GC. As in production, it is more than twice the longest request
+    // timeout.
     "cleanup.restMs": 12_000,
   },
 };
 
 const loopback = "127.0.0.1";
-/** Below the ephemeral range, so the kernel does not reassign a port while its node is down. */
+/**
+ * Range of listen ports for nodes. It lies below the ephemeral range, so the kernel does not
+ * reassign a port while its node is down.
+ */
 const ports = { low: 12_000, high: 30_000 };
 export const replicaCount = 3;
 
@@ -146,7 +150,10 @@ export class NemesisCluster {
     rmSync(node.directory, { recursive: true, force: true, maxRetries: 3 });
   }
 
-  /** Retries, because the first TLS handshakes can exceed the call timeout on a busy machine. */
+  /**
+   * Connects a client, with up to 10 attempts, because the first TLS handshakes can exceed the call
+   * timeout on a busy machine.
+   */
   async connect(options: { readonly routing: "aware" | "any"; readonly timeoutMs: number }) {
     const tls = this.#certificates?.client;
     for (let attempt = 1; ; attempt++) {

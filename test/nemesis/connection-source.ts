@@ -11,7 +11,10 @@ export function canResolveSources(): boolean {
   return existsSync(tcpTablePath) && existsSync("/proc/self/fd");
 }
 
-/** `processes` returns the PID of each running node. */
+/**
+ * Returns a function that identifies the node that opened a connection, by finding the process that
+ * owns the socket. `processes` returns the PID of each running node.
+ */
 export function procSourceResolver(processes: () => ReadonlyMap<HostId, number>): SourceResolver {
   return (remote, local) => {
     const inode = inodeOf(remote, local);

@@ -6,7 +6,10 @@ import { between } from "./schedule.ts";
 
 /** Time for a node to notice a full disk. It checks free space when a WAL file fills. */
 const fullDiskDetectionMs = 5_000;
-/** Exceeds the delay before fallback nodes deliver their hints. */
+/**
+ * How long the disks stay full after the nodes resume. This is long enough for fallback nodes to
+ * attempt hint delivery and be rejected.
+ */
 const hintRejectionMs = 5_000;
 /** Maximum time for which syncs stall before a power cut. */
 const syncStallMsMax = 1_500;
@@ -22,7 +25,8 @@ export const fullDisk: NemesisFault = {
     if (memory === undefined || nodes.length === 0) return "";
     for (const node of nodes) node.allowExit("disk");
     memory.fill(freeBytes);
-    // Disk exits stay allowed: a node that starts on a full disk may exit long after it is freed.
+    // Free the space later, but keep tolerating exits caused by disk errors. A node that started on
+    // a full disk may exit long after space is freed.
     healer.schedule(ms, () => memory.free());
     const nodeList = nodes.map(({ hostId }) => hostId).join(" ");
     return `disk of node ${nodeList} has ${freeBytes} bytes free for ${ms} ms`;

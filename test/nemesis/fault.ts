@@ -30,7 +30,10 @@ export interface NemesisFault {
   readonly inject: (context: FaultContext, random: Random) => string | Promise<string>;
 }
 
-/** Nodes that must stay ready besides the target: a majority of the default five. */
+/**
+ * Minimum number of ready nodes, not counting the fault's target. Three is a majority of the
+ * default five-node cluster.
+ */
 const readyMin = 3;
 
 /**

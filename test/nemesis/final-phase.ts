@@ -20,7 +20,10 @@ const resumeMsMax = 60_000;
 const readMsMax = 20_000;
 const stopMsMax = 60_000;
 
-/** Returns the time in ms from the last call to convergence. A timeout is a violation. */
+/**
+ * Heals all faults, stops the clients and waits for the replicas to converge. Returns the time in
+ * ms from the last client call to convergence. Records a violation on timeout.
+ */
 export async function healAndConverge({
   context,
   workers,

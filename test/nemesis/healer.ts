@@ -15,7 +15,7 @@ export class Healer {
     this.#onError = onError;
   }
 
-  /** `heal` may be async. Its errors go to `onError`. */
+  /** Runs `heal` after `ms`. `heal` may be async, and its errors are passed to `onError`. */
   schedule(ms: number, heal: () => unknown): void {
     const action: HealAction = {
       heal,

@@ -146,7 +146,7 @@ function classifyError(error: unknown): CallFailure {
 export interface CallCounts {
   readonly made: number;
   readonly done: number;
-  /** Counts by error code. */
+  /** Number of failed calls, by error code. */
   readonly failures: Readonly<Record<string, number>>;
   /** The longest time without a successful call. */
   readonly longestGapMs: number;
@@ -165,7 +165,10 @@ export function summarizeCalls(calls: readonly CallRecord[]): CallCounts {
   return { made: calls.length, done: ends.length, failures, longestGapMs };
 }
 
-/** A failed write is indeterminate unless its error states whether it was applied. */
+/**
+ * Classifies a write for the checker. After an error, the outcome is "maybe" unless the error
+ * states whether the write was applied.
+ */
 export function writeOutcomeOf(failure: CallFailure | undefined): HistoryWrite["outcome"] {
   if (failure === undefined || failure.applied === "yes") return "acked";
   return failure.applied === "no" ? "failed" : "maybe";

@@ -27,7 +27,7 @@ export interface DirectedLink {
 }
 
 export interface ProxiedConnection {
-  /** Points from the connecting host to the accepting host. */
+  /** The link from the host that opened the connection to the host that accepted it. */
   readonly link: DirectedLink;
   onLinkChange(): void;
   /** Sends a TCP reset to both ends. */
@@ -61,7 +61,10 @@ export class LinkTable {
     for (const link of links) this.#cuts.add(linkKey(link));
   }
 
-  /** With `reset`, also resets the links' connections, like a router that lost its state. */
+  /**
+   * Restores cut links. With `reset`, also resets their TCP connections, like a router that lost
+   * its state.
+   */
   heal(links: readonly DirectedLink[], { reset }: { readonly reset: boolean }): void {
     for (const link of links) {
       this.#cuts.delete(linkKey(link));
@@ -79,7 +82,7 @@ export class LinkTable {
     this.#notifyConnections();
   }
 
-  /** Returns the number of affected connections. */
+  /** Makes the link's open connections discard all traffic. Returns the number of connections. */
   blackhole(link: DirectedLink): number {
     const connections = this.#connectionsOn(link);
     for (const connection of connections) connection.blackhole();

@@ -30,12 +30,17 @@ const { values } = parseArgs({
     hub: { type: "string" },
     doctor: { type: "boolean", default: false },
     json: { type: "boolean", default: false },
-    /** The package is a mutant, so the run fails if it finds no violation. */
+    /**
+     * Set if the package contains a deliberate bug (a mutant). The run must then find a violation.
+     */
     broken: { type: "boolean", default: false },
   },
 });
 
-/** A mutant may never converge, so it gets a shorter timeout. */
+/**
+ * Time limit for replicas to converge. A build with a deliberate bug may never converge, so it gets
+ * a shorter limit.
+ */
 const settleMsMax = values.broken ? 20_000 : 180_000;
 const exitCodes = { ok: 0, failed: 1, usage: 2, interrupted: 130 };
 
@@ -81,7 +86,10 @@ function printCapabilities(): number {
   }
 }
 
-/** Returns the namespace's name, or undefined if unsupported. The run reports the reason later. */
+/**
+ * Creates a network namespace and returns its name. Returns undefined if this machine does not
+ * support namespaces; the run reports the reason later.
+ */
 function tryCreateNamespace(teardown: Teardown): string | undefined {
   const scratch = mkdtempSync(join(tmpdir(), "everwrite-doctor-"));
   try {

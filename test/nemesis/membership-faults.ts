@@ -40,7 +40,10 @@ export const leave: NemesisFault = {
   },
 };
 
-/** Happens at most once per run, so an acknowledged write loses at most one replica. */
+/**
+ * Restarts a node with an empty data directory. This happens at most once per run, so an
+ * acknowledged write loses at most one replica.
+ */
 export const wipe: NemesisFault = {
   name: "wipe",
   meanIntervalMs: 20_000,
@@ -59,7 +62,10 @@ export const wipe: NemesisFault = {
   },
 };
 
-/** The cluster serializes membership changes, so the faults start only one at a time. */
+/**
+ * Whether no join, leave or transfer is in progress. Membership faults check this first, because
+ * the cluster performs one membership change at a time.
+ */
 async function isMembershipStable({ client, cluster }: FaultContext): Promise<boolean> {
   try {
     const status = (await client.admin("status", {}, { timeoutMs: 2_000 })) as Status;

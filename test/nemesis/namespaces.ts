@@ -22,7 +22,10 @@ export interface NamespaceNetwork {
   readonly resolveSource: SourceResolver;
 }
 
-/** Creates the hub namespace, or with `exists` uses the one that the parent process created. */
+/**
+ * Creates the hub namespace, which holds the bridge between the nodes. If `exists` is true, reuses
+ * the hub namespace that the parent process created.
+ */
 export function openNamespaceNetwork(
   name: string,
   teardown: Teardown,

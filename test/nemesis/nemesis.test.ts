@@ -30,7 +30,10 @@ test("five nodes under faults lose no acknowledged write and converge", async ()
   expect(Object.keys(outcome.strikes).length).toBeGreaterThan(sized({ short: 1, long: 3 }));
 }, 300_000);
 
-/** Nodes restart throughout the run, so they use a copy that a concurrent build cannot change. */
+/**
+ * Copies the built package to a temporary directory. Nodes restart throughout the run, so they need
+ * files that a concurrent build cannot change.
+ */
 function copyOfPackage(): string {
   const path = mkdtempSync(join(tmpdir(), "everwrite-package-"));
   onTestFinished(() => rmSync(path, { recursive: true, force: true }));

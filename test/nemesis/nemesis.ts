@@ -34,7 +34,7 @@ export interface NemesisOptions {
   readonly pace: number;
   /** Enables mutual TLS. */
   readonly usesTls: boolean;
-  /** The hub namespace, if this process runs in one. */
+  /** Name of the network namespace that holds this process and the bridge to the nodes, if any. */
   readonly namespace?: string | undefined;
   /** Directory in which to keep the logs, the history and the node data. */
   readonly keep?: string | undefined;
@@ -42,7 +42,7 @@ export interface NemesisOptions {
   readonly log: (line: string) => void;
 }
 
-/** Printed by --json. */
+/** The result of one run. `--json` prints this object. */
 export interface NemesisResult {
   readonly seed: number;
   readonly findings: readonly ProbeResult[];
@@ -52,7 +52,7 @@ export interface NemesisResult {
   readonly strikes: Readonly<Record<string, number>>;
   /** Faults that this machine does not support. */
   readonly skipped: readonly string[];
-  /** Node exits that a fault explains. */
+  /** Descriptions of the node exits that were expected because of an injected fault. */
   readonly deaths: readonly string[];
   readonly calls: CallCounts;
   readonly writes: Readonly<Record<HistoryWrite["outcome"], number>>;
@@ -151,7 +151,8 @@ class NemesisRun {
     const works = findings.filter(({ why }) => why === undefined).map(({ ability }) => ability);
     const usable = new Set(works);
     if (this.#options.namespace === undefined) usable.delete("namespaces");
-    // With namespaces, the source address identifies the connecting host.
+    // Link faults must know which host opened a connection. With namespaces, the source address
+    // identifies that host, so link faults are always available.
     else usable.add("links");
     return usable;
   }
@@ -223,7 +224,8 @@ class NemesisRun {
   }
 
   /**
-   * A failed injection is a violation, because the run would otherwise test less than it reports.
+   * Injects the named fault and returns its description. A failure to inject is recorded as a
+   * violation, because the run would otherwise pass without testing that fault.
    */
   async #inject(context: FaultContext, name: string, random: Random): Promise<string> {
     try {

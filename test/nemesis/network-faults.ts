@@ -100,7 +100,10 @@ export const halfOpen: NemesisFault = {
   },
 };
 
-/** Requires TLS, because plaintext frames rely on TCP to detect corruption. */
+/**
+ * Flips bits in network traffic. Applies only with TLS, because plaintext frames rely on TCP
+ * checksums, which cannot detect changes made by the proxy.
+ */
 export const corruption: NemesisFault = {
   name: "corruption",
   meanIntervalMs: 12_000,

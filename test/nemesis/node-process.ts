@@ -36,9 +36,9 @@ export class NodeProcess {
   readonly directory: string;
   readonly syncs: SlowSyncs;
   readonly violations: string[] = [];
-  /** Descriptions of the exits that a fault explains. */
+  /** Descriptions of the process exits that were expected because of an injected fault. */
   readonly expectedExits: string[] = [];
-  /** The node ID from the ready line. */
+  /** The node ID that the process prints on stdout when it is ready. */
   id: number | undefined;
   state: State = "down";
   wasWiped = false;
@@ -124,7 +124,7 @@ export class NodeProcess {
     const child = this.#child;
     if (child === undefined) return;
     this.resume();
-    // A node has no SIGTERM handler until it is ready.
+    // Require a clean exit only from a ready node. A starting node has no SIGTERM handler yet.
     this.#requestedExit = this.#isReady ? "clean" : "any";
     child.kill("SIGTERM");
     const killTimer = setTimeout(() => {

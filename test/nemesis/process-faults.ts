@@ -91,7 +91,7 @@ export const descriptorLimit: NemesisFault = {
   },
 };
 
-/** Sets only the soft limit, so that it can be raised again. */
+/** Limits the open files of a process. Sets only the soft limit, which can be raised again. */
 function limitOpenFiles(pid: number, count: number): void {
   runSystemCommand("prlimit", "--pid", String(pid), `--nofile=${count}:`);
 }

@@ -131,7 +131,7 @@ class Relay implements ProxiedConnection {
     const { from, to } = this.link;
     const upstream = connect({ ...target, noDelay: true });
     this.#upstream = upstream;
-    // Pass a refused connection on to the source as a reset.
+    // If the node refuses the connection, reset the socket of the connecting host.
     upstream.on("error", () => {
       if (this.#pipes.length === 0) downstream.resetAndDestroy();
     });
@@ -152,7 +152,10 @@ class Relay implements ProxiedConnection {
     });
   }
 
-  /** Handles the close of either socket. The pipe forwards the close, subject to link faults. */
+  /**
+   * Called when either socket closes. Releases the relay once both are closed. `Pipe` forwards a
+   * close to the other socket, so link faults delay a close as they delay data.
+   */
   #onSocketClose(): void {
     const { downstream, onClose } = this.#options;
     const isWaiting = this.#pipes.length === 0;
@@ -174,7 +177,7 @@ interface PipeOptions {
 
 interface Chunk {
   readonly dueAt: number;
-  /** Undefined marks the end of the stream. */
+  /** The data to forward, or undefined at the end of the stream. */
   readonly bytes: Buffer | undefined;
 }
 

@@ -12,7 +12,7 @@ export interface Injection {
 
 export interface FaultRate {
   readonly name: string;
-  /** Intervals are uniformly distributed up to twice this value. */
+  /** Mean time between injections. Intervals are uniform between 0 and twice this value. */
   readonly meanIntervalMs: number;
 }
 
@@ -41,7 +41,10 @@ export function namedRandomStream(seed: number, name: string): Random {
   return seededRandom(Math.imul(seed + 1, 0x9e3779b1) ^ hash);
 }
 
-/** Consumes a random number even for an empty list, so that later numbers do not shift. */
+/**
+ * Picks a random element. Draws a random number even if the list is empty, so that later draws do
+ * not depend on the list.
+ */
 export function pick<T>(from: readonly T[], random: Random): T | undefined {
   const at = random.below(2 ** 32);
   return from.length === 0 ? undefined : from[at % from.length];

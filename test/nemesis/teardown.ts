@@ -17,7 +17,7 @@ export class Teardown {
     process.on("exit", this.#atExit);
   }
 
-  /** Returns a function that runs the step early. */
+  /** Registers a cleanup step. Returns a function that runs the step before the final teardown. */
   add(description: string, undo: () => void): () => void {
     const step: Step = { description, undo };
     this.#steps.add(step);

@@ -98,7 +98,8 @@ export function mountImage(path: string, bytes: number, teardown: Teardown): Ima
       runSystemCommand("umount", path);
       mount();
       isOff = false;
-      // The power cut may have undone the removal of the ballast file.
+      // Delete the file that filled the volume again, because the power cut may have undone its
+      // earlier deletion.
       if (!isFull) clear();
     },
   };
@@ -113,7 +114,7 @@ function unmount(path: string): void {
   try {
     runSystemCommand("umount", path);
   } catch {
-    // A lazy unmount completes when the last open file is closed.
+    // The mount is still busy. A lazy unmount completes when the last open file is closed.
     runSystemCommand("umount", "--lazy", path);
   }
 }

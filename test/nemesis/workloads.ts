@@ -30,7 +30,10 @@ export interface WorkloadDeps {
   readonly timeoutMs: number;
 }
 
-/** `createStep` returns one iteration of a worker. `writeIds` maps stored values to write IDs. */
+/**
+ * A client workload. `createStep` returns the function that a worker calls repeatedly. `writeIds`
+ * returns the IDs of the writes that produced the stored values.
+ */
 export interface Workload {
   readonly createStep: (deps: WorkloadDeps) => () => Promise<void>;
   readonly writeIds: (api: PackageApi, values: readonly Uint8Array[]) => readonly string[];
@@ -96,7 +99,10 @@ class Recorder {
     return { values, context: got.done.context };
   }
 
-  /** `send` makes the call and may append to the write's list of superseded IDs. */
+  /**
+   * Performs a write by calling `send`, and records the outcome in the history. `write.knew` lists
+   * the IDs of the writes that this write supersedes; `send` may append to the list.
+   */
   async write(
     write: { readonly key: string; readonly value: string | undefined; readonly knew: string[] },
     send: () => Promise<unknown>,
@@ -284,7 +290,10 @@ function elementsIn(api: PackageApi, values: readonly Uint8Array[]): readonly st
   return [...mergeSiblings(api, api.gSet, values)];
 }
 
-/** Returns the live tags. A removed tag stays removed even if a stale sibling still has it. */
+/**
+ * Returns the OR-Set tags (one per addition) of the items in the cart. A removed tag stays removed
+ * even if a stale sibling still has it.
+ */
 function tagsIn(api: PackageApi, values: readonly Uint8Array[]): readonly string[] {
   const { items: held, removed } = mergeSiblings(api, api.orSet, values);
   return [...held.values()].flatMap((tags) => [...tags]).filter((tag) => !removed.has(tag));

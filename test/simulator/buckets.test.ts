@@ -160,7 +160,8 @@ describe("a last-write-wins bucket", () => {
     for (const id of cluster.ids) {
       expect(await valuesAt(cluster, id, 3)).toEqual(["logged in", "logged out"]);
     }
-    // Tombstone GC must finish without resurrecting the hidden value.
+    // The newer value has to keep hiding the older value after it expires. Tombstone GC must finish
+    // without making the older value visible.
     for (let i = 0; i < 5; i++) {
       await cluster.run(10_000);
       for (const id of cluster.ids) expect(await valuesAt(cluster, id), `${i}`).toEqual([]);
@@ -267,7 +268,8 @@ describe("an expired value", () => {
     await cluster.run(1_000);
     await put(cluster, 1, "old");
     await cluster.run(20_000);
-    // Expiry only filters reads. Node 2 still returns the value, but the other nodes do not.
+    // Each coordinator filters expired values by its own clock. The clock of node 2 is 30 s behind,
+    // so only node 2 still returns the value.
     expect(await valuesAt(cluster, 2)).toEqual(["old"]);
     for (const id of [1, 3]) expect(await valuesAt(cluster, id)).toEqual([]);
     await cluster.run(30_000);

@@ -33,7 +33,7 @@ function createMonitor(): InvariantMonitor {
   return new InvariantMonitor({ partitions: 16, isCrossDc: () => false });
 }
 
-/** Reports a write that is durable at its coordinator. */
+/** Tells the monitor that `node` coordinated a write and made it durable. */
 function reportWrite(
   monitor: InvariantMonitor,
   node: number,

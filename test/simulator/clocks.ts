@@ -50,7 +50,10 @@ export class MachineClock {
 export class EngineClock implements Clock {
   readonly #timeline: Timeline;
   readonly #machine: MachineClock;
-  /** Each reading adds 1 ns, so that rate limits and event-loop budgets see time pass. */
+  /**
+   * Number of calls to `elapsed`. Each call adds 1 ns, so that the engine's rate limits and time
+   * budgets make progress within one simulated event.
+   */
   #readings = 0;
   /** Set on a crash. Pending sleeps then never resolve. */
   isStopped = false;
@@ -74,7 +77,8 @@ export class EngineClock implements Clock {
       const wake = (): void => {
         if (!this.isStopped) resolve();
       };
-      // Each timeline event represents one event-loop turn.
+      // A zero sleep yields for one event-loop turn. In the simulator, a turn ends with the current
+      // timeline event.
       if (ms <= 0) this.#timeline.afterTurn(wake);
       else this.#timeline.after(ms, wake);
     });

@@ -22,9 +22,12 @@ export interface SimClusterOptions {
   readonly conditions?: NetworkConditions;
   /** Maximum duration of a disk sync. */
   readonly diskMsMax?: number;
-  /** Use a small value to produce SSTables from little data. */
+  /** Memtable size of each node. Use a small value to produce SSTables from little data. */
   readonly memtableBytes?: number;
-  /** Default: 50. Real nodes use 10, but ticks dominate the cost of simulating an idle cluster. */
+  /**
+   * Interval between a node's timer ticks. Default: 50. Real nodes use 10, but ticks dominate the
+   * cost of simulating an idle cluster.
+   */
   readonly tickMs?: number;
   /** Overrides the timing of tombstone GC. */
   readonly gcTuning?: Partial<GcTuning>;

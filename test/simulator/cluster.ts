@@ -36,7 +36,10 @@ export class SimCluster {
   readonly network: Network;
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
   readonly monitor: InvariantMonitor;
-  /** Called before each effect. May crash the node, which discards its remaining effects. */
+  /**
+   * Test hook, called before a node performs each effect, such as a send or a store operation. If
+   * the hook crashes the node, the node's remaining effects are discarded.
+   */
   beforeEffect: (node: NodeId, effect: Effect) => void = () => {};
   readonly #options: Required<SimClusterOptions>;
   readonly #wire: Wire;
@@ -89,7 +92,7 @@ export class SimCluster {
     return this.ids.filter((id) => this.#host(id).incarnation !== undefined);
   }
 
-  /** Live nodes that serve clients according to their own ring. */
+  /** Running nodes that accept client requests: their own ring lists them as member or leaving. */
   get serving(): readonly NodeId[] {
     return this.live.filter((id) => {
       const { state } = this.ringOf(id).members.find((member) => member.id === id) ?? {};
@@ -184,7 +187,10 @@ export class SimCluster {
     host.image = { ...image, disk: image.disk.crash({ survival: 1 }) };
   }
 
-  /** Tries to start the node on `image`. On failure, restores its own disk and returns false. */
+  /**
+   * Tries to start the node on a copy of `image`. On failure, puts the node's original disk back
+   * and returns false.
+   */
   async tryStartOn(id: NodeId, image: HostImage): Promise<boolean> {
     const host = this.#host(id);
     const own = host.image;
@@ -382,7 +388,10 @@ export class SimCluster {
     });
   }
 
-  /** Reports link changes immediately when a node crashes or starts. */
+  /**
+   * Tells the running peers that their connection to node `id` is up or down. If it is up, also
+   * tells node `id`.
+   */
   #setLinks(id: NodeId, up: boolean): void {
     for (const other of this.ids) {
       const host = this.#host(other);

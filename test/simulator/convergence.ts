@@ -8,7 +8,7 @@ import type { StoredKey } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
 import { checkQuiescence } from "./quiescence.ts";
 
-/** Time limit, counted from when all faults are healed and the ring is stable. */
+/** Time limit for convergence, counted from when all faults are healed and the ring is stable. */
 export const convergenceMs = 120_000;
 /** How long to keep running after convergence, to catch values that reappear late. */
 const observationMs = 5_000;
@@ -20,7 +20,7 @@ type ReplicasByKey = ReadonlyMap<string, readonly StoredKey[]>;
 
 export interface ConvergenceResult {
   readonly replicas: ReplicasByKey;
-  /** Undefined if the replicas did not converge. */
+  /** Virtual time until the replicas converged, or undefined if they did not. */
   readonly tookMs: number | undefined;
   readonly violations: readonly string[];
 }
@@ -51,7 +51,10 @@ export async function converge(
   }
 }
 
-/** Waits out a GC round in progress, which strips version metadata one replica at a time. */
+/**
+ * Reads the replicas, retrying for up to `gcRoundMs` while they differ. A running tombstone GC
+ * round causes temporary differences, because it strips version metadata one replica at a time.
+ */
 async function readAfterGcRound(
   cluster: SimCluster,
   keys: readonly string[],
@@ -74,7 +77,8 @@ function differencesIn(replicas: ReplicasByKey): string[] {
 async function findDivergence(cluster: SimCluster, replicas: ReplicasByKey): Promise<string[]> {
   const reasons = differencesIn(replicas);
   if (reasons.length > 0) return reasons;
-  // Former owners keep their data for a grace period, in case the move is reverted.
+  // Ignore data left on former owners. They keep it for a grace period, in case the partition move
+  // is reverted.
   return (await checkQuiescence(cluster)).filter((reason) => !reason.endsWith("left over"));
 }
 
@@ -87,7 +91,7 @@ function changesBetween(before: ReplicasByKey, after: ReplicasByKey): string[] {
   return changed;
 }
 
-/** A write must be stored once, however often it was retried. */
+/** Reports values that appear twice in one replica. A retried write must be stored only once. */
 function findDuplicates(replicas: ReplicasByKey): string[] {
   const hasDuplicate = ({ values }: StoredKey): boolean => new Set(values).size < values.length;
   return [...replicas].flatMap(([key, copies]) => {

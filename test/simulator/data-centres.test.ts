@@ -9,7 +9,7 @@ const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 const west: readonly NodeId[] = [1, 2, 3];
 const east: readonly NodeId[] = [4, 5, 6];
 
-/** The round trip between the data centres takes 80 ms. */
+/** Starts two data centres of three nodes each, with an 80 ms round trip between them. */
 async function startTwoDataCentres(seed: number): Promise<SimCluster> {
   const dcOf = (id: NodeId): string => (west.includes(id) ? "west" : "east");
   const cluster = new SimCluster({ seed, nodes: 6, dcOf });

@@ -16,7 +16,10 @@ export class DiskLossBudget {
     this.allowsDataLoss = allowsDataLoss;
   }
 
-  /** A leave could make a damaged disk the only replica in its data centre. */
+  /**
+   * Whether a node may leave the cluster. Leaves are blocked while a disk is damaged, because that
+   * disk could become the only replica in its data centre.
+   */
   get mayLeave(): boolean {
     return this.allowsDataLoss || this.damaged.size === 0;
   }
@@ -50,7 +53,8 @@ export function guaranteesWCopies({ ring, w }: Pick<SimCluster, "ring" | "w">): 
   const centres = new Map(members.map(({ id, dc }) => [id, dc]));
   const serving = members.filter(({ state }) => state === "member" || state === "leaving");
   return [...new Set(serving.map(({ dc }) => dc))].every((dc) =>
-    // Require w + 1 owners, because a coordinator's ring may be off by one change.
+    // Require w + 1 owners, because a coordinator's view of the ring may differ by one membership
+    // change and so have one owner fewer.
     owners.every((row) => row.filter((id) => centres.get(id) === dc).length > w),
   );
 }

@@ -16,7 +16,10 @@ export interface SimDriverDeps {
   readonly timeline: Timeline;
   readonly trace: Trace;
   readonly monitor: InvariantMonitor;
-  /** May crash the node, which discards its remaining effects. */
+  /**
+   * Hook called before each effect. If the hook crashes the node, the node's remaining effects are
+   * discarded.
+   */
   beforeEffect(node: NodeId, effect: Effect): void;
   onNotice(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
   /** Sends a message to another node. */
@@ -52,7 +55,8 @@ export class SimDriver {
       host.backlog.push(() => this.step(host, incarnation, untimed));
       return;
     }
-    // Each event is delivered once, so it can be mutated. Copying took 3 % of the run time.
+    // Add the timestamp in place, which is safe because each event is delivered once. Copying the
+    // event took 3 % of the run time.
     const event = untimed as { now?: number };
     event.now = incarnation.clock.now();
     this.#performEffects(host, incarnation, incarnation.node.step(event as Event));

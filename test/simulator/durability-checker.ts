@@ -11,7 +11,10 @@ import { digestOf } from "../../src/core/versions/digest.ts";
 import type { Dot, Versions } from "../../src/core/versions/versions.ts";
 import { includesDot } from "./causality.ts";
 
-/** A node's own replica, or its hints for the given target. */
+/**
+ * Where a node stores a write: "own" for its own replica, or a node ID for the hints that it holds
+ * for that node.
+ */
 type Slot = "own" | NodeId;
 
 export interface TrackedWrite {
@@ -19,13 +22,13 @@ export interface TrackedWrite {
   readonly partition: Partition;
   readonly dot: Dot;
   readonly value: string;
-  /** Per node, the slots that hold the write or a write that supersedes it. */
+  /** For each node, where it stores this write or a superseding write: its replica or its hints. */
   readonly locations: Map<NodeId, Set<Slot>>;
-  /** Copies that must remain. 0 until the write is acknowledged. */
+  /** Number of durable copies that must remain. 0 until the write is acknowledged. */
   requiredCopies: number;
-  /** Copies that a fault destroyed. */
+  /** Number of copies of this write that injected faults destroyed. */
   lost: number;
-  /** Hints that were delivered and dropped before the client got its reply. */
+  /** Number of hints for this write that were delivered and deleted before the client's reply. */
   delivered: number;
 }
 
@@ -33,7 +36,10 @@ export interface TrackedWrite {
 class TrackedKey {
   readonly #all: TrackedWrite[] = [];
   readonly #byValue = new Map<string, TrackedWrite[]>();
-  /** Per node and slot, the writes that are missing among the first `scanned` entries of `all`. */
+  /**
+   * Cache for `recordStored`, keyed by node and slot (replica or hint target). `missing` lists the
+   * writes that are not stored there, among the first `scanned` entries of `all`.
+   */
   readonly #missingBySlot = new Map<
     string,
     { scanned: number; missing: readonly TrackedWrite[] }
@@ -58,7 +64,10 @@ class TrackedKey {
     return this.#byValue.get(value) ?? [];
   }
 
-  /** Checks only the writes that the slot lacks. Scanning all of them took 10 % of the run time. */
+  /**
+   * Records that the node durably stores `versions` in `slot` (its replica or its hints). Checks
+   * only the writes not yet stored there, because checking all writes took 10 % of the run time.
+   */
   recordStored(node: NodeId, slot: Slot, versions: Versions): void {
     const name = `${node} ${slot}`;
     const { scanned, missing } = this.#missingBySlot.get(name) ?? { scanned: 0, missing: [] };
@@ -75,7 +84,7 @@ class TrackedKey {
     this.#missingBySlot.set(name, { scanned: this.all.length, missing: stillMissing });
   }
 
-  /** Call this when a write is removed from any slot. */
+  /** Clears the cache of missing writes. Call this whenever a node loses a copy of a write. */
   invalidateCache(): void {
     this.#missingBySlot.clear();
   }
@@ -88,7 +97,10 @@ export class DurabilityChecker {
   readonly #byKey = new Map<string, TrackedKey>();
   /** Hints that were read for delivery, by holder, target, key and digest. */
   readonly #hintsInFlight = new Map<string, Versions>();
-  /** Versions from each pending write's `written` result. The `durable` result omits them. */
+  /**
+   * The versions of each write that is applied but not yet durable. The store reports versions in
+   * its `written` result only, so they are kept here until the `durable` result arrives.
+   */
   readonly #written = new Map<StoreWork, Versions>();
 
   /** `ownersOf` returns a partition's number of owners, excluding pending owners. */
@@ -105,7 +117,8 @@ export class DurabilityChecker {
         if (outcome.kind === "durable") this.#onWriteDurable(node, work);
         break;
       case "merge":
-        // The store skipped some entries if they came from an older GC round.
+        // Do not count a merge in which the store skipped stale entries (from an older GC round),
+        // because the result does not say which entries were stored.
         if (outcome.kind !== "merged" || outcome.stale > 0) break;
         for (const { key, versions } of work.entries)
           this.#recordStored(node, "own", key, versions);
@@ -214,7 +227,8 @@ export class DurabilityChecker {
     const kept = this.#writesOf(entry.key).filter(
       ({ locations }) => locations.get(node)?.has(target) === true,
     );
-    // The store keeps a hint that was merged with a newer one during delivery.
+    // If a newer write was merged into the hint during delivery, the store does not delete the
+    // hint, so no copy is removed.
     if (kept.some(({ dot }) => !includesDot(versions, dot))) return;
     for (const tracked of kept) {
       this.#removeCopy(tracked, node, target);
@@ -234,7 +248,7 @@ export class DurabilityChecker {
     if (tracked.requiredCopies === 0 && isDelivered) tracked.delivered += 1;
     if (tracked.locations.size + tracked.lost >= tracked.requiredCopies) return;
     const { value, requiredCopies } = tracked;
-    // A retried write may survive under the dot of another attempt.
+    // Do not report a retried write, because it may survive under the dot of another attempt.
     if ((history?.attemptsOf(value).length ?? 0) > 1) return;
     const left = `${tracked.locations.size} copies of ${value} are left`;
     this.violations.push(
@@ -260,7 +274,7 @@ function isSameDot(a: Dot, b: Dot): boolean {
   return a.actor === b.actor && a.counter === b.counter;
 }
 
-/** The owners on behalf of which a node stores a write. */
+/** Returns the owners that a node stores a write for: itself, the targets of its hints, or both. */
 function ownersIn([node, slots]: readonly [NodeId, ReadonlySet<Slot>]): readonly NodeId[] {
   return [...slots].map((slot) => (slot === "own" ? node : slot));
 }

@@ -7,13 +7,16 @@
 /** One write as its client saw it. Values are unique. */
 export interface ObservedWrite {
   readonly key: string;
-  /** Undefined for a delete. */
+  /** The written value, or undefined for a delete. */
   readonly value: string | undefined;
-  /** Values that the context of the write covered. */
+  /** Values that the client had read before this write, and that the write therefore supersedes. */
   readonly knew: readonly string[];
-  /** `failed` only if the cluster reported `applied: "no"`. */
+  /**
+   * The result that the client saw. An error counts as `failed` only if the cluster reported
+   * `applied: "no"`.
+   */
   outcome: "acked" | "maybe" | "failed";
-  /** The operation ID to pass to `IsApplied`. */
+  /** The write's operation ID, used to look up whether any store applied the write. */
   operation?: string | undefined;
   /** Expiry time, if the write has a TTL. The check assumes that this time has passed. */
   expiresAt?: number;
@@ -25,12 +28,15 @@ export type IsApplied = (operation: string) => boolean;
 /** The final state of a key at one owner. `versions` is canonical text, for comparison. */
 export interface StoredKey {
   readonly values: readonly string[];
-  /** Expired values that remain stored because they mask an older, unexpired sibling. */
+  /**
+   * Expired values that stay stored so that an older, unexpired sibling does not become the
+   * last-write-wins result.
+   */
   readonly masking?: readonly string[];
   readonly versions: string;
 }
 
-/** Returns one message per violation. */
+/** Checks each key's final replicas against its writes. Returns one message per violation. */
 export function checkHistory(
   history: readonly ObservedWrite[],
   replicas: ReadonlyMap<string, readonly StoredKey[]>,
@@ -109,7 +115,10 @@ class KeyHistory {
     );
   }
 
-  /** Whether the value is stored, expired, deleted, or superseded by a value that is. */
+  /**
+   * Whether the value was not lost: it is still stored, has expired, was deleted, or was
+   * overwritten by another value that was not lost.
+   */
   #isAccountedFor(value: string): boolean {
     const known = this.#accountedFor.get(value);
     if (known !== undefined) return known;

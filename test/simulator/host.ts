@@ -26,7 +26,7 @@ import type { Timeline } from "./timeline.ts";
 export interface HostImage {
   readonly disk: MemoryDisk;
   readonly nodeId: NodeId;
-  /** Start time of the last incarnation that used the directory. */
+  /** Start time of the last node process that used the directory. */
   readonly started: number;
 }
 
@@ -59,14 +59,14 @@ export interface SimIncarnation {
 export interface IncarnationDeps {
   readonly timeline: Timeline;
   readonly seed: number;
-  /** Unique among all incarnations in the cluster. */
+  /** A number for this process start, unique across all nodes of the cluster. */
   readonly incarnation: number;
   readonly partitions: number;
   readonly memtableBytes: number;
   readonly r: number;
   readonly w: number;
   readonly gcTuning: Partial<GcTuning>;
-  /** Used if the directory has no stored ring. */
+  /** The ring to start with if the data directory has no stored ring. */
   readonly ring: RingState;
   onDamage(partition: Partition | undefined): void;
   onFatal(): void;
@@ -128,7 +128,7 @@ export function openDatabase(
 export async function openIncarnation(host: Host, deps: IncarnationDeps): Promise<SimIncarnation> {
   const { timeline, seed, r, w, partitions, memtableBytes, onDamage, onFatal } = deps;
   const { disk, nodeId } = host.image;
-  // The server makes the same check with the directory's identity record.
+  // Refuse another node's directory, as the real server does by checking the identity record.
   if (nodeId !== host.id) throw new Error(`the directory belongs to node ${nodeId}`);
   const engineClock = new EngineClock(timeline, host.clock);
   const engine = await openDatabase(disk, engineClock, memtableBytes);
@@ -170,7 +170,7 @@ function run(store: Store, work: StoreWork): Promise<StoreOutcome> {
   return new Promise((resolve) => store.run(work, resolve));
 }
 
-/** Builds a unique actor ID, with counters in place of the random part of a real one. */
+/** Builds a unique, deterministic actor ID. Counters replace the random part of a real actor ID. */
 function actorOf(now: number, incarnation: number, actorCount: number): string {
   const time = now.toString(16).padStart(11, "0").slice(-10);
   return time + (incarnation * 4096 + actorCount).toString(16).padStart(6, "0");

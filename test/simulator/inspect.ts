@@ -9,7 +9,10 @@ import type { SimCluster } from "./cluster.ts";
 import type { StoredKey } from "./history-checker.ts";
 import { keyFrom, textOf } from "./workload.ts";
 
-/** Reads each key at its owners in the newest ring. A node that has left may have a stale ring. */
+/**
+ * Reads each key from the stores of its owners. Takes the owners from the newest ring, because a
+ * node that has left may have a stale ring.
+ */
 export async function readReplicas(
   cluster: SimCluster,
   keys: readonly string[],
@@ -55,7 +58,8 @@ function toStoredKey({ vector, dots, siblings }: Versions): StoredKey {
 }
 
 /**
- * Whether the sibling must remain stored after it expires, to mask an older one that outlives it.
+ * Whether the sibling must stay stored after it expires. This is the case if an older sibling
+ * outlives it, because the older sibling would otherwise become the last-write-wins result.
  */
 function isMasking(sibling: Sibling, siblings: readonly Sibling[]): boolean {
   const { expiresAt } = sibling;

@@ -69,7 +69,7 @@ export class InvariantMonitor {
     };
   }
 
-  /** Call this when a disk is lost, rolled back or damaged. */
+  /** Relaxes the durability and strict read checks after a disk is lost, rolled back or damaged. */
   onDiskLost(node: NodeId): void {
     this.durability.onDiskLost(node);
     this.replies.checksStrictReads = false;
@@ -129,7 +129,8 @@ export class InvariantMonitor {
   }
 
   onRingInstalled(node: NodeId, state: RingState): void {
-    // A node sends no state notice for a partition that it no longer holds.
+    // Remove partitions that the node no longer holds from its rebuilding set, because the node
+    // will never report the end of those rebuilds.
     const isHeld = (partition: Partition): boolean =>
       state.owners[partition]?.includes(node) === true ||
       state.moves.some((move) => move.partition === partition && move.to.includes(node));
@@ -153,7 +154,7 @@ export class InvariantMonitor {
       if (this.#seen.has(sibling)) continue;
       this.#seen.add(sibling);
       const { dot, value, time } = sibling;
-      // Counters run per actor and partition.
+      // Include the partition in the dot's name, because an actor has one counter per partition.
       const partition = partitionOf(key, this.#options.partitions);
       const name = `${partition}/${dot.actor}/${dot.counter}`;
       const text = `${toMapKey(key)}=${Buffer.from(value).toString()} at ${time}`;

@@ -10,7 +10,8 @@ import { type Kill, type KillPoint, runRingChange } from "./kills/run.ts";
 const seed = Number(process.env["SEED"] ?? 1);
 
 /**
- * Picks one kill per kind of step, rotating the victim and the occurrence (first, middle, last).
+ * Picks one kill for each kind of protocol step. Successive kills vary the node that is killed, and
+ * use the first, middle or last occurrence of their step in turn.
  */
 function sampleKills(killPoints: readonly KillPoint[]): readonly Kill[] {
   const steps = [...new Set(killPoints.map(({ step }) => step))];

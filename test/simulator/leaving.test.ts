@@ -63,7 +63,7 @@ async function startAndGrow(seed: number) {
   const cluster = new SimCluster({ seed, nodes: 3, gcTuning, diskMsMax: 5 });
   await cluster.start();
   for (const name of names) await put(cluster, 1, name, `of ${name}`);
-  // Let every partition finish its only GC round.
+  // Let tombstone GC finish on every partition. No writes follow, so no further round starts.
   await cluster.run(20_000);
   const newcomer = await cluster.join(1);
   expect(await cluster.runUntil(() => cluster.isStable)).toBe(true);

@@ -17,7 +17,10 @@ export interface Load {
   readonly history: ObservedWrite[];
 }
 
-/** The client makes progress only while the caller advances virtual time. */
+/**
+ * Starts a client that sends random requests for `options.ms`. The client makes progress only while
+ * the caller advances virtual time.
+ */
 export function startClient(cluster: SimCluster, options: LoadOptions): Load {
   const { seed, ms, pauseMs = 12, name = "x", deadlineMs = 2_000, history = [] } = options;
   const until = cluster.timeline.now + ms;

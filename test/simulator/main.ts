@@ -22,7 +22,7 @@ const { values } = parseArgs({
     /** Minimizes a failing run and saves it in test/simulator/corpus under `--name`. */
     shrink: { type: "boolean", default: false },
     name: { type: "string" },
-    /** Continues after a failure. */
+    /** Runs the remaining seeds even after a seed fails. */
     all: { type: "boolean", default: false },
   },
 });

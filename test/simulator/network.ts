@@ -10,7 +10,10 @@ import type { Timeline } from "./timeline.ts";
 export interface NetworkConditions {
   readonly delayMsMin: number;
   readonly delayMsMax: number;
-  /** Probability from 0 to 1, as are `repeat` and `echo`. */
+  /**
+   * Probability, from 0 to 1, that a frame is dropped. `repeat` is the probability that a frame is
+   * duplicated.
+   */
   readonly loss: number;
   readonly repeat: number;
   /**
@@ -36,9 +39,12 @@ export const lossyNetwork: NetworkConditions = {
 
 const echoMsMin = 500;
 const echoMsMax = 10_000;
-/** Frames recorded per sender for `replay`. */
+/** Maximum number of recent frames kept per sender, for redelivery by `replay`. */
 const recordedFramesMax = 48;
-/** A frame that would queue longer at a slow receiver is dropped, as real queues are bounded. */
+/**
+ * Maximum queueing delay at a throttled receiver. A frame that would wait longer is dropped, as by
+ * a full queue.
+ */
 const queueMsMax = 4_000;
 
 interface SentFrame {
@@ -63,12 +69,12 @@ export class Network {
   crossDcConditions: NetworkConditions | undefined;
   readonly #timeline: Timeline;
   readonly #streams: Readonly<Record<"delay" | "loss" | "repeat" | "echo", Random>>;
-  /** Cut links by tag, so that healing one fault does not heal another. */
+  /** The cut links, grouped by a tag that names the fault, so that each fault heals separately. */
   readonly #cuts = new Map<string, Set<number>>();
   readonly #throttles = new Map<NodeId, Throttle>();
   readonly #recentFrames = new Map<NodeId, SentFrame[]>();
   readonly #framesBeforeCrash = new Map<NodeId, SentFrame[]>();
-  /** Enables recording for `replay`. */
+  /** Whether to keep recently sent frames, so that `replay` can redeliver them. */
   recordsFrames = false;
 
   constructor(timeline: Timeline, seed: number, conditions: NetworkConditions) {
@@ -106,7 +112,7 @@ export class Network {
     this.#cuts.set(tag, links.add(linkOf(from, to)));
   }
 
-  /** No message passes between members of different groups. */
+  /** Cuts all links between nodes of different groups, in both directions. */
   partition(...groups: readonly (readonly NodeId[])[]): void {
     for (const group of groups) {
       for (const other of groups) {
@@ -138,7 +144,10 @@ export class Network {
     this.#recentFrames.delete(node);
   }
 
-  /** Redelivers random frames of the node's earlier incarnations. Returns their number. */
+  /**
+   * Redelivers a random half of the frames recorded before the node's crashes. Returns the number
+   * of frames.
+   */
   replay(node: NodeId, random: Random): number {
     const past = this.#framesBeforeCrash.get(node) ?? [];
     const chosen = past.filter(() => random.below(2) === 0);
@@ -150,13 +159,14 @@ export class Network {
     const { from, to, frame } = sent;
     const waitMs = this.#throttles.size === 0 ? 0 : this.#enqueue(to, frame.length, afterMs);
     if (waitMs > queueMsMax) return;
-    // The driver calls `markAsyncWork` if the delivery starts asynchronous work.
+    // Use `afterSync`, which skips draining microtasks. If the delivery starts asynchronous work,
+    // the driver requests a drain with `markAsyncWork`.
     this.#timeline.afterSync(afterMs + waitMs, () => {
       if (!this.isCut(from, to)) sent.deliver(frame);
     });
   }
 
-  /** Returns the frame's queueing delay in milliseconds. */
+  /** Queues a frame at a throttled receiver. Returns the queueing delay in milliseconds. */
   #enqueue(to: NodeId, bytes: number, afterMs: number): number {
     const throttle = this.#throttles.get(to);
     if (throttle === undefined) return 0;

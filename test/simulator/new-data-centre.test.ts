@@ -116,12 +116,12 @@ test("anti-entropy replicates across data centres when hints are lost", async ()
   cluster.network.partition([1, 2, 3], [4, 5, 6]);
   await cluster.run(6_000);
   for (const key of keys) expect(await put(cluster, 1, key, "west")).toMatchObject({ acks: 2 });
-  // Node 1 holds the hints for the east and never restarts.
+  // Crash node 1 permanently, which loses its hints for the "east" data centre.
   cluster.crash(1);
   cluster.network.heal();
   const before = cluster.monitor.crossDcEntries;
   await cluster.run(100_000);
   for (const key of keys) expect((await get(cluster, 5, key)).values, key).toEqual(["west"]);
-  // Each key crossed once, then spread within the east.
+  // Each key crossed between the data centres once, and was then replicated within "east".
   expect(cluster.monitor.crossDcEntries - before).toBe(keys.length);
 });

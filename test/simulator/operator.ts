@@ -57,7 +57,10 @@ export class Operator {
     }
   }
 
-  /** A node with a damaged disk may refuse to start; then it is replaced. */
+  /**
+   * Restarts a node, or replaces the node if a damaged disk prevents it from starting. Returns a
+   * description for the fault log.
+   */
   async start(cluster: SimCluster, node: NodeId): Promise<string> {
     try {
       await cluster.restart(node);
@@ -93,11 +96,14 @@ export class Operator {
     for (const { id, state } of cluster.ring.members) {
       if (state === "left" || cluster.ids.includes(id)) continue;
       try {
-        // Use a voter, because a leaving node may be removed before it can propose.
+        // Send the command to a voter. A leaving node that no longer votes may drop out of the ring
+        // before it can propose the removal.
         const proposers = votersOf(cluster.ring).filter((voter) => cluster.serving.includes(voter));
         await cluster.admin(proposers[0] ?? 1, "remove", { node: id });
       } catch (error) {
-        // Vote recovery needs replies from all other voters, so a lost voter blocks it.
+        // Force the ring if a run that allows data loss has no quorum. A node that lost its Paxos
+        // votes must recover them from all other voters, which is impossible if a voter is
+        // destroyed.
         if (!this.lossBudget.allowsDataLoss || !reasonOf(error).includes("QUORUM_UNAVAILABLE"))
           throw error;
         await this.#forceRing(cluster);

@@ -33,7 +33,10 @@ export class ReplyChecker {
   readonly #isCrossDc: (from: NodeId, to: NodeId) => boolean;
   /** Number of pending requests per node. */
   readonly #pendingRequests = new Map<NodeId, number>();
-  /** False once a disk is lost or a data centre has fewer than n owners. Moves leave it true. */
+  /**
+   * Whether strict reads must see all earlier strict writes. The guarantee ends once a disk is lost
+   * or a data centre has fewer than n owners. It still holds during partition moves.
+   */
   checksStrictReads = true;
 
   constructor(durability: DurabilityChecker, isCrossDc: (from: NodeId, to: NodeId) => boolean) {
@@ -74,7 +77,10 @@ export class ReplyChecker {
     return this.#attempts.get(operation)?.appliedBy !== undefined;
   }
 
-  /** Read this at the end of a run, because a store may apply a write after its rejection. */
+  /**
+   * Violations for writes that were reported as not applied, but that a store applied. Read this at
+   * the end of a run, because a store may apply a write after the reply.
+   */
   get falseRejections(): readonly string[] {
     return [...this.#attempts].flatMap(([name, { sent, refused, appliedBy }]) =>
       sent > 0 && refused === sent && appliedBy !== undefined
@@ -95,7 +101,8 @@ export class ReplyChecker {
       }
     }
     if (!this.checksStrictReads || before.length === 0) return;
-    // Skip writes that the GC watermark passed during the read.
+    // Skip writes that fell below the GC watermark during the read, because tombstone GC may have
+    // removed their dots from the context.
     const stillTracked = new Set(this.#durability.acknowledgedWrites(key));
     for (const { value, key: name } of before.filter((one) => stillTracked.has(one))) {
       // A retried write may be stored under the dot of any attempt.
@@ -121,7 +128,8 @@ export class ReplyChecker {
     if (value === undefined) return;
     const text = Buffer.from(value).toString();
     const dots = this.#durability.dotsOf(key, text);
-    // If an earlier attempt is already superseded, the context holds only its operation ID.
+    // The reply's context must identify the write by dot or by operation ID. It has only the
+    // operation ID if this is a retry and the first attempt was already overwritten.
     const name = formatOperationId(command.operation);
     const hasOperationId = result.context.operations.some(
       (known) => formatOperationId(known) === name,

@@ -46,12 +46,12 @@ export interface SimResult {
 }
 
 export const secondsDefault = 20;
-/** Without faults, ten clients send about 50 operations per second. */
+/** Default number of clients. Without faults, ten clients send about 50 operations per second. */
 const clientsDefault = 10;
 
 const keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
 const pauseMsMax = 250;
-/** Shorter than in scripted scenarios, to explore more interleavings. */
+/** Timer tick interval. It is shorter than in scripted scenarios, to explore more interleavings. */
 const tickMs = 25;
 const settleMs = 2_000;
 /** Frequent GC rounds, so that some tombstones are collected during the fault phase. */

@@ -106,7 +106,8 @@ test("request cost and gossip per node do not grow with cluster size", async () 
     const scale = new ScaleBenchmark({ nodes, seed: 90, requests: 60, partitions: 64 });
     await scale.start();
     const [put, get] = [await scale.costOf("put"), await scale.costOf("get")];
-    // A put is one round trip to the client and two to replicas. A get needs only one replica.
+    // A put takes six messages: one round trip with the client and one with each of two other
+    // replicas. A get takes four, because it queries only one other replica.
     expect(put.messages).toBe(6);
     // At most one read in twenty is hedged.
     expect(get.messages).toBeGreaterThanOrEqual(4);

@@ -20,7 +20,8 @@ test("a node restored from a backup reuses no dot", async () => {
   cluster.crash(3);
   cluster.restore(3, backup);
   await cluster.restart(3);
-  // Same node, key and context as the second write, which the restored disk lacks.
+  // Write with the same node, key and context as the second write. The restored disk has no record
+  // of that write, so a faulty node would reuse its dot.
   const third = await put(cluster, 3, "a", "third", { context: seen.context });
   expect(third).toMatchObject({ kind: "stored" });
   await cluster.run(60_000);

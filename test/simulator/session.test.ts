@@ -27,7 +27,10 @@ const clusterId = "5eed".repeat(8);
 const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
 const common = { strict: false, deadlineMs: 600, trace: false };
 
-/** Sends each request to a random node, because reads from one node are trivially monotonic. */
+/**
+ * Creates a `Bucket` backed by the simulated cluster. Each request goes to a random node, because
+ * reads from a single node would be monotonic even without a session.
+ */
 function createSimBucket(cluster: SimCluster, random: Random): Bucket {
   const send = async (command: Command): Promise<Result & { context: CausalContext }> => {
     const node = cluster.serving[random.below(Math.max(1, cluster.serving.length))] ?? 1;

@@ -68,7 +68,10 @@ class Shrinker {
     }
   }
 
-  /** Removes halves of the script, then quarters and so on, until no fault can be removed. */
+  /**
+   * Minimizes the list of injected faults. Tries removing halves, then quarters and so on, as long
+   * as the run still fails.
+   */
   async shrinkScript(): Promise<void> {
     if (!(await this.#try({ script: this.#trial.injected }))) return;
     for (let chunks = 2; ; ) {

@@ -11,7 +11,7 @@ import { keyFrom, textOf } from "./workload.ts";
 const partitions = 16;
 const strict = { strict: true, w: 2 };
 
-/** Returns the values, or the error code. */
+/** Performs a strict read with r = 2. Returns the sorted values, or the error code. */
 async function strictGet(cluster: SimCluster, node: NodeId, key: string) {
   const options = { r: 2, strict: true, deadlineMs: 2_000, trace: false };
   const result = await cluster.runRequest(node, { kind: "get", key: keyFrom(key), ...options });

@@ -85,7 +85,7 @@ test.each(seeds)(
     const { cluster, counts } = await startWorkload(runSeed);
     const operator = new Operator();
     const changes = new MembershipFaults(operator).kinds.filter(({ name }) => name !== "lose");
-    // Other faults delay moves, so only half of the seeds have them.
+    // Add crashes and network partitions for even seeds only, because they delay partition moves.
     const others = runSeed % 2 === 0 ? [crashes(operator, 3), networkPartitions] : [];
     const kinds = [...changes, moveCuts(), ...others];
     const faultLog = await runWithFaults(cluster, { seed: runSeed, ms: 30_000, kinds });

@@ -57,7 +57,7 @@ export class CorruptionSweep {
     this.#cluster = cluster;
   }
 
-  /** Every combination of a block of the victim and a kind of corruption. */
+  /** All faults to test: each kind of corruption for each used disk block of the victim node. */
   get faults(): readonly BlockFault[] {
     const { disk } = this.#imageOf(victim);
     return disk
@@ -86,7 +86,8 @@ export class CorruptionSweep {
     } else if (startError !== undefined) {
       await this.#salvage();
       const second = await this.#startVictim();
-      // If the block held the data directory's marker, the node cannot start and must be replaced.
+      // Accept DATA_DIR_INVALID after a salvage. If the corrupt block held the store's format
+      // marker, the node cannot start and must be replaced.
       if (second === undefined) violations.push(...(await this.#checkIsolatedReads()));
       else if (!/DATA_DIR_INVALID/.test(String((second as { code?: unknown }).code))) {
         violations.push(`after a salvage the start fails with ${String(second)}`);
@@ -130,7 +131,10 @@ export class CorruptionSweep {
     for (const id of cluster.ids) this.#images.set(id, cluster.imageOf(id));
   }
 
-  /** Overwrites the keys. The "last" version deletes every fourth key instead. */
+  /**
+   * Overwrites the keys with indexes in [from, to). If `version` is "last", every fourth key is
+   * deleted instead.
+   */
   async #write(from: number, to: number, version: string): Promise<void> {
     for (const key of keys.slice(from, to)) {
       const isDelete = version === "last" && keys.indexOf(key) % 4 === 0;
@@ -209,8 +213,9 @@ export class CorruptionSweep {
   }
 
   /**
-   * Reads from the victim, first with the stale node and then alone. Values may be stale but must
-   * have been written to the key. A lost key must be reported as degraded.
+   * Reads from the corrupted node, first while it can reach only the stale node and then while it
+   * is isolated. Values may be stale but must have been written to the key. A read of a lost key
+   * must be marked as degraded.
    */
   async #checkIsolatedReads(): Promise<string[]> {
     const violations: string[] = [];

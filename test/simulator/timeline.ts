@@ -34,7 +34,7 @@ export class Timeline {
   eventsMax = Number.POSITIVE_INFINITY;
   #sequence = 0;
   #hasAsyncWork = false;
-  /** A binary heap. */
+  /** Pending events, as a binary min-heap ordered by time and then by insertion order. */
   readonly #heap: ScheduledEvent[] = [];
   #afterTurnCallbacks: (() => void)[] = [];
   readonly #drainMicrotasks: DrainMicrotasks | undefined;
@@ -85,7 +85,10 @@ export class Timeline {
     });
   }
 
-  /** Returns true if the run is done, or false to yield to the real event loop. */
+  /**
+   * Runs a batch of events. Returns true if the run is done, or false if the caller must yield to
+   * the real event loop and call again.
+   */
   #advance({ end, isDone }: Run): boolean {
     for (let left = eventsPerTurn; left > 0; left--) {
       while (this.#hasAsyncWork) {
@@ -155,10 +158,13 @@ function isBefore(a: ScheduledEvent, b: ScheduledEvent): boolean {
   return a.at !== b.at ? a.at < b.at : a.sequence < b.sequence;
 }
 
-/** Captured before the determinism guard replaces it. */
+/** The original `setImmediate`, saved before the determinism guard replaces the global. */
 const realSetImmediate = setImmediate;
 
-/** Bounds how long the simulator blocks the real event loop, which the test runner needs. */
+/**
+ * Maximum events to run before yielding to the real event loop, so that the test runner stays
+ * responsive.
+ */
 const eventsPerTurn = 4_096;
 
 /** Returns Node's undocumented function that drains microtasks, if it exists. */

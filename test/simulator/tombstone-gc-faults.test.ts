@@ -26,7 +26,10 @@ const seeds = Array.from(
 );
 const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
 const faultPhaseMs = 90_000;
-/** The grace period must exceed a client's retry time, because GC removes operation IDs. */
+/**
+ * Timing for frequent GC rounds. The grace period (`restMs`) must exceed a client's retry time,
+ * because GC removes the operation IDs that deduplicate retries.
+ */
 const gcTuning = {
   intervalMs: 1_000,
   retryMs: 500,
@@ -88,7 +91,10 @@ function rare(kind: SimFaultKind): SimFaultKind {
   return { ...kind, everyMs: 4 * kind.everyMs };
 }
 
-/** Heals the fault within 2.6 s, because a GC round completes only while all nodes are up. */
+/**
+ * Wraps a fault kind so that each fault heals within 2.6 s, because a GC round completes only while
+ * all nodes are up.
+ */
 function brief(kind: SimFaultKind): SimFaultKind {
   return {
     name: `brief ${kind.name}`,

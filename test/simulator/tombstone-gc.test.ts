@@ -6,7 +6,10 @@ import { readGcStates } from "./gc-state.ts";
 import { versionsAt } from "./inspect.ts";
 import { convergedValues, get, ownersOf, put } from "./scenario-steps.ts";
 
-/** The short grace period is safe because these tests do not retry requests. */
+/**
+ * Timing for frequent GC rounds. The short grace period (`restMs`) is safe because these tests do
+ * not retry requests.
+ */
 const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const keys = Array.from({ length: 24 }, (_, i) => `key ${i}`);
 

@@ -6,7 +6,10 @@ import { createHash } from "node:crypto";
 import type { NodeId } from "../../src/core/base/ids.ts";
 
 const linesMax = 60;
-/** Input is buffered, because one hash call per frame would cost more than the hashing. */
+/**
+ * Size of the buffer that batches hash input. With one hash call per frame, the call overhead would
+ * exceed the cost of hashing.
+ */
 const pageBytes = 64 << 10;
 const headerBytes = 24;
 
@@ -15,7 +18,10 @@ export class Trace {
   readonly #page = Buffer.alloc(pageBytes);
   #filled = 0;
   readonly #lines: string[] = [];
-  /** Off by default, because formatting lines costs more than the rest of tracing. */
+  /**
+   * Whether to keep the latest trace lines as text. Off by default, because formatting them costs
+   * more than the rest of tracing.
+   */
   keepsLines = false;
 
   recordFrame(at: number, { from, to }: { from: NodeId; to: NodeId }, bytes: Uint8Array): void {
@@ -26,7 +32,7 @@ export class Trace {
     this.#add(bytes);
   }
 
-  /** Calls `text` only if `keepsLines` is set. */
+  /** Records a trace line if `keepsLines` is set. `text` is not called otherwise. */
   log(at: number, node: NodeId, text: () => string): void {
     if (!this.keepsLines) return;
     this.#lines.push(`${at.toFixed(3)} node ${node} ${text()}`);

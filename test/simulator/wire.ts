@@ -27,7 +27,10 @@ export class Wire {
     this.#deps = deps;
   }
 
-  /** `deliver` is called for each copy that arrives, and there may be none. */
+  /**
+   * Encodes a message and sends it over the simulated network. `deliver` is called once per
+   * arrival: never if the frame is lost, and repeatedly if it is duplicated.
+   */
   send(
     route: { readonly from: NodeId; readonly to: NodeId; readonly epoch: number },
     message: Message,

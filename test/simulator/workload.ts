@@ -150,13 +150,15 @@ export class SimClient {
     }));
     if (result?.kind === "stored") {
       write.outcome = "acked";
-      // After a retry, a frozen node may still apply the first attempt and restart the TTL.
+      // Record the expiry time only if there was no retry. After a retry, a frozen node may still
+      // apply the first attempt later, which restarts the TTL.
       if (ttlMs > 0 && attempts === 1) write.expiresAt = Math.ceil(cluster.timeline.now + ttlMs);
       if (result.acks < (w ?? cluster.w) && guaranteesWCopies(cluster)) {
         this.violations.push(`${key}: ${value} was acknowledged with ${result.acks} copies`);
       }
     }
-    // After a retry, an earlier attempt may have been applied.
+    // A rejection is definite only without retries, because an earlier attempt may have been
+    // applied.
     else if (result?.kind === "failed" && result.applied === "no" && attempts === 1) {
       write.outcome = "failed";
     }

@@ -12,7 +12,8 @@ const secureContext = createSecureContext();
 const reconnectDelayMs = { holding: 1000, flooding: 100 };
 
 process.once("message", async ({ attack, address, token, lowPriority }) => {
-  // Imitate a remote attacker, which would not compete with the node for CPU.
+  // Lower this process's priority, because a remote attacker would not compete with the node for
+  // CPU.
   if (lowPriority) setPriority(19);
   const [host, port] = address.split(":");
   const target = { host, port: Number(port), token, address, secureContext };
@@ -28,7 +29,8 @@ process.once("message", async ({ attack, address, token, lowPriority }) => {
   };
   const count = floods.has(attack) ? 16 : socketsMax;
   for (let i = 0; i < count; i++) void reconnectLoop(i);
-  // The node limits handshakes per address, so most slow-loris connections never open.
+  // Wait only briefly for slow-loris connections. The node limits handshakes per address, so most
+  // of them never open.
   const waitMsMax = attack === "slow-loris" ? 1_000 : 15_000;
   const since = performance.now();
   while (opened < 0.9 * count && performance.now() - since < waitMsMax) await sleep(20);
@@ -129,7 +131,10 @@ function upgradeRequest(host, token) {
   return Buffer.from(`${lines.join("\r\n")}\r\n\r\n`);
 }
 
-/** Builds a WebSocket frame header with an all-zero mask. */
+/**
+ * Builds a WebSocket frame header with an all-zero masking key. `first` is the byte with the flags
+ * and opcode.
+ */
 function frameHeader(first, length) {
   const bytes = Buffer.alloc(14);
   bytes[0] = first;

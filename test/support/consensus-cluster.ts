@@ -135,8 +135,8 @@ export class ConsensusCluster {
   }
 
   /**
-   * Sets `outcome` on the returned object when the proposal completes, unless the node crashes
-   * first.
+   * Proposes a ring change at node `id`. The `outcome` field of the returned object is set when the
+   * proposal completes, and stays unset if the node crashes first.
    */
   propose(id: number, change: RingChange, timeoutMs = 5_000): { outcome?: RingState | Failed } {
     const box: { outcome?: RingState | Failed } = {};
@@ -266,8 +266,8 @@ export class ConsensusCluster {
   }
 
   /**
-   * A ring is decided once a majority durably accepts it under one ballot, even if no node has
-   * learned the result.
+   * Counts a durable vote and checks agreement. A ring is decided once a majority durably accepts
+   * it under one ballot, even if no node has learned the result.
    */
   #onVoteSaved(addNode: ConsensusNode, bytes: Uint8Array): void {
     const vote = decodeVote(bytes);

@@ -21,8 +21,8 @@ export interface Corruption {
 }
 
 /**
- * Reads the whole corrupted database and returns the violations. In read-only mode, also runs
- * verify.
+ * Reads the whole corrupted database and returns the violations. In read-only mode, also checks the
+ * result of `verifyDatabase`.
  */
 export async function checkCorruption(
   sample: Sample,
@@ -53,7 +53,8 @@ export async function checkCorruption(
 }
 
 /**
- * Returns whether verify passed. Verify must locate each problem and detect any corrupted table.
+ * Runs `verifyDatabase` and returns whether it passed. Adds a violation if a reported problem has
+ * no valid location, or if a corrupted table is not reported.
  */
 async function verify(
   disk: MemoryDisk,
@@ -75,8 +76,9 @@ async function verify(
 }
 
 /**
- * Returns the full contents, plus the state before the corrupted WAL record if recovery may treat
- * that record as a torn tail.
+ * Returns the database contents that are acceptable after recovery. The complete contents always
+ * are. The state before a corrupted WAL record is also acceptable if recovery cannot tell that
+ * record from a torn final write.
  */
 function allowedContents(
   sample: Sample,
@@ -185,7 +187,10 @@ function checkError(what: string, error: unknown): readonly string[] {
   return [`${what}: error has no valid location: ${message}`];
 }
 
-/** A location needs the base name of a database file, and an offset unless the file is missing. */
+/**
+ * Whether an error location is usable: it must have the base name of a database file, and an offset
+ * unless the file is missing.
+ */
 function isValidLocation(file: string, offset: number | undefined, what: string): boolean {
   const { kind } = parseFileName(file);
   const isFile = kind === "table" || kind === "log" || kind === "manifest" || kind === "current";

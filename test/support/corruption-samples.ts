@@ -132,7 +132,10 @@ class RecordingWriter {
     }, keys);
   }
 
-  /** Records written after a sync carry the durable sequence number, which recovery checks. */
+  /**
+   * Whether to sync the next write. Syncs affect corruption handling: later WAL records store the
+   * durable sequence number, which lets recovery tell corruption from a torn write.
+   */
   #shouldSync(): boolean {
     if (this.#syncs === "often") return this.states.length % 3 === 0;
     return this.#syncs === "once" && this.states.at(-1)?.get("log/0") === undefined;

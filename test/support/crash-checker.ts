@@ -32,13 +32,16 @@ interface CheckOptions {
   readonly checkpointPath?: string | undefined;
 }
 
-/** `copy` holds the checkpoint's contents: undefined if absent, an error if it cannot be read. */
+/**
+ * The result of recovering a disk. `contents` is the serialized database. `copy` is the serialized
+ * checkpoint: undefined if there is none, or an error if it cannot be read.
+ */
 interface Recovered {
   readonly contents: string;
   readonly copy: string | Error | undefined;
 }
 
-/** Keyed by setup, then by check options and disk digest. */
+/** Cached recovery results, keyed by engine setup, then by check options and disk digest. */
 const recoveryCache = new WeakMap<Setup, Map<string, Recovered>>();
 
 /**
@@ -56,7 +59,8 @@ const noCompactionLimits: LevelLimits = {
 };
 
 /**
- * Returns the number of recovered writes. Throws if no prefix within `bounds` matches the contents.
+ * Recovers the database and returns the number of recovered writes. Throws unless the contents
+ * equal the result of the first k writes, for some k within `bounds`.
  */
 export async function checkRecovery(
   disk: MemoryDisk,
@@ -70,8 +74,8 @@ export async function checkRecovery(
 }
 
 /**
- * Also checks the checkpoint. It must be complete if acknowledged; otherwise it may be absent or
- * fail to open.
+ * Checks recovery of both the database and a checkpoint after a power cut. An acknowledged
+ * checkpoint must be complete. An unacknowledged checkpoint may be absent or fail to open.
  */
 export async function checkRecoveryWithCheckpoint(
   disk: MemoryDisk,
@@ -92,12 +96,14 @@ export async function checkRecoveryWithCheckpoint(
   }
 }
 
-/** All durable writes must survive a power failure. */
+/** Returns how many writes may be recovered after a power failure: at least all durable writes. */
 export function afterPowerCut(counts: WriteCounts): Bounds {
   return { from: counts.durable, to: counts.issued };
 }
 
-/** All acknowledged writes must survive a process kill. */
+/**
+ * Returns how many writes may be recovered after a process kill: at least all acknowledged writes.
+ */
 export function afterKill(counts: WriteCounts): Bounds {
   return { from: counts.acked, to: counts.issued };
 }

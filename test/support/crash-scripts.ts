@@ -16,7 +16,7 @@ export interface Script {
   run(driver: ScriptDriver): Promise<void>;
 }
 
-/** Levels fill quickly, so one script compacts entries through several of them. */
+/** Tiny LSM level limits, so that one short script compacts entries through several levels. */
 const tinyLimits = {
   l0Trigger: 2,
   l0SlowAt: 6,
@@ -68,7 +68,7 @@ export function generateScript(seed: number, steps: number): Script {
   return { name, seed, setup, slowCalls: seed % 3 === 0, run };
 }
 
-/** `watch` is called before each disk operation. */
+/** Creates the in-memory disk for a script. `watch` is called before each disk operation. */
 export function diskFor(script: Script, watch?: () => void): MemoryDisk {
   return new MemoryDisk({
     journal: true,

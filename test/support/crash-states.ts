@@ -14,7 +14,10 @@ export interface CrashPoint<T> {
   readonly operation: number;
   readonly disk: MemoryDisk;
   readonly extra: T;
-  /** The operation's journal entry, or "the end". */
+  /**
+   * The disk operation as text, such as `write 000003.log 0+4096`, or "the end" after the last
+   * operation.
+   */
   description: string;
   /** The disk after the operation, once it has run. */
   next: MemoryDisk | undefined;
@@ -38,7 +41,7 @@ export class CrashPointRecorder<T> {
     this.#disk = disk;
   }
 
-  /** Must be called before each disk operation. */
+  /** Records a crash point by cloning the disk. Must be called before each disk operation. */
   readonly watch = (): void => {
     if (this.#disk === undefined) return;
     const operation = this.#disk.operations + 1;
@@ -60,7 +63,7 @@ export class CrashPointRecorder<T> {
     });
   };
 
-  /** Records the crash point after the last operation, if it is inside the window. */
+  /** Records the crash point after the last operation, if its number is in [from, to). */
   end(): void {
     this.watch();
   }
@@ -72,8 +75,9 @@ export interface CrashState {
 }
 
 /**
- * Yields states in which none, all, or a random half (`coins` samples) of the unsynced data
- * survives. If the operation is a write, also yields two states with that write torn.
+ * Yields the disk states after a crash at `point`, in which none, all or a random half of the
+ * unsynced data survives. `coins` is the number of random states. If the operation is a write, also
+ * yields two states with that write torn.
  */
 export function* crashStatesAt(
   point: CrashPoint<unknown>,
@@ -116,20 +120,21 @@ function tornWrite({ disk, description, next }: CrashPoint<unknown>): MemoryDisk
 let checkedCount = 0;
 let distinctCount = 0;
 
-/** Number of states that this test file has checked. */
+/** Returns the number of crash states that the current test file has checked. */
 export function statesChecked(): number {
   return checkedCount;
 }
 
-/** `isNew` is false if an identical disk was already checked. */
+/** Counts a checked crash state. `isNew` is false if an identical disk was already checked. */
 export function countState({ isNew } = { isNew: true }): void {
   checkedCount += 1;
   if (isNew) distinctCount += 1;
 }
 
 /**
- * Minimum number of states a test file must check: its share of the 20,000 in `npm run test:long`.
- * Campaign seeds may yield shorter scripts, so campaigns count their own total.
+ * Returns the minimum number of crash states that a test file must check. `states` is the file's
+ * share of the 20,000 states in `npm run test:long`; short runs need a twentieth of that. With
+ * another CRASH_SEED the minimum is 1, because scripts may be shorter.
  */
 export function requiredStates(states: number): number {
   return firstSeed === 1 ? states / sized({ short: 20, long: 1 }) : 1;

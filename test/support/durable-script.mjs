@@ -59,8 +59,8 @@ function issue(engine, i) {
 }
 
 /**
- * Returns the length of the prefix that the engine holds. Throws unless the contents exactly match
- * a prefix of between `acknowledged` and `issued` operations.
+ * Returns how many operations the engine recovered. Throws unless the contents equal the result of
+ * the first k operations, for some k between `acknowledged` and `issued`.
  */
 export async function recoveredCount(engine, { acknowledged, issued }) {
   const found = new Map();
@@ -76,7 +76,8 @@ export async function recoveredCount(engine, { acknowledged, issued }) {
     const difference = firstDifference(state, found);
     if (difference === undefined) break;
     const next = operationAt(count);
-    // A delete stores no index, so the prefix may extend over the deletes that follow.
+    // `count` comes from the operation indexes in the stored values, which deletes do not leave
+    // behind. If the next operation is a delete, apply it and compare again.
     if (next[0].type !== "del" || count >= issued) {
       const counts = `${acknowledged} acknowledged, ${issued} issued, newest ${newest}`;
       throw new Error(`not a prefix: ${counts}; ${difference}`);

@@ -40,7 +40,7 @@ export function mutate(random: () => number, original: Uint8Array): Uint8Array {
         bytes = bytes.slice(0, at);
         break;
       default:
-        // Length and count fields are 4-byte aligned.
+        // Add a small delta to an aligned 32-bit word, where length and count fields are stored.
         if ((at & ~3) + 4 <= bytes.length) {
           writeU32(bytes, at & ~3, readU32(bytes, at & ~3) + pick(random, 17) - 8);
         }

@@ -65,7 +65,7 @@ export class GcCluster {
   now = 1_000;
   rounds = 0;
   #inFlight: Envelope[] = [];
-  /** Duplicates of writes, held back for a long time. */
+  /** Duplicate write messages that are delivered much later than the originals. */
   readonly #delayed: Envelope[] = [];
   /** Queued store callbacks and anti-entropy steps. */
   #pending: (() => void)[] = [];
@@ -211,8 +211,8 @@ export class GcCluster {
   }
 
   /**
-   * Returns true if the nodes are connected and in the same GC round. Reports a round mismatch to
-   * `other`.
+   * Returns whether two nodes can run anti-entropy: they must be connected and in the same GC
+   * round. If the rounds differ, notifies the tombstone GC of node `other`.
    */
   tryBeginExchange(one: NodeId, other: NodeId): boolean {
     if (!this.canReach(one, other)) return false;

@@ -12,7 +12,10 @@ import {
 export interface ClientWrite {
   readonly key: string;
   readonly dot: Dot;
-  /** False for a delete or a value that expires during the run. */
+  /**
+   * Whether the value stays until it is overwritten. False for a delete or for a value that expires
+   * during the run.
+   */
   readonly isPermanent: boolean;
   readonly context: CausalContext;
   /** Number of replica acks required to acknowledge the write. */

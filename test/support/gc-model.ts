@@ -33,7 +33,9 @@ export interface Mutant extends Partial<Omit<NodeBehaviour, "rules" | "lateCut" 
 }
 
 export interface GcScenario {
-  /** Injected at most once per run, so that at most one replica loses data. */
+  /**
+   * The disk fault to inject. It occurs at most once per run, so at most one replica loses data.
+   */
   readonly diskFault: "none" | "power" | "wipe" | "old disk";
   readonly moves: boolean;
   /** Uses four owners in two data centres, with occasional network partitions between them. */
@@ -48,7 +50,8 @@ export interface GcOutcome {
   /** Expired values left on owners after GC and the delivery of delayed messages. */
   readonly expired: number;
   /**
-   * Keys on which the owners disagree. `uncollected` counts keys that still have a version vector.
+   * Number of keys on which the owners disagree. `uncollected` is the number of keys that still
+   * have a version vector.
    */
   readonly divergent: number;
   readonly uncollected: number;
@@ -79,7 +82,10 @@ export class GcModel {
   #isPartitioned = false;
   #isQuiet = false;
   #actorCount = 0;
-  /** Each step is repeated in proportion to its weight. */
+  /**
+   * The actions from which each step is picked at random. An action appears in the list as many
+   * times as its weight.
+   */
   readonly #steps: readonly Step[];
 
   constructor(seed: number, mutant: Mutant, scenario: GcScenario) {
@@ -292,8 +298,8 @@ export class GcModel {
   }
 
   /**
-   * Counts values that are collectable within `shortTtlMsMax`. Excludes expired values that GC must
-   * keep because they follow a longer-lived sibling.
+   * Counts the stored values that GC could remove as expired within `shortTtlMsMax` from now.
+   * Excludes expired values that GC must keep to hide an older sibling that expires later.
    */
   #countExpired(): number {
     const now = this.#cluster.now + shortTtlMsMax;
@@ -360,7 +366,10 @@ export class GcModel {
     return { operation, time, expiresAt: isDelete ? 0 : this.#expiryOf(nonce), value };
   }
 
-  /** Uses no random numbers, so enabling expiry does not shift the random sequence. */
+  /**
+   * Returns the expiry time of a write, or 0 for none. Derives it from `nonce` instead of a random
+   * number, so that enabling expiry does not change the other random choices.
+   */
   #expiryOf(nonce: number): Millis {
     if (!this.#scenario.expiry || nonce % 2 === 0) return 0;
     const isShort = nonce % 3 > 0;

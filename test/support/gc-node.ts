@@ -30,7 +30,7 @@ import {
   type Versions,
 } from "../../src/core/versions/versions.ts";
 
-/** The watermark functions of the store. Mutants override them. */
+/** The store's functions for applying a GC watermark. Tests override them to inject bugs. */
 export interface WatermarkRules {
   applyWatermark(versions: Versions, watermark: GcWatermark): Versions;
   dropStaleSiblings(incoming: Versions, stored: Versions, watermark: GcWatermark): Versions;
@@ -58,10 +58,15 @@ export interface DiskImage {
 
 export interface NodeBehaviour {
   readonly rules: WatermarkRules;
-  /** For the `lateCut` mutant: returns the highest counter per actor across all nodes. */
+  /**
+   * If set, injects a bug: the watermark is computed at the end of a GC round instead of the start.
+   * Returns the highest counter per actor across all nodes.
+   */
   readonly lateCut: (() => ReadonlyMap<Actor, number>) | undefined;
   readonly looseIgnoresHints: boolean;
-  /** Keeps counters per key and resets them when the key is collected (riak_kv#679). */
+  /**
+   * Injects a bug: dot counters are kept per key and reset when GC removes the key (riak_kv#679).
+   */
   readonly countersPerKey: boolean;
   readonly keepsActor: boolean;
   readonly reusesFallbackActor: boolean;

@@ -6,7 +6,7 @@
 
 export interface Change {
   readonly key: Buffer;
-  /** Undefined for a delete. */
+  /** The new value, or undefined for a delete. */
   readonly value: Buffer | undefined;
 }
 

@@ -15,15 +15,24 @@ const commands = {
     engine = await openEngine(directory, { workers: false });
   },
   close: () => engine.close(),
-  /** Skips all cleanup. PID 1 of a container cannot send itself SIGKILL. */
+  /**
+   * Exits without any cleanup. Does not use SIGKILL, because PID 1 of a container cannot send that
+   * signal to itself.
+   */
   crash: () => process.reallyExit(1),
-  /** Exits without close(), and blocks in an "exit" listener until `gate` is deleted. */
+  /**
+   * Exits without closing the engine. Creates the file `gate` in an "exit" listener, and blocks
+   * until the test deletes that file.
+   */
   exit(gate) {
     process.on("exit", () => blockUntilDeleted(gate));
     process.exit(0);
   },
   setUser: (uid) => process.setuid(Number(uid)),
-  /** Blocks before the next rename until `gate` is deleted, to pause during a takeover. */
+  /**
+   * Makes the next rename block until the test deletes the file `gate`. This pauses the process
+   * while it takes over a stale lock.
+   */
   pauseBeforeRename(gate) {
     const { renameSync } = fs;
     fs.renameSync = (from, to) => {

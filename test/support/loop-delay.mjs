@@ -3,7 +3,10 @@ import { readFileSync } from "node:fs";
 
 const sampleIntervalMs = 1;
 
-/** `stop()` returns the delays in ms, with (`total`) and without (`own`) waits for a CPU. */
+/**
+ * Starts sampling event-loop delay. `stop()` returns percentiles in ms: `total` includes the time
+ * spent waiting for a CPU, and `own` excludes it.
+ */
 export function measureLoopDelay() {
   const total = [];
   const own = [];

@@ -67,7 +67,7 @@ export class MemoryStore {
     return this.data.get(toMapKey(key))?.versions ?? noVersions;
   }
 
-  /** Returns true if the stored versions changed. */
+  /** Merges an entry into the store and its Merkle tree. Returns whether the versions changed. */
   mergeEntry({ key, versions }: Entry): boolean {
     const before = this.data.get(toMapKey(key))?.versions;
     const after = before === undefined ? versions : merge(before, versions);
@@ -187,7 +187,7 @@ export class MemoryStore {
   }
 }
 
-/** Sorts by token, like the real store. */
+/** Orders keys by their ring token (hash), as the real store does. */
 function compareKeys(a: Key, b: Key): number {
   if (a.high !== b.high) return a.high - b.high;
   return a.low - b.low || (toMapKey(a) < toMapKey(b) ? -1 : Number(toMapKey(a) > toMapKey(b)));

@@ -30,7 +30,7 @@ export class ModelClock implements AdvanceableClock {
     return this.#elapsed;
   }
 
-  /** Simulates a blocking disk read. */
+  /** Advances monotonic time, to simulate a blocking disk read. */
   advance(ms: number): void {
     this.#elapsed += ms;
   }

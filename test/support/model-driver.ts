@@ -173,7 +173,8 @@ export class ModelDriver {
     }
     this.state = chosen;
     this.markDurable();
-    // Matching candidates may differ in expiry times. Delete those keys to remove the ambiguity.
+    // Several prefixes of the writes may match the recovered values but give a key different expiry
+    // times. Delete such keys, so that the engine and the oracle agree again.
     const ambiguous = new Set<string>();
     for (const other of candidates) {
       for (const key of new Set([...other.keys(), ...chosen.keys()])) {
@@ -257,7 +258,10 @@ export class ModelDriver {
     if (this.#retained.length > 200) this.#retained = this.#retained.slice(-100);
   }
 
-  /** Never reuses a name, because a power failure can restore deleted files. */
+  /**
+   * Returns a new directory name for a checkpoint. Names are never reused, because a power failure
+   * can restore deleted files.
+   */
   freshDirectory(): string {
     this.#directories += 1;
     return `/copy-${this.#directories}`;
@@ -282,7 +286,7 @@ export class ModelDriver {
     for (const { engine } of this.readers.splice(0)) await engine.close();
   }
 
-  /** Closing scans and snapshots must succeed even after their engine has closed. */
+  /** Closes all open scans and snapshots. This must succeed although their engine is closed. */
   async #afterClose(): Promise<void> {
     for (const { scan } of this.scans.splice(0)) await scan.close();
     for (const { snapshot } of this.snapshots.splice(0)) await snapshot.close();

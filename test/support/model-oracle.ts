@@ -9,7 +9,7 @@ export interface Stored {
   readonly expiry: number;
 }
 
-/** Immutable, so snapshots can share it. */
+/** The expected contents of the database. The map is immutable, so snapshots can share it. */
 export type State = ReadonlyMap<string, Stored>;
 
 /** A state and the time used to evaluate expiry. */
@@ -56,7 +56,7 @@ export function pairsIn(view: OracleView, bounds: OracleBounds): [string, Uint8A
   return bounds.reverse === true ? pairs.reverse() : pairs;
 }
 
-/** `gte` takes precedence over `gt`, and `lte` over `lt`. */
+/** Whether the key is within the bounds. `gte` takes precedence over `gt`, and `lte` over `lt`. */
 export function isWithin(key: string, { gt, gte, lt, lte }: OracleBounds): boolean {
   if (gte !== undefined ? key < gte : gt !== undefined && key <= gt) return false;
   return lte !== undefined ? key <= lte : lt === undefined || key < lt;

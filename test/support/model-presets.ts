@@ -19,7 +19,7 @@ export interface Preset {
   readonly slowReadMs?: number;
   /** Overrides of `defaultWeights`. */
   readonly weights?: Readonly<Record<string, number>>;
-  /** Relative cost of a step. The step count is divided by it. */
+  /** Relative run time of one test step. A preset with cost 3 runs a third as many steps. */
   readonly stepCost?: number;
 }
 
@@ -38,7 +38,10 @@ const numbered = (count: number) => (random: () => number) =>
   `key-${String(pick(random, count)).padStart(4, "0")}`;
 const upTo = (bytes: number) => (random: () => number) => pick(random, bytes + 1);
 
-/** Key lengths around the size limits and the thresholds between copy strategies. */
+/**
+ * Key lengths at the size limits, and around the lengths at which the engine changes how it copies
+ * bytes.
+ */
 const longLengths = [0, 1, 2, 39, 40, 41, 255, 256, 4095, 4096, 65535, 65536];
 
 export const presets: readonly Preset[] = [

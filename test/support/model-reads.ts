@@ -136,7 +136,10 @@ function randomView(driver: ModelDriver, random: Random) {
   return { snapshot: held?.snapshot, view };
 }
 
-/** Returns a key of the preset or a neighbouring key. */
+/**
+ * Returns a random key to read: usually a key that the preset writes, sometimes a prefix or
+ * extension of such a key, or an extreme key.
+ */
 function randomReadKey(driver: ModelDriver, random: Random): string {
   const key = driver.preset.key(random);
   switch (pick(random, 12)) {

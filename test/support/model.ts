@@ -26,7 +26,7 @@ export function generateSteps(preset: Preset, seed: number, count: number): Step
   });
 }
 
-/** Returns the first error and its step index, or undefined on success. */
+/** Runs the steps on a new engine. Returns the first error and its step index, if any. */
 export async function findFailure(
   preset: Preset,
   steps: readonly Step[],

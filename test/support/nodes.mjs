@@ -17,10 +17,10 @@ import { join } from "node:path";
 
 export const supportedNodeMajors = ["20", "22", "24", "26"];
 
-/** The major versions that the lock tests run against each other. */
+/** The Node major versions that compete for one database lock in the lock tests. */
 export const lockTestVersions = ["20", "22", "24"];
 
-/** The version that runs the examples in the manual. */
+/** The oldest supported Node version. The manual's examples are tested with it. */
 export const oldestSupportedVersion = "20.19.0";
 
 const platform = `${process.platform === "win32" ? "win" : process.platform}-${process.arch}`;
@@ -35,7 +35,10 @@ export class NodeDownloader {
     for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
   }
 
-  /** Returns the path of the newest release of `major` as `node`, or a failure `reason`. */
+  /**
+   * Downloads the newest release of a Node major version. Returns `{ node }` with the path of the
+   * binary, or `{ reason }` on failure.
+   */
   async fetch(major) {
     const directory = join(this.#scratch, major);
     mkdirSync(directory);

@@ -9,7 +9,8 @@ const sampleIntervalMs = 5;
 const reportedPauseMsMin = 8;
 const majorGcKind = 4;
 
-// Older Node versions report CPU time only per process, including worker threads.
+// Use per-thread CPU time if available. Older Node versions report only the total for the process,
+// which includes worker threads.
 const usage = (process.threadCpuUsage ?? process.cpuUsage).bind(process);
 
 // Worker threads also load this module, but their pauses do not delay requests.

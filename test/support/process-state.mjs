@@ -14,7 +14,7 @@ import * as everwrite from "../../dist/src/index.js";
 const nodeConfig = { data: "n1", listen: "127.0.0.1:0", n: 1, partitions: 2, memtableBytes: 65536 };
 const value = "v".repeat(20_000);
 
-/** Opens descriptors until none is left. */
+/** Opens files until the process reaches its descriptor limit. Adds the descriptors to `held`. */
 function exhaust(held) {
   try {
     for (;;) held.push(openSync("/dev/null", "r"));
@@ -23,7 +23,10 @@ function exhaust(held) {
   }
 }
 
-/** Writes with `spare` free descriptors, then with all. Returns which writes were acknowledged. */
+/**
+ * Writes 16 keys while only `spare` file descriptors are free, then releases the other descriptors
+ * and writes 24 more. Returns whether each write was acknowledged.
+ */
 async function writeThroughShortage(put, spare) {
   const held = [];
   const acknowledged = [];

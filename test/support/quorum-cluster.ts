@@ -44,9 +44,9 @@ export class QuorumNode {
   readonly latencies = new Map<NodeId, number>();
   readonly replies: { node: NodeId; tookMs: number }[] = [];
   readonly timeouts: NodeId[] = [];
-  /** Peers that have sent no message since the request was sent to them. */
+  /** Peers that the liveness stub reports as unresponsive when a request to them is slow. */
   readonly silentPeers = new Set<NodeId>();
-  /** Peers with an unknown current incarnation. */
+  /** Peers for which this node does not know the current incarnation (process start time). */
   readonly unknownIncarnations = new Set<NodeId>();
   replicaState: ReplicaStatus = "current";
   /** While true, the GC watermark is not synced with peers and the replica serves no data. */
@@ -295,7 +295,10 @@ export function keyNamed(name: string): Key {
   return keyOf("", new TextEncoder().encode(name));
 }
 
-/** Folds contiguous dots into the vector, so that equivalent contexts print the same. */
+/**
+ * Formats a causal context. Merges contiguous dots into the version vector, so that equivalent
+ * contexts print the same.
+ */
 function contextText({ vector, dots }: CausalContext): string {
   const known = new Map(vector.map(({ actor, counter }) => [actor, counter]));
   const beyond: string[] = [];

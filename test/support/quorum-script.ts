@@ -29,7 +29,10 @@ export function replay(input: string): string {
 }
 
 const actions: Readonly<Record<string, (cluster: QuorumCluster, words: Words) => void>> = {
-  /** put n1 cart milk [w=2] [strict] [seen]. `seen` passes the context of the last result. */
+  /**
+   * `put n1 cart milk [w=2] [strict] [seen]` writes "milk" to the key "cart" through node 1. `seen`
+   * passes the causal context of the previous result.
+   */
   put(cluster, [node, key = "", value = "", ...flags]) {
     write(cluster, { node, key, value, flags });
   },
@@ -47,18 +50,21 @@ const actions: Readonly<Record<string, (cluster: QuorumCluster, words: Words) =>
   up: (cluster, nodes) => {
     for (const node of nodes) cluster.up(nodeId(node));
   },
-  /** thinks n1 n2 dead|live */
+  /** `thinks n1 n2 dead|live` sets whether node 1 considers node 2 reachable. */
   thinks(cluster, [node, other, state]) {
     const { dead } = cluster.node(nodeId(node));
     if (state === "dead") dead.add(nodeId(other));
     else dead.delete(nodeId(other));
   },
-  /** lose|hold|open n1 > n2 */
+  /** `lose|hold|open n1 > n2` drops, queues or delivers the messages from node 1 to node 2. */
   lose: (cluster, [from, , to]) => cluster.link(nodeId(from), nodeId(to), "lost"),
   hold: (cluster, [from, , to]) => cluster.link(nodeId(from), nodeId(to), "held"),
   open: (cluster, [from, , to]) => cluster.link(nodeId(from), nodeId(to), "open"),
   wait: (cluster, [ms]) => cluster.wait(Number(ms)),
-  /** disk n1 stops|resumes|fails CODE|works|is-full-of-hints */
+  /**
+   * `disk n1 stops|resumes|fails CODE|works|is-full-of-hints` controls the store of node 1: it
+   * pauses or resumes syncs, starts or stops failing with CODE, or rejects new hints.
+   */
   disk(cluster, [node, what, code]) {
     const { store } = cluster.node(nodeId(node));
     if (what === "is-full-of-hints") store.isFullOfHints = true;

@@ -86,7 +86,10 @@ export class ReplicaCluster {
   readonly #nodes = new Map<NodeId, ClusterNode>();
   #events: ScheduledEvent[] = [];
   #counter = 0;
-  /** Part of each actor ID, because an actor that lost its writes must not be reused. */
+  /**
+   * Number of wiped stores so far. Actor IDs include this count, so that a node that lost its data
+   * writes under a new actor ID.
+   */
   #wipes = 0;
 
   constructor(options: ReplicaClusterOptions) {

@@ -9,7 +9,10 @@ import { fileURLToPath } from "node:url";
 import ts from "typescript";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
-/** The simulator's nondeterminism check recognizes source files by this directory name. */
+/**
+ * Output directory. The simulator's determinism guard recognizes project code in stack traces by
+ * the name "everwrite-programs".
+ */
 const cacheDirectory = join(root, "node_modules", ".cache", "everwrite-programs");
 const compilerOptions = {
   target: ts.ScriptTarget.ES2023,
@@ -29,11 +32,11 @@ export function compile(name) {
   mkdirSync(cacheDirectory, { recursive: true });
   writeAtomically(join(cacheDirectory, "package.json"), JSON.stringify({ type: "module" }));
   const paths = new Set([join("test", name, "main.ts")]);
-  // Iteration also visits the paths that are added during the loop.
+  // Transpile all transitive imports. A Set iterator also visits paths added during the loop.
   for (const path of paths) for (const next of transpile(path)) paths.add(next);
 }
 
-/** Passes `programArgs` to the program and `flags` to Node. */
+/** Compiles and runs test/NAME/main.ts. Passes `programArgs` to the program and `flags` to Node. */
 export function runCompiled(name, { flags = [], programArgs = process.argv.slice(2) } = {}) {
   compile(name);
   const args = [...flags, compiledPath(name), ...programArgs];
@@ -58,7 +61,10 @@ function transpile(path) {
     .map((imported) => join(dirname(path), imported));
 }
 
-/** Another process may be compiling or running the same file. */
+/**
+ * Writes a temporary file and renames it, because another process may be compiling or running the
+ * same file.
+ */
 function writeAtomically(path, text) {
   const temporary = `${path}.${process.pid}`;
   writeFileSync(temporary, text);

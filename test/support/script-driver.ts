@@ -47,7 +47,10 @@ export async function readContents(engine: LsmEngine, keys: readonly Buffer[]): 
   return scanned;
 }
 
-/** A requested checkpoint. It must contain a state between `from` and `to`. */
+/**
+ * A checkpoint requested at path `at`. `from` and `to` are the write counts when the call started
+ * and completed. The checkpoint must hold a database state from that interval.
+ */
 export interface Checkpoint {
   readonly at: string;
   readonly from: WriteCounts;
@@ -68,7 +71,7 @@ export class ScriptDriver {
   readonly checkpoints: Checkpoint[] = [];
   /** Errors of failed engine calls, in order. */
   readonly errors: unknown[] = [];
-  /** Engine behaviour that is incorrect even under disk faults. */
+  /** Descriptions of engine bugs: behaviour that no injected disk fault can justify. */
   readonly violations: string[] = [];
   #engine: LsmEngine | undefined;
   #pending: Promise<void>[] = [];
@@ -115,7 +118,7 @@ export class ScriptDriver {
     this.#issue([change], options.sync, () => this.engine.delete(change.key, options));
   }
 
-  /** Takes [key, value length] pairs. An undefined length deletes the key. */
+  /** Issues a batch from [key, value length] pairs. An undefined length deletes the key. */
   batch(
     lengths: readonly (readonly [string, number | undefined])[],
     options: { sync?: boolean } = {},
@@ -151,7 +154,7 @@ export class ScriptDriver {
     });
   }
 
-  /** Waits for pending writes first, so that the snapshot's expected contents are known. */
+  /** Takes a snapshot. Waits for pending writes first, so that its expected contents are known. */
   async snapshot(): Promise<void> {
     await this.awaitWrites();
     if (this.errors.length > 0) return;

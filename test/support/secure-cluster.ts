@@ -26,7 +26,9 @@ export interface TestToken {
   readonly expires?: string;
 }
 
-/** Each mechanism is on by default. Disable one to test the others in isolation. */
+/**
+ * Selects the security mechanisms: TLS, the peer secret and client tokens. All are on by default.
+ */
 export interface SecureClusterOptions {
   readonly hasTls?: boolean;
   readonly hasSecret?: boolean;

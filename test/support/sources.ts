@@ -8,7 +8,7 @@ import ts from "typescript";
 export const root = fileURLToPath(new URL("../..", import.meta.url));
 
 export interface Source {
-  /** Relative to the root, with slashes. */
+  /** File path relative to the repository root, with forward slashes. */
   readonly path: string;
   readonly text: string;
   readonly lines: readonly string[];
@@ -16,7 +16,7 @@ export interface Source {
   readonly imports: readonly string[];
   /** Imports loaded with the file. Excludes type-only and dynamic imports. */
   readonly loads: readonly string[];
-  /** Names of packages, and of Node's own modules as "node:fs". */
+  /** Names of the imported packages and Node built-in modules, such as "node:fs". */
   readonly packages: readonly string[];
   readonly tree: ts.SourceFile;
 }
@@ -51,7 +51,7 @@ function readSource(path: string): Source {
   return { path, text, lines: text.split("\n"), imports, loads, packages, tree };
 }
 
-/** Static, dynamic and type imports, and re-exports. */
+/** Returns the module specifiers of all static, dynamic and type imports and of all re-exports. */
 function specifiersOf(tree: ts.Node): string[] {
   const found: string[] = [];
   visit(tree, (node) => {

@@ -3,7 +3,10 @@ import { closeSync, openSync, readSync } from "node:fs";
 
 const pollIntervalMs = 20;
 
-/** Calls `onLine` for each line. Returns the `last` line and `end()`, which drains and closes. */
+/**
+ * Calls `onLine` for each line of a growing file. In the returned object, `last` is the latest
+ * line, and `end()` reads the remaining lines and closes the file.
+ */
 export function tailFile(path, onLine) {
   const fd = openSync(path, "r");
   const bytes = Buffer.alloc(1 << 16);

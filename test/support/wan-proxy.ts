@@ -16,7 +16,7 @@ export class WanProxy {
   readonly #delayMs: number;
   #isCut = false;
 
-  /** `target` is HOST:PORT. `delayMs` is the one-way latency. */
+  /** Starts a proxy that forwards to `target` (HOST:PORT) with a one-way latency of `delayMs`. */
   static async open(
     target: string,
     delayMs: number,
@@ -41,7 +41,7 @@ export class WanProxy {
     this.address = `127.0.0.1:${number}`;
     server.on("connection", (socket) => {
       this.#track(socket);
-      // The request headers fit in the first packet.
+      // Classify the connection by its first chunk, which holds all the HTTP request headers.
       socket.once("data", (head: Buffer) => this.#forward(socket, head));
     });
   }

@@ -9,9 +9,10 @@ const vitest = [node, join("node_modules", "vitest", "vitest.mjs"), "run"];
 const unit = [...vitest, "--config", "test/vitest.config.ts"];
 
 /**
- * - `goal`: units of work to complete in eight hours
+ * The campaigns that a soak test runs, each as a series of short tasks. Main fields:
+ * - `goal`: units of work, such as seeds or kills, to complete in eight hours
  * - `program`: a TypeScript program to compile first
- * - `task(seed)`: the command to run, its expected units, the next seed, and how to reproduce it
+ * - `task(seed)`: the command, its expected units, the next seed and a command to reproduce it
  * - `count(output, exitCode)`: the units that a task completed
  */
 export const campaigns = [
@@ -59,7 +60,8 @@ export const campaigns = [
     concurrencyMax: 64,
     limitMs: 30 * minute,
     first: 1_000_000,
-    // A round reserves 1,000 seeds and checks about 20,000 states.
+    // Each task is one round of crash.mjs, which uses up to 1,000 seeds and checks about 20,000
+    // crash states.
     task: (seed) => ({
       command: [node, "test/campaigns/crash.mjs", ...splitArgs(`--seed ${seed} --states 1`)],
       units: 20_000,
@@ -73,7 +75,7 @@ export const campaigns = [
     needsBuild: true,
     unit: "power cuts",
     goal: 5_000,
-    // The kernel serializes file system shutdowns.
+    // Run one task at a time, because the kernel serializes file system shutdowns.
     concurrencyMax: 1,
     limitMs: 10 * minute,
     first: 1000,
@@ -112,7 +114,8 @@ export const campaigns = [
     needsBuild: true,
     unit: "runs of 120 s",
     goal: 60,
-    // Nemesis uses machine-wide resources such as mounts and network namespaces.
+    // Run one task at a time, because a nemesis run uses machine-wide resources such as mounts and
+    // network namespaces.
     concurrencyMax: 1,
     limitMs: 15 * minute,
     first: 1000,
@@ -143,7 +146,10 @@ export const campaigns = [
   mutantCampaign(),
 ];
 
-/** Runs each mutant only once, because the result is deterministic. */
+/**
+ * Builds the mutation testing campaign. Each mutant runs only once, because its result is
+ * deterministic.
+ */
 function mutantCampaign() {
   const names = readPatches().map(({ name }) => name);
   const batchSize = 4;

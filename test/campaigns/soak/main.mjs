@@ -99,7 +99,10 @@ function nextCampaign() {
   return ready.sort((a, b) => progressOf(a) - progressOf(b))[0];
 }
 
-/** Includes running tasks, so that workers do not all pick the same campaign. */
+/**
+ * Returns the fraction of its goal that a campaign has reached. Running tasks count as done, so
+ * that workers do not all pick the same campaign.
+ */
 function progressOf(kind) {
   const active = [...running].filter((entry) => entry.kind === kind);
   const units = active.reduce((sum, entry) => sum + entry.units, 0);

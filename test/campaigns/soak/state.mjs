@@ -38,7 +38,10 @@ export class SoakState {
     return underWay.find((start) => !this.#started.has(`${kind.name} ${start}`)) ?? next;
   }
 
-  /** Records a started task. Advances to the seed `next` unless the task is a rerun. */
+  /**
+   * Records that the task with seed `start` has begun. `next` becomes the campaign's next unused
+   * seed, unless the task reruns an interrupted task.
+   */
   recordStart(kind, start, next) {
     const progress = this.of(kind);
     this.#started.add(`${kind.name} ${start}`);

@@ -58,7 +58,7 @@ export function selectNetworkConditions({ without }: FaultSelection): NetworkCon
   return conditions;
 }
 
-/** Every name that `without` may hold. */
+/** Returns the names of all fault kinds, which are the valid values for `--without`. */
 export function faultKindNames(operator: Operator): readonly string[] {
   return [...Object.keys(frameFaults), ...allKinds(operator).map(({ name }) => name)];
 }

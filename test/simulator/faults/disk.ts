@@ -75,7 +75,8 @@ export function diskRollbacks(operator: Operator): SimFaultKind {
         return "";
       }
       const { image, node: old } = copy;
-      // Rollback detection compares incarnations, so the copy must predate the latest start.
+      // Roll back only if the node has restarted since the disk was copied, because rollback
+      // detection compares process start times.
       const isOlder = cluster.stopped.includes(old) && cluster.imageOf(old).started > image.started;
       if (!isOlder || !operator.lossBudget.mayDestroy(cluster, old)) return "";
       operator.lossBudget.recordLoss();

@@ -14,7 +14,10 @@ export interface OwnerSwitch {
   /** A key in the moving partition. */
   readonly key: string;
   readonly outgoing: NodeId;
-  /** An owner before and after the move. With `outgoing`, it forms a quorum of the old owners. */
+  /**
+   * A node that owns the partition both before and after the move. This node and `outgoing` form a
+   * quorum of the old owners.
+   */
   readonly staying: NodeId;
   readonly incoming: NodeId;
 }
@@ -22,7 +25,10 @@ export interface OwnerSwitch {
 const name = "move-cut";
 const probeRounds = 4;
 
-/** The owner changes that `effect` proposes, except those that would isolate the proposer. */
+/**
+ * Returns the owner changes that `effect` proposes, if it sends a Paxos accept message. The
+ * proposer is never chosen as `outgoing` or `staying`, because those nodes will be isolated.
+ */
 export function switchesIn(
   cluster: SimCluster,
   proposer: NodeId,
@@ -87,7 +93,10 @@ export function moveCuts(): SimFaultKind {
   };
 }
 
-/** Writes at the new owner and reads at the old one. `ReplyChecker` checks the results. */
+/**
+ * Sends strict writes to the new owner and strict reads to the outgoing owner. `ReplyChecker`
+ * reports any stale read.
+ */
 async function probe(cluster: SimCluster, move: OwnerSwitch, random: Random): Promise<void> {
   const common = { key: keyFrom(move.key), strict: true, deadlineMs: 600, trace: false };
   for (let round = 0; round < probeRounds; round++) {

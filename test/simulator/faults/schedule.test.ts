@@ -113,7 +113,8 @@ function allFaultKinds(operator: Operator) {
       .flat()
       .map((kind) => [kind.name, kind]),
   );
-  // "remove" needs a lost node, and "join" needs the room that the removal frees.
+  // Run these kinds first and in order: "remove" needs a node that "lose" destroyed, and "join"
+  // needs the removal to bring the cluster below its member limit.
   const first = ["lose", "remove", "join"];
   const orderOf = (name: string): number => (first.includes(name) ? first.indexOf(name) : 9);
   return [...byName.values()].sort((a, b) => orderOf(a.name) - orderOf(b.name));

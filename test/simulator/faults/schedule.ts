@@ -90,7 +90,8 @@ export async function healAndSettle(
     cluster.clockOf(id).drift(0);
     cluster.thaw(id);
   }
-  // A node that hit a disk error may still be about to crash.
+  // Wait before restarting stopped nodes, because a node that hit a disk error may not have crashed
+  // yet.
   await cluster.run(1_000);
   for (const id of cluster.stopped) await start(id);
   await cluster.run(ms);
@@ -98,7 +99,7 @@ export async function healAndSettle(
 
 /** Picks a node by rendezvous hashing, so removing other candidates does not change the choice. */
 export function pickNode(from: readonly NodeId[], random: Random): NodeId | undefined {
-  // Draw even if there are no candidates, so that later draws stay the same.
+  // Draw a random number even if there are no candidates, so that later draws stay the same.
   const salt = random.below(2 ** 32);
   let best: { readonly id: NodeId; readonly score: number } | undefined;
   for (const id of from) {

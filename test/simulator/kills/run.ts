@@ -13,11 +13,17 @@ import { startClient } from "../load.ts";
 import { put } from "../scenario-steps.ts";
 import { initialNodes, type RingChange } from "./changes.ts";
 
-/** The nth occurrence of a step. */
+/**
+ * A point at which a node can be killed: the nth occurrence of a protocol step, such as "sending
+ * accept".
+ */
 export interface KillPoint {
   readonly step: string;
   readonly nth: number;
-  /** The live nodes among the acting node, the receiver and the last proposer. */
+  /**
+   * Running nodes that can be killed here: the node that performs the step, the receiver of its
+   * message and the latest Paxos proposer.
+   */
   readonly participants: readonly NodeId[];
 }
 
@@ -91,7 +97,7 @@ async function writeInitialKeys(cluster: SimCluster): Promise<ObservedWrite[]> {
   return history;
 }
 
-/** Records each step, and kills the victim just before the selected one. */
+/** Records each protocol step, and crashes `kill.victim` just before the step that `kill` names. */
 function interceptSteps(cluster: SimCluster, kill: Kill | undefined, seed: number) {
   const recorded: { killPoints: KillPoint[]; wasKilled: boolean } = {
     killPoints: [],

@@ -14,7 +14,7 @@ import { gossipKinds, requestKinds } from "./traffic.ts";
 export interface ScaleOptions {
   readonly nodes: number;
   readonly seed: number;
-  /** Requests of each kind. */
+  /** Number of puts, and of gets, to send per measurement. */
   readonly requests: number;
   readonly partitions?: number;
   /** Tick interval. Ticks dominate the cost of simulating a large cluster. */
@@ -35,16 +35,22 @@ export interface ScaleResult {
   readonly ownership: number;
   readonly put: Cost;
   readonly get: Cost;
-  /** Bytes per second and node in an idle cluster. */
+  /**
+   * Gossip bytes that each node sends per second in an idle cluster. `idleBytes` is the same rate
+   * for all messages.
+   */
   readonly gossipBytes: number;
   readonly idleBytes: number;
-  /** False suspicions while the cluster was idle and healthy. */
+  /** Number of times that a node marked a healthy peer as down while the cluster was idle. */
   readonly suspicions: number;
-  /** Gossip rounds until one node's suspicion reaches all nodes. */
+  /** Gossip rounds until all nodes learn that one node suspects a peer of being down. */
   readonly newsRounds: number;
   /** Time until all nodes mark a frozen node as down. Its connections stay open. */
   readonly absentMs: number;
-  /** Time until the first node installs a join's epoch. `joinedMs` is the time until the last. */
+  /**
+   * Time from a join request until the first node installs the new ring. `joinedMs` is the time
+   * until all nodes have installed it.
+   */
   readonly joinMs: number;
   readonly joinedMs: number;
 }
@@ -52,7 +58,7 @@ export interface ScaleResult {
 /** The tick interval of a real node. */
 const tickMsDefault = 10;
 const idleMs = 10_000;
-/** A measurement that takes longer is reported as NaN. */
+/** Virtual time limit for one measurement. A measurement that times out is reported as NaN. */
 const timeoutMs = 120_000;
 const clientMessages = 2;
 
@@ -100,7 +106,10 @@ export class ScaleBenchmark {
     return Math.max(...counts.values()) / average;
   }
 
-  /** Sends each request to the key's first owner, as a partition-aware client does. */
+  /**
+   * Measures the mean messages and bytes per request. Sends each request to the key's first owner,
+   * as a partition-aware client does.
+   */
   async costOf(kind: "put" | "get"): Promise<Cost> {
     const { requests } = this.#options;
     const { traffic } = this.observer;

@@ -30,7 +30,10 @@ export class Observer {
     cluster.beforeEffect = (node, effect) => this.#onEffect(node, effect);
   }
 
-  /** Returns a growing set of the nodes that have learned that `of` suspects `about`. */
+  /**
+   * Tracks the gossip that node `of` suspects node `about` of being down. Returns the set of nodes
+   * that have received this gossip; the set grows as the simulation runs.
+   */
   trackSuspicion(of: NodeId, about: NodeId): ReadonlySet<NodeId> {
     const informed = new Set([of]);
     this.#rumour = { of, about, informed };
@@ -56,7 +59,10 @@ export class Observer {
     }
   }
 
-  /** Counts gossip as received when it is sent, which assumes a network without loss. */
+  /**
+   * Marks `to` as informed if the message carries the tracked suspicion. This is done at send time,
+   * which assumes that the network loses no messages.
+   */
   #trackGossip(from: NodeId, to: NodeId, message: Message): void {
     const rumour = this.#rumour;
     if (rumour === undefined || this.#cluster.network.isCut(from, to)) return;

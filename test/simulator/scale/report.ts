@@ -40,7 +40,7 @@ export function renderScaleTable(measured: readonly ScaleResult[]): string {
   return lines.join("\n");
 }
 
-/** A measurement that timed out is NaN, or null if read from JSON. */
+/** Whether a measurement completed. A timeout is stored as NaN, or as null in JSON. */
 export function isMeasured(value: number): boolean {
   return Number.isFinite(value);
 }

@@ -13,7 +13,7 @@ export class Directory {
   #live = new Map<string, Node>();
   #durable = new Map<string, Node>();
   #unsynced: NameChange[] = [];
-  /** Total number of changes; see `Inode.mark`. */
+  /** Number of directory changes so far. A sync covers only the changes counted when it started. */
   #changeCount = 0;
 
   get(name: string): Node | undefined {
@@ -48,7 +48,8 @@ export class Directory {
   }
 
   /**
-   * Each unsynced change survives independently. Surviving changes apply in their original order.
+   * Returns the directory's state after a power failure. Each unsynced change survives
+   * independently, and surviving changes apply in their original order.
    */
   afterCrash(survives: SurvivalSampler, copies: Map<Node, Node>): Directory {
     const surviving = new Map(this.#durable);
@@ -87,7 +88,10 @@ function apply(names: Map<string, Node>, change: NameChange): void {
   }
 }
 
-/** `copies` maps originals to their copies, which preserves hard links. */
+/**
+ * Deep-copies directory entries. `copies` maps each file or directory that is already copied to its
+ * copy, so that hard links still share one inode.
+ */
 function copyNames<N extends Node | undefined>(
   names: Map<string, N>,
   copies: Map<Node, Node>,

@@ -33,7 +33,10 @@ export interface MemoryDiskOptions {
   readonly capacityBytes?: number;
   /** Records every operation in `journal`. */
   readonly journal?: boolean;
-  /** Called before each operation is counted, so that one run can record every crash point. */
+  /**
+   * Called before each operation that modifies the disk. Crash tests use it to clone the disk at
+   * every possible crash point.
+   */
   readonly watch?: (() => void) | undefined;
   /** Schedules asynchronous calls. Default: the next microtask. */
   readonly schedule?: Schedule;
@@ -80,8 +83,8 @@ export class MemoryDisk implements Disk {
   }
 
   /**
-   * Entries such as `write 000003.log 0+4096`; operation n is at index n - 1. Requires the
-   * `journal` option.
+   * The log of disk operations, such as `write 000003.log 0+4096`. Operation n is at index n - 1.
+   * Empty unless the `journal` option is set.
    */
   get journal(): readonly string[] {
     return this.#faults.journal;
@@ -98,7 +101,7 @@ export class MemoryDisk implements Disk {
     this.#faults.planRead(read, fault);
   }
 
-  /** Clears sticky and scheduled faults. */
+  /** Cancels scheduled faults and ends persistent EIO and ENOSPC errors. */
   heal(): void {
     this.#faults.heal();
   }
@@ -366,7 +369,10 @@ export class MemoryDisk implements Disk {
   }
 }
 
-/** There is no working directory, so `db`, `/db` and `./db` are the same path. */
+/**
+ * Splits a path into its components. There is no working directory, so `db`, `/db` and `./db` are
+ * the same path.
+ */
 function splitPath(path: string): string[] {
   const parts: string[] = [];
   for (const part of path.split(/[\\/]/)) {
@@ -380,7 +386,10 @@ function baseName(path: string): string {
   return splitPath(path).pop() ?? "/";
 }
 
-/** Probabilities 0 and 1 use no random numbers, so their result is independent of the seed. */
+/**
+ * Returns a function that decides whether an unsynced change survives a crash. Probabilities 0 and
+ * 1 use no random numbers, so their result is independent of the seed.
+ */
 function survivalSampler({ survival, random }: CrashOptions): SurvivalSampler {
   if (survival <= 0) return () => false;
   if (survival >= 1) return () => true;

@@ -112,7 +112,10 @@ export class FaultInjector {
     }
   }
 
-  /** Like `admit`, for a write of `length` bytes of which `availableBytes` fit on the disk. */
+  /**
+   * Counts a write of `length` bytes, of which `availableBytes` fit on the disk. Returns how many
+   * bytes to write and the error to throw, if any.
+   */
   admitWrite(
     path: string,
     position: number,

@@ -45,12 +45,14 @@ export class Inode {
     this.#writeCount += 1;
   }
 
-  /** Returns the number of writes so far, to pass to `sync`. */
+  /**
+   * Returns the number of writes so far. Passing it to `sync` makes exactly those writes durable.
+   */
   mark(): number {
     return this.#writeCount;
   }
 
-  /** Makes the writes before `mark` durable. */
+  /** Makes the first `mark` writes to this file durable. */
   sync(mark: number): void {
     for (const { position, bytes } of this.#takeUnsynced(mark)) {
       this.#durable.write(bytes, 0, bytes.length, position);
