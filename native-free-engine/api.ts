@@ -41,8 +41,9 @@ export interface EngineOptions {
   /** Block cache capacity, up to 1 GiB. Default: one eighth of memory, at most 104 MiB. */
   readonly cacheBytes?: number;
   /**
-   * Descriptor budget, at least 14. Default 1000. All but 10 are for reading tables. Worker
-   * threads and the files of a running compaction are not counted.
+   * Maximum number of open files, at least 14. Default 1000. Ten are reserved for WALs, the
+   * manifest and the lock; the rest are for reading tables. Files opened by worker threads or by a
+   * running compaction are not counted.
    */
   readonly maxOpenFiles?: number;
   /** Codec for new tables. Existing tables keep theirs until compacted. Default `auto`. */

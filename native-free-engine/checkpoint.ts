@@ -20,13 +20,14 @@ import type { Version } from "./manifest/version.ts";
 /** WAL bytes written per event-loop turn. */
 const sliceBytes = 1 << 20;
 
-/** `directory` must be empty or not exist. */
+/** Writes a checkpoint of the database into `directory`, which must be empty or not exist. */
 export async function createCheckpoint(
   components: EngineComponents,
   directory: string,
 ): Promise<void> {
   const { disk, tree, commit, segments } = components;
-  // Do not await between this loop and the seal, or the seal could split a new write group.
+  // Write pending operations to the WAL. Do not await between this loop and `sealActive`, or a new
+  // write could start a WAL record that is still incomplete when the WAL is sealed.
   while (!commit.flushGroup()) await commit.waitForWrites();
   if (commit.failure !== undefined) throw commit.failure;
   // Do not await until the first file exists, or two checkpoints could both pass this check.

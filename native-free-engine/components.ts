@@ -143,7 +143,10 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
   };
 }
 
-/** These three components depend on each other, so they receive lazy accessors. */
+/**
+ * Creates the segment manager, group commit and job scheduler. They depend on each other, so they
+ * receive each other through accessor functions.
+ */
 function createWritePath(state: SharedState, manifest: RollingManifest | undefined): WritePath {
   const { clock, budget, workers, space, snapshots } = state;
   const { hashSeed } = state.identity;
@@ -239,10 +242,10 @@ async function shutDown(
     await scheduler.stop();
     files.removesObsolete = false;
     await files.waitForRemovals();
-    // Release the tables instead of closing them. A running read could reopen a closed table and
-    // leak its descriptor.
+    // Drop the reference to the tables, so that each closes after its last read. If they were
+    // closed directly, a running read could reopen one and leak its file descriptor.
     tree.set.release();
-    // A running sync would keep its file open after close() resolves.
+    // Wait for running WAL syncs, which would otherwise keep files open after close() resolves.
     await commit.idle();
     for (const { log } of [tree.active, ...tree.sealed]) log.close();
     manifest?.close();

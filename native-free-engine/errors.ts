@@ -95,7 +95,10 @@ export function errorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Avoids `instanceof Error`, which is false for Node's own errors inside a vm context. */
+/**
+ * Whether `error` has one of the given codes. Does not use `instanceof Error`, which is false for
+ * Node's own errors inside a vm context.
+ */
 export function hasCode(error: unknown, ...codes: string[]): boolean {
   if (typeof error !== "object" || error === null || !("code" in error)) return false;
   return codes.includes(String(error.code));
@@ -128,14 +131,17 @@ export function wrapSystemError(error: unknown, operation: string): unknown {
 /** Node's code for a worker thread that could not start. */
 export const workerStartCode = "ERR_WORKER_INIT_FAILED";
 
-/** Whether a descriptor or thread was unavailable. No write is in doubt, so a retry is safe. */
+/**
+ * Whether `error` means that the process ran out of file descriptors or threads. Such an error
+ * leaves no write partly applied, so the operation can be retried.
+ */
 export function isShortage(error: unknown): boolean {
   const { code, cause } = (error ?? {}) as { code?: unknown; cause?: unknown };
   if (code === "IO" || code === "WORKER") return isShortage(cause);
   return code === "EMFILE" || code === "ENFILE" || code === workerStartCode;
 }
 
-/** The error for a write that was rejected during a shortage. */
+/** Builds the error for a write that was rejected for lack of file descriptors or threads. */
 export function shortageError(cause: unknown): EngineError {
   const remedy = "retry later, or raise the limit on open files (ulimit -n) or threads (ulimit -u)";
   const code = isEngineError(cause, "WORKER") ? "WORKER" : "IO";

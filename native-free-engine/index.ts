@@ -61,8 +61,8 @@ export async function openEngine(location: string, options: EngineOptions = {}):
     memoryBytes: process.constrainedMemory?.() || totalmem(),
     newIdentity,
   });
-  // Load what flushes need now: Node caches an import that failed during a descriptor shortage.
-  // If loading fails here, the first flush reports it.
+  // Import the modules for flushing now. A later import could fail for lack of file descriptors,
+  // and Node caches failed imports. If the import fails here, the first flush reports the error.
   const load = inline ? loadFilterPackage : preloadPiscina;
   const loaded = options?.readOnly === true ? undefined : load().catch(() => {});
   const [engine] = await Promise.all([opened, loaded]);

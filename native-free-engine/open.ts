@@ -61,7 +61,7 @@ async function openReadWrite(baseEnv: RecoveryDeps): Promise<LsmEngine> {
     readDirectoryState(disk, directory, settings);
     disk.makeDirectorySync(directory);
   }
-  // Check before locking, because LevelDB also uses a file named LOCK.
+  // Reject a LevelDB directory before locking it, because LevelDB also has a file named LOCK.
   rejectForeignDatabase(disk, directory);
   const lock = await disk.lock(directory);
   try {
@@ -76,7 +76,10 @@ async function openReadWrite(baseEnv: RecoveryDeps): Promise<LsmEngine> {
   }
 }
 
-/** Opening needs space to rewrite the WALs, plus half the reserve for a node's startup writes. */
+/**
+ * Builds the DISK_FULL error for a failed open. The space it asks for is the size of the WALs,
+ * which recovery rewrites, plus half of the disk reserve for a cluster node's startup writes.
+ */
 function diskFullError({ disk, directory, settings }: RecoveryDeps, cause: unknown): EngineError {
   let bytes = settings.tuning.reserveBytes / 2;
   for (const name of disk.listSync(directory)) {

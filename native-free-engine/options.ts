@@ -64,8 +64,8 @@ const codecs: readonly Codec[] = ["none", "values", "deflate"];
 const defaultOpenFiles = 1000;
 const defaultMemtableBytes = 16 << 20;
 /**
- * Fits one million entries with 16-byte keys and 100-byte values. Loading and reading ten million
- * keeps the process under 400 MiB, including Node's own 60 MiB.
+ * Default block cache size. It holds one million entries with 16-byte keys and 100-byte values. A
+ * process that loads and reads ten million stays under 400 MiB, including Node's own 60 MiB.
  */
 const defaultCacheBytes = 104 << 20;
 
@@ -78,8 +78,8 @@ function defaultTuning(memtableBytes: number): EngineTuning {
       l0Trigger: 8,
       l0SlowAt: 16,
       l0StopAt: 32,
-      // Compared with half this size, simulated loads of 3 to 20 million random puts compact 2.8
-      // entries per put instead of 3.1, and end with a third less compaction backlog.
+      // Level 1 holds 16 memtables. Compared with 8, simulated loads of 3 to 20 million random puts
+      // compact 2.8 entries per put instead of 3.1, and end with a third less backlog.
       baseBytes: 16 * memtableBytes,
       growth: 10,
       tableBytes: 32 << 20,
@@ -124,8 +124,8 @@ export function resolveEngineSettings(
 }
 
 /**
- * Chooses the codec for new tables. `databaseBytes` is the uncompressed size. `auto` compresses
- * only once the database outgrows the cache, because the cache then holds more of it.
+ * Chooses the codec for new tables. `auto` compresses only once the uncompressed database
+ * (`databaseBytes`) outgrows the block cache, so that more of the data fits in the cache.
  */
 export function codecForLevel(
   { compression, cacheBytes }: EngineSettings,

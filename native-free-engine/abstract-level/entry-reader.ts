@@ -41,7 +41,10 @@ export class EntryReader {
   #buffer = noPairs;
   #bufferIndex = 0;
   #averageEntryBytes = initialEntryBytesEstimate;
-  /** True after opening or seeking. Callers often need one entry then, so skip read-ahead. */
+  /**
+   * True until the first read after opening or seeking. That read skips read-ahead, because callers
+   * often need only one entry.
+   */
   #isFirstRead = true;
   #ended = false;
 
@@ -67,7 +70,10 @@ export class EntryReader {
     return this.#buffer.length - this.#bufferIndex;
   }
 
-  /** Returns a buffered entry synchronously. `remaining` is the unused part of the limit. */
+  /**
+   * Returns the next entry: synchronously if it is buffered, otherwise as a promise. `remaining` is
+   * the number of entries that the iterator's limit still allows.
+   */
   next(remaining: number): LevelEntry | undefined | Promise<LevelEntry | undefined> {
     if (this.#bufferIndex < this.#buffer.length) return this.#take();
     return this.#ended ? undefined : this.#nextFromScan(remaining);
@@ -101,7 +107,10 @@ export class EntryReader {
     return entries;
   }
 
-  /** Seeking out of range ends a Level iterator, whereas an engine scan would clamp the target. */
+  /**
+   * Moves to `target`. A target outside the range ends the iteration, as Level requires; the
+   * engine's scan would move to the nearest bound instead.
+   */
   seek(target: string | Uint8Array): void {
     this.#buffer = noPairs;
     this.#bufferIndex = 0;
@@ -155,7 +164,7 @@ export class EntryReader {
     return [this.#convertKey?.(key), this.#convertValue?.(value)];
   }
 
-  /** Counts only the bytes that are returned to the caller. */
+  /** Returns an entry's size, excluding a key or value that the caller did not request. */
   #returnedBytes([key, value]: Pair): number {
     const keyBytes = this.#convertKey === undefined ? 0 : key.length;
     return this.#convertValue === undefined ? keyBytes : keyBytes + value.length;

@@ -15,8 +15,8 @@ type Es2024String = string & { isWellFormed(): boolean };
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
- * Replaces lone surrogates with U+FFFD, as Level users expect; the engine would reject them. The
- * check takes 8 ns for ASCII.
+ * Converts a Level key or value to engine input. Lone surrogates, which the engine rejects, become
+ * U+FFFD as Level users expect. The surrogate check takes 8 ns for an ASCII string.
  */
 export function toBytesInput(data: LevelData): BytesInput {
   if (typeof data === "string") {
@@ -38,7 +38,10 @@ export const lookupConverters: Record<StorageFormat, LookupConverter> = {
   view: (bytes) => bytes,
 };
 
-/** Converters for scans. They copy, so that a retained value does not pin a 64 KiB slab. */
+/**
+ * Converters for scan results. A scan returns views of shared 64 KiB buffers, so each converter
+ * copies the bytes; otherwise one retained value would keep a whole buffer alive.
+ */
 export const scanConverters: Record<StorageFormat, ScanConverter> = {
   utf8: (bytes) => decoder.decode(bytes),
   buffer: (bytes) => Buffer.from(bytes),

@@ -103,7 +103,7 @@ export type KeyIteratorOptions<K> = AbstractKeyIteratorOptions<K> & AdditionalIt
 export type ValueIteratorOptions<K, V> = AbstractValueIteratorOptions<K, V> &
   AdditionalIteratorOptions;
 
-/** Clamps sizes to the engine's limits, as LevelDB does. */
+/** Converts Level options to engine options. Clamps out-of-range sizes, as LevelDB does. */
 export function toEngineOptions(options: OpenOptions): EngineOptions {
   const { createIfMissing, errorIfExists, readOnly, durability } = options;
   const { compression, cacheSize, writeBufferSize, maxOpenFiles } = options;
@@ -114,7 +114,7 @@ export function toEngineOptions(options: OpenOptions): EngineOptions {
     ...(durability !== undefined && { durability }),
     ...(compression !== undefined && { compression: toCompression(compression) }),
     ...(cacheSize !== undefined && { cacheBytes: clamp(cacheSize, 0, cacheBytesMax) }),
-    // Other values, such as RocksDB's -1 for "unlimited", select the default.
+    // A non-positive `maxOpenFiles`, such as RocksDB's -1 for "unlimited", selects the default.
     ...(typeof maxOpenFiles === "number" &&
       maxOpenFiles > 0 && { maxOpenFiles: clamp(maxOpenFiles, openFilesMin, openFilesMax) }),
     ...(writeBufferSize !== undefined && {

@@ -1,4 +1,7 @@
-/** Public functions resolve paths before their first await, so `process.chdir` cannot move them. */
+/**
+ * Makes paths absolute. Public functions do this before their first await, so that a later
+ * `process.chdir` cannot change which directory they use.
+ */
 import { resolve } from "node:path";
 import { EngineError } from "../errors.ts";
 

@@ -1,6 +1,6 @@
 /** Assertions of internal invariants. Invalid disk, network or user input gets a coded error. */
 
-/** Stays enabled in production, where a wrong result is worse than a crash. */
+/** Throws if `condition` is false, also in production: a wrong result is worse than a crash. */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new Error(`assertion failed: ${message}`);
 }

@@ -92,7 +92,7 @@ export function writeU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 3] = value >>> 24;
 }
 
-/** Used for sequence numbers and timestamps; a double holds 48 bits exactly. */
+/** Reads a 48-bit integer, such as a sequence number or timestamp. A double holds it exactly. */
 export function readU48(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at) + readU16(bytes, at + 4) * 4294967296;
 }
@@ -102,7 +102,7 @@ export function writeU48(bytes: Uint8Array, at: number, value: number): void {
   writeU16(bytes, at + 4, Math.floor(value / 4294967296));
 }
 
-/** Exact only up to 2^53. The caller must check the range. */
+/** Reads a 64-bit integer. The result is exact only up to 2^53, so callers must check its range. */
 export function readU64(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at) + readU32(bytes, at + 4) * 4294967296;
 }

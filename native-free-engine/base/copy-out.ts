@@ -1,7 +1,7 @@
 /**
- * Keys and values returned to the application are copies, aligned to 8 bytes. Small ones share
- * 64 KiB slabs: a separate buffer for 100 bytes costs about 250 ns, a place in a slab about 90.
- * Like Node's Buffer pool, slabs are untransferable: a transfer would empty every other value.
+ * Copies keys and values for the application, aligned to 8 bytes. Small copies share 64 KiB buffers
+ * (slabs): 100 bytes cost about 90 ns in a slab and 250 ns in a separate buffer. Slabs are marked
+ * untransferable, because transferring one to a worker would empty all its values.
  */
 import { markAsUntransferable } from "node:worker_threads";
 

@@ -29,7 +29,7 @@ export interface CursorEntry {
   valueAt: number;
   valueLength: number;
   kind: number;
-  /** 0 if the entry is older than every live snapshot. */
+  /** The entry's sequence number, or 0 if the entry is older than every live snapshot. */
   sequence: number;
   /** Expiry time in Unix milliseconds, or 0 for none. */
   expiry: number;
@@ -45,7 +45,7 @@ export interface Cursor extends CursorEntry {
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void;
   next(): void;
   previous(): void;
-  /** Finishes the move that left the cursor blocked. */
+  /** Reads the data that a `blocked` cursor is waiting for, then completes its seek or step. */
   load(): Promise<void>;
   /** Releases buffers and files. Idempotent. */
   close(): void;

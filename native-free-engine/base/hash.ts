@@ -7,12 +7,14 @@ import { assert } from "./assert.ts";
 
 /** Checksums use XXH32 up to this length, else XXH64's low 32 bits. Part of the file format. */
 export const xxh32BytesMax = 1024;
-/** Longer inputs are hashed in chunks, each seeding the next. Part of the file format. */
+/**
+ * Chunk size for checksums of large inputs. Each chunk's hash is the seed for the next chunk. Part
+ * of the file format.
+ */
 export const checksumChunkBytes = 1 << 20;
 /**
- * Largest input that fits in xxhash-wasm's initial memory. Growing that memory detaches its
- * ArrayBuffer. The first detach in a thread makes V8 deoptimize all code that uses typed arrays and
- * add a check to every later access.
+ * Largest input passed to xxhash-wasm in one call, so that its memory never grows. Growth would
+ * detach an ArrayBuffer, after which V8 adds a check to every typed array access in the thread.
  */
 const wasmInputBytesMax = 60 << 10;
 
@@ -24,7 +26,7 @@ const prime5 = 0x165667b1;
 
 let wasm: XXHashAPI | undefined;
 
-/** Each thread must await this before calling `checksum` on more than 1 KiB. Idempotent. */
+/** Loads the WebAssembly hash. Each thread must await this before it checksums more than 1 KiB. */
 export async function loadHash(): Promise<void> {
   wasm ??= await xxhash();
 }

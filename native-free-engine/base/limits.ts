@@ -9,7 +9,7 @@ export const valueBytesMax = 16 << 20;
 export const batchBytesMax = 128 << 20;
 export const memtableBytesMax = 128 << 20;
 export const memtableBytesMin = 1 << 10;
-/** Keeps offsets into the block cache within V8's small integer range. */
+/** Maximum block cache size: 1 GiB, so that cache offsets stay in V8's small integer range. */
 export const cacheBytesMax = 1 << 30;
 export const levelCount = 7;
 /** Tables kept open at once; the least recently used is closed first. */

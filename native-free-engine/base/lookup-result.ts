@@ -16,7 +16,7 @@ export interface LookupResult {
   kind: number;
   /** Expiry time in Unix milliseconds, or 0 for none. */
   expiry: number;
-  /** 0 if the table dropped the sequence number because no snapshot needed it. */
+  /** The entry's sequence number, or 0 if the table omitted it because no snapshot needed it. */
   sequence: number;
 }
 

@@ -23,7 +23,10 @@ const emptyValue = new Uint8Array(0);
 /** Fraction by which an output table may exceed its even share of the input bytes. */
 const tableSizeTolerance = 1 / 16;
 
-/** Yields wherever the caller may pause. The caller must sync the directory afterwards. */
+/**
+ * Runs a compaction job as a generator, which yields wherever the caller may pause it. The caller
+ * must sync the directory afterwards to make the new tables durable.
+ */
 export function* compact(disk: Disk, job: CompactionJob): Generator<void, JobResult> {
   const inputs = new CompactionInputs(disk, job);
   const outputs = new CompactionOutputs(disk, job);
@@ -83,7 +86,8 @@ function* mergeAll(
         const { bytes } = columns;
         writer.add(key, 0, length, bytes, valueAt, valueLength, storedKind, outSequence, expiry);
       }
-      // Once a block is written, earlier entries no longer reference their input buffers.
+      // The writer references values in the input buffers until it writes their block. After each
+      // written block, the consumed input buffers can therefore be reused.
       if (outputs.blocks !== blocks) {
         blocks = outputs.blocks;
         buffers.recycleRetired();
@@ -98,7 +102,10 @@ function* mergeAll(
   return { entriesIn, entriesOut };
 }
 
-/** Throws CORRUPTION unless `entriesIn`, summed over all subcompactions, matches the inputs. */
+/**
+ * Throws CORRUPTION unless the number of entries read by all subcompactions (`entriesIn`) equals
+ * the number that the manifest records for the input tables.
+ */
 export function checkEntryCount(job: CompactionJob, entriesIn: number): void {
   const expected = job.runs.flat().reduce((sum, table) => sum + table.entries, 0);
   if (entriesIn === expected) return;
@@ -152,7 +159,10 @@ class CompactionOutputs {
     }
   }
 
-  /** Returns the writer for the next entry. If file numbers run out, the last table grows. */
+  /**
+   * Returns the writer for the next entry, starting a new table if the current table is full. Once
+   * the job has used all its file numbers, the last table grows past the target size.
+   */
   writerFor(isNewKey: boolean): TableWriter {
     if (isNewKey && this.#writer !== undefined && this.#writer.bytes >= this.#tableBytes) {
       if (this.#tablesStarted < this.#job.numbers.length) this.#finishTable();

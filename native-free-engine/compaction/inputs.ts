@@ -48,8 +48,9 @@ export class CompactionInputs {
   }
 
   /**
-   * Whether values can be copied without decompression. Snapshots rule this out: all versions of a
-   * key share a block, which could then exceed the 64 KiB limit when decompressed.
+   * Whether compressed values can be copied to the output without decompression. Not allowed while
+   * snapshots exist: all retained versions of a key go into one block, which could then exceed the
+   * 64 KiB limit on its decompressed size.
    */
   #keepsPacked(): boolean {
     const { format, snapshots } = this.#job;
@@ -139,7 +140,7 @@ export interface MergeSource {
   nextBlock(): boolean;
 }
 
-/** Sorts after every key head, so an exhausted source loses every comparison. */
+/** Sort key of a source with no entries left. It is greater than the `keyHead` of any key. */
 const exhaustedHead = Number.POSITIVE_INFINITY;
 
 /**
@@ -149,21 +150,21 @@ const exhaustedHead = Number.POSITIVE_INFINITY;
  * for 16 sources.
  */
 export class LoserTreeMerge {
-  /** The current entry is at index `at` of this block. */
+  /** The decoded block that holds the current entry, at index `entryIndex`. */
   columns: BlockColumns;
   at = 0;
   isAtEnd = false;
   readonly #sources: readonly MergeSource[];
-  /** Per source: the key head of its next entry, and that entry's index in its block. */
+  /** Per source: the `keyHead` (six key bytes as a number) and the index of its next entry. */
   readonly #heads: Float64Array;
   readonly #entryIndexes: Int32Array;
   /** Per inner tree node (the root is 1): the source that lost the comparison at that node. */
   readonly #losers: Int32Array;
-  /** Leading bytes known to be equal when two keys have equal heads. */
+  /** Number of leading bytes known to be equal in two keys that have the same `keyHead`. */
   readonly #equalPrefixBytes: number;
   #winner = 0;
 
-  /** `sources` are ordered newest first. Key heads omit the common prefix of `skip` bytes. */
+  /** `sources` are ordered newest first. `skip` is the length of the prefix that all keys share. */
   constructor(sources: readonly MergeSource[], skip: number) {
     assert(sources.length > 0, "merge must have at least one source");
     this.#sources = sources;

@@ -25,7 +25,7 @@ interface JobBase {
 export interface FlushJob extends JobBase {
   readonly kind: "flush";
   readonly number: number;
-  /** Backed by a SharedArrayBuffer, so worker threads read it without a copy. */
+  /** The memtable's bytes, in shared memory so that a worker thread reads them without a copy. */
   readonly arena: Uint8Array;
   /** The records to flush are in `arena[fileHeaderBytes, end)`. */
   readonly end: number;
@@ -36,7 +36,7 @@ export interface FlushJob extends JobBase {
 export interface CompactionJob extends JobBase {
   readonly kind: "compaction";
   readonly runs: readonly (readonly TableInfo[])[];
-  /** File numbers reserved for the outputs, with spares in case they compress poorly. */
+  /** File numbers reserved for output tables, with extras in case the data compresses poorly. */
   readonly numbers: readonly number[];
   readonly tableBytes: number;
   /** Sorted key ranges of the tables below the output level. Tombstones in them must be kept. */
@@ -62,7 +62,10 @@ export interface JobResult {
   readonly bytesWritten: number;
 }
 
-/** Splits off the index and filter data, so that versions and later jobs do not carry it. */
+/**
+ * Separates the new tables' manifest entries from their indexes and Bloom filters, so that the
+ * manifest entries stay small enough to send to worker threads.
+ */
 export function toJobOutputs(
   built: readonly BuiltTable[],
 ): Pick<JobResult, "tables" | "metadataByTable"> {

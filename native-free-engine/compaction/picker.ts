@@ -33,7 +33,7 @@ export type CompactionPlan =
       readonly kind: "merge";
       readonly from: number;
       readonly to: number;
-      /** Newest first. */
+      /** The sorted runs to merge, newest first. */
       readonly runs: readonly SortedTables[];
       readonly removed: readonly RemovedTable[];
       readonly deeper: readonly KeyRange[];
@@ -58,7 +58,7 @@ const debtStopAt = 32;
 
 export interface ManualCompactionState {
   readonly now: number;
-  /** A file number allocated when the manual compaction began. Lower numbers predate it. */
+  /** Tables with a file number below this value existed when the manual compaction began. */
   readonly before: number;
   /** Whether a table contains overwritten versions that were kept for snapshots. */
   readonly hasShadowedVersions?: (table: TableInfo) => boolean;
@@ -240,7 +240,10 @@ function planMerge(
   };
 }
 
-/** True for a tombstone-heavy table with no data below it. A move would keep the tombstones. */
+/**
+ * Whether `table` has many tombstones and overlaps nothing below level `to`. Rewriting such a table
+ * drops its tombstones, whereas a trivial move would keep them.
+ */
 function wouldDropTombstones(version: Version, to: number, table: TableInfo): boolean {
   return isTombstoneHeavy(table) && rangesBelow(version, to, table).length === 0;
 }
@@ -257,7 +260,10 @@ function transitiveOverlaps(level0: readonly TableInfo[], first: TableInfo): rea
   }
 }
 
-/** Returns the leading tables that fit in `stepBytesMax`, counting their next-level overlap. */
+/**
+ * Selects the inputs of one manual compaction step: the first tables that fit in
+ * `manualStepBytesMax` together with the next-level tables that they overlap.
+ */
 function nextStepInputs(tables: SortedTables, below: SortedTables): readonly TableInfo[] {
   const overlapBytes = nextLevelOverlapBytes(tables, below);
   // A table without overlap is taken alone, to allow a trivial move.

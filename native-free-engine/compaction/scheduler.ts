@@ -49,7 +49,10 @@ const initialBytesPerMs = 100_000;
 const rateWeight = 0.3;
 /** Attempts per flush or compaction. Retrying is safe because a failed job keeps its inputs. */
 const attemptsMax = 2;
-/** Minimum delay before a write resumes jobs that ran out of file descriptors or threads. */
+/**
+ * After jobs pause for lack of file descriptors or threads, the first write that arrives at least
+ * this much later restarts them.
+ */
 const resumeAfterMs = 500;
 
 export interface JobSchedulerDeps {
@@ -67,7 +70,7 @@ export interface JobSchedulerDeps {
   readonly manifest: RollingManifest | undefined;
   readonly allocateFileNumber: () => number;
   readonly snapshots: () => SnapshotMark[];
-  /** Called once a segment's operations are durable in tables. */
+  /** Called once a memtable has been flushed and its table is recorded in the manifest. */
   readonly onFlushed: (segment: Segment) => void;
   readonly spare: SpareBuffers;
   readonly nextFile: () => number;
@@ -96,7 +99,10 @@ export class JobScheduler {
   /** The disk-full error that stopped flushing during close. */
   #diskFull: { readonly error: unknown } | undefined;
   readonly #retries: Record<Job["kind"], ShortageRetries>;
-  /** The shortage that paused each job kind. No retry timer runs, so the process can exit. */
+  /**
+   * For each paused job kind, the error (no file descriptors or threads) that paused it. A later
+   * write restarts the job; a retry timer would keep the process from exiting.
+   */
   readonly #pausedBy = new Map<Job["kind"], unknown>();
   #pausedAt = 0;
   #isIdleCheckScheduled = false;
@@ -130,14 +136,15 @@ export class JobScheduler {
   }
 
   /**
-   * Write stall per written byte, proportional to the flush or compaction backlog. At half the
-   * backlog limit, writes are admitted at the rate at which background jobs process them.
+   * Delay in milliseconds to impose per written byte. The delay is proportional to the flush or
+   * compaction backlog: at half the backlog limit, it slows writes to the throughput of those jobs.
    */
   get stallMsPerByte(): number {
     const { tree, settings } = this.#deps;
     const compacting = (2 * this.#pressure) / this.#compactRate;
     if (tree.sealed.length < settings.tuning.sealedMax) return compacting;
-    // This is the last free memtable. Slow writes gradually instead of blocking when it is full.
+    // The flush queue is full, so writes will block when the active memtable fills. Slow them
+    // gradually before that happens.
     const filled = Math.min(1, tree.active.memtable.end / settings.memtableBytes);
     return Math.max(compacting, (2 * filled) / this.#flushRate);
   }
@@ -149,7 +156,7 @@ export class JobScheduler {
     this.scheduleCompaction();
   }
 
-  /** Starts flushing the sealed segments, unless a flush is already running. */
+  /** Starts flushing the immutable memtables, unless a flush is already running. */
   scheduleFlush(): void {
     if (this.#flushing !== undefined || this.#stopping) return;
     if (this.#failure !== undefined || this.#diskFull !== undefined) return;
@@ -201,7 +208,7 @@ export class JobScheduler {
     }
   }
 
-  /** Resolves when all sealed segments are flushed. Rejects if flushing fails or is paused. */
+  /** Resolves when all immutable memtables are flushed. Rejects if flushing fails or pauses. */
   async waitForFlushes(): Promise<void> {
     while (this.#deps.tree.sealed.length > 0) {
       if (this.#failure !== undefined) throw this.#failure;
@@ -338,7 +345,8 @@ export class JobScheduler {
         return this.#run(part);
       },
       shouldContinue: () => !this.#draining,
-      // The main thread needs little CPU while writes are stalled or the database is idle.
+      // Use a second core only while writes are stalled or the database is idle, because the main
+      // thread needs little CPU then.
       mayRunInParallel: () =>
         workers.isParallel && (this.#pressure > 0 || this.#idleDetector.isIdle),
       pause: () => clock.sleep(settings.tuning.idleMs),
@@ -396,7 +404,10 @@ export class JobScheduler {
     };
   }
 
-  /** Returns whether to retry, after a delay if the disk is full. Fatal errors disable writes. */
+  /**
+   * Handles a failed job and returns whether to retry it. Waits before a retry if the disk is full.
+   * If the error is fatal, disables writes.
+   */
   async #handleJobError(error: unknown, attempts: number): Promise<boolean> {
     if (this.#stopping) return false;
     // A manifest write failure is permanent, so retrying cannot help.
@@ -455,9 +466,9 @@ class IdleDetector {
   }
 
   /**
-   * True after `idleMs` with few writes and no pending flush. Checking flushes alone is not enough,
-   * since they can be 0.5 s apart under full load. That made a million puts (128 in flight) 30%
-   * slower, and raised the write amplification of sequential puts from 3.2 to 4.8.
+   * True after `idleMs` with few writes and no pending flush. Writes must be checked too, because
+   * flushes can be 0.5 s apart under full load. Without the write check, a million puts (128 in
+   * flight) were 30% slower, and the write amplification of sequential puts rose from 3.2 to 4.8.
    */
   get isIdle(): boolean {
     const { tree, settings, clock } = this.#deps;
@@ -471,12 +482,15 @@ class IdleDetector {
   }
 }
 
-/** Limits overhead: every subcompaction opens all input tables. */
+/** Maximum subcompactions on a nearly full disk. Each one has to open the input tables again. */
 const lowSpaceSubcompactionsMax = 256;
 
 export interface SpaceBudget {
   readonly partBytesMax: number;
-  /** Call before each subcompaction with the total count. Throws DISK_FULL if it may not fit. */
+  /**
+   * Throws DISK_FULL if the output of the next subcompaction may not fit on the disk. `count` is
+   * the total number of subcompactions.
+   */
   readonly check: (count: number) => Promise<void>;
 }
 
@@ -488,7 +502,10 @@ export interface SpaceBudget {
  */
 class CompactionSpace {
   readonly #space: DiskSpaceMonitor;
-  /** The version of the last low-space attempt. A retry on the same version would fail too. */
+  /**
+   * The table set (version) at the last compaction attempt on a nearly full disk. Automatic
+   * compaction is not retried until the tables change, because it would run out of space again.
+   */
   #lastAttemptVersion: Version | undefined;
 
   constructor(space: DiskSpaceMonitor) {
@@ -506,7 +523,7 @@ class CompactionSpace {
       if (left < bytes / count) throw diskFullError(bytes, left);
     };
     if (bytes <= freeBytes) return { partBytesMax: Number.POSITIVE_INFINITY, check };
-    // Two subcompactions may run concurrently.
+    // Give each subcompaction half of the free space, because two may run concurrently.
     const partBytesMax = freeBytes / 2;
     const wasTried = !isManual && version === this.#lastAttemptVersion;
     if (wasTried || bytes > lowSpaceSubcompactionsMax * partBytesMax)

@@ -23,13 +23,13 @@ export type WorkerReply =
   | { readonly kind: "failed"; readonly failure: SerializedError };
 
 /**
- * Gives requests priority over background jobs. With three nodes compacting on two cores, p99
- * latency was 30 to 42 ms instead of 56 to 164 ms (`npm run changes -- --only compaction --rate
- * 1000`). A slower machine showed no clear difference.
+ * Nice value of worker threads, which gives requests priority over background jobs. With three
+ * nodes compacting on two cores, it cut p99 latency from 56-164 ms to 30-42 ms (`npm run changes --
+ * --only compaction --rate 1000`). A slower machine showed no clear difference.
  */
 const workerNiceness = 10;
 
-/** Linux only: on other systems `setPriority` affects the whole process. */
+/** Lowers this thread's priority on Linux. Elsewhere `setPriority` affects the whole process. */
 function lowerThreadPriority(): void {
   if (process.platform !== "linux") return;
   try {
@@ -39,7 +39,7 @@ function lowerThreadPriority(): void {
   }
 }
 
-/** Piscina looks up this export by name. */
+/** Runs one task in the worker thread. Piscina, the thread pool, finds this export by name. */
 export async function runTask(task: WorkerTask): Promise<WorkerReply> {
   await Promise.all([loadHash(), loadFilterPackage()]);
   lowerThreadPriority();

@@ -14,7 +14,7 @@ import type { WorkerReply, WorkerTask } from "./thread-entry.ts";
 import { deserializeError } from "./thread-failure.ts";
 import type { Workers } from "./workers.ts";
 
-/** Lets a thread accept a flush while it is running a compaction. */
+/** Concurrent tasks per thread: more than one, so that a flush can run during a compaction. */
 const tasksPerThread = 4;
 const threadsMax = Math.min(2, availableParallelism());
 const pingTimeoutMs = 20_000;
@@ -22,8 +22,8 @@ const pingTimeoutMs = 20_000;
 const secondaryIdleTimeoutMs = 500;
 
 /**
- * A single-thread pool, destroyed when its thread exits. Piscina starts additional and replacement
- * threads in event handlers, where a failure to create a thread would crash the process.
+ * A Piscina pool with exactly one thread, destroyed when that thread exits. Piscina must never add
+ * or replace a thread itself, because a failure to create that thread would crash the process.
  */
 interface Pool {
   readonly threads: Piscina;
@@ -85,7 +85,7 @@ export function threadWorkers(): Workers {
     isParallel: threadsMax > 1,
     prepare(): void {
       if (!open) return;
-      // The next job reports a startup failure.
+      // Ignore a failure to start the thread here; the next job reports it.
       primary.pool().catch(() => {});
     },
     async run(job: Job): Promise<JobResult> {
@@ -154,7 +154,7 @@ async function startPool(onEnd: () => void): Promise<Pool> {
       // Jobs allocate few objects. Capping the young generation saves 27 MiB per thread.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
       concurrentTasksPerWorker: tasksPerThread,
-      // The thread must be able to receive a flush while it runs a compaction.
+      // Disable Piscina's blocking wait, so that the thread can receive a flush mid-compaction.
       atomics: "disabled",
     });
     // A thread error already rejects its task. Without a listener it would also crash the process.
@@ -168,7 +168,8 @@ async function startPool(onEnd: () => void): Promise<Pool> {
     return attachWatchdog(threads);
   } catch (cause) {
     await threads?.destroy().catch(() => {});
-    // Without descriptors, module loading also fails with unrelated codes (MODULE_NOT_FOUND).
+    // Give every startup failure the same retryable code, because running out of file descriptors
+    // can also surface as an unrelated error such as MODULE_NOT_FOUND.
     const error = new Error(errorMessage(cause), { cause });
     throw threadError(Object.assign(error, { code: workerStartCode }));
   }
@@ -225,7 +226,10 @@ function threadError(cause: unknown): EngineError {
   return new EngineError("WORKER", `a worker thread failed: ${errorMessage(cause)}`, { cause });
 }
 
-/** Ten checks 30 s apart allow a step 5 minutes. The longest step is a table's fdatasync. */
+/**
+ * Interval between worker heartbeat checks. Ten missed checks (5 minutes) count as a hang, which
+ * leaves time for the slowest job step, the fdatasync of a table.
+ */
 export const watchdogIntervalMs = 30_000;
 export const missedHeartbeatsMax = 10;
 

@@ -9,7 +9,7 @@ import type { Clock } from "./clock.ts";
 import type { Disk, DiskFile, OpenMode } from "./disk.ts";
 
 const capacityMin = 4;
-/** How long the capacity stays reduced after a shortage. */
+/** How long the cache capacity stays reduced after the process runs out of file descriptors. */
 const reducedMs = 10_000;
 /** Files with asynchronous reads in flight cannot be closed, so their number is limited too. */
 const busyFilesMax = 16;
@@ -66,7 +66,10 @@ export class DescriptorCache {
     };
   }
 
-  /** Leaves half of the cached descriptors to the rest of the process for `reducedMs`. */
+  /**
+   * Closes half of the cached descriptors, so that the rest of the process can open files. The
+   * capacity stays at that size for `reducedCapacityMs`.
+   */
   shrink(): void {
     this.#capacity = Math.max(capacityMin, this.#open.size >> 1);
     this.#reducedUntil = this.#clock.elapsed() + reducedMs;

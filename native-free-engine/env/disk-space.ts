@@ -50,8 +50,9 @@ export class DiskSpaceMonitor {
   }
 
   /**
-   * Rechecks periodically during writes: compactions and other programs also use space, and one
-   * ENOSPC fails the WAL permanently. Uses the turn's start time to avoid reading the clock.
+   * Called after each WAL write. Measures free space again if the last reading is stale, because
+   * compactions and other programs also use space and one ENOSPC fails the WAL permanently. The
+   * start time of the event-loop turn stands in for the current time, which saves a clock read.
    */
   onWritten(): void {
     if (this.#deps.budget.startedAt - this.#refreshedAt > refreshIntervalMs) void this.refresh();
@@ -79,9 +80,11 @@ export class DiskSpaceMonitor {
   }
 
   /**
-   * Returns the bytes that a compaction may write. It must leave the whole reserve while puts are
-   * accepted, or half if only deletes are accepted or the compaction is manual. Once deletes are
-   * rejected too, only compaction can free space, so it leaves just `minimumReserveFraction`.
+   * Returns the bytes that a compaction may write: the free space minus a part of the reserve.
+   * - Normally the whole reserve stays free.
+   * - If puts are rejected or the compaction is manual, half of the reserve stays free.
+   * - If deletes are rejected too, only compaction can free space, so just `minimumReserveFraction`
+   *   of the reserve stays free.
    */
   async compactionBytesAvailable(isManual: boolean): Promise<number> {
     await this.refresh();

@@ -6,7 +6,7 @@
 import type { Clock } from "./clock.ts";
 
 const budgetPerTurnMs = 1;
-/** Reading the clock costs as much as a small get, so it is not read on every call. */
+/** Work units (one per small call) between clock reads, which cost as much as a small get. */
 const unitsPerClockCheck = 16;
 const throttleDelayMs = 2;
 
@@ -26,7 +26,7 @@ export class EventLoopBudget {
     this.#clock = clock;
   }
 
-  /** Monotonic time of the first work in the most recent event-loop turn that had any. */
+  /** Monotonic time at which the engine began work in its most recent event-loop turn. */
   get startedAt(): number {
     return this.#startedAt;
   }
@@ -52,8 +52,8 @@ export class EventLoopBudget {
   }
 
   /**
-   * Delays the start of work that produces a large result. From the next turn on, waiters resume
-   * one at a time, each after the previous one has delivered its result, while the budget lasts.
+   * Waits for a later event-loop turn that has time budget left. Call this before producing a large
+   * result. Waiting callers resume one at a time, so that their results do not pile up in memory.
    */
   waitForBudget(): Promise<void> {
     return new Promise((resolve) => {
@@ -86,7 +86,7 @@ export class EventLoopBudget {
   #startTurn(): void {
     this.#isTurnActive = true;
     this.#startedAt = this.#clock.elapsed();
-    // The clock never rejects, and the actions only resolve promises.
+    // No rejection handler is needed: `sleep` never rejects and the actions cannot throw.
     void this.#clock.sleep(0).then(() => {
       this.#isTurnActive = false;
       this.#isExhausted = false;

@@ -17,34 +17,41 @@ export interface LockRecord {
   readonly since: number;
   /** Unique to each acquisition. */
   readonly nonce: string;
-  /** Scope of the holder's kernel lock: a network namespace on Linux, otherwise the platform. */
+  /**
+   * Where the holder's OS-level lock excludes other processes: the ID of its network namespace on
+   * Linux, or the platform name elsewhere.
+   */
   readonly kernelLock: string;
-  /** File name of the holder's liveness socket. */
+  /** File name of the Unix socket on which the holder listens to show that it is alive. */
   readonly livenessSocket: string;
   /** True unless the holder knew the directory to be on a local file system. */
   readonly isRemote: boolean;
   /**
-   * 0.1.0's `kernelLock`. Now written empty: 0.1.0 takes over if this matches its own namespace,
-   * although its kernel lock does not conflict across Node versions.
+   * The field that release 0.1.0 uses for `kernelLock`. It is written empty, because 0.1.0 takes
+   * over the lock if the value matches its own namespace. That takeover is unsafe when the two
+   * processes run different Node versions, as their kernel locks then do not conflict.
    */
   readonly namespace: string;
   /**
-   * 0.1.0's `livenessSocket`. Now written empty: 0.1.0 probes a long path truncated, and takes
-   * over from a live holder if the truncated path names another file.
+   * The field that release 0.1.0 uses for `livenessSocket`. It is written empty, because 0.1.0
+   * truncates long socket paths, and could probe the wrong file and take a live holder's lock.
    */
   readonly socket: string;
 }
 
 export type Liveness = "alive" | "dead" | "unknown";
 
-/** Node removes the socket file when a thread or process ends normally without close(). */
+/**
+ * Result of connecting to a lock holder's socket. The socket is "missing" also if the holder exited
+ * normally without close(), because Node then removes the socket file.
+ */
 export type SocketState = "listening" | "refused" | "missing" | "unknown";
 
-/** Observations about the holder of a record. */
+/** Observations used to decide whether the process named in a LOCK file is still alive. */
 export interface Evidence {
-  /** Result of probing its liveness socket. */
+  /** Result of connecting to the lock holder's liveness socket. */
   readonly socket: SocketState;
-  /** Result of looking for its process, assuming that it ran on this kernel. */
+  /** Result of looking up the lock holder's PID, assuming that it ran on this kernel. */
   readonly process: Liveness;
 }
 
@@ -57,21 +64,26 @@ export interface LockHolder {
   readonly isSelf: boolean;
 }
 
-/** `self` is the contender, which already has its kernel lock. Only "dead" permits a takeover. */
+/**
+ * Decides whether the holder of a LOCK file is alive. `self` describes the process that wants the
+ * lock and has already taken the kernel lock. Only the result "dead" permits a takeover.
+ */
 export function holderLiveness(holder: LockRecord, self: LockRecord, evidence: Evidence): Liveness {
   if (evidence.socket === "listening") return "alive";
   const hasBootIds = holder.bootId !== "" && self.bootId !== "";
   const isSameBoot = hasBootIds && holder.bootId === self.bootId;
   const isSameHost = isSameBoot || holder.hostname === self.hostname;
-  // Only one kernel at a time mounts a local file system, so there the hostname does not matter.
+  // A holder on another host cannot be checked. On a local file system, however, a different
+  // hostname does not imply another running host, because only one kernel can mount it.
   if (!isSameHost && (holder.isRemote || self.isRemote)) return "unknown";
   if (hasBootIds && !isSameBoot) return "dead";
 
-  // These two outrank the PID, which survives a terminated worker thread or a directory copy.
+  // Check the socket and the kernel lock before the PID. The PID may be alive without holding the
+  // lock, if the holder was a terminated worker thread or the directory is a copy.
   if (holder.livenessSocket !== "" && evidence.socket === "refused") return "dead";
   if (holder.kernelLock !== "" && holder.kernelLock === self.kernelLock) return "dead";
 
-  // The holder ran 0.1.0, or it has no socket file.
+  // Fall back to weaker evidence: the holder ran release 0.1.0 or has no socket file.
   if (!isSameHost && evidence.socket === "unknown") return "unknown";
   if (evidence.process === "alive") return "alive";
   if (holder.namespace !== "" && holder.namespace === self.kernelLock) return "dead";
@@ -110,12 +122,12 @@ export function decodeLockRecord(text: string): LockRecord | undefined {
   return { ...identity, kernelLock, livenessSocket, isRemote, namespace, socket };
 }
 
-/** A damaged record must not direct a probe at an unrelated socket. */
+/** Validates a socket name, so that a corrupt LOCK file cannot point to an unrelated socket. */
 function isSocketField(value: unknown): value is string {
   return typeof value === "string" && (value === "" || isLivenessSocketName(value));
 }
 
-/** `holder` is undefined if the lock is held but no record identifies the holder. */
+/** Builds the LOCKED error. `holder` is undefined if no LOCK record identifies the holder. */
 export function lockedError(
   directory: string,
   holder: LockHolder | undefined,

@@ -25,7 +25,8 @@ const asyncSync = promisify(fs.fsync);
 const asyncStatfs = promisify(fs.statfs);
 
 export function nodeDisk(): Disk {
-  // Keep each locked directory open: a failed sync is permanent, so it must not hit EMFILE.
+  // An open descriptor for each locked directory, used to sync it when the process has run out of
+  // descriptors (EMFILE). A failed directory sync would stop writes until the next open.
   const reserved = new Map<string, number>();
   const syncReserved = (directory: string, error: unknown): void => {
     const descriptor = reserved.get(directory);
@@ -189,8 +190,8 @@ function makeSyncedDirectory(directory: string): void {
   const path = resolve(directory);
   const first = makeDirectory(path);
   if (first === undefined) {
-    // The directory exists, but its creator may have crashed before syncing the parent. Skip an
-    // unreadable parent: another user owns it and created the directory.
+    // Sync the parent of an existing directory too, in case its creator crashed before doing so.
+    // Ignore permission errors: they mean that another user created the directory.
     try {
       syncDirectorySync(dirname(path));
     } catch (error) {

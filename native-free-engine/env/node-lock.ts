@@ -35,9 +35,12 @@ import { systemClock } from "./system-clock.ts";
 
 const registryKey = Symbol.for("everwrite.locks");
 const pollIntervalMs = 25;
-/** Polls before a contender that neither wins nor withdraws is reported as the holder. */
+/**
+ * Number of polls to wait for a competing process to take the lock or give up. After that, the open
+ * fails with LOCKED.
+ */
 const contenderPollsMax = 80;
-/** Time allowed between creating and writing LOCK, which 0.1.0 does in two steps. */
+/** Time before an empty LOCK file counts as stale. Release 0.1.0 creates it, then writes it. */
 const emptyFileGraceMs = 1000;
 const takeoverAttemptsMax = 8;
 const recordBytesMax = 4096;
@@ -100,7 +103,7 @@ class DirectoryLock implements DiskLock {
   readonly #identity: string;
   /** True if another user can write to the directory, and so needs access to the lock files. */
   readonly #isShared: boolean;
-  /** Run in reverse order on release. */
+  /** Actions that undo the steps of acquiring the lock. `release` runs them in reverse order. */
   readonly #cleanups: (() => unknown)[] = [];
   #socketDirectory: string;
   #self: LockRecord;
@@ -115,7 +118,7 @@ class DirectoryLock implements DiskLock {
     this.#identity = `${stat.dev}:${stat.ino}`;
     this.#isShared = (stat.mode & 0o022n) !== 0n || Number(stat.uid) !== process.geteuid?.();
     this.#displayPath = directory;
-    // The native call fails on some Windows drives.
+    // Fall back to the JavaScript realpath, because the native one fails on some Windows drives.
     this.#directory =
       ifAvailable(() => fs.realpathSync.native(directory)) ?? fs.realpathSync(directory);
     this.#socketDirectory = this.#directory;
@@ -133,7 +136,7 @@ class DirectoryLock implements DiskLock {
     } else await this.#openExclusively();
 
     const contenders = await this.#findContenders();
-    // The lowest name waits and the others withdraw, so that a race has a winner.
+    // Break ties between competing processes: all but the one with the lowest socket name give up.
     if (contenders.some((name) => name < this.#self.livenessSocket))
       throw await this.#lockedError();
     await this.#waitForWithdrawal(contenders);
@@ -142,7 +145,8 @@ class DirectoryLock implements DiskLock {
       throw await this.#lockedError();
 
     if (await this.#publishRecord()) {
-      // 0.1.0 skips step 2, and may have displaced our record while removing a stale one.
+      // Check that LOCK still holds our record. Release 0.1.0 does not look for competing
+      // processes, and may have removed our record while replacing a stale one.
       await this.#waitForWithdrawal(await this.#findContenders());
       if (!this.#ownsRecord()) await systemClock.sleep(pollIntervalMs);
       if (!this.#ownsRecord()) throw await this.#lockedError();
@@ -160,7 +164,7 @@ class DirectoryLock implements DiskLock {
       try {
         await cleanup();
       } catch {
-        // The next holder removes what is left, as it would after a crash.
+        // Ignore the error. The next lock holder removes leftover files, as after a crash.
       }
     }
   }
@@ -179,8 +183,9 @@ class DirectoryLock implements DiskLock {
   // Step 1: the kernel lock.
 
   /**
-   * Node 20 pads an abstract name with zeros and Node 22 does not (nodejs/node#50889). Every
-   * version can bind the padded name. The unpadded name excludes 0.1.0 on Node 22 and later.
+   * Takes the kernel lock on Linux by binding an abstract socket named after the directory. Node 20
+   * pads the name with zeros and Node 22 does not (nodejs/node#50889), so every version binds the
+   * padded name. Node 22 and later also bind the unpadded name, to lock out release 0.1.0.
    */
   async #bindAbstractSockets(): Promise<void> {
     const name = `\0everwrite:${this.#identity}`;
@@ -210,7 +215,7 @@ class DirectoryLock implements DiskLock {
     };
     const result = tryOpen();
     if (result === "busy") throw await this.#lockedError();
-    // A file system may ignore the flag, so rely on it only if a second open fails.
+    // A file system may ignore the exclusive flag, so trust it only if a second open fails.
     if (result === "opened" && tryOpen() === "busy") {
       this.#self = { ...this.#self, kernelLock: platform };
     }
@@ -251,7 +256,7 @@ class DirectoryLock implements DiskLock {
     if (ifAvailable(() => fs.existsSync(path))) this.#socketDirectory = path;
   }
 
-  /** Returns undefined if Node would truncate the address. */
+  /** Returns the path of socket `name`, or undefined if it is too long for a socket address. */
   #socketAddress(name: string): string | undefined {
     const path = join(this.#socketDirectory, name);
     return Buffer.byteLength(path) < socketAddressBytes ? path : undefined;
@@ -261,7 +266,7 @@ class DirectoryLock implements DiskLock {
     const name = `LOCK-${this.#self.nonce}`;
     const path = this.#socketAddress(name);
     if (path === undefined || !(await this.#listen(path))) return;
-    // Connecting needs write permission.
+    // Let other users probe the socket: connecting requires write permission.
     if (this.#isShared) ifAvailable(() => fs.chmodSync(path, 0o666));
     this.#self = { ...this.#self, livenessSocket: name };
   }
@@ -277,7 +282,7 @@ class DirectoryLock implements DiskLock {
       return "listening";
     } catch (error) {
       rethrowShortage(error);
-      // The backlog of a paused holder fills up.
+      // EAGAIN means that the accept backlog is full: the lock holder is alive but paused.
       if (hasCode(error, "EAGAIN")) return "listening";
       if (hasCode(error, "ENOENT")) return "missing";
       return hasCode(error, "ECONNREFUSED") ? "refused" : "unknown";
@@ -298,14 +303,15 @@ class DirectoryLock implements DiskLock {
       if ((await this.#probe(name)) === "listening") contenders.push(name);
     }
     if (process.platform === "linux" && !this.#holdsUnpaddedName) {
-      // Node 20 can neither bind nor connect to the unpadded name, but /proc lists it.
+      // Release 0.1.0 on Node 22 binds its abstract socket name without zero padding. Node 20
+      // cannot bind or connect to such a name, so look for it in /proc.
       const sockets = abstractSockets("self", this.#identity) ?? [];
       if (sockets.some((entry) => !entry.endsWith("@"))) contenders.push("unpadded");
     }
     return contenders;
   }
 
-  /** Throws LOCKED if one of the contenders wins or does not withdraw in time. */
+  /** Waits for competing processes to give up. Throws LOCKED if one gets the lock or on timeout. */
   async #waitForWithdrawal(contenders: readonly string[]): Promise<void> {
     let remaining = contenders;
     for (let poll = 0; remaining.length > 0; poll++) {
@@ -330,7 +336,10 @@ class DirectoryLock implements DiskLock {
 
   // Step 3: the LOCK file.
 
-  /** Returns false if the disk is full and the lock is held without a record. */
+  /**
+   * Writes this process's LOCK file, replacing a stale one. Returns false if the disk is full, in
+   * which case the lock is held without a LOCK file.
+   */
   async #publishRecord(): Promise<boolean> {
     const { livenessSocket, kernelLock } = this.#self;
     const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
@@ -358,7 +367,10 @@ class DirectoryLock implements DiskLock {
     throw lockedError(this.#displayPath, undefined, `; ${this.#lockPath} keeps changing`);
   }
 
-  /** 0.1.0 takes over an empty or unreadable LOCK, so link a complete, readable file into place. */
+  /**
+   * Creates LOCK atomically by linking a complete temporary file into place. Release 0.1.0 would
+   * treat an empty or unreadable LOCK as stale and take over.
+   */
   #createRecord(): void {
     try {
       fs.writeFileSync(this.#temporaryPath, encodeLockRecord(this.#self), { mode: 0o644 });
@@ -383,7 +395,10 @@ class DirectoryLock implements DiskLock {
     throw lockedError(this.#displayPath, holder, holder.isSelf ? "" : advice);
   }
 
-  /** Renames before deleting, so that a record published in the meantime can be put back. */
+  /**
+   * Deletes LOCK if it still contains the text `stale`. The file is renamed and checked again
+   * first, so that it can be restored if another process has just replaced it.
+   */
   #removeStaleRecord(stale: string): void {
     if (readLockFile(this.#lockPath) !== stale) return;
     let isStale = false;
@@ -412,7 +427,8 @@ class DirectoryLock implements DiskLock {
   async #evidence(record: LockRecord): Promise<Evidence> {
     const socket = await this.#probe(record.livenessSocket || record.socket);
     const { pids, hostname } = this.#self;
-    // Linux reuses a namespace number only after all its processes have exited.
+    // The holder's PID is meaningful only in its own PID namespace. Comparing namespace IDs is
+    // safe, because Linux reuses an ID only after all processes in the namespace have exited.
     if (record.pids === "" ? record.hostname === hostname : record.pids === pids) {
       return { socket, process: processLiveness(record) };
     }
@@ -432,7 +448,7 @@ class DirectoryLock implements DiskLock {
     return liveness === "alive" ? this.#holderOf(record) : undefined;
   }
 
-  /** Builds the LOCKED error, waiting briefly for the winner's record. */
+  /** Builds the LOCKED error. Waits briefly for the holder's LOCK file, to name the holder. */
   async #lockedError(): Promise<EngineError> {
     let holder = await this.#liveHolder();
     for (let poll = 0; holder === undefined && poll < 2; poll++) {
@@ -470,11 +486,14 @@ function isLocal(realPath: string): boolean {
   if (process.platform === "win32") return !realPath.startsWith("\\\\");
   const { type } = fs.statfsSync(realPath, { bigint: true });
   if (process.platform === "linux") return localFileSystems.includes(Number(type & 0xffffffffn));
-  // Other systems have no fixed type numbers.
+  // Other platforms have no fixed file system type numbers, so compare with the type of "/".
   return type === fs.statfsSync("/", { bigint: true }).type;
 }
 
-/** Returns undefined if the file is absent. Throws on read errors, as the holder may be alive. */
+/**
+ * Reads LOCK, or returns undefined if it is absent. Other errors throw, because an unreadable file
+ * may belong to a live holder.
+ */
 function readLockFile(path: string): string | undefined {
   let descriptor: number;
   try {
@@ -501,7 +520,7 @@ function linkOrCopy(source: string, target: string): void {
   }
 }
 
-/** Looks for the holder in this PID namespace. */
+/** Checks whether the lock holder's process is still running in this PID namespace. */
 function processLiveness(record: LockRecord): Liveness {
   try {
     process.kill(record.pid, 0);
@@ -529,12 +548,13 @@ function processStat(pid: number): { isZombie: boolean; startTime: string } {
 }
 
 /**
- * Looks from the host for a holder in a container that has no liveness socket, such as 0.1.0 with
- * a long path. A live holder has `innerPid` in its container and still binds the abstract socket.
+ * Checks from the host whether a lock holder inside a container is alive. Used if the holder has no
+ * liveness socket, like release 0.1.0 with a long path. Searches /proc for a process that has PID
+ * `innerPid` in its container and whose network namespace has the directory's abstract socket.
  */
 function containerLiveness(innerPid: number, identity: string): Liveness {
   const ownSockets = abstractSockets("self", identity);
-  // The hidepid mount option hides the processes of other users, including PID 1.
+  // Give up if PID 1 is not visible: /proc then hides other users' processes (hidepid).
   if (ownSockets === undefined || !readProc("1/status")?.includes("NSpid:")) return "unknown";
   for (const pid of fs.readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
     const match = /^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`) ?? "");
@@ -571,7 +591,10 @@ function ifAvailable<T>(call: () => T): T | undefined {
   }
 }
 
-/** A resource shortage fails the open. Treating it as a missing feature would weaken the lock. */
+/**
+ * Rethrows an error caused by a lack of descriptors or memory. Treating such an error as an
+ * unsupported feature would skip a locking step.
+ */
 function rethrowShortage(error: unknown): void {
   if (hasCode(error, "EMFILE", "ENFILE", "ENOMEM", "ENOBUFS")) throw error;
 }

@@ -35,7 +35,7 @@ export class ReadLatencyMonitor {
     return this.#clock.elapsed();
   }
 
-  /** Must also be called if the read failed. */
+  /** Records the latency of a synchronous read. Call this even if the read failed. */
   endSyncRead(startedAt: number): void {
     if (this.#clock.elapsed() - startedAt <= slowReadMs) return;
     this.#allowsSyncReads = false;

@@ -5,8 +5,9 @@ const retryMs = 100;
 const retriesMax = 10;
 
 /**
- * Allows one second of retries. After that, attempts fail at once until one succeeds: the
- * application may be waiting for the result before it releases its descriptors.
+ * Retries for one second when file descriptors or threads run out. After that, operations fail
+ * without a retry until one succeeds. Waiting longer could deadlock an application that releases
+ * its own descriptors only after the operation returns.
  */
 export class ShortageRetries {
   readonly #clock: Clock;

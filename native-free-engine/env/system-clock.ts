@@ -26,5 +26,5 @@ function sleepUntil(deadline: number): Promise<void> {
   });
 }
 
-/** A longer delay would overflow the timer and fire at once. */
+/** Maximum `setTimeout` delay. A longer delay overflows, and the timer fires at once. */
 const timerMsMax = 2 ** 31 - 1;

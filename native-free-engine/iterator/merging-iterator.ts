@@ -6,9 +6,12 @@ import { atEnd, atEntry, blocked, type Cursor, type CursorEntry } from "../base/
 import { isHidden, type SnapshotMark } from "./visibility.ts";
 
 export interface MergingIterator {
-  /** `atEnd`, `atEntry`, or `blocked` to read or yield. If blocked, await `load` and recheck. */
+  /**
+   * `atEnd`, `atEntry` or `blocked`. A blocked iterator needs a disk read or must yield to the
+   * event loop: await `load`, then check the state again.
+   */
   readonly state: number;
-  /** Valid only while the state is `atEntry`. */
+  /** The current entry. Valid only while the state is `atEntry`. */
   readonly current: CursorEntry;
   /** Moves to the first entry in iteration order. */
   start(): void;
@@ -26,7 +29,10 @@ export class ForwardMergingIterator implements MergingIterator {
   current: Cursor;
   readonly #cursors: readonly Cursor[];
   readonly #readPoint: SnapshotMark;
-  /** The last key returned or hidden, to skip its older versions. Its bytes must not change. */
+  /**
+   * The last key that was returned or found deleted; its older versions are skipped. This entry
+   * points into a cursor's buffer, so cursors must not overwrite their buffers.
+   */
   readonly #previousKey = emptyEntry();
 
   constructor(cursors: readonly Cursor[], readPoint: SnapshotMark) {
@@ -252,7 +258,7 @@ export function emptyEntry(): CursorEntry {
   };
 }
 
-/** Compares keys bytewise. Callers should compare the numeric heads first, which is faster. */
+/** Compares two entries' keys bytewise. Comparing their `head` fields first is faster. */
 export function compareEntryKeys(a: CursorEntry, b: CursorEntry): number {
   const aLength = a.prefixLength + a.suffixLength;
   const bLength = b.prefixLength + b.suffixLength;

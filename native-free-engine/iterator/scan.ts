@@ -12,7 +12,7 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
 
-/** Event-loop budget charged per call for cursor setup and seeks. One unit is one get. */
+/** Work charged to `EventLoopBudget` per call, for cursor setup and seeks. A get costs 1 unit. */
 const unitsPerCall = 8;
 /** Charging this many units makes the event-loop budget read the clock. */
 const unitsPerClockCheck = 16;
@@ -54,7 +54,10 @@ export class EngineScan implements Scan {
   #busy = false;
   #closed = false;
   #ended = false;
-  /** A failed call may have consumed entries, so later calls rethrow its error until a seek. */
+  /**
+   * The error of the last failed call. That call may have skipped entries, so later calls rethrow
+   * the error until a seek sets a new position.
+   */
   #failure: { readonly error: unknown } | undefined;
 
   constructor(options: EngineScanOptions) {
@@ -77,9 +80,10 @@ export class EngineScan implements Scan {
     if (this.#failure !== undefined) throw this.#failure.error;
     this.#busy = true;
     try {
-      // Many short scans can block the event loop too. Yield before reading, not after: holding the
-      // results of 128 waiting scans spent a third of the time in garbage collection, and a
-      // 50-entry scan took 60 µs instead of 25.
+      // Yield if this event-loop turn's time budget is spent, which many short scans can cause.
+      // Yield before reading, so that waiting scans hold no results: with 128 concurrent scans,
+      // yielding afterwards spent a third of the time in GC and slowed a 50-entry scan from 25 to
+      // 60 µs.
       const { budget, isLowPriority } = this.#options;
       if (budget.shouldYield(unitsPerCall)) await budget.waitForBudget();
       this.#iterator ??= this.#options.createIterator();

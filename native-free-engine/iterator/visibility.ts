@@ -26,7 +26,10 @@ export type RetentionAction = "keep" | "drop" | "tombstone";
 export class VersionRetention {
   readonly #snapshots: readonly SnapshotMark[];
   readonly #now: number;
-  /** Stripe of the previous (newer) version of this key. Starts above the highest stripe. */
+  /**
+   * Snapshot stripe (see the file header) of the previous, newer version of this key. For a key's
+   * first version, the value is above every stripe.
+   */
   #newerStripe = 0;
 
   /** `snapshots` must be in ascending sequence order. */
@@ -41,8 +44,8 @@ export class VersionRetention {
   }
 
   /**
-   * `mayExistDeeper` means that a table outside this job may hold an older version of the key, so a
-   * tombstone is still needed to hide it.
+   * Decides whether to keep a version, drop it, or replace it with a tombstone. `mayExistDeeper`
+   * means that a table outside this job may hold an older version, which a tombstone must hide.
    */
   decide(kind: number, sequence: number, expiry: number, mayExistDeeper: boolean): RetentionAction {
     const stripe = this.#stripeOf(sequence);
@@ -60,7 +63,7 @@ export class VersionRetention {
     return this.#stripeOf(sequence) === 0 ? 0 : sequence;
   }
 
-  /** The stripe index is the number of snapshots older than `sequence`. */
+  /** Returns a version's snapshot stripe: the number of snapshots older than `sequence`. */
   #stripeOf(sequence: number): number {
     const snapshots = this.#snapshots;
     let stripe = 0;
@@ -68,11 +71,11 @@ export class VersionRetention {
     return stripe;
   }
 
-  /** Whether the version has expired for every reader in stripes [from, to). */
+  /** Whether the version has expired for all readers that see it: snapshots [from, to). */
   #isExpiredFor(kind: number, expiry: number, from: number, to: number): boolean {
     if (kind !== kindExpiring) return false;
     for (let stripe = from; stripe < to; stripe++) {
-      // The stripe after the last snapshot represents current and future reads.
+      // The index after the last snapshot stands for reads without a snapshot.
       const time = this.#snapshots[stripe]?.time ?? this.#now;
       if (expiry > time) return false;
     }

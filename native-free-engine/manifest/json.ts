@@ -77,13 +77,13 @@ export function parsePayload(json: string): ParsedPayload {
   const fields = toFieldMap(value);
   if (fields === undefined) return { kind: "damaged", what: "the record is not a JSON object" };
   const must = fields.get("must") ?? [];
-  if (!Array.isArray(must)) return { kind: "damaged", what: "must: not a list" };
+  if (!Array.isArray(must)) return { kind: "damaged", what: 'the "must" field is not a list' };
   const unknown = must.filter((name) => !knownFields.includes(name));
   if (unknown.length === 0) return { kind: "fields", fields };
   return { kind: "tooNew", what: `requires unsupported fields: ${unknown.join(", ")}` };
 }
 
-/** Returns the state, or an error message. */
+/** Decodes the full database state from a manifest's first record, or returns an error message. */
 export function decodeState(fields: PayloadFields): ManifestState | string {
   if (fields.get("comparator") !== comparator) return `the comparator is not ${comparator}`;
   const databaseId = fields.get("databaseId");
@@ -106,7 +106,7 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
   return { databaseId, hashSeed, version, nextFile, lastSequence, logNumber, sealedLogs: sealed };
 }
 
-/** Returns the edit, or an error message. */
+/** Decodes a version edit from a manifest record, or returns an error message. */
 export function decodeEdit(fields: PayloadFields): VersionEdit | string {
   const added = readList(fields.get("added"), readAdded);
   if (typeof added === "string") return `added: ${added}`;
@@ -126,7 +126,7 @@ export function decodeEdit(fields: PayloadFields): VersionEdit | string {
 }
 
 function readList<T>(value: unknown, read: (item: unknown) => T | string): T[] | string {
-  if (!Array.isArray(value)) return "not a list";
+  if (!Array.isArray(value)) return "the value is not a list";
   const list: T[] = [];
   for (const item of value) {
     const parsed = read(item);
@@ -138,7 +138,7 @@ function readList<T>(value: unknown, read: (item: unknown) => T | string): T[] |
 
 function readAdded(item: unknown): AddedTable | string {
   const fields = toFieldMap(item);
-  if (fields === undefined) return "not a list of objects";
+  if (fields === undefined) return "the value is not a list of objects";
   const level = fields.get("level");
   if (!isUint(level) || level >= levelCount) return "level is out of range";
   const numbers = {} as Record<(typeof numericTableFields)[number], number>;
@@ -162,7 +162,7 @@ function readAdded(item: unknown): AddedTable | string {
 
 function findInconsistency(table: TableInfo): string | undefined {
   if (table.number === 0) return "file number must not be 0";
-  if (table.tombstones > table.entries) return "more tombstones than entries";
+  if (table.tombstones > table.entries) return "the table has more tombstones than entries";
   if (table.minSequence > table.maxSequence) return "minSequence is greater than maxSequence";
   if (compare(table.smallest, table.largest) > 0) return "smallest key is greater than largest key";
   return undefined;

@@ -66,7 +66,10 @@ export class ManifestWriter {
   #durableOffset = 0;
   #snapshotBytes = 0;
   #failure: EngineError | undefined;
-  /** Serializes `append` and `finish`, because a seal declares all earlier bytes durable. */
+  /**
+   * Runs `append` and `finish` one at a time. The seal record after each edit declares all earlier
+   * bytes durable, which would be false if writes overlapped.
+   */
   #writeQueue: Promise<void> = Promise.resolve();
 
   private constructor(number: number, file: DiskFile) {
@@ -129,7 +132,7 @@ export class ManifestWriter {
     return this.#enqueue("write", () => this.#writeEdit(encodeEdit(edit)));
   }
 
-  /** Syncs the last seal and closes the file. Called on clean shutdown. */
+  /** Syncs the final record and closes the file. Called on clean shutdown. */
   async finish(): Promise<void> {
     try {
       await this.#enqueue("sync", () => this.#file.sync());
@@ -156,7 +159,7 @@ export class ManifestWriter {
     return done;
   }
 
-  /** Writes an edit, syncs it, then writes its seal. */
+  /** Writes and syncs an edit, then appends a seal record, which marks the edit as durable. */
   async #writeEdit(json: string): Promise<void> {
     const text = Buffer.from(json, "utf8");
     const textEnd = this.#bytes + recordHeaderBytes + text.length;
@@ -233,7 +236,8 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
       const proof = findDurabilityProof(bytes, durable, number);
       if (proof !== undefined) return damagedAt(number, durable, `${what}, and ${proof}`);
     }
-    // A power failure can lose a seal but keep the edit after it. That edit is still valid.
+    // Continue even if the seal record was unreadable: a power failure can lose an unsynced seal
+    // but keep the next edit, which is still valid.
     at = durable + recordHeaderBytes;
   }
 }
@@ -253,7 +257,10 @@ function applyPayload(state: ManifestState, fields: PayloadFields): ManifestStat
   };
 }
 
-/** Describes a valid record which shows that data past `from` was synced, if any. */
+/**
+ * Searches for a later record which proves that the data at offset `from` had been synced. Returns
+ * a description of that record for an error message, or undefined if there is none.
+ */
 function findDurabilityProof(bytes: Uint8Array, from: number, number: number): string | undefined {
   for (let at = from; at + recordHeaderBytes <= bytes.length; at += 8) {
     // Filter cheaply first: computing a checksum at every offset could take quadratic time.
@@ -395,7 +402,8 @@ export class RollingManifest {
     } catch (error) {
       next?.close();
       if (!isShortage(error)) throw error;
-      // File descriptors can only run out before CURRENT is renamed. The next edit retries.
+      // Keep the old manifest; the next edit tries again. CURRENT still names the old manifest,
+      // because a lack of file descriptors can only fail the steps before the rename.
       tryRemove(disk, pathIn(directory, manifestName(number)));
       return;
     }
@@ -422,7 +430,8 @@ export function checkManifestNotTruncated(
   const known = new Set(state.version.levels.flat().map((table) => table.number));
   for (const file of names) {
     const { kind, number } = parseFileName(file);
-    // A table has a higher number than its WAL file. Lower numbers predate the last recovery.
+    // Skip tables numbered below the missing WAL, since they cannot hold its data: a flushed table
+    // always has a higher file number than its WAL.
     if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
     const table = unlessCorrupt(() => describeTable(disk, pathIn(directory, file), number));
     if (table === undefined || table.info.maxSequence <= state.lastSequence) continue;

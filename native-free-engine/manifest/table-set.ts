@@ -65,7 +65,10 @@ export class TableHandle {
     this.#hasShadowedVersions ??= (await this.tableAsync()).hasShadowedVersions;
   }
 
-  /** Shared by concurrent callers. If a synchronous open finishes first, its table is used. */
+  /**
+   * Opens the table asynchronously. If a synchronous open finishes first, returns that table and
+   * closes the duplicate.
+   */
   async #open(): Promise<Table> {
     try {
       const table = await Table.openAsync(this.#tableCache.tableOptions(this.info));
@@ -96,7 +99,10 @@ export class TableCache {
   readonly #deps: TableCacheDeps;
   readonly #open = new Set<TableHandle>();
   readonly #removals = new Set<Promise<void>>();
-  /** Cleared during close, so that releasing the last table set does not delete live files. */
+  /**
+   * Whether unreferenced table files are deleted. Set to false during close, which releases all
+   * tables, including live ones.
+   */
   removesObsolete = true;
   accessCounter = 0;
 
@@ -158,7 +164,7 @@ export interface SortedRun {
 
 export class TableSet {
   readonly version: Version;
-  /** Ordered newest first. */
+  /** The level 0 tables, newest first. */
   readonly level0: readonly TableHandle[];
   /** The non-empty levels from level 1 down. */
   readonly runs: readonly SortedRun[];

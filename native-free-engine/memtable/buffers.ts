@@ -1,6 +1,6 @@
 /**
- * Allocates and recycles memtable buffers. Reuse avoids page faults, and limits memory because a
- * worker thread retains old arenas until its next GC. Only the index must be zeroed for reuse.
+ * Allocates and recycles memtable buffers. Reuse avoids page faults. It also saves memory, because
+ * a worker thread keeps discarded buffers alive until its next garbage collection.
  */
 import { fileHeaderBytes } from "../wal/record.ts";
 
@@ -36,11 +36,14 @@ export class SpareBuffers {
 const gradualGrowthBytesMax = 1 << 20;
 const gradualGrowthSlotsMax = 1 << 14;
 
-/** Arenas start small, because a program may open a thousand databases and write to few. */
+/**
+ * Initial size of a memtable's data buffer (arena). Small, because a program may open a thousand
+ * databases and write to only a few.
+ */
 const initialArenaBytes = 64 << 10;
 const initialIndexSlots = 1 << 10;
 
-/** Allocates the maximum size if `full` is set, otherwise the initial size. */
+/** Allocates a memtable's buffers: at their maximum size if `full` is set, otherwise small. */
 export function allocateBuffers(bytesMax: number, full: boolean): MemtableBuffers {
   const bytes = full ? bytesMax : Math.min(bytesMax, initialArenaBytes);
   const slots = full ? slotsFor(bytesMax) : initialIndexSlots;
@@ -53,8 +56,8 @@ export function allocateIndexForLog(bytes: number): Omit<MemtableBuffers, "arena
 }
 
 /**
- * The maximum load factor is 5/8. At 1/2, an arena filled with 128-byte entries would trigger a
- * rehash of 10 ms or more on its last write.
+ * Allocates a hash index with `slots` slots and a maximum load factor of 5/8. With a factor of 1/2,
+ * a memtable of 128-byte entries would rehash for 10 ms or more on its last write.
  */
 export function allocateIndex(slots: number): Omit<MemtableBuffers, "arena"> {
   return { index: new Int32Array(2 * slots), keys: new Int32Array((slots * 5) / 8) };
@@ -75,7 +78,7 @@ export function arenaBytesFor(bytes: number): number {
   return (Math.max(bytes, fileHeaderBytes) + 7) & ~7;
 }
 
-/** Returns one slot per 64 arena bytes, rounded up to a power of two. */
+/** Returns the hash index size: one slot per 64 memtable bytes, rounded up to a power of two. */
 function slotsFor(bytes: number): number {
   let slots = initialIndexSlots;
   while (slots < bytes >>> 6) slots *= 2;

@@ -28,11 +28,14 @@ export class MemtableCursor implements Cursor {
   readonly #limit: number;
   readonly #skip: number;
   readonly #entry = newLookupResult();
-  /** Arena offsets of the current bucket's keys, in key order. */
+  /** Memtable offsets of the keys in the current key range (a `MemtableOrder` bucket), sorted. */
   #keys = noKeys;
   #position = 0;
 
-  /** `limit` is the offset below which operations are visible. */
+  /**
+   * The cursor sees only operations below memtable offset `limit`. `skip` is the length of the
+   * prefix that all keys of the scan share.
+   */
   constructor(memtable: Memtable, options: { readonly limit: number; readonly skip: number }) {
     this.#memtable = memtable;
     this.bytes = memtable.arena;

@@ -13,19 +13,22 @@ import { compareBytes, keyHead, sharedPrefixBytes } from "../base/bytes.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 import { mergeOperations, sortOperations } from "./sort-operations.ts";
 
-/** A cursor splits a larger bucket instead of sorting it. Sorting 512 keys takes under 0.1 ms. */
+/** Largest bucket that is sorted whole (in under 0.1 ms). A larger bucket is split first. */
 const bucketKeysMax = 512;
 /** Buckets start half full, so that they are not split again soon. */
 const bucketKeysTarget = bucketKeysMax / 2;
 /**
- * Buckets of this size are split eagerly, one per batch, at 1 ms each. Otherwise keys written in
- * ascending order would accumulate in the last bucket.
+ * A bucket with this many unsorted keys is split without waiting for a scan to reach it, which
+ * takes 1 ms. Otherwise keys written in ascending order would all collect in the last bucket.
  */
 const eagerSplitKeys = 4096;
-/** Enough samples that few buckets end up twice as large as the others. */
+/** Keys sampled per bucket to choose boundaries. With 8, few buckets get twice their share. */
 const samplesPerBucket = 8;
 const bucketsPerSplitMax = 1024;
-/** A full batch takes 0.3 ms, but 10 ms before JIT compilation, so batches start small. */
+/**
+ * Maximum keys assigned to buckets in one step. A full step takes 0.3 ms, but 10 ms before JIT
+ * compilation, so the first steps are smaller.
+ */
 const batchKeysMax = 1024;
 const initialBatchKeys = 64;
 
@@ -42,7 +45,7 @@ export class MemtableOrder {
   #arena: Uint8Array;
   #words: Int32Array;
   readonly #buckets: Bucket[] = [];
-  /** Buckets waiting for an eager split. */
+  /** Buckets that reached `eagerSplitKeys`. Each `addBatch` call splits one. */
   readonly #oversized: Bucket[] = [];
   /** The `keyHead` of each bucket's lower bound after the common prefix, for binary search. */
   #heads = new Float64Array(0);
@@ -68,7 +71,10 @@ export class MemtableOrder {
     return this.#size;
   }
 
-  /** Adds the next batch from `offsets`, which lists the first operation of every key. */
+  /**
+   * Assigns the next batch of keys to buckets. `offsets` holds the arena offset of every key in the
+   * memtable, in insertion order.
+   */
   addBatch(offsets: Int32Array): void {
     const first = offsets[0];
     if (first === undefined) return;
@@ -104,7 +110,8 @@ export class MemtableOrder {
   adjacentBucket(keys: Int32Array, step: 1 | -1): Int32Array | undefined {
     const last = keys[step > 0 ? keys.length - 1 : 0];
     if (last === undefined) return undefined;
-    // If the bucket was split in the meantime, the keys skipped here are newer than the cursor.
+    // Find the bucket again by key, because it may have been split since `keys` was returned. Any
+    // keys skipped as a result were written after the cursor opened, so it must not see them.
     const index = this.#findBucket(this.#arena, this.#keyOffset(last), this.#keyLength(last));
     return this.#sortedFrom(index + step, step);
   }
@@ -147,8 +154,8 @@ export class MemtableOrder {
   }
 
   /**
-   * Returns the sorted keys of the first non-empty bucket from `index` on. Buckets can be empty
-   * because boundaries are sampled from all keys, while an old snapshot adds only the early ones.
+   * Returns the sorted keys of the first non-empty bucket from `index` in direction `step`. A
+   * bucket can be empty, because its boundary may be a key that has not been added yet.
    */
   #sortedFrom(index: number, step: 1 | -1): Int32Array | undefined {
     const buckets = this.#buckets;
@@ -292,7 +299,10 @@ function bucketKeys(bucket: Bucket): Int32Array {
   return offsets;
 }
 
-/** Picks one pseudo-random key per stride. A fixed position would be biased by periodic keys. */
+/**
+ * Samples `count` keys, one from a pseudo-random position in each equal part of `offsets`. Fixed
+ * positions would give a biased sample if keys are written in a repeating pattern.
+ */
 function sampleKeys(offsets: Int32Array, count: number): Int32Array {
   const stride = offsets.length / count;
   return Int32Array.from({ length: count }, (_, i) => {

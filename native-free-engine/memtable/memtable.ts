@@ -39,7 +39,7 @@ import {
 } from "./buffers.ts";
 import { MemtableOrder } from "./key-order.ts";
 
-/** Bytes to reserve for the file header, a record header, padding and the seal. */
+/** Bytes to reserve for the WAL file header, a record header, padding and the final record. */
 export const memtableOverheadBytes = fileHeaderBytes + 4 * recordHeaderBytes;
 
 export interface MemtableOptions {
@@ -67,7 +67,10 @@ export class Memtable {
   #nodeBuffer: Buffer;
   /** Offset of the next operation or record. */
   #end = fileHeaderBytes;
-  /** Pairs (offset of the newest operation, hash); offset 0 is an empty slot. */
+  /**
+   * Hash table with two integers per slot: the arena offset of a key's newest operation (0 if the
+   * slot is empty) and the key's hash.
+   */
   #index: Int32Array;
   #mask: number;
   /** Offset of the first operation of each key, in order of arrival. */
@@ -133,7 +136,10 @@ export class Memtable {
     this.#readers -= 1;
   }
 
-  /** Returns the buffers for reuse and invalidates the memtable, unless a reader still pins it. */
+  /**
+   * Gives up the buffers for reuse, after which the memtable must not be used. Returns undefined if
+   * a reader still uses the memtable.
+   */
   takeBuffers(): MemtableBuffers | undefined {
     if (this.#readers > 0) return undefined;
     return {
@@ -151,7 +157,10 @@ export class Memtable {
     return this.#keyCount;
   }
 
-  /** Grows the arena to fit `bytes` of operations and a seal. Returns false if they cannot fit. */
+  /**
+   * Grows the arena to fit `bytes` more bytes of operations, plus the record that ends the WAL.
+   * Returns false if that would exceed the memtable's maximum size.
+   */
   ensureCapacity(bytes: number): boolean {
     const requiredBytes = this.#end + bytes + 3 * recordHeaderBytes + 8;
     if (requiredBytes <= this.#arena.length) return true;
@@ -262,10 +271,13 @@ export class Memtable {
     return true;
   }
 
-  /** Given a key's first operation, returns the offset of its newest one below `limit`, or 0. */
+  /**
+   * Returns the offset of a key's newest version below offset `limit`, or 0 if there is none.
+   * `first` is the offset of the key's oldest version.
+   */
   newestVersion(first: number, limit: number): number {
     if (first >= limit) return 0;
-    // Most keys are written once. Skipping the index cuts a scan step from 270 ns to 80 ns.
+    // Skip the hash lookup if the key was never overwritten: a scan step takes 80 ns, not 270.
     if ((this.#superseded[first >>> 8]! & (1 << ((first >>> 5) & 7))) === 0) return first;
     const kindAndKey = this.#words[(first >>> 2) + 1]!;
     const keyAt = keyOffset(first, kindAndKey >>> 24);
@@ -299,7 +311,7 @@ export class Memtable {
     return this.#order;
   }
 
-  /** Does one batch of the work of `order`. Returns true when no work remains. */
+  /** Does one step of ordering the keys below offset `limit`. Returns true when finished. */
   advanceOrder(limit: number): boolean {
     this.#order ??= new MemtableOrder(this.#arena, this.#words);
     if (this.#isOrderedUpTo(this.#order, limit)) return true;
@@ -336,7 +348,7 @@ export class Memtable {
     return length;
   }
 
-  /** Returns the slot that holds the key, or the empty slot to insert it into. */
+  /** Returns the hash index slot that holds the key, or the empty slot to insert it into. */
   #findSlot(key: Uint8Array, keyAt: number, length: number, hash: number): number {
     const index = this.#index;
     const words = this.#words;

@@ -10,7 +10,7 @@ import { compareBytes, sharedPrefixBytes } from "../base/bytes.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 
 const indexBits = 24;
-/** Below this key count, finding the discriminating bits costs more than it saves. */
+/** Minimum key count at which it pays to find the bits that differ between keys before sorting. */
 const bitSelectionKeysMin = 4096;
 /** Runs of ties up to this length use insertion sort, which avoids comparator calls. */
 const insertionSortMax = 16;
@@ -149,7 +149,7 @@ function commonPrefixLength(arena: Uint8Array, words: Int32Array, offsets: Int32
   return shared;
 }
 
-/** Sorts each run of operations with equal packed key bits. */
+/** Sorts by full key each group of operations that the 40-bit sort keys left tied. */
 function sortTies(
   arena: Uint8Array,
   words: Int32Array,
@@ -167,7 +167,7 @@ function sortTies(
   }
 }
 
-/** Most runs of ties are short: versions of one key, or keys that differ in the last digit. */
+/** Sorts `sorted[start, end)` by key, then newest first. Used for short groups of ties. */
 function insertionSort(
   arena: Uint8Array,
   words: Int32Array,
@@ -193,17 +193,17 @@ function hasSameKeyBits(packed: Uint32Array, a: number, b: number): boolean {
   return packed[2 * a]! >>> indexBits === packed[2 * b]! >>> indexBits;
 }
 
-/** Key bits per packed entry. A double holds 40 bits exactly. */
+/** Key bits in each 64-bit sort key. A double holds 40 bits exactly. */
 const packedKeyBits = 40;
 /** Number of key bytes examined after the common prefix. */
 const examinedBytesMax = 16;
-/** After this number of keys, stop if all of the first 40 bits already vary. */
+/** The search for varying bits stops after this many keys if the first 40 bits all vary. */
 const earlyExitKeyCount = 256;
 
 export interface DiscriminatingBits {
   /** Offsets of the key bytes that vary, in ascending order. */
   readonly positions: Int32Array;
-  /** Each byte value's contribution to the packed bits: 256 entries per position. */
+  /** Lookup table: at `256 * i + byte`, what that byte at `positions[i]` adds to the sort key. */
   readonly weights: Float64Array;
 }
 

@@ -107,7 +107,7 @@ function visibleEnd(memtable: Memtable, sequence: number): number {
   return sequence + 1 - memtable.firstSequence;
 }
 
-/** Newest first: memtables, tables of level 0, then one cursor for each deeper level. */
+/** Creates a scan's cursors, newest first: one per memtable, level 0 table and deeper level. */
 function createCursors(
   deps: OpenScanDeps,
   view: ReadView,

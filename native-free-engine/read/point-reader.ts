@@ -97,7 +97,10 @@ export class PointReader {
     return budget.shouldYield(units) ? budget.resolveNextTurn(result) : Promise.resolve(result);
   }
 
-  /** Fills `sharedResult`, even for a tombstone. Without a latency monitor, reads may block. */
+  /**
+   * Looks up `key` and stores the entry, even a tombstone, in `sharedResult`. Returns `present`,
+   * `absent` or `needsDisk`. If `readLatency` is omitted, always reads the disk synchronously.
+   */
   #find(key: Key, mark: SnapshotMark | undefined, readLatency?: ReadLatencyMonitor): number {
     const length = loadKey(key);
     const hash = hash32(keyBuffer, 0, length, this.#hashSeed);
@@ -185,7 +188,10 @@ export class PointReader {
   }
 }
 
-/** Looks up the key in `keyBuffer`. Returns `needsDisk` on a cache miss while the disk is slow. */
+/**
+ * Searches the tables for the key that `keyBuffer` holds. Returns `needsDisk` on a cache miss while
+ * the disk is too slow for synchronous reads.
+ */
 function findInTables(
   set: TableSet,
   length: number,

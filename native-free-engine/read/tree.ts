@@ -3,9 +3,9 @@
 import type { TableSet } from "../manifest/table-set.ts";
 import type { Memtable, Segment } from "../memtable/memtable.ts";
 
-/** Pins the memtables and tables of one instant across flushes and compactions until released. */
+/** A point-in-time set of memtables and tables, which stay readable until `release` is called. */
 export interface ReadView {
-  /** Newest first. */
+  /** The active and immutable memtables, newest first. */
   readonly memtables: readonly Memtable[];
   readonly set: TableSet;
   /** Operations below this sequence are visible. */
@@ -15,7 +15,7 @@ export interface ReadView {
 
 export class LsmTree {
   active: Segment;
-  /** Segments waiting to be flushed, newest first. */
+  /** Immutable memtables, with their WAL files, that are waiting to be flushed. Newest first. */
   sealed: readonly Segment[];
   set: TableSet;
   /** Operations below this sequence number are in the WAL and visible to reads. */

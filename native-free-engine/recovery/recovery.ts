@@ -32,7 +32,7 @@ import { WalWriter } from "../wal/writer.ts";
 import { rejectForeignDatabase } from "./foreign-database.ts";
 import { discardSegment, type LogRewriteDeps, newSegment, rewriteLogs } from "./rewrite-logs.ts";
 
-const salvageAdvice = "run kvctl salvage to rebuild it";
+const salvageAdvice = 'run "kvctl salvage" to rebuild the database';
 
 /** Values fixed when a database is created. */
 export interface DatabaseIdentity {
@@ -99,7 +99,7 @@ export function readDirectoryState(
   }
 }
 
-/** Opens for writing. The caller holds the lock. */
+/** Recovers the database for writing. The caller must hold the directory lock. */
 export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   const { disk, directory, settings } = deps;
   const { names, state } = readDirectoryState(disk, directory, settings);
@@ -217,7 +217,7 @@ function checkTables(disk: Disk, directory: string, version: Version): void {
     if (bytes === table.bytes) continue;
     throw corruptionError(
       { file, offset: Math.min(bytes, table.bytes) },
-      `the file is ${bytes} bytes long, but the manifest records ${table.bytes}`,
+      `the file is ${bytes} bytes long, but the manifest records ${table.bytes} bytes`,
     );
   }
 }

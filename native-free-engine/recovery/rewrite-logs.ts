@@ -56,7 +56,7 @@ export async function rewriteLogs(
     await copyRecords(active, kept, state.lastSequence);
   } catch (error) {
     discardSegment(deps, active);
-    // Report the underlying I/O error. The wrapper describes an open database refusing writes.
+    // Throw the underlying I/O error: the LOG_FAILED message applies only to an open database.
     throw error instanceof EngineError && error.cause !== undefined ? error.cause : error;
   }
   return { version, metadataByTable, active };
@@ -79,8 +79,9 @@ function newestLogsThatFit(logs: readonly ReplayedLog[], memtableBytes: number):
 }
 
 /**
- * Copies the records into the segment and syncs it. Until a new manifest is installed, recovery
- * reads this file after the old WAL files, so `durableSequence` must not cover their records.
+ * Copies the records of `logs` into the segment's memtable and WAL, and syncs the WAL.
+ * `durableSequence` must not include the old WALs' records: they may be unsynced, and after another
+ * crash recovery would report their loss as corruption.
  */
 async function copyRecords(
   segment: Segment,

@@ -55,7 +55,7 @@ export function formatPreview(bytes: Uint8Array, bytesMax = keyPreviewBytes): By
       const text = decoder.decode(bytes.slice(0, end - tries));
       return { text: isTruncated ? `${text}…` : text };
     } catch {
-      // The cut split a character, or the data is binary. Try a shorter cut, then fall back to hex.
+      // Truncation split a character, or the data is binary. Try one byte less, then use hex.
       if (!isTruncated) break;
     }
   }

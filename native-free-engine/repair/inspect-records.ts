@@ -32,7 +32,10 @@ export interface DescribedRecord {
   readonly offset: number;
   readonly type: "group" | "seal" | "edit" | "unknown";
   readonly payloadBytes: number;
-  /** The synced position when the record was written: a WAL sequence or a manifest offset. */
+  /**
+   * How much data was synced when this record was written: a sequence number in a WAL, or a byte
+   * offset in a manifest.
+   */
   readonly durable: number;
   readonly operations?: readonly DescribedEntry[];
   readonly edit?: unknown;

@@ -26,7 +26,7 @@ import { fileHeaderBytes, readRecord, recordTypeEdit } from "../wal/record.ts";
 export const lostDirectory = "lost";
 
 export interface SalvageInventory {
-  /** Undefined if there is no usable manifest. */
+  /** The database state from the manifest, or undefined if there is no usable manifest. */
   readonly state: ManifestState | undefined;
   readonly identity: DatabaseIdentity;
   /** Tables that the latest manifest lists but that do not exist. */
@@ -59,7 +59,7 @@ export function takeInventory(
   const later = manifests.filter((number) => number > (named[0] ?? 0));
   const candidates = [...named, ...later];
   const found = readFirstValidManifest(disk, directory, candidates, damaged);
-  // A truncated manifest may list tables that compaction has since deleted.
+  // Ignore a truncated manifest: it may list tables that compaction has since deleted.
   const complete = unlessCorrupt(() => {
     if (found !== undefined) checkManifestNotTruncated(disk, directory, names, found);
     return found;

@@ -27,8 +27,8 @@ export interface SalvagedLog {
 }
 
 /**
- * If the header is corrupt, the file is assumed to start at `log.nextSequence`. `log.end` is the
- * length recorded at a clean close, or 0 if unknown.
+ * Reads the intact records of one WAL. If its header is corrupt, its first sequence number is taken
+ * to be `log.nextSequence`. `log.end` is the length recorded at a clean close, or 0.
  */
 export function salvageLog(
   disk: Disk,

@@ -22,7 +22,7 @@ export interface TableAge {
 export interface AgeOrder {
   /** Sorted runs of disjoint tables, newest run first. */
   readonly runs: readonly (readonly TableInfo[])[];
-  /** Whether any two tables were ordered by the heuristic. */
+  /** Whether the order of any two tables was guessed from their levels and file numbers. */
   readonly inferred: boolean;
 }
 

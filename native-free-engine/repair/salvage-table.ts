@@ -24,7 +24,7 @@ export interface LostRegion {
 }
 
 export interface CopiedTable {
-  /** Undefined if no block was readable. */
+  /** The new table, or undefined if no block was readable. */
   readonly built: TableInfo | undefined;
   readonly lost: readonly LostRegion[];
 }
@@ -123,7 +123,7 @@ class BlockCopier {
     this.#bytes = bytes;
   }
 
-  /** Returns false if the block is malformed despite a valid checksum. */
+  /** Copies the block at bytes [from, to). Returns false if it is malformed or out of order. */
   copyBlock(from: number, to: number): boolean {
     const body = decompress(this.#bytes, from, to - trailerBytes);
     const columns = this.#columns;

@@ -138,7 +138,8 @@ class Salvage {
   async #repairWithManifest({ version, logNumber, sealedLogs }: ManifestState): Promise<void> {
     const { levels } = version;
     for (const [level, tables] of levels.entries()) {
-      // Level 0 is ordered by file number, so renumbering a table renumbers all newer ones too.
+      // Level 0 is ordered by file number, and a repaired table gets a new, higher number. To keep
+      // the order, copy every newer level 0 table to a new number too.
       let renumber = false;
       for (const info of level === 0 ? tables.toReversed() : tables) {
         const isDamaged = !this.#isTableIntact(info);

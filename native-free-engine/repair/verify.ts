@@ -35,7 +35,7 @@ export interface VerifyReport {
   readonly tableEntries: number;
   readonly logs: number;
   readonly logEntries: number;
-  /** Size of the WAL's torn tail. Normal after a crash; never reported as durable. */
+  /** Bytes of incomplete, unsynced data at the end of the WAL. Normal after a crash. */
   readonly droppedBytes: number;
   readonly droppedAt: { readonly file: string; readonly offset: number } | undefined;
   readonly problems: readonly VerifyProblem[];

@@ -3,7 +3,7 @@
  * Copies share slabs, because allocating a buffer for each would cost more than copying.
  */
 
-/** The body of a block: `bytes[at, end)`. Its values may be packed (packed-block.ts). */
+/** A data block without its trailer: `bytes[at, end)`. Its values may still be compressed. */
 export interface BlockBody {
   readonly bytes: Uint8Array;
   readonly at: number;
@@ -15,7 +15,8 @@ let slab: Uint8Array = new Uint8Array(0);
 let slabEnd = 0;
 
 /**
- * Appends bytes to `target` and returns their offset, or -1 if it is full or not the current slab.
+ * Appends `length` bytes to `target`, a shared buffer (slab) returned by `copyBody`. Returns their
+ * offset, or -1 if `target` is full or has been replaced by a newer slab.
  */
 export function appendToSlab(
   target: Uint8Array,
@@ -42,13 +43,13 @@ export function copyBody(bytes: Uint8Array, at: number, end: number): BlockBody 
 
 /** Size of one compaction read. */
 export const compactionReadBytes = 128 << 10;
-/** A compaction has few inputs, and each needs only one read buffer at a time. */
+/** Maximum idle buffers in the pool. A compaction has few inputs, and each needs one buffer. */
 const freeBuffersMax = 32;
 
 /**
- * Reuses compaction read buffers, which would otherwise pile up as tens of megabytes of garbage.
- * The table writer references values until it writes their block, so a retired buffer is not reused
- * before `recycleRetired`.
+ * Reuses compaction read buffers, which saves tens of megabytes between garbage collections. A
+ * buffer handed back with `retire` is reused only after `recycleRetired`, because the table writer
+ * may still reference values in it.
  */
 export class ReadBufferPool {
   readonly #free: Uint8Array[] = [];

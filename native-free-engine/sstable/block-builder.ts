@@ -74,9 +74,10 @@ export class BlockBuilder {
   }
 
   /**
-   * Adds an entry in key order. The key is copied; the value must not change until `encode`.
-   * `shared` is the result of `sharedWithLast`. Reusing it means one comparison per key instead of
-   * three, which saves 8% of compaction CPU (median of 14 paired runs).
+   * Adds an entry in key order. The key is copied; the value must not change until `encode`. `tag`
+   * is the top byte of the key's hash. `shared` is the result of `prefixSharedWithLastKey`; passing
+   * it in avoids two more key comparisons and saves 8% of compaction CPU (median of 14 paired
+   * runs).
    */
   add(
     key: Uint8Array,
@@ -127,7 +128,10 @@ export class BlockBuilder {
     return this.#keyBuffer.slice(this.#lastKeyAt, this.#lastKeyAt + this.#lastKeyLength);
   }
 
-  /** Writes the body, resets the builder and returns the end offset. Needs `sizeBound` bytes. */
+  /**
+   * Encodes the block into `target` at offset `at`, where `sizeBound` bytes must be free. Resets
+   * the builder and returns the end offset.
+   */
   encode(target: Uint8Array, at: number): number {
     const n = this.n;
     const sizeBound = this.sizeBound;

@@ -15,7 +15,7 @@ const unitBytes = 1 << unitShift;
 const chunkShift = 14;
 const chunkUnits = 1 << chunkShift;
 const unitMask = chunkUnits - 1;
-/** An admission round lasts `bytesMax / typicalBlockBytes` misses. */
+/** Block size used to estimate how many blocks the cache holds; see `shouldAdmit`. */
 const typicalBlockBytes = 4 << 10;
 
 /** The first two chunks are smaller, so that a small database uses little memory. */
@@ -24,9 +24,12 @@ const firstChunkUnits = [(512 << 10) >>> unitShift, (2 << 20) >>> unitShift];
 interface Chunk {
   readonly units: number;
   readonly bytes: Uint8Array;
-  /** Indexed by an extent's first unit: `length << 1 | referenced bit`. */
+  /** For the block or free range that starts at each unit: `byte length << 1 | referenced bit`. */
   readonly states: Int32Array;
-  /** Indexed by an extent's first unit: the owning table's slots, or undefined if free. */
+  /**
+   * For the block that starts at each unit: its table's array of cache positions, which eviction
+   * must update. Undefined for free space.
+   */
   readonly owners: (Int32Array | undefined)[];
   readonly blocks: Int32Array;
 }
@@ -37,7 +40,7 @@ export class BlockCache {
   misses = 0;
   /** Lookups ruled out by a Bloom filter. Counted here because all tables share the cache. */
   filterSkips = 0;
-  /** Size of each chunk in units, including chunks that are not allocated yet. */
+  /** Size of each memory chunk in 512-byte units, including chunks not yet allocated. */
   readonly #chunkSizes: readonly number[];
   readonly #chunks: Chunk[] = [];
   /** Larger blocks are not cached, because they would evict too many others. */
@@ -67,9 +70,10 @@ export class BlockCache {
   }
 
   /**
-   * Admission policy. Once the cache is full, a block is admitted only if it already missed in this
-   * round or the previous one, so rarely read blocks do not evict useful ones. With ten million
-   * keys, gets take 5% less time, or 11% less with a Zipfian distribution.
+   * Decides whether to cache a block after a miss. A full cache admits a block only if it also
+   * missed in this round or the previous one, where a round is as many misses as the cache has
+   * blocks. Rarely read blocks thus do not evict useful ones. With ten million keys, gets take 5%
+   * less time, or 11% less with a Zipfian distribution.
    */
   shouldAdmit(slots: Int32Array, block: number): boolean {
     if (this.hasRoom) return true;
@@ -79,7 +83,7 @@ export class BlockCache {
     return previousSlot < 0 && round + previousSlot <= 1;
   }
 
-  /** Returns the chunk buffer that contains the slot's block. */
+  /** Returns the buffer that holds a cached block. `slot` is the block's cache position + 1. */
   bytesAt(slot: number): Uint8Array {
     return this.#chunks[(slot - 1) >>> chunkShift]!.bytes;
   }
@@ -97,7 +101,7 @@ export class BlockCache {
     return state >>> 1;
   }
 
-  /** Copies a block into the cache and sets its slot, unless the block is too large. */
+  /** Caches a block, unless it is too large, and stores its position in `slots[block]`. */
   insert(slots: Int32Array, block: number, source: Uint8Array, at: number, length: number): void {
     if (length > this.#blockBytesMax || length === 0 || slots[block]! > 0) return;
     const units = bytesToUnits(length);
@@ -121,8 +125,8 @@ export class BlockCache {
   }
 
   /**
-   * Frees `need` contiguous units at the clock hand, advances the hand and returns the first unit.
-   * Terminates because the first sweep clears every referenced bit.
+   * Frees `need` contiguous 512-byte units by CLOCK eviction and returns the index of the first.
+   * The loop ends because its first pass over the cache clears every referenced bit.
    */
   #allocate(need: number): number {
     for (;;) {

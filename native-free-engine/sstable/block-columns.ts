@@ -19,7 +19,7 @@ import {
 
 const view = emptyEntryView();
 const noBytes = new Uint8Array(0);
-/** Largest capacity, in entries, that is kept for reuse. Such columns take 10 KiB. */
+/** A `BlockColumns` is kept for reuse only if it holds at most this many entries (10 KiB). */
 const reusableCapacityMax = 256;
 const entriesDecodedPerSeek = 4;
 
@@ -31,7 +31,7 @@ export interface KeySpan {
 
 export class BlockColumns {
   n = 0;
-  /** Entries [from, to) of the block's `n` entries are decoded. */
+  /** The index range [from, to) of the entries that have been decoded. */
   from = 0;
   to = 0;
   bytes: Uint8Array = noBytes;
@@ -86,8 +86,8 @@ export class BlockColumns {
   }
 
   /**
-   * Decodes entry `i` and the rest of the block, or only 4 entries after a seek. Many scans end
-   * that early, and decoding the whole block took an eighth of the time of a one-entry scan.
+   * Decodes entry `i` and the rest of the block, or returns an error message. After a seek, decodes
+   * only 4 entries: many scans are short, and a full decode took an eighth of a one-entry scan.
    */
   decodeFrom(i: number, isSeek: boolean): string | undefined {
     const isNew = this.from === this.to;

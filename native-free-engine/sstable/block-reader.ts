@@ -101,7 +101,7 @@ export class BlockReader {
   async fetchAsync(block: number): Promise<BlockBody> {
     this.#cache.misses++;
     const body = this.decodeBody(await this.readRangeAsync(block, block + 1), block);
-    // If the table was closed during the read, its cache entries have already been evicted.
+    // Do not cache the block if the table was closed during the read.
     if (this.#refCount > 0) this.#insert(block, body);
     return body;
   }
@@ -133,7 +133,10 @@ export class BlockReader {
     return { bytes, first, end };
   }
 
-  /** Verifies and inflates a block. Packed values stay packed, as they do in the cache. */
+  /**
+   * Verifies a block's checksum and undoes deflate compression. Individually compressed values stay
+   * compressed, which is the form that the cache stores.
+   */
   decodeBody(range: BlockRange, block: number): BlockBody {
     const { bytes } = range;
     const at = this.offsets[block]! - this.offsets[range.first]!;

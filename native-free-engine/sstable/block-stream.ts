@@ -9,7 +9,7 @@ import { isPacked, unpackBody } from "./packed-block.ts";
 export interface BlockStreamOptions {
   readonly span: KeySpan;
   readonly buffers: ReadBufferPool;
-  /** Whether packed values may be passed on without decompression (packed-block.ts). */
+  /** Whether compressed values may be returned without decompression (packed-block.ts). */
   readonly keepsPacked: boolean;
 }
 
@@ -23,7 +23,7 @@ export class BlockStream {
   readonly #keepsPacked: boolean;
   #next: number;
   #range: BlockRange | undefined;
-  /** Buffer for decompressed bodies, filled up to `#unpackedEnd`. */
+  /** Buffer for decompressed blocks, in use up to `#decompressedEnd`. */
   #unpacked: Uint8Array | undefined;
   #unpackedEnd = 0;
 
@@ -42,8 +42,8 @@ export class BlockStream {
   }
 
   /**
-   * Decodes the next block with entries in the key range, or returns false at the end. Key heads
-   * omit the first `skip` bytes.
+   * Decodes into `columns` the next block with entries in the key range, or returns false at the
+   * end. `skip` is the length of the prefix that all keys of the compaction share.
    */
   read(columns: BlockColumns, skip: number): boolean {
     const reader = this.#reader;

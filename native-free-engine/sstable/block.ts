@@ -21,21 +21,24 @@ import { kindExpiring } from "../base/cursor.ts";
 import { absent, type LookupResult, present } from "../base/lookup-result.ts";
 
 export const bodyHeaderBytes = 8;
-/** Offsets are u32 instead of u16. */
+/** Block flag: entry offsets are u32 instead of u16. */
 export const flagWide = 1;
 /** Each entry stores a sequence number. */
 export const flagSequences = 2;
 /** Values are compressed individually (packed-block.ts). */
 export const flagPacked = 4;
-/** The prefix length is a u16, one less than the maximum key length. */
+/** Longest common key prefix that a block can store in its u16 length field. */
 export const prefixLengthMax = 0xffff;
 
-/** Flags in an entry's kind byte: the value is packed; it refers to the block's first value. */
+/**
+ * Flags in an entry's kind byte. `packedBit`: the value is compressed. `usesReferenceBit`: the
+ * compression uses the block's first value as a dictionary.
+ */
 export const packedBit = 0x80;
 export const usesReferenceBit = 0x40;
 export const kindBits = 0x3f;
 
-/** Result code for a body that is invalid despite a correct checksum. */
+/** Result code for a block that is invalid despite a correct checksum. */
 export const malformed = -1;
 
 /** One decoded entry; reused, so that decoding allocates nothing. */
@@ -148,7 +151,7 @@ export function searchBlock(
     if (!rangesEqual(bytes, suffixAt, key, restAt, candidate.suffixLength)) continue;
     const prefixAt = tagsEnd + ((flags & flagWide) === 0 ? 2 : 4) * n;
     if (!rangesEqual(bytes, prefixAt, key, keyAt, prefixLength)) return absent;
-    // This version is too new for the reader. Older versions follow with the same tag.
+    // Skip a version that is too new for the reader. The key's older versions follow it.
     if (candidate.sequence > sequence) continue;
     found.bytes = bytes;
     found.at = candidate.valueAt;
@@ -165,8 +168,8 @@ export function searchBlock(
 const powersOf256 = [1, 2 ** 8, 2 ** 16, 2 ** 24, 2 ** 32, 2 ** 40, 2 ** 48];
 
 /**
- * Returns the block prefix's contribution to a key head (six key bytes after `skip`, as a number).
- * The full head is `base + Math.floor(suffixHead / scale)`.
+ * Returns the part of a `keyHead` (six key bytes after the first `skip`, as a number) that comes
+ * from the block's common prefix. A key's head is `base + Math.floor(suffixHead / scale)`.
  */
 export function prefixHead(
   bytes: Uint8Array,

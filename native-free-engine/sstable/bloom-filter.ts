@@ -13,7 +13,7 @@ import { hash32 } from "../base/hash.ts";
 
 export const filterHeaderBytes = 12;
 export const falsePositiveRate = 0.01;
-/** A 1% filter never needs more probes, so a higher count indicates corruption. */
+/** Maximum hash probes per key. A 1% false positive rate needs fewer, so more means corruption. */
 const probesMax = 32;
 
 export interface TableFilter {
@@ -25,7 +25,7 @@ export interface TableFilter {
 
 let filterClass: typeof BloomFilter | undefined;
 
-/** Must be awaited once in each thread that builds tables. */
+/** Loads the bloom-filters package. Each thread must await this before it builds a table. */
 export async function loadFilterPackage(): Promise<void> {
   if (filterClass !== undefined) return;
   // Bundlers need a literal specifier. Some loaders unwrap the nested CommonJS default export.
@@ -33,7 +33,10 @@ export async function loadFilterPackage(): Promise<void> {
   filterClass = "default" in file ? file.default : file;
 }
 
-/** The package's filter with the engine's hash: the reference for the inline implementation. */
+/**
+ * Creates a bloom-filters `BloomFilter` for `keys` keys that uses the engine's hash function. It
+ * determines the filter's size, and tests compare the inline implementation against it.
+ */
 export function createPackageFilter(keys: number, hashSeed: number): BloomFilter {
   assert(filterClass !== undefined, "loadFilterPackage was not awaited in this thread");
   const filter = filterClass.create(Math.max(1, keys), falsePositiveRate);

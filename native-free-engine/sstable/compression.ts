@@ -23,7 +23,7 @@ export interface StoredBody {
   readonly rawBytes: number;
 }
 
-/** Compresses a body in place. Leaves it uncompressed if that would save less than an eighth. */
+/** Compresses a block in place, unless compression would save less than an eighth of its size. */
 export function compress(bytes: Uint8Array, at: number, length: number, choice: Codec): StoredBody {
   const encode = choice === "values" ? packBody : deflate;
   const body = choice === "none" ? undefined : encode(bytes, at, length);
@@ -59,7 +59,7 @@ function deflate(bytes: Uint8Array, at: number, length: number): PackedBody | un
   return deflated.length <= length - length / 8 ? { bytes: deflated, rawBytes: length } : undefined;
 }
 
-/** Mixing Buffer and Uint8Array makes call sites polymorphic in V8, and therefore slower. */
+/** Returns a plain Uint8Array view, because V8 slows down code that sees both array types. */
 function toUint8Array(buffer: Buffer): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length);
 }

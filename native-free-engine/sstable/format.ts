@@ -27,7 +27,7 @@ export const rawBytesMax = 2 ** 31 - 1;
 export const packableBytesMax = 64 << 10;
 /** Deflate's maximum compression ratio. Used to reject impossible uncompressed lengths. */
 const deflateRatioMax = 1032;
-/** The index stores block offsets as u32. */
+/** Maximum total size of a table's data blocks, because the index stores offsets as u32. */
 export const dataBytesMax = 2 ** 32 - 1;
 
 /** Location and checksum of the index, filter or properties. */
@@ -84,7 +84,7 @@ export function validateBlock(
   return isPlausible ? undefined : `raw length ${raw} is impossible for ${stored} compressed bytes`;
 }
 
-/** `offset` is the footer's file offset. Only tests override `version`. */
+/** Encodes the footer at `bytes[at]`. `offset` is its file offset. Only tests set `version`. */
 export function writeFooter(
   bytes: Uint8Array,
   at: number,

@@ -42,7 +42,7 @@ export class KeyIndex {
     this.#heads = data.heads;
   }
 
-  /** `keys` must be in ascending order. */
+  /** Builds an index of `keys`, which must be in ascending order. */
   static of(keys: readonly Uint8Array[]): KeyIndex {
     const bytes = encodeKeyIndex(keys);
     const index = KeyIndex.read(bytes, 0, bytes.length);
@@ -125,7 +125,7 @@ export class KeyIndex {
   }
 }
 
-/** `keys` must be in ascending order. */
+/** Encodes `keys`, which must be in ascending order, in the on-disk index format. */
 export function encodeKeyIndex(keys: readonly Uint8Array[]): Uint8Array {
   const first = keys[0];
   const prefixLength = first === undefined ? 0 : commonPrefixLength([first, keys.at(-1)!]);

@@ -34,9 +34,9 @@ export interface TableMetadata {
 }
 
 /**
- * Structured-cloneable metadata, with the filter and index keys in shared memory. The worker that
- * wrote the table decodes it. On the main thread, decoding ran too rarely for V8 to optimize and
- * blocked the event loop for several milliseconds per table.
+ * Decoded table metadata that a worker thread can send to the main thread. The worker does the
+ * decoding, which would block the main thread for several milliseconds per table. The Bloom filter
+ * and index keys are in shared memory.
  */
 export interface CloneableMetadata extends Omit<TableMetadata, "index"> {
   readonly index: KeyIndexData;
@@ -149,7 +149,10 @@ export async function readMetadataAsync(file: DiskFile, number: number): Promise
   }
 }
 
-/** Shared by the sync and async readers: yields reads that end at EOF; receives byte counts. */
+/**
+ * Reads table metadata without doing I/O itself, so that sync and async callers can share it.
+ * Yields each buffer to fill with its file offset; the caller passes back the bytes read.
+ */
 function* readMetadataSteps(
   bytes: number,
   number: number,

@@ -36,8 +36,8 @@ import {
 } from "./value-compression.ts";
 
 /**
- * Compaction copies a packed value unchanged only if it saves fewer than 3 bytes per stored byte
- * and blocks are at most 16 KiB. This keeps the unpacked block within the 64 KiB limit.
+ * Compaction copies a compressed value as is only if it saves fewer than 3 bytes per stored byte
+ * and blocks are at most 16 KiB. The decompressed block then stays within the 64 KiB limit.
  */
 const passThroughRatioMax = 3;
 export const passThroughBlockBytesMax = packableBytesMax / (passThroughRatioMax + 1);
@@ -45,15 +45,15 @@ const entry = emptyEntryView();
 const reference: Reference = { at: 0, end: 0, isUsed: false };
 
 export interface PackedBody {
-  /** Valid until the next pack or unpack call. */
+  /** The compressed block. The next `packBody` or `unpackBody` call may overwrite it. */
   readonly bytes: Uint8Array;
   /** Size of the body with all values decompressed. */
   readonly rawBytes: number;
 }
 
 /**
- * Packs a body's remaining unpacked values. Returns undefined if the body is too large, or if it
- * had no packed values and would shrink by less than an eighth.
+ * Compresses the values of a block that are not yet compressed. Returns undefined if the block is
+ * too large, or if it had no compressed values and would shrink by less than an eighth.
  */
 export function packBody(bytes: Uint8Array, at: number, length: number): PackedBody | undefined {
   const flags = bytes[at + 6]!;
@@ -83,7 +83,10 @@ export function packBody(bytes: Uint8Array, at: number, length: number): PackedB
   return { bytes: packedBuffer.subarray(0, next), rawBytes };
 }
 
-/** Packs `rawBuffer[from, end)`, already decoded into `entry`, to `packedBuffer` at `to`. */
+/**
+ * Copies the entry at `rawBuffer[from, end)` to `packedBuffer[to]`, compressing its value if
+ * `mayPack` is set. `entry` must hold the decoded entry. Returns the end offset of the output.
+ */
 function packEntry(from: number, end: number, flags: number, to: number, mayPack: boolean): number {
   const { kind, valueAt } = entry;
   const scratchAt = packableBytesMax;
@@ -107,14 +110,14 @@ function savedBytes(bytes: Uint8Array, valueAt: number, valueLength: number): nu
   return length - valueLength + varintBytes(length) - varintBytes(valueLength);
 }
 
-/** Whether the body may contain packed values. */
+/** Whether the block at offset `at` may contain individually compressed values. */
 export function isPacked(bytes: Uint8Array, at: number): boolean {
   return (bytes[at + 6]! & flagPacked) !== 0;
 }
 
 /**
- * Returns the unpacked body, valid until the next call, or undefined if it is malformed. With
- * `keepsPacked`, values that do not use the reference may stay packed.
+ * Decompresses a block's values into a buffer that the next call overwrites. Returns undefined if
+ * the block is malformed. With `keepsPacked`, values that need no dictionary may stay compressed.
  */
 export function unpackBody(
   bytes: Uint8Array,
@@ -151,7 +154,10 @@ export function unpackBody(
   return rawBuffer.subarray(0, next);
 }
 
-/** Unpacks `packedBuffer[from, end)`, already decoded into `entry`, to `rawBuffer` at `to`. */
+/**
+ * Copies the entry at `packedBuffer[from, end)` to `rawBuffer[to]`, decompressing its value.
+ * `entry` must hold the decoded entry. Returns the end offset of the output, or `malformed`.
+ */
 function unpackEntry(
   from: number,
   end: number,
@@ -176,7 +182,10 @@ function unpackEntry(
   return unpackValue(valueAt, end, reference, next);
 }
 
-/** Unpacks the value that `searchBlock` found in the body at `at`. Returns false if malformed. */
+/**
+ * Decompresses the value that `searchBlock` found in the block at offset `at`, and points `found`
+ * to the result. Returns false if the value is malformed.
+ */
 export function unpackLookupResult(found: LookupResult, bytes: Uint8Array, at: number): boolean {
   if (!isPacked(bytes, at) || found.length > packableBytesMax) return false;
   let length = 0;

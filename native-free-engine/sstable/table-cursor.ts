@@ -15,8 +15,8 @@ import { isPacked, unpackLookupResult } from "./packed-block.ts";
 
 const readAheadBytes = 128 << 10;
 /**
- * Columns of closed cursors, kept for reuse. Together with slab copies of cached blocks, this cuts
- * a 10-entry scan from 20 to 14 µs.
+ * Decoding arrays of closed cursors, kept for reuse. Together with copying cached blocks into
+ * shared buffers, reuse cuts a 10-entry scan from 20 to 14 µs.
  */
 const spareColumns: BlockColumns[] = [];
 const spareColumnsMax = 256;
@@ -58,7 +58,7 @@ export class TableCursor implements Cursor {
   #entryIndex = 0;
   /** Index of the block in `#columns`, or -1. */
   #block = -1;
-  /** Offset of the current block's body if its values are packed, otherwise -1. */
+  /** Offset of the current block in its buffer if its values are compressed, otherwise -1. */
   #packedAt = -1;
   #bufferedRange: BlockRange | undefined;
   #readAheadBlocks = 1;
@@ -185,7 +185,7 @@ export class TableCursor implements Cursor {
     this.#setSeekKey(this.#key.slice(at, at + this.#keyLength), 0, this.#keyLength);
   }
 
-  /** Returns the target's entry index: -1 if it precedes this block, `n` if it follows. */
+  /** Returns the target's entry index: -1 if before this block, the entry count if after it. */
   #findEntryIndex(target: SeekTarget): number {
     const columns = this.#columns;
     if (target === "first") return 0;
@@ -244,8 +244,8 @@ export class TableCursor implements Cursor {
   }
 
   /**
-   * Copies a body out of the cache. After a seek its values stay packed, because often only one
-   * entry is read.
+   * Copies a block out of the cache. After a seek the values stay compressed, because the caller
+   * often reads only one entry.
    */
   #copyFromCache(body: BlockBody, block: number): BlockBody {
     const { bytes, at, end } = body;

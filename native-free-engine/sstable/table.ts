@@ -143,7 +143,7 @@ export class Table {
       throw reader.corruptionError(block, "an entry extends past the end of its block");
     if (status === present && found.kind > kindExpiring) {
       this.#unpack(found, body, block);
-      // Another lookup may reuse the decompression buffer before the caller resumes.
+      // Copy the value: another lookup may reuse the buffer before the caller resumes.
       found.bytes = found.bytes.slice(found.at, found.at + found.length);
       found.at = 0;
     }

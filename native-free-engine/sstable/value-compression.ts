@@ -11,22 +11,22 @@ import { packableBytesMax } from "./format.ts";
 
 /** Padding for copy loops, which move 4 bytes at a time and may overrun their end. */
 const overrunBytes = 16;
-/** Uncompressed data: a block body, or one value and its reference. */
+/** Uncompressed data: a block, or one value and its compression dictionary. */
 export const rawBuffer = new Uint8Array(packableBytesMax + overrunBytes);
 const rawView = new DataView(rawBuffer.buffer);
 /** Compressed data, followed by scratch space for one value. */
 export const packedBuffer = new Uint8Array(2 * packableBytesMax + overrunBytes);
 const packedView = new DataView(packedBuffer.buffer);
 
-/** A shorter match takes as many bytes to encode as it saves. */
+/** Minimum match length. A shorter match takes as many bytes to encode as it saves. */
 const matchBytesMin = 4;
 const nibbleMax = 15;
-/** Maximum size of a sequence's token and varints. */
+/** Maximum overhead in bytes of one LZ4-style sequence (literal bytes followed by a match). */
 const sequenceOverheadMax = 10;
 /** The search step grows by 1 for every 32 bytes without a match, to skip incompressible data. */
 const skipShift = 5;
 
-/** The dictionary range in `rawBuffer`, and whether the last packed value had a match in it. */
+/** The dictionary's range in `rawBuffer`, and whether the last compressed value used it. */
 export interface Reference {
   at: number;
   end: number;
@@ -34,8 +34,8 @@ export interface Reference {
 }
 
 /**
- * The hash tables map 4 bytes to their last offset in `rawBuffer`, plus `base`. Raising `base`
- * invalidates all entries without clearing the tables.
+ * The hash tables map a 4-byte string to its last offset in `rawBuffer`, plus `hashOffsetBase`.
+ * Raising that base invalidates all entries without clearing the tables.
  */
 const slotBits = 11;
 const referenceHashTable = new Int32Array(1 << slotBits);
@@ -43,7 +43,7 @@ const valueHashTable = new Int32Array(1 << slotBits);
 const baseMax = 2 ** 30;
 let base = 0;
 
-/** Starts a new block: invalidates the hash tables and indexes the block's reference value. */
+/** Starts a new block: invalidates the hash tables and indexes the block's dictionary. */
 export function indexReference({ at, end }: Reference): void {
   base += packableBytesMax;
   if (base > baseMax) {
@@ -106,7 +106,7 @@ export function packValue(from: number, end: number, reference: Reference, to: n
   return writeSequence(next, literalStart, rest, 0);
 }
 
-/** Writes a sequence's token and literal bytes. */
+/** Writes an LZ4-style token (literal length and match length), then the literal bytes. */
 function writeSequence(to: number, from: number, length: number, extraLength: number): number {
   packedBuffer[to] = (Math.min(length, nibbleMax) << 4) | Math.min(extraLength, nibbleMax);
   let next = to + 1;
@@ -117,7 +117,7 @@ function writeSequence(to: number, from: number, length: number, extraLength: nu
 
 /**
  * Decompresses `packedBuffer[from, end)` to `rawBuffer` at `to`. Returns the end offset, or -1 if
- * the data is malformed. The reference must end at or before `to`.
+ * the data is malformed. The dictionary (`reference`) must end at or before `to`.
  */
 export function unpackValue(from: number, end: number, reference: Reference, to: number): number {
   const { at: referenceAt, end: referenceEnd } = reference;

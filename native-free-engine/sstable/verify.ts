@@ -72,9 +72,13 @@ class BlockVerifier {
       }
       const order = counts.entries === 0 ? 1 : compare(key, this.lastKey);
       const sequence = columns.sequence[i]!;
-      if (order < 0) throw this.#reader.corruptionError(block, `key ${i} is not in order`);
+      if (order < 0)
+        throw this.#reader.corruptionError(block, `the key of block entry ${i} is not in order`);
       if (order === 0 && (i === 0 || sequence >= this.#lastSequence)) {
-        throw this.#reader.corruptionError(block, `version ${i} is not in order`);
+        throw this.#reader.corruptionError(
+          block,
+          `the sequence number of block entry ${i} is not in order`,
+        );
       }
       if (order > 0) counts.keys++;
       this.#checkHash(block, key, columns.tag(body.at, i));

@@ -189,7 +189,10 @@ export class TableWriter {
     const { codec, storedBytes, rawBytes } = compress(this.#buffer, at, length, compression);
     this.#counts.rawBytes += rawBytes;
     // Readers only decompress values in blocks that use the `values` codec.
-    assert(!this.#hasPacked || codec === codecValues, "packed values require a packed block");
+    assert(
+      !this.#hasPacked || codec === codecValues,
+      "a block with compressed values must use the values codec",
+    );
     this.#hasPacked = false;
     if (codec === codecDeflate) this.#counts.deflatedBlocks++;
     const trailer = { codec, rawBytes, number: this.#number, offset };

@@ -34,7 +34,8 @@ export function keyOffset(operation: number, kind: number): number {
 }
 
 /**
- * Checks that `[at, end)` holds exactly `count` well-formed operations, which a checksum cannot.
+ * Checks that `arena[at, end)` holds exactly `count` well-formed operations. A valid checksum alone
+ * does not guarantee that.
  */
 export function isValidPayload(arena: Uint8Array, at: number, end: number, count: number): boolean {
   let next = at;
@@ -50,7 +51,7 @@ export function isValidPayload(arena: Uint8Array, at: number, end: number, count
   return next <= end && end - next < operationHeaderBytes;
 }
 
-/** The record at offset `record` must already be verified. */
+/** Returns the offset after the record at offset `record`, which must already be verified. */
 export function nextRecordOffset(arena: Uint8Array, record: number): number {
   return record + recordHeaderBytes + readU32(arena, record + 4);
 }

@@ -12,7 +12,7 @@ export const formatVersion = 1;
 export const fileHeaderBytes = 64;
 export const recordHeaderBytes = 24;
 
-/** Record types. */
+/** Record types: a group of writes, a seal (ends a WAL or confirms an edit), a manifest edit. */
 export const recordTypeGroup = 1;
 export const recordTypeSeal = 2;
 export const recordTypeEdit = 16;
@@ -61,7 +61,10 @@ export function writeFileHeader(bytes: Uint8Array, at: number, header: FileHeade
   writeU32(bytes, at + 60, hash32(bytes, at, 60, header.number >>> 0));
 }
 
-/** `expected.number` comes from the file name, so a renamed file fails validation. */
+/**
+ * Decodes and validates a WAL or manifest header. `expected.number` comes from the file name, so a
+ * renamed file fails validation.
+ */
 export function readFileHeader(
   bytes: Uint8Array,
   length: number,

@@ -151,7 +151,7 @@ function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
     const base = { firstSequence, previousNumber, previousEnd, records, operations, sealed };
     if (record.kind === "end") return { ...base, end: at, problem: undefined };
     if (record.kind === "unreadable") {
-      // Only preallocated space follows a seal, so garbage there is harmless.
+      // A seal record ends the WAL, so unreadable bytes after it are not an error.
       return { ...base, end: at, problem: sealed ? undefined : record.what };
     }
     if (record.type !== recordTypeGroup && record.type !== recordTypeSeal) {
@@ -197,7 +197,10 @@ function hasExpectedLength(parsed: ParsedLog, log: LoadedLog, successor: LoadedL
   return parsed.end >= result.header.previousEnd;
 }
 
-/** Ends the replay at a torn tail. Throws CORRUPTION if the position was once durable. */
+/**
+ * Ends the replay at an unreadable record and drops the rest as a torn write. Throws CORRUPTION if
+ * the manifest or a later record shows that the unreadable record had been synced.
+ */
 function stopReplay(
   logs: readonly ReplayedLog[],
   log: LoadedLog,

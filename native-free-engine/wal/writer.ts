@@ -6,7 +6,7 @@ import { assert } from "../base/assert.ts";
 import { type Disk, type DiskFile, writeFullySync } from "../env/disk.ts";
 import { EngineError, errorMessage, isShortage } from "../errors.ts";
 
-/** Zeros written ahead of synced writes, so that most fdatasync calls update no metadata. */
+/** Bytes of zeros to preallocate, so that most fdatasync calls need not update the file size. */
 const preallocateBytes = 256 << 10;
 const zeros = new Uint8Array(64 << 10);
 
@@ -44,8 +44,8 @@ export class WalWriter {
   }
 
   /**
-   * Creates the file before the first write is accepted. Throws only for a descriptor shortage,
-   * which leaves the log usable. The write reports any other failure.
+   * Creates the WAL file. Throws only if the process is out of file descriptors, in which case the
+   * call can be retried. Any other failure is recorded, and the next write throws it.
    */
   create(): void {
     if (this.#failure !== undefined) return;

@@ -29,7 +29,7 @@ import {
   type WalSyncerHost,
 } from "./wal-syncer.ts";
 
-/** Larger groups are written asynchronously. */
+/** Largest WAL record that is written synchronously. Larger records use the thread pool. */
 const blockingWriteBytesMax = 1 << 20;
 /** Bounds of one stall delay. Shorter delays accumulate, as timers have 1 ms resolution. */
 const delayMsMin = 1;
@@ -38,9 +38,9 @@ const delayMsMax = 100;
 /** The engine operations that group commit depends on. */
 export interface GroupCommitHost extends WalSyncerHost {
   active(): Segment;
-  /** Starts a new segment with space for `bytes`. Returns false if the write must stall. */
+  /** Starts a new memtable and WAL with space for `bytes`. Returns false if writes must stall. */
   rotate(bytes: number): boolean;
-  /** Closes cached table descriptors during a shortage. */
+  /** Closes cached table files when the process has run out of file descriptors. */
   releaseDescriptors(): void;
   /** Makes the operations below `sequence` visible to reads. */
   publish(sequence: number): void;
@@ -62,7 +62,7 @@ interface WriteGroup {
   readonly segment: Segment;
   readonly at: number;
   operations: number;
-  /** Resolved when the record is written. `syncAck` is resolved when it is durable. */
+  /** `writeAck` resolves when the record is written, and `syncAck` when it is durable. */
   writeAck: Deferred | undefined;
   syncAck: Deferred | undefined;
 }
@@ -109,7 +109,7 @@ export class GroupCommit {
     return this.#userBytes;
   }
 
-  /** Pending while stalled writes wait for a descriptor for the next WAL. Never rejects. */
+  /** The pending retry, if creating a WAL failed for lack of file descriptors. Never rejects. */
   get logRetry(): Promise<void> | undefined {
     return this.#logRetry;
   }
@@ -165,7 +165,7 @@ export class GroupCommit {
     for (let first = this.#stalledWrites[0]; first !== undefined; first = this.#stalledWrites[0]) {
       const { writes, bytes, sync, deferred } = first;
       const hasRoom = this.#failure === undefined && this.#makeRoom(bytes);
-      // If that commit failed, continue the loop to reject every stalled write.
+      // Stop if there is no room. After a failure, continue, to reject every stalled write.
       if (!hasRoom && this.#failure === undefined) break;
       this.#stalledWrites.shift();
       if (this.#failure !== undefined) deferred.reject(this.#failure);
@@ -177,8 +177,8 @@ export class GroupCommit {
   }
 
   /**
-   * Writes the open group, so that the segment can be sealed. Returns false while an asynchronous
-   * write is in flight; await `waitForWrites` and try again.
+   * Writes the pending operations to the WAL, so that the memtable can be switched. Returns false
+   * while an asynchronous write is in flight; await `waitForWrites` and try again.
    */
   flushGroup(): boolean {
     if (this.#writing !== undefined) return false;
@@ -220,7 +220,7 @@ export class GroupCommit {
     memtable.finishRecord(memtable.beginRecord(), recordTypeSeal, 0, this.#host.durableSequence());
     try {
       log.writeSync(memtable.arena, memtable.end, false);
-      // Sync the seal too: recovery drops the next WAL unless this one has its full length.
+      // The seal record must be synced too: if this WAL is short, recovery drops the next one.
       this.#syncer.markUnsynced(segment);
     } catch (error) {
       this.fail(error as EngineError);
@@ -247,7 +247,10 @@ export class GroupCommit {
     this.#finalSync ??= this.#syncAfterFailure();
   }
 
-  /** The WALs may still be healthy, for example after a failed flush. Never rejects. */
+  /**
+   * Syncs the acknowledged writes after a failure, since the WALs may still be healthy (for
+   * example, after a failed flush). Never rejects.
+   */
   async #syncAfterFailure(): Promise<void> {
     await this.waitForWrites();
     await this.#syncer.syncRemaining();
@@ -264,7 +267,7 @@ export class GroupCommit {
   }
 
   #stall(writes: readonly WriteEntry[], bytes: number, sync: boolean): Promise<void> {
-    // If `#makeRoom` just failed the WAL, a queued write would never be resumed.
+    // `#makeRoom` may just have hit a WAL error. Reject now, as nothing would resume the write.
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     if (this.#stalledWrites.length === 0) this.#stalledSince = this.#clock.elapsed();
     const deferred = defer();
@@ -276,7 +279,10 @@ export class GroupCommit {
     return this.#ensureCapacity(bytes) && (this.#host.active().log.exists || this.#createLog());
   }
 
-  /** A write cannot be removed from the memtable, so its log must be open before it is added. */
+  /**
+   * Creates the active WAL file, or schedules a retry and returns false. The file must exist before
+   * a write enters the memtable, because the write cannot be undone.
+   */
   #createLog(): boolean {
     try {
       this.#host.active().log.create();
@@ -364,9 +370,13 @@ export class GroupCommit {
     rejectGroup(group, error);
   }
 
-  /** Acknowledges a group, with a delay during a write stall or if the turn's budget is spent. */
+  /**
+   * Acknowledges a group of writes. The acknowledgement is delayed during a write stall, or if this
+   * event-loop turn has used up its time budget.
+   */
   #acknowledge(deferred: Deferred, bytes: number, operations: number): void {
-    // Charge the budget even when stalling: free-space checks rely on its turn start time.
+    // Call `shouldYield` even during a stall: it updates the timestamp that `DiskSpaceMonitor` uses
+    // to schedule its free-space checks.
     const shouldYield = this.#budget.shouldYield(operations);
     const stallMsPerByte = this.#host.stallMsPerByte();
     this.#delayMs = stallMsPerByte === 0 ? 0 : this.#delayMs + bytes * stallMsPerByte;
@@ -374,7 +384,7 @@ export class GroupCommit {
       const ms = Math.min(this.#delayMs, delayMsMax);
       this.#delayMs = 0;
       this.#host.recordStall(ms);
-      // The clock never rejects.
+      // No rejection handler is needed, because `sleep` never rejects.
       void this.#clock.sleep(ms).then(deferred.resolve);
       return;
     }

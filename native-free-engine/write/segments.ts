@@ -62,12 +62,15 @@ export class SegmentManager implements GroupCommitHost {
       return true;
     }
     if (tree.sealed.length < settings.tuning.sealedMax) return this.sealActive(bytes);
-    // Flushing may have been paused by a shortage of descriptors or threads.
+    // Restart flushing, in case it paused for lack of file descriptors or threads.
     this.#deps.scheduler().scheduleFlush();
     return false;
   }
 
-  /** Seals the active segment even if the flush queue is full. Returns false if the WAL failed. */
+  /**
+   * Queues the active memtable for flushing, even if the queue is full, and starts a new one with
+   * space for `bytes`. Returns false if the WAL has failed.
+   */
   sealActive(bytes: number): boolean {
     const { tree, commit, scheduler } = this.#deps;
     const full = tree.active;

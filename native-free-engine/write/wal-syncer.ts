@@ -24,7 +24,7 @@ interface WalSyncerDeps {
 
 export class WalSyncer {
   readonly #deps: WalSyncerDeps;
-  /** Oldest first. */
+  /** Segments whose WAL has unsynced writes, oldest first. */
   #unsynced: Segment[] = [];
   #waiters: { readonly sequence: number; readonly deferred: Deferred }[] = [];
   #syncing: Promise<void> | undefined;
@@ -113,13 +113,13 @@ export class WalSyncer {
     this.#resolveDurable();
   }
 
-  /** Never rejects: a failed sync fails the whole write path. */
+  /** Syncs the unsynced WALs, oldest first. Never rejects; errors go to `onFailure`. */
   async #syncInThreadPool(): Promise<void> {
     for (const segment of [...this.#unsynced]) {
       if (!this.#unsynced.includes(segment)) continue;
       const startedAt = this.#deps.clock.elapsed();
-      // Read the size just before the sync, so that it includes writes made while older WALs were
-      // syncing. The segment may leave `#unsynced` afterwards, so they must be marked now.
+      // Read the WAL's size just before its sync, to include writes made while older WALs were
+      // syncing. This may be the WAL's last sync, so no later one would mark those writes durable.
       const size = segment.log.writtenBytes;
       try {
         await segment.log.sync();
@@ -133,7 +133,7 @@ export class WalSyncer {
       if (segment.log.writtenBytes === size) {
         this.#unsynced = this.#unsynced.filter((other) => other !== segment);
       }
-      // All older WALs are sealed and already synced.
+      // Older WALs are already synced, so every write up to this position is durable.
       this.#deps.host.markDurable(segment.memtable.firstSequence + size);
       this.#resolveDurable();
     }
@@ -157,8 +157,8 @@ function asMaybeApplied(cause: EngineError): EngineError {
 }
 
 /**
- * Syncs may block the event loop while their average latency is below this. The thread pool adds 25
- * % to a 150 µs fdatasync, but blocking for milliseconds would delay other requests.
+ * WAL syncs run on the main thread while their average latency is below this limit. The thread pool
+ * adds 25% to a 150 µs fdatasync, but a slow blocking sync would delay other requests.
  */
 const fastSyncMs = 1;
 /** Weight of the newest sample in the moving average. */
