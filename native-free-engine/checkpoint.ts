@@ -4,7 +4,7 @@
  */
 
 import {
-  currentName,
+  currentFileName,
   logName,
   manifestName,
   pathIn,
@@ -81,8 +81,8 @@ async function writeCheckpointFiles(
     sealedLogs: sealed.map((memtable) => ({ number: memtable.logNumber, end: memtable.end })),
   });
   manifest.close();
-  reservePath(currentName + temporarySuffix);
-  reservePath(currentName);
+  reservePath(currentFileName + temporarySuffix);
+  reservePath(currentFileName);
   await switchCurrent(disk, directory, number);
 }
 

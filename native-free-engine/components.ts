@@ -5,11 +5,11 @@ import { JobScheduler } from "./compaction/scheduler.ts";
 import type { Workers } from "./compaction/workers.ts";
 import type { Clock } from "./env/clock.ts";
 import { DescriptorCache } from "./env/descriptor-cache.ts";
-import { type Disk, type DiskLock, forwardTo } from "./env/disk.ts";
+import { type Disk, type DiskLock, forwardingDisk } from "./env/disk.ts";
 import { DiskSpaceMonitor } from "./env/disk-space.ts";
 import { EventLoopBudget } from "./env/event-loop-budget.ts";
 import { ReadLatencyMonitor } from "./env/read-latency.ts";
-import { EngineError, isShortage, shortageError } from "./errors.ts";
+import { EngineError, isResourceShortage, resourceShortageError } from "./errors.ts";
 import type { EngineScan } from "./iterator/scan.ts";
 import { RollingManifest } from "./manifest/manifest.ts";
 import { TableCache, TableSet } from "./manifest/table-set.ts";
@@ -113,7 +113,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
   const { hashSeed } = recovered.identity;
   const descriptors = new DescriptorCache(env.disk, clock, settings.maxOpenFiles - reservedFiles);
   const disk: Disk = {
-    ...forwardTo(env.disk),
+    ...forwardingDisk(env.disk),
     openSync: (path, mode) => descriptors.openSync(path, mode),
   };
   const cache = new BlockCache(settings.cacheBytes);
@@ -230,7 +230,7 @@ async function shutDown(
       await scheduler
         .waitForFlushes()
         .catch((cause) => commit.rejectStalledWrites(stalledWriteError(cause)));
-      await commit.logRetry;
+      await commit.walCreationRetry;
       await commit.waitForWrites();
     }
     await scheduler.stop();
@@ -240,13 +240,13 @@ async function shutDown(
     }
   } finally {
     await scheduler.stop();
-    files.removesObsolete = false;
+    files.deletesObsoleteFiles = false;
     await files.waitForRemovals();
     // Drop the reference to the tables, so that each closes after its last read. If they were
     // closed directly, a running read could reopen one and leak its file descriptor.
     tree.set.release();
     // Wait for running WAL syncs, which would otherwise keep files open after close() resolves.
-    await commit.idle();
+    await commit.waitUntilIdle();
     for (const { log } of [tree.active, ...tree.sealed]) log.close();
     manifest?.close();
     await workers.close();
@@ -255,7 +255,7 @@ async function shutDown(
 }
 
 function stalledWriteError(cause: unknown): EngineError {
-  if (isShortage(cause)) return shortageError(cause);
+  if (isResourceShortage(cause)) return resourceShortageError(cause);
   const message = "the engine was closed while the write was waiting for free disk space";
   return new EngineError("DISK_FULL", message, { cause });
 }
@@ -274,5 +274,5 @@ async function sealLogs(components: EngineComponents): Promise<void> {
     number: memtable.logNumber,
     end: memtable.end,
   }));
-  await scheduler.install({ added: [], removed: [], sealedLogs });
+  await scheduler.installEdit({ added: [], removed: [], sealedLogs });
 }

@@ -1,6 +1,6 @@
 /** Deletes a database's files, and its directory if no other files remain. */
 
-import { currentName, parseFileName } from "./base/file-names.ts";
+import { currentFileName, parseFileName } from "./base/file-names.ts";
 import type { Disk } from "./env/disk.ts";
 import { hasCode } from "./errors.ts";
 import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
@@ -13,8 +13,8 @@ export async function destroyDatabase(disk: Disk, directory: string): Promise<vo
   try {
     const names = disk.listSync(directory);
     // Remove CURRENT first, so that a crash cannot leave a partial database that looks valid.
-    if (names.includes(currentName)) {
-      disk.removeSync(`${directory}/${currentName}`);
+    if (names.includes(currentFileName)) {
+      disk.removeSync(`${directory}/${currentFileName}`);
       disk.syncDirectorySync(directory);
     }
     for (const name of names) {

@@ -21,7 +21,7 @@ import { absolutePath } from "./base/absolute-path.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
 import { describeType } from "./base/text.ts";
 import { createCheckpoint } from "./checkpoint.ts";
-import { pickRange } from "./compaction/picker.ts";
+import { pickRangeCompaction } from "./compaction/picker.ts";
 import type { EngineComponents } from "./components.ts";
 import { EngineError, wrapSystemError } from "./errors.ts";
 import { toScanBounds } from "./iterator/scan.ts";
@@ -48,7 +48,7 @@ export class LsmEngine implements Engine {
   readonly #syncByDefault: boolean;
   /** Running flush, compact and checkpoint calls, which close() waits for. */
   readonly #runningCalls = new Set<Promise<void>>();
-  #closing: Promise<void> | undefined;
+  #closePromise: Promise<void> | undefined;
 
   constructor(components: EngineComponents) {
     this.#components = components;
@@ -165,8 +165,8 @@ export class LsmEngine implements Engine {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#components.shutDown(this.#runningCalls);
-    return this.#closing;
+    this.#closePromise ??= this.#components.shutDown(this.#runningCalls);
+    return this.#closePromise;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -202,7 +202,7 @@ export class LsmEngine implements Engine {
       const hasShadowedVersions = ({ number }: TableInfo) =>
         snapshots.count === 0 && tree.set.handle(number)?.hasShadowedVersions === true;
       const state = { before, now: clock.now(), hasShadowedVersions };
-      return pickRange(tree.set.version, bounds, state);
+      return pickRangeCompaction(tree.set.version, bounds, state);
     });
     if (scheduler.failure !== undefined) throw scheduler.failure;
   }
@@ -242,7 +242,7 @@ export class LsmEngine implements Engine {
   }
 
   #checkOpen(): void {
-    if (this.#closing !== undefined) throw new EngineError("CLOSED", "the engine is closed");
+    if (this.#closePromise !== undefined) throw new EngineError("CLOSED", "the engine is closed");
   }
 
   #checkWritable(): void {
@@ -273,7 +273,7 @@ function collectEngineStats(components: EngineComponents): EngineStats {
     flushes: counters.flushes,
     compactions: counters.compactions,
     trivialMoves: counters.trivialMoves,
-    backgroundJobs: scheduler.jobs,
+    backgroundJobs: scheduler.pendingJobCount,
     cacheBytes: cache.bytes,
     cacheBytesMax: settings.cacheBytes,
     cacheHits: cache.hits,

@@ -105,7 +105,7 @@ export function hasCode(error: unknown, ...codes: string[]): boolean {
 }
 
 /** Returns the result of `read`, or undefined if it throws CORRUPTION. */
-export function unlessCorrupt<T>(read: () => T): T | undefined {
+export function undefinedIfCorrupt<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch (error) {
@@ -129,20 +129,20 @@ export function wrapSystemError(error: unknown, operation: string): unknown {
 }
 
 /** Node's code for a worker thread that could not start. */
-export const workerStartCode = "ERR_WORKER_INIT_FAILED";
+export const workerInitFailedCode = "ERR_WORKER_INIT_FAILED";
 
 /**
  * Whether `error` means that the process ran out of file descriptors or threads. Such an error
  * leaves no write partly applied, so the operation can be retried.
  */
-export function isShortage(error: unknown): boolean {
+export function isResourceShortage(error: unknown): boolean {
   const { code, cause } = (error ?? {}) as { code?: unknown; cause?: unknown };
-  if (code === "IO" || code === "WORKER") return isShortage(cause);
-  return code === "EMFILE" || code === "ENFILE" || code === workerStartCode;
+  if (code === "IO" || code === "WORKER") return isResourceShortage(cause);
+  return code === "EMFILE" || code === "ENFILE" || code === workerInitFailedCode;
 }
 
 /** Builds the error for a write that was rejected for lack of file descriptors or threads. */
-export function shortageError(cause: unknown): EngineError {
+export function resourceShortageError(cause: unknown): EngineError {
   const remedy = "retry later, or raise the limit on open files (ulimit -n) or threads (ulimit -u)";
   const code = isEngineError(cause, "WORKER") ? "WORKER" : "IO";
   const message = `write rejected: ${errorMessage(cause)}; ${remedy}`;

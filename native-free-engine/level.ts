@@ -130,7 +130,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   readonly #directory: string;
   #engine: Engine | undefined;
   /** Multi-step operations that close() waits for. */
-  readonly #running = new Set<Promise<unknown>>();
+  readonly #runningOperations = new Set<Promise<unknown>>();
 
   /** Creates a database handle for the directory `location` and starts opening it. */
   constructor(location: string, options?: DatabaseOptions<KDefault, VDefault> | undefined) {
@@ -217,7 +217,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   }
 
   async _close(): Promise<void> {
-    await Promise.allSettled(this.#running);
+    await Promise.allSettled(this.#runningOperations);
     await this.#engine?.close().catch(throwLevelError);
     this.#engine = undefined;
   }
@@ -321,13 +321,13 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   }
 
   async #trackOperation<T>(operation: Promise<T>): Promise<T> {
-    this.#running.add(operation);
+    this.#runningOperations.add(operation);
     try {
       return await operation;
     } catch (error) {
       throw toLevelError(error);
     } finally {
-      this.#running.delete(operation);
+      this.#runningOperations.delete(operation);
     }
   }
 

@@ -75,7 +75,7 @@ export class EntryReader {
    * the number of entries that the iterator's limit still allows.
    */
   next(remaining: number): LevelEntry | undefined | Promise<LevelEntry | undefined> {
-    if (this.#bufferIndex < this.#buffer.length) return this.#take();
+    if (this.#bufferIndex < this.#buffer.length) return this.#takeBufferedEntry();
     return this.#ended ? undefined : this.#nextFromScan(remaining);
   }
 
@@ -89,7 +89,7 @@ export class EntryReader {
         continue;
       }
       bytes += this.#returnedBytes(this.#buffer[this.#bufferIndex]!);
-      entries.push(this.#take());
+      entries.push(this.#takeBufferedEntry());
     }
     return entries;
   }
@@ -102,7 +102,7 @@ export class EntryReader {
         await this.#read(Math.min(readAllChunkEntries, remaining - entries.length));
         continue;
       }
-      entries.push(this.#take());
+      entries.push(this.#takeBufferedEntry());
     }
     return entries;
   }
@@ -132,7 +132,7 @@ export class EntryReader {
   async #nextFromScan(remaining: number): Promise<LevelEntry | undefined> {
     if (this.#isFirstRead) await this.#read(1);
     else await this.#readAhead(remaining, this.#highWaterMarkBytes);
-    return this.#bufferIndex < this.#buffer.length ? this.#take() : undefined;
+    return this.#bufferIndex < this.#buffer.length ? this.#takeBufferedEntry() : undefined;
   }
 
   /** Reads about `bytesLeft` bytes, estimated from the average entry size. */
@@ -159,7 +159,7 @@ export class EntryReader {
     this.#averageEntryBytes = Math.max(1, bytes / pairs.length);
   }
 
-  #take(): LevelEntry {
+  #takeBufferedEntry(): LevelEntry {
     const [key, value] = this.#buffer[this.#bufferIndex++]!;
     return [this.#convertKey?.(key), this.#convertValue?.(value)];
   }

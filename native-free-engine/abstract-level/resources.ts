@@ -49,16 +49,16 @@ export class EverwriteIterator<TDatabase, K, V> extends AbstractIterator<TDataba
 }
 
 export class EverwriteSnapshot extends AbstractSnapshot {
-  readonly inner: Snapshot;
+  readonly engineSnapshot: Snapshot;
 
-  constructor(inner: Snapshot, options: { owner: object }) {
+  constructor(engineSnapshot: Snapshot, options: { owner: object }) {
     // abstract-level's typings omit the constructor argument, which names the owning database.
     super(...([options] as unknown as []));
-    this.inner = inner;
+    this.engineSnapshot = engineSnapshot;
   }
 
   _close(): Promise<void> {
-    return this.inner.close();
+    return this.engineSnapshot.close();
   }
 }
 
@@ -67,7 +67,7 @@ export function unwrapSnapshot(options: {
 }): Snapshot | undefined {
   const { snapshot } = options;
   if (snapshot === undefined || snapshot === null) return undefined;
-  if (snapshot instanceof EverwriteSnapshot) return snapshot.inner;
+  if (snapshot instanceof EverwriteSnapshot) return snapshot.engineSnapshot;
   throw new TypeError("options.snapshot must come from snapshot() of this database");
 }
 

@@ -54,7 +54,7 @@ export function trimTrailingZeros(bytes: Uint8Array, from: number, to: number): 
 }
 
 /** Number of key bytes that `keyHead` encodes. */
-export const headBytes = 6;
+export const keyHeadBytes = 6;
 
 /**
  * Returns a key's head: its first six bytes as a big-endian number, padded with zeros. Heads sort

@@ -13,20 +13,20 @@ let slab = new ArrayBuffer(0);
 let slabView = new Uint8Array(slab);
 let slabUsedBytes = 0;
 
-export function copyOut(bytes: Uint8Array, at: number, length: number): Uint8Array {
-  const copy = allocateOut(length);
+export function copyRangeForCaller(bytes: Uint8Array, at: number, length: number): Uint8Array {
+  const copy = allocateResultBytes(length);
   copy.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length));
   return copy;
 }
 
-export function copyAllOut(bytes: Uint8Array): Uint8Array {
-  const copy = allocateOut(bytes.length);
+export function copyForCaller(bytes: Uint8Array): Uint8Array {
+  const copy = allocateResultBytes(bytes.length);
   copy.set(bytes);
   return copy;
 }
 
 /** Uninitialized memory for one key or value. The caller must overwrite every byte. */
-export function allocateOut(length: number): Uint8Array {
+export function allocateResultBytes(length: number): Uint8Array {
   if (length >= dedicatedBufferBytesMin)
     return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
   // A slab that was detached despite being untransferable has length 0, and is replaced too.

@@ -12,8 +12,8 @@ export interface ParsedFileName {
   readonly number: number;
 }
 
-export const currentName = "CURRENT";
-export const lockName = "LOCK";
+export const currentFileName = "CURRENT";
+export const lockFileName = "LOCK";
 /** Marks a file that is renamed into place once it is complete. */
 export const temporarySuffix = ".tmp";
 
@@ -44,8 +44,8 @@ export function fileNumbers(names: readonly string[], kind: FileKind): number[] 
 }
 
 export function parseFileName(name: string): ParsedFileName {
-  if (name === currentName) return { kind: "current", number: 0 };
-  if (name === lockName) return { kind: "lock", number: 0 };
+  if (name === currentFileName) return { kind: "current", number: 0 };
+  if (name === lockFileName) return { kind: "lock", number: 0 };
   if (name.endsWith(temporarySuffix)) return parseTemporary(name);
   const match = /^(?:MANIFEST-)?(\d{6,16})(?:\.sst|\.log)?$/.exec(name);
   const number = Number(match?.[1] ?? 0);

@@ -42,10 +42,10 @@ export function hash32(bytes: Uint8Array, at: number, length: number, seed: numb
     let c = seed | 0;
     let d = (seed - prime1) | 0;
     for (const limit = end - 16; next <= limit; next += 16) {
-      a = round(a, readWord(bytes, next));
-      b = round(b, readWord(bytes, next + 4));
-      c = round(c, readWord(bytes, next + 8));
-      d = round(d, readWord(bytes, next + 12));
+      a = xxh32Round(a, readWord(bytes, next));
+      b = xxh32Round(b, readWord(bytes, next + 4));
+      c = xxh32Round(c, readWord(bytes, next + 8));
+      d = xxh32Round(d, readWord(bytes, next + 12));
     }
     hash = (((a << 1) | (a >>> 31)) + ((b << 7) | (b >>> 25))) | 0;
     hash = (hash + ((c << 12) | (c >>> 20)) + ((d << 18) | (d >>> 14))) | 0;
@@ -93,7 +93,7 @@ export function locationSeed(fileNumber: number, offset: number): number {
   return (Math.imul(fileNumber, prime1) ^ Math.imul(offset, prime2) ^ (offset / 4294967296)) >>> 0;
 }
 
-function round(lane: number, input: number): number {
+function xxh32Round(lane: number, input: number): number {
   const mixed = (lane + Math.imul(input, prime2)) | 0;
   return Math.imul((mixed << 13) | (mixed >>> 19), prime1);
 }

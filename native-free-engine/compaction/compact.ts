@@ -12,7 +12,7 @@ import { type Disk, tryRemove } from "../env/disk.ts";
 import { corruptionError, type EngineError } from "../errors.ts";
 import { VersionRetention } from "../iterator/visibility.ts";
 import { totalTableBytes } from "../manifest/version.ts";
-import { kindBits } from "../sstable/block.ts";
+import { kindMask } from "../sstable/block.ts";
 import type { BuiltTable } from "../sstable/metadata.ts";
 import { TableWriter } from "../sstable/writer.ts";
 import { CompactionInputs } from "./inputs.ts";
@@ -48,7 +48,7 @@ function* mergeAll(
   inputs: CompactionInputs,
   outputs: CompactionOutputs,
 ): Generator<void, { entriesIn: number; entriesOut: number }> {
-  const merge = inputs.start();
+  const merge = inputs.startMerge();
   const { buffers } = inputs;
   const retention = new VersionRetention(job.snapshots, job.now);
   const deeper = new DeeperLevelRanges(job.deeper);
@@ -60,19 +60,19 @@ function* mergeAll(
   let blocks = 0;
   for (; !merge.isAtEnd; merge.next()) {
     if (entriesIn++ % entriesPerStep === 0) yield;
-    const { columns, at } = merge;
-    const length = columns.copyKey(at, key);
+    const { columns, entryIndex } = merge;
+    const length = columns.copyKey(entryIndex, key);
     // The first key always counts as new, even if it is empty.
     const order =
       previousLength === -1 ? 1 : compareBytes(key, 0, length, previous, 0, previousLength);
     if (order < 0) throw corruptInputError(job, "entries are out of order");
     if (order > 0) retention.startKey();
-    const storedKind = columns.kind[at]!;
-    const kind = storedKind & kindBits;
-    const sequence = columns.sequence[at]!;
+    const storedKind = columns.kind[entryIndex]!;
+    const kind = storedKind & kindMask;
+    const sequence = columns.sequence[entryIndex]!;
     // Deeper levels only affect whether tombstones and expired values can be dropped.
     const mayExistDeeper = kind !== kindValue && deeper.mayContain(key, length);
-    const action = retention.decide(kind, sequence, columns.expiry[at]!, mayExistDeeper);
+    const action = retention.decide(kind, sequence, columns.expiry[entryIndex]!, mayExistDeeper);
     if (action !== "drop") {
       entriesOut += 1;
       const writer = outputs.writerFor(order > 0);
@@ -80,9 +80,9 @@ function* mergeAll(
       if (action === "tombstone") {
         writer.add(key, 0, length, emptyValue, 0, 0, kindTombstone, outSequence, 0);
       } else {
-        const valueAt = columns.valueAt[at]!;
-        const valueLength = columns.valueLength[at]!;
-        const expiry = columns.expiry[at]!;
+        const valueAt = columns.valueAt[entryIndex]!;
+        const valueLength = columns.valueLength[entryIndex]!;
+        const expiry = columns.expiry[entryIndex]!;
         const { bytes } = columns;
         writer.add(key, 0, length, bytes, valueAt, valueLength, storedKind, outSequence, expiry);
       }
@@ -122,20 +122,20 @@ function corruptInputError(job: CompactionJob, problem: string): EngineError {
 class CompactionOutputs {
   readonly #disk: Disk;
   readonly #job: CompactionJob;
-  readonly #sequences: { readonly min: number; readonly max: number };
-  readonly #tableBytes: number;
-  readonly #built: BuiltTable[] = [];
+  readonly #sequenceRange: { readonly min: number; readonly max: number };
+  readonly #targetTableBytes: number;
+  readonly #finishedTables: BuiltTable[] = [];
   #writer: TableWriter | undefined;
   #tablesStarted = 0;
-  #blocks = 0;
+  #finishedBlockCount = 0;
 
   constructor(disk: Disk, job: CompactionJob) {
     this.#disk = disk;
     this.#job = job;
     const inputs = job.runs.flat();
     const inputBytes = totalTableBytes(inputs) / (job.part?.count ?? 1);
-    this.#tableBytes = balancedTableBytes(inputBytes, job.tableBytes);
-    this.#sequences = {
+    this.#targetTableBytes = balancedTableBytes(inputBytes, job.tableBytes);
+    this.#sequenceRange = {
       min: Math.min(...inputs.map((table) => table.minSequence)),
       max: Math.max(...inputs.map((table) => table.maxSequence)),
     };
@@ -143,18 +143,18 @@ class CompactionOutputs {
 
   /** Blocks written so far. */
   get blocks(): number {
-    return this.#blocks + (this.#writer?.blocks ?? 0);
+    return this.#finishedBlockCount + (this.#writer?.blocks ?? 0);
   }
 
   finish(): readonly BuiltTable[] {
     this.#finishTable();
-    return this.#built;
+    return this.#finishedTables;
   }
 
   /** Deletes the output files. Never throws. */
   abandon(): void {
     this.#writer?.abandon();
-    for (const { info } of this.#built) {
+    for (const { info } of this.#finishedTables) {
       tryRemove(this.#disk, tablePath(this.#job.directory, info.number));
     }
   }
@@ -164,7 +164,7 @@ class CompactionOutputs {
    * the job has used all its file numbers, the last table grows past the target size.
    */
   writerFor(isNewKey: boolean): TableWriter {
-    if (isNewKey && this.#writer !== undefined && this.#writer.bytes >= this.#tableBytes) {
+    if (isNewKey && this.#writer !== undefined && this.#writer.bytes >= this.#targetTableBytes) {
       if (this.#tablesStarted < this.#job.numbers.length) this.#finishTable();
     }
     if (this.#writer === undefined) {
@@ -179,8 +179,8 @@ class CompactionOutputs {
 
   #finishTable(): void {
     if (this.#writer !== undefined) {
-      this.#built.push(this.#writer.finish(this.#sequences));
-      this.#blocks += this.#writer.blocks;
+      this.#finishedTables.push(this.#writer.finish(this.#sequenceRange));
+      this.#finishedBlockCount += this.#writer.blocks;
     }
     this.#writer = undefined;
   }
@@ -198,16 +198,16 @@ function balancedTableBytes(bytes: number, tableBytes: number): number {
 /** Tests whether tables below the output level cover a key. Keys must be queried in order. */
 class DeeperLevelRanges {
   readonly #ranges: readonly KeyRange[];
-  #next = 0;
+  #rangeIndex = 0;
 
   constructor(ranges: readonly KeyRange[]) {
     this.#ranges = ranges;
   }
 
   mayContain(key: Uint8Array, length: number): boolean {
-    let range = this.#ranges[this.#next];
+    let range = this.#ranges[this.#rangeIndex];
     while (range !== undefined && compareBound(range.largest, key, length) < 0) {
-      range = this.#ranges[++this.#next];
+      range = this.#ranges[++this.#rangeIndex];
     }
     return range !== undefined && compareBound(range.smallest, key, length) <= 0;
   }

@@ -3,7 +3,7 @@
  * input tables' indexes, so every job computes the same boundaries independently.
  */
 import { assert } from "../base/assert.ts";
-import { commonPrefixLength, headBytes } from "../base/bytes.ts";
+import { commonPrefixLength, keyHeadBytes } from "../base/bytes.ts";
 import { tablePath } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
 import { overlaps, totalTableBytes } from "../manifest/version.ts";
@@ -29,15 +29,15 @@ export class CompactionInputs {
   }
 
   /** Opens the first table of each run. Call `close` even if this throws. */
-  start(): LoserTreeMerge {
+  startMerge(): LoserTreeMerge {
     const { runs } = this.#job;
     const skip = commonPrefixLength(runs.flat().flatMap((info) => [info.smallest, info.largest]));
     const options: RunOptions = {
-      open: (info) => this.#open(info),
+      open: (info) => this.#openTable(info),
       buffers: this.buffers,
       skip,
       span: this.#keyRange(),
-      keepsPacked: this.#keepsPacked(),
+      keepsPacked: this.#canCopyCompressedValues(),
     };
     this.#runs = runs.map((run) => new InputRun(run, options));
     return new LoserTreeMerge(this.#runs, skip);
@@ -52,7 +52,7 @@ export class CompactionInputs {
    * snapshots exist: all retained versions of a key go into one block, which could then exceed the
    * 64 KiB limit on its decompressed size.
    */
-  #keepsPacked(): boolean {
+  #canCopyCompressedValues(): boolean {
     const { format, snapshots } = this.#job;
     const { compression, blockBytes } = format;
     const isSmall = blockBytes <= passThroughBlockBytesMax;
@@ -78,7 +78,7 @@ export class CompactionInputs {
       bytes -= table.bytes;
       return false;
     })!;
-    const table = this.#open(info);
+    const table = this.#openTable(info);
     try {
       return table.keyAtFraction(bytes / info.bytes);
     } finally {
@@ -86,7 +86,7 @@ export class CompactionInputs {
     }
   }
 
-  #open(info: TableInfo): Table {
+  #openTable(info: TableInfo): Table {
     const { directory, format } = this.#job;
     const path = tablePath(directory, info.number);
     const { hashSeed } = format;
@@ -105,8 +105,8 @@ class InputRun implements MergeSource {
   readonly columns = new BlockColumns();
   readonly #tables: readonly TableInfo[];
   readonly #options: RunOptions;
-  #next = 0;
-  #blocks: BlockStream | undefined;
+  #nextTableIndex = 0;
+  #blockStream: BlockStream | undefined;
 
   constructor(tables: readonly TableInfo[], options: RunOptions) {
     const { low, high } = options.span;
@@ -116,20 +116,20 @@ class InputRun implements MergeSource {
 
   nextBlock(): boolean {
     const { open, skip } = this.#options;
-    while (this.#blocks?.read(this.columns, skip) !== true) {
+    while (this.#blockStream?.read(this.columns, skip) !== true) {
       this.close();
-      const info = this.#tables[this.#next++];
+      const info = this.#tables[this.#nextTableIndex++];
       if (info === undefined) return false;
       const table = open(info);
-      this.#blocks = table.blocks(this.#options);
+      this.#blockStream = table.streamBlocks(this.#options);
       table.release();
     }
     return true;
   }
 
   close(): void {
-    this.#blocks?.close();
-    this.#blocks = undefined;
+    this.#blockStream?.close();
+    this.#blockStream = undefined;
   }
 }
 
@@ -152,37 +152,37 @@ const exhaustedHead = Number.POSITIVE_INFINITY;
 export class LoserTreeMerge {
   /** The decoded block that holds the current entry, at index `entryIndex`. */
   columns: BlockColumns;
-  at = 0;
+  entryIndex = 0;
   isAtEnd = false;
   readonly #sources: readonly MergeSource[];
   /** Per source: the `keyHead` (six key bytes as a number) and the index of its next entry. */
-  readonly #heads: Float64Array;
+  readonly #keyHeads: Float64Array;
   readonly #entryIndexes: Int32Array;
   /** Per inner tree node (the root is 1): the source that lost the comparison at that node. */
   readonly #losers: Int32Array;
   /** Number of leading bytes known to be equal in two keys that have the same `keyHead`. */
   readonly #equalPrefixBytes: number;
-  #winner = 0;
+  #winningSource = 0;
 
   /** `sources` are ordered newest first. `skip` is the length of the prefix that all keys share. */
   constructor(sources: readonly MergeSource[], skip: number) {
     assert(sources.length > 0, "merge must have at least one source");
     this.#sources = sources;
-    this.#heads = new Float64Array(sources.length);
+    this.#keyHeads = new Float64Array(sources.length);
     this.#entryIndexes = new Int32Array(sources.length);
     this.#losers = new Int32Array(sources.length);
-    this.#equalPrefixBytes = skip + headBytes;
+    this.#equalPrefixBytes = skip + keyHeadBytes;
     this.columns = sources[0]!.columns;
     for (let source = 0; source < sources.length; source++) this.#loadNextBlock(source);
     this.#setWinner(this.#buildTree(1));
   }
 
   next(): void {
-    const entryIndex = this.at + 1;
-    let winner = this.#winner;
+    const entryIndex = this.entryIndex + 1;
+    let winner = this.#winningSource;
     if (entryIndex < this.columns.to) {
       this.#entryIndexes[winner] = entryIndex;
-      this.#heads[winner] = this.columns.head[entryIndex]!;
+      this.#keyHeads[winner] = this.columns.head[entryIndex]!;
     } else {
       this.#loadNextBlock(winner);
     }
@@ -201,14 +201,14 @@ export class LoserTreeMerge {
     const hasBlock = from.nextBlock();
     const entryIndex = from.columns.from;
     this.#entryIndexes[source] = entryIndex;
-    this.#heads[source] = hasBlock ? from.columns.head[entryIndex]! : exhaustedHead;
+    this.#keyHeads[source] = hasBlock ? from.columns.head[entryIndex]! : exhaustedHead;
   }
 
   #setWinner(winner: number): void {
-    this.#winner = winner;
-    this.at = this.#entryIndexes[winner]!;
+    this.#winningSource = winner;
+    this.entryIndex = this.#entryIndexes[winner]!;
     this.columns = this.#sources[winner]!.columns;
-    this.isAtEnd = this.#heads[winner] === exhaustedHead;
+    this.isAtEnd = this.#keyHeads[winner] === exhaustedHead;
   }
 
   /** Builds the subtree at `node` and returns its winning source. */
@@ -223,7 +223,7 @@ export class LoserTreeMerge {
   }
 
   #isBefore(a: number, b: number): boolean {
-    const difference = this.#heads[a]! - this.#heads[b]!;
+    const difference = this.#keyHeads[a]! - this.#keyHeads[b]!;
     if (difference !== 0) return difference < 0;
     const order = this.#compare(a, b);
     return order === 0 ? a < b : order < 0;

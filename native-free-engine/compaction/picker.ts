@@ -48,13 +48,13 @@ export type CompactionPlan =
 /** Above this tombstone ratio a table's size counts double, since compacting it frees space. */
 const heavyTombstoneRatio = 0.3;
 /** Input limit for one step of a manual compaction. A step always takes at least one table. */
-const stepBytesMax = 256 << 20;
+const manualStepBytesMax = 256 << 20;
 /**
  * Compaction debt (bytes over the level targets) at which write stalls start and peak, in multiples
  * of level 1's target size.
  */
-const debtSlowAt = 8;
-const debtStopAt = 32;
+const debtSlowdownMultiple = 8;
+const debtStopMultiple = 32;
 
 export interface ManualCompactionState {
   readonly now: number;
@@ -100,7 +100,7 @@ export function compactionScore(version: Version, level: number, limits: LevelLi
  * Plans a compaction for an idle database. Empties level 0 first, because each of its tables slows
  * every read, then merges tombstone-heavy tables into the tables below them.
  */
-export function pickIdle(version: Version): CompactionPlan | undefined {
+export function pickIdleCompaction(version: Version): CompactionPlan | undefined {
   const level0 = version.levels[0]!;
   if (level0.length > 0) return pickLevel0(version, level0);
   for (let level = 1; level < levelCount - 1; level++) {
@@ -119,7 +119,7 @@ export function pickIdle(version: Version): CompactionPlan | undefined {
  * entries. In level 0 and the bottom level, tables created after the start are ignored, so the
  * compaction terminates under concurrent writes.
  */
-export function pickRange(
+export function pickRangeCompaction(
   version: Version,
   bounds: { readonly low: Uint8Array | undefined; readonly high: Uint8Array | undefined },
   state: ManualCompactionState,
@@ -166,7 +166,9 @@ export function writePressure(
   for (let level = 1; level < levelCount - 1; level++) {
     debtBytes += Math.max(0, totalTableBytes(version.levels[level]!) - targetBytes(level, limits));
   }
-  const debt = (debtBytes / limits.baseBytes - debtSlowAt) / (debtStopAt - debtSlowAt);
+  const debt =
+    (debtBytes / limits.baseBytes - debtSlowdownMultiple) /
+    (debtStopMultiple - debtSlowdownMultiple);
   return Math.min(1, Math.max(0, level0Pressure, debt));
 }
 
@@ -272,7 +274,7 @@ function nextStepInputs(tables: SortedTables, below: SortedTables): readonly Tab
   let end = 0;
   while (end < tables.length && overlapBytes[end]! > 0) {
     bytes += tables[end]!.bytes + overlapBytes[end]!;
-    if (end > 0 && bytes > stepBytesMax) break;
+    if (end > 0 && bytes > manualStepBytesMax) break;
     end += 1;
   }
   return tables.slice(0, end);

@@ -12,8 +12,8 @@ import { ShortageRetries } from "../env/shortage-retries.ts";
 import {
   EngineError,
   errorMessage,
-  isShortage,
-  shortageError,
+  isResourceShortage,
+  resourceShortageError,
   wrapSystemError,
 } from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
@@ -37,7 +37,7 @@ import {
   type CompactionPlan,
   type PickState,
   pickCompaction,
-  pickIdle,
+  pickIdleCompaction,
   writePressure,
 } from "./picker.ts";
 import { runSubcompactions, splitCompaction } from "./subcompactions.ts";
@@ -46,7 +46,7 @@ import type { Workers } from "./workers.ts";
 const diskFullRetryMs = 500;
 /** Initial throughput estimate, and the weight of a new sample in its moving average. */
 const initialBytesPerMs = 100_000;
-const rateWeight = 0.3;
+const throughputSampleWeight = 0.3;
 /** Attempts per flush or compaction. Retrying is safe because a failed job keeps its inputs. */
 const attemptsMax = 2;
 /**
@@ -87,30 +87,30 @@ export class JobScheduler {
     trivialMoves: 0,
   };
   readonly #idleDetector: IdleDetector;
-  readonly #compactionSpace: CompactionSpace;
+  readonly #compactionSpace: CompactionSpaceLimiter;
   readonly #pickState: PickState = { cursors: [] };
-  #flushing: Promise<void> | undefined;
-  #compacting: Promise<void> | undefined;
+  #runningFlush: Promise<void> | undefined;
+  #runningCompaction: Promise<void> | undefined;
   #editQueue: Promise<void> = Promise.resolve();
-  #manualCompactions = 0;
+  #manualCompactionCount = 0;
   #stopping = false;
   /** Set while the engine closes: flushes continue, but no compaction starts. */
   #draining = false;
   /** The disk-full error that stopped flushing during close. */
-  #diskFull: { readonly error: unknown } | undefined;
+  #diskFullFailure: { readonly error: unknown } | undefined;
   readonly #retries: Record<Job["kind"], ShortageRetries>;
   /**
    * For each paused job kind, the error (no file descriptors or threads) that paused it. A later
    * write restarts the job; a retry timer would keep the process from exiting.
    */
-  readonly #pausedBy = new Map<Job["kind"], unknown>();
+  readonly #pauseErrorByJobKind = new Map<Job["kind"], unknown>();
   #pausedAt = 0;
   #isIdleCheckScheduled = false;
   #failure: Error | undefined;
-  #pressure = 0;
+  #writePressure = 0;
   /** Throughput of flushes and of level 0 compactions, in bytes per millisecond. */
-  #flushRate = initialBytesPerMs;
-  #compactRate = initialBytesPerMs;
+  #flushBytesPerMs = initialBytesPerMs;
+  #compactionBytesPerMs = initialBytesPerMs;
 
   constructor(deps: JobSchedulerDeps) {
     this.#deps = deps;
@@ -119,7 +119,7 @@ export class JobScheduler {
       compaction: new ShortageRetries(deps.clock),
     };
     this.#idleDetector = new IdleDetector(deps);
-    this.#compactionSpace = new CompactionSpace(deps.space);
+    this.#compactionSpace = new CompactionSpaceLimiter(deps.space);
   }
 
   get isStopping(): boolean {
@@ -131,8 +131,8 @@ export class JobScheduler {
   }
 
   /** Number of pending or running flushes, plus 1 if a compaction is running. */
-  get jobs(): number {
-    return this.#deps.tree.sealed.length + (this.#compacting === undefined ? 0 : 1);
+  get pendingJobCount(): number {
+    return this.#deps.tree.sealed.length + (this.#runningCompaction === undefined ? 0 : 1);
   }
 
   /**
@@ -141,30 +141,33 @@ export class JobScheduler {
    */
   get stallMsPerByte(): number {
     const { tree, settings } = this.#deps;
-    const compacting = (2 * this.#pressure) / this.#compactRate;
+    const compacting = (2 * this.#writePressure) / this.#compactionBytesPerMs;
     if (tree.sealed.length < settings.tuning.sealedMax) return compacting;
     // The flush queue is full, so writes will block when the active memtable fills. Slow them
     // gradually before that happens.
-    const filled = Math.min(1, tree.active.memtable.end / settings.memtableBytes);
-    return Math.max(compacting, (2 * filled) / this.#flushRate);
+    const fillRatio = Math.min(1, tree.active.memtable.end / settings.memtableBytes);
+    return Math.max(compacting, (2 * fillRatio) / this.#flushBytesPerMs);
   }
 
   /** Restarts work that was paused by a shortage of descriptors or threads. */
   onWritten(): void {
-    if (this.#pausedBy.size === 0 || this.#elapsedSince(this.#pausedAt) < resumeAfterMs) return;
+    if (this.#pauseErrorByJobKind.size === 0 || this.#elapsedSince(this.#pausedAt) < resumeAfterMs)
+      return;
     this.scheduleFlush();
     this.scheduleCompaction();
   }
 
   /** Starts flushing the immutable memtables, unless a flush is already running. */
   scheduleFlush(): void {
-    if (this.#flushing !== undefined || this.#stopping) return;
-    if (this.#failure !== undefined || this.#diskFull !== undefined) return;
-    this.#pausedBy.delete("flush");
-    this.#flushing = this.#flushAll().finally(() => {
-      this.#flushing = undefined;
-      if (this.#pausedBy.has("flush")) {
-        this.#deps.commit().rejectStalledWrites(shortageError(this.#pausedBy.get("flush")));
+    if (this.#runningFlush !== undefined || this.#stopping) return;
+    if (this.#failure !== undefined || this.#diskFullFailure !== undefined) return;
+    this.#pauseErrorByJobKind.delete("flush");
+    this.#runningFlush = this.#flushAll().finally(() => {
+      this.#runningFlush = undefined;
+      if (this.#pauseErrorByJobKind.has("flush")) {
+        this.#deps
+          .commit()
+          .rejectStalledWrites(resourceShortageError(this.#pauseErrorByJobKind.get("flush")));
         return;
       }
       // A segment may have been sealed after the flush loop exited.
@@ -174,12 +177,12 @@ export class JobScheduler {
 
   /** Starts compacting if any level needs it and no compaction is running. */
   scheduleCompaction(): void {
-    if (this.#compacting !== undefined || this.#manualCompactions > 0) return;
+    if (this.#runningCompaction !== undefined || this.#manualCompactionCount > 0) return;
     if (this.#draining || this.#failure !== undefined) return;
-    this.#pausedBy.delete("compaction");
-    this.#compacting = this.#compactAll().finally(() => {
-      this.#compacting = undefined;
-      if (this.#pausedBy.has("compaction")) return;
+    this.#pauseErrorByJobKind.delete("compaction");
+    this.#runningCompaction = this.#compactAll().finally(() => {
+      this.#runningCompaction = undefined;
+      if (this.#pauseErrorByJobKind.has("compaction")) return;
       this.#scheduleIdleCheck();
       // A flush may have finished after the compaction loop exited.
       if (this.#nextPlan() !== undefined) this.scheduleCompaction();
@@ -188,22 +191,22 @@ export class JobScheduler {
 
   /** Runs plans from `next` until it returns undefined. Automatic compactions wait meanwhile. */
   async runManualCompaction(next: () => CompactionPlan | undefined): Promise<void> {
-    this.#manualCompactions += 1;
+    this.#manualCompactionCount += 1;
     try {
-      while (this.#compacting !== undefined) await this.#compacting;
+      while (this.#runningCompaction !== undefined) await this.#runningCompaction;
       const running = (async () => {
         for (let plan = next(); plan !== undefined && !this.#stopping; plan = next()) {
           await this.#executePlan(plan);
         }
       })();
-      this.#compacting = running.catch(() => {});
+      this.#runningCompaction = running.catch(() => {});
       try {
         await running;
       } finally {
-        this.#compacting = undefined;
+        this.#runningCompaction = undefined;
       }
     } finally {
-      this.#manualCompactions -= 1;
+      this.#manualCompactionCount -= 1;
       this.scheduleCompaction();
     }
   }
@@ -212,10 +215,10 @@ export class JobScheduler {
   async waitForFlushes(): Promise<void> {
     while (this.#deps.tree.sealed.length > 0) {
       if (this.#failure !== undefined) throw this.#failure;
-      if (this.#diskFull !== undefined) throw this.#diskFull.error;
+      if (this.#diskFullFailure !== undefined) throw this.#diskFullFailure.error;
       this.scheduleFlush();
-      await this.#flushing;
-      if (this.#pausedBy.has("flush")) throw this.#pausedBy.get("flush");
+      await this.#runningFlush;
+      if (this.#pauseErrorByJobKind.has("flush")) throw this.#pauseErrorByJobKind.get("flush");
     }
     if (this.#failure !== undefined) throw this.#failure;
   }
@@ -229,19 +232,19 @@ export class JobScheduler {
   async stop(): Promise<void> {
     this.#draining = true;
     this.#stopping = true;
-    await Promise.allSettled([this.#flushing, this.#compacting]);
+    await Promise.allSettled([this.#runningFlush, this.#runningCompaction]);
     await this.#editQueue;
   }
 
   /** Appends an edit to the manifest, then installs the resulting version. */
-  install(edit: VersionEdit, metadataByTable?: MetadataByTable): Promise<void> {
+  installEdit(edit: VersionEdit, metadataByTable?: MetadataByTable): Promise<void> {
     const done = this.#editQueue.then(async () => {
       const { tree, files, manifest, nextFile, settings } = this.#deps;
       assert(manifest !== undefined, "cannot edit the manifest of a read-only database");
       const version = applyEdit(tree.set.version, edit);
       await manifest.append({ nextFile: nextFile(), ...edit });
       tree.replaceTableSet(new TableSet(files, version, metadataByTable, tree.set));
-      this.#pressure = writePressure(version, settings.tuning.limits, tree.sealed.length);
+      this.#writePressure = writePressure(version, settings.tuning.limits, tree.sealed.length);
     });
     this.#editQueue = done.catch(() => {});
     return done;
@@ -252,7 +255,7 @@ export class JobScheduler {
     for (let attempts = 1; tree.sealed.length > 0 && !this.#stopping; ) {
       const segment = tree.sealed.at(-1)!;
       try {
-        await this.#flushOne(segment);
+        await this.#flushSegment(segment);
         attempts = 1;
       } catch (error) {
         if (this.#pauseOnShortage("flush", error)) return;
@@ -262,14 +265,14 @@ export class JobScheduler {
     }
   }
 
-  async #flushOne(segment: Segment): Promise<void> {
+  async #flushSegment(segment: Segment): Promise<void> {
     const { tree, commit, onFlushed } = this.#deps;
     const { memtable } = segment;
     const newer = tree.sealed[tree.sealed.indexOf(segment) - 1] ?? tree.active;
     const startMs = this.#deps.clock.elapsed();
-    const result = await this.#run({
+    const result = await this.#runJobWithRetries({
       kind: "flush",
-      ...this.#jobBase(0),
+      ...this.#commonJobFields(0),
       number: this.#deps.allocateFileNumber(),
       arena: memtable.arena,
       end: memtable.end,
@@ -278,8 +281,12 @@ export class JobScheduler {
     const added = result.tables.map((table) => ({ level: 0, table }));
     const { logNumber, firstSequence } = newer.memtable;
     const edit = { added, removed: [], logNumber, lastSequence: firstSequence };
-    await this.install(edit, result.metadataByTable);
-    this.#flushRate = smoothedRate(this.#flushRate, memtable.end, this.#elapsedSince(startMs));
+    await this.installEdit(edit, result.metadataByTable);
+    this.#flushBytesPerMs = smoothedRate(
+      this.#flushBytesPerMs,
+      memtable.end,
+      this.#elapsedSince(startMs),
+    );
     this.counters.flushes += 1;
     this.counters.flushBytesWritten += result.bytesWritten;
     tree.sealed = tree.sealed.filter((other) => other !== segment);
@@ -290,7 +297,7 @@ export class JobScheduler {
   }
 
   async #compactAll(): Promise<void> {
-    for (let attempts = 1; !this.#draining && this.#manualCompactions === 0; ) {
+    for (let attempts = 1; !this.#draining && this.#manualCompactionCount === 0; ) {
       const plan = this.#nextPlan();
       if (plan === undefined) {
         // When idle, release the spare memtable buffers to the garbage collector.
@@ -313,14 +320,14 @@ export class JobScheduler {
     const version = tree.set.version;
     const plan = pickCompaction(version, settings.tuning.limits, this.#pickState);
     if (plan !== undefined) return plan;
-    return this.#idleDetector.isIdle ? pickIdle(version) : undefined;
+    return this.#idleDetector.isIdle ? pickIdleCompaction(version) : undefined;
   }
 
   async #executePlan(plan: CompactionPlan): Promise<void> {
     if (plan.kind === "move") {
       const { table, from, to } = plan;
       const added = [{ level: to, table }];
-      await this.install({ added, removed: [{ level: from, number: table.number }] });
+      await this.installEdit({ added, removed: [{ level: from, number: table.number }] });
       this.counters.trivialMoves += 1;
       return;
     }
@@ -328,11 +335,11 @@ export class JobScheduler {
     const { tableBytes } = settings.tuning.limits;
     const { runs, deeper } = plan;
     const bytes = totalTableBytes(runs.flat());
-    const isManual = this.#manualCompactions > 0;
+    const isManual = this.#manualCompactionCount > 0;
     const budget = await this.#compactionSpace.admit(bytes, tree.set.version, isManual);
     const job = {
       kind: "compaction" as const,
-      ...this.#jobBase(plan.to),
+      ...this.#commonJobFields(plan.to),
       runs,
       tableBytes,
       deeper,
@@ -342,13 +349,13 @@ export class JobScheduler {
     const result = await runSubcompactions(subcompactions, {
       run: async (part) => {
         await budget.check(subcompactions.length);
-        return this.#run(part);
+        return this.#runJobWithRetries(part);
       },
       shouldContinue: () => !this.#draining,
       // Use a second core only while writes are stalled or the database is idle, because the main
       // thread needs little CPU then.
       mayRunInParallel: () =>
-        workers.isParallel && (this.#pressure > 0 || this.#idleDetector.isIdle),
+        workers.isParallel && (this.#writePressure > 0 || this.#idleDetector.isIdle),
       pause: () => clock.sleep(settings.tuning.idleMs),
       discard: ({ tables }) => {
         for (const { number } of tables) files.removeInBackground(tableName(number));
@@ -356,10 +363,14 @@ export class JobScheduler {
     });
     if (result === undefined) return;
     const added = result.tables.map((table) => ({ level: plan.to, table }));
-    await this.install({ added, removed: plan.removed }, result.metadataByTable);
+    await this.installEdit({ added, removed: plan.removed }, result.metadataByTable);
     if (plan.from === 0) {
       const level0Bytes = totalTableBytes(plan.runs.slice(0, -1).flat());
-      this.#compactRate = smoothedRate(this.#compactRate, level0Bytes, this.#elapsedSince(startMs));
+      this.#compactionBytesPerMs = smoothedRate(
+        this.#compactionBytesPerMs,
+        level0Bytes,
+        this.#elapsedSince(startMs),
+      );
     }
     this.counters.compactions += 1;
     this.counters.compactionBytesRead += result.bytesRead;
@@ -370,7 +381,7 @@ export class JobScheduler {
     return Math.max(1, this.#deps.clock.elapsed() - startMs);
   }
 
-  async #run(job: Job): Promise<JobResult> {
+  async #runJobWithRetries(job: Job): Promise<JobResult> {
     const retries = this.#retries[job.kind];
     for (;;) {
       try {
@@ -378,7 +389,7 @@ export class JobScheduler {
         retries.reset();
         return result;
       } catch (error) {
-        if (!isShortage(error)) throw wrapSystemError(error, job.kind);
+        if (!isResourceShortage(error)) throw wrapSystemError(error, job.kind);
         // A failed job removes its outputs, so it can run again with the same file numbers.
         this.#deps.descriptors.shrink();
         if (this.#stopping || !(await retries.wait())) throw wrapSystemError(error, job.kind);
@@ -387,13 +398,13 @@ export class JobScheduler {
   }
 
   #pauseOnShortage(kind: Job["kind"], error: unknown): boolean {
-    if (!isShortage(error)) return false;
-    this.#pausedBy.set(kind, error);
+    if (!isResourceShortage(error)) return false;
+    this.#pauseErrorByJobKind.set(kind, error);
     this.#pausedAt = this.#deps.clock.elapsed();
     return true;
   }
 
-  #jobBase(level: number) {
+  #commonJobFields(level: number) {
     const { directory, settings, hashSeed, clock, snapshots, tree } = this.#deps;
     const compression = codecForLevel(settings, level, estimateUncompressedBytes(tree.set.version));
     return {
@@ -413,7 +424,7 @@ export class JobScheduler {
     // A manifest write failure is permanent, so retrying cannot help.
     const hasManifestFailed = this.#deps.manifest?.failure !== undefined;
     if (!hasManifestFailed && isDiskFullError(error)) {
-      if (this.#draining) this.#diskFull = { error };
+      if (this.#draining) this.#diskFullFailure = { error };
       else await this.#deps.clock.sleep(diskFullRetryMs);
       return !this.#draining;
     }
@@ -438,7 +449,7 @@ export class JobScheduler {
   #scheduleIdleCheck(): void {
     if (this.#isIdleCheckScheduled || this.#draining || this.#failure !== undefined) return;
     const { tree, spare } = this.#deps;
-    if (spare.isEmpty && pickIdle(tree.set.version) === undefined) return;
+    if (spare.isEmpty && pickIdleCompaction(tree.set.version) === undefined) return;
     this.#isIdleCheckScheduled = true;
     void this.#deps.clock.sleep(this.#deps.settings.tuning.idleMs).then(() => {
       this.#isIdleCheckScheduled = false;
@@ -448,7 +459,7 @@ export class JobScheduler {
 }
 
 function smoothedRate(rate: number, bytes: number, ms: number): number {
-  return Math.max(1, rate + (bytes / ms - rate) * rateWeight);
+  return Math.max(1, rate + (bytes / ms - rate) * throughputSampleWeight);
 }
 
 /** The database is idle if less than this fraction of a memtable is written within `idleMs`. */
@@ -500,8 +511,8 @@ export interface SpaceBudget {
  * fit, the compaction runs as small subcompactions and is cancelled when the next one may not fit.
  * The space reserved for deletes stays free.
  */
-class CompactionSpace {
-  readonly #space: DiskSpaceMonitor;
+class CompactionSpaceLimiter {
+  readonly #diskSpace: DiskSpaceMonitor;
   /**
    * The table set (version) at the last compaction attempt on a nearly full disk. Automatic
    * compaction is not retried until the tables change, because it would run out of space again.
@@ -509,7 +520,7 @@ class CompactionSpace {
   #lastAttemptVersion: Version | undefined;
 
   constructor(space: DiskSpaceMonitor) {
-    this.#space = space;
+    this.#diskSpace = space;
   }
 
   /**
@@ -517,9 +528,9 @@ class CompactionSpace {
    * is attempted even if the last attempt on this version failed.
    */
   async admit(bytes: number, version: Version, isManual: boolean): Promise<SpaceBudget> {
-    const freeBytes = await this.#space.compactionBytesAvailable(isManual);
+    const freeBytes = await this.#diskSpace.compactionBytesAvailable(isManual);
     const check = async (count: number): Promise<void> => {
-      const left = await this.#space.compactionBytesAvailable(isManual);
+      const left = await this.#diskSpace.compactionBytesAvailable(isManual);
       if (left < bytes / count) throw diskFullError(bytes, left);
     };
     if (bytes <= freeBytes) return { partBytesMax: Number.POSITIVE_INFINITY, check };

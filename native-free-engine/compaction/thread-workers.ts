@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import type { Piscina } from "piscina";
 import { assert } from "../base/assert.ts";
 import type { Disk } from "../env/disk.ts";
-import { EngineError, errorMessage, workerStartCode } from "../errors.ts";
+import { EngineError, errorMessage, workerInitFailedCode } from "../errors.ts";
 import type { Job, JobResult } from "./job.ts";
 import type { WorkerReply, WorkerTask } from "./thread-entry.ts";
 import { deserializeError } from "./thread-failure.ts";
@@ -61,10 +61,10 @@ class SharedThread {
  * Flushes and compactions share the primary thread, which leaves a core for the application on a
  * two-core machine. The secondary thread only runs concurrent compactions.
  */
-const primary = new SharedThread();
-const secondary = new SharedThread();
+const primaryThread = new SharedThread();
+const secondaryThread = new SharedThread();
 let secondaryIdleTimer: NodeJS.Timeout | undefined;
-let openHandles = 0;
+let openHandleCount = 0;
 
 /** Whether the worker script exists. Bundlers usually omit it. */
 export function hasWorkerScript({ existsSync }: Pick<Disk, "existsSync">): boolean {
@@ -80,23 +80,24 @@ export async function preloadPiscina(): Promise<void> {
 /** Returns one engine's reference-counted handle to the shared threads. */
 export function threadWorkers(): Workers {
   let open = true;
-  openHandles += 1;
+  openHandleCount += 1;
   return {
     isParallel: threadsMax > 1,
     prepare(): void {
       if (!open) return;
       // Ignore a failure to start the thread here; the next job reports it.
-      primary.pool().catch(() => {});
+      primaryThread.pool().catch(() => {});
     },
     async run(job: Job): Promise<JobResult> {
       assert(open, "cannot run a job after the workers are closed");
-      return job.kind === "flush" ? runInPool(await primary.pool(), job) : runCompaction(job);
+      return job.kind === "flush" ? runInPool(await primaryThread.pool(), job) : runCompaction(job);
     },
     async close(): Promise<void> {
       if (!open) return;
       open = false;
-      openHandles -= 1;
-      if (openHandles === 0) await Promise.all([primary.close(), secondary.close()]);
+      openHandleCount -= 1;
+      if (openHandleCount === 0)
+        await Promise.all([primaryThread.close(), secondaryThread.close()]);
     },
   };
 }
@@ -104,22 +105,27 @@ export function threadWorkers(): Workers {
 /** Runs a compaction on the less busy thread. */
 async function runCompaction(job: Job): Promise<JobResult> {
   const thread =
-    threadsMax > 1 && primary.activeCompactions > secondary.activeCompactions ? secondary : primary;
+    threadsMax > 1 && primaryThread.activeCompactions > secondaryThread.activeCompactions
+      ? secondaryThread
+      : primaryThread;
   thread.activeCompactions += 1;
   try {
     // Fall back to the primary thread if the secondary cannot start.
-    const pool = thread === primary ? primary.pool() : secondary.pool().catch(() => primary.pool());
+    const pool =
+      thread === primaryThread
+        ? primaryThread.pool()
+        : secondaryThread.pool().catch(() => primaryThread.pool());
     return await runInPool(await pool, job);
   } finally {
     thread.activeCompactions -= 1;
-    if (thread === secondary) closeSecondaryWhenIdle();
+    if (thread === secondaryThread) closeSecondaryWhenIdle();
   }
 }
 
 function closeSecondaryWhenIdle(): void {
   clearTimeout(secondaryIdleTimer);
   secondaryIdleTimer = setTimeout(() => {
-    if (secondary.activeCompactions === 0) void secondary.close();
+    if (secondaryThread.activeCompactions === 0) void secondaryThread.close();
   }, secondaryIdleTimeoutMs).unref();
 }
 
@@ -148,7 +154,7 @@ async function startPool(onEnd: () => void): Promise<Pool> {
     threads = new Piscina({
       filename,
       name: "runTask" satisfies keyof typeof import("./thread-entry.ts"),
-      ...withoutPreloads(),
+      ...workerOptionsWithoutPreloads(),
       minThreads: 1,
       maxThreads: 1,
       // Jobs allocate few objects. Capping the young generation saves 27 MiB per thread.
@@ -171,12 +177,12 @@ async function startPool(onEnd: () => void): Promise<Pool> {
     // Give every startup failure the same retryable code, because running out of file descriptors
     // can also surface as an unrelated error such as MODULE_NOT_FOUND.
     const error = new Error(errorMessage(cause), { cause });
-    throw threadError(Object.assign(error, { code: workerStartCode }));
+    throw threadError(Object.assign(error, { code: workerInitFailedCode }));
   }
 }
 
 /** Keeps the application's `--require`, `--import` and NODE_OPTIONS out of worker threads. */
-function withoutPreloads(): { execArgv?: string[]; env?: Record<string, string> } {
+function workerOptionsWithoutPreloads(): { execArgv?: string[]; env?: Record<string, string> } {
   // Under Yarn Plug'n'Play, a thread cannot resolve any package without Yarn's preload.
   if (process.versions["pnp"] !== undefined) return {};
   const inherited = ["--no-addons", "--preserve-symlinks"];
@@ -240,16 +246,16 @@ export const missedHeartbeatsMax = 10;
 export class WorkerWatchdog {
   /** Incremented by the worker thread after each job step. */
   readonly heartbeat = new Int32Array(new SharedArrayBuffer(4));
-  #jobs = 0;
+  #runningJobCount = 0;
   #lastHeartbeat = 0;
   #missedHeartbeats = 0;
 
   onJobStart(): void {
-    this.#jobs += 1;
+    this.#runningJobCount += 1;
   }
 
   onJobEnd(): void {
-    this.#jobs -= 1;
+    this.#runningJobCount -= 1;
   }
 
   get isHung(): boolean {
@@ -260,7 +266,7 @@ export class WorkerWatchdog {
   check(): boolean {
     if (this.isHung) return true;
     const now = Atomics.load(this.heartbeat, 0);
-    const isStuck = this.#jobs > 0 && now === this.#lastHeartbeat;
+    const isStuck = this.#runningJobCount > 0 && now === this.#lastHeartbeat;
     this.#lastHeartbeat = now;
     this.#missedHeartbeats = isStuck ? this.#missedHeartbeats + 1 : 0;
     return this.isHung;

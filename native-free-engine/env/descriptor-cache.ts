@@ -4,34 +4,34 @@
  * runs out of descriptors, the cache releases some of its own and retries.
  */
 import { assert } from "../base/assert.ts";
-import { isShortage } from "../errors.ts";
+import { isResourceShortage } from "../errors.ts";
 import type { Clock } from "./clock.ts";
 import type { Disk, DiskFile, OpenMode } from "./disk.ts";
 
 const capacityMin = 4;
 /** How long the cache capacity stays reduced after the process runs out of file descriptors. */
-const reducedMs = 10_000;
+const reducedCapacityMs = 10_000;
 /** Files with asynchronous reads in flight cannot be closed, so their number is limited too. */
 const busyFilesMax = 16;
 
-interface Entry {
+interface CachedFile {
   readonly path: string;
   file: DiskFile | undefined;
   lastUse: number;
   /** Asynchronous reads in flight. */
-  reads: number;
+  pendingReadCount: number;
 }
 
 export class DescriptorCache {
   readonly #disk: Pick<Disk, "openSync">;
   readonly #clock: Clock;
   readonly #capacityMax: number;
-  readonly #open = new Set<Entry>();
-  readonly #queue: { readonly entry: Entry; readonly start: () => void }[] = [];
+  readonly #openEntries = new Set<CachedFile>();
+  readonly #waitingReads: { readonly entry: CachedFile; readonly start: () => void }[] = [];
   #capacity: number;
-  #reducedUntil = 0;
-  #busyFiles = 0;
-  #uses = 0;
+  #capacityReducedUntil = 0;
+  #busyFileCount = 0;
+  #accessCounter = 0;
 
   constructor(disk: Pick<Disk, "openSync">, clock: Clock, capacity: number) {
     this.#disk = disk;
@@ -43,11 +43,11 @@ export class DescriptorCache {
   /** As `Disk.openSync`. Only files opened for reading are cached. */
   openSync(path: string, mode: OpenMode): DiskFile {
     if (mode !== "read") return this.#openOrEvict(path, mode);
-    const entry: Entry = { path, file: undefined, lastUse: 0, reads: 0 };
+    const entry: CachedFile = { path, file: undefined, lastUse: 0, pendingReadCount: 0 };
     let isClosed = false;
     const file = (): DiskFile => {
       assert(!isClosed, "a file must not be used after it is closed");
-      entry.lastUse = ++this.#uses;
+      entry.lastUse = ++this.#accessCounter;
       return entry.file ?? this.#reopen(entry);
     };
     file();
@@ -71,18 +71,18 @@ export class DescriptorCache {
    * capacity stays at that size for `reducedCapacityMs`.
    */
   shrink(): void {
-    this.#capacity = Math.max(capacityMin, this.#open.size >> 1);
-    this.#reducedUntil = this.#clock.elapsed() + reducedMs;
+    this.#capacity = Math.max(capacityMin, this.#openEntries.size >> 1);
+    this.#capacityReducedUntil = this.#clock.elapsed() + reducedCapacityMs;
     this.#trimTo(this.#capacity);
   }
 
-  #reopen(entry: Entry): DiskFile {
-    if (this.#capacity < this.#capacityMax && this.#clock.elapsed() >= this.#reducedUntil) {
+  #reopen(entry: CachedFile): DiskFile {
+    if (this.#capacity < this.#capacityMax && this.#clock.elapsed() >= this.#capacityReducedUntil) {
       this.#capacity = this.#capacityMax;
     }
     this.#trimTo(this.#capacity - 1);
     entry.file = this.#openOrEvict(entry.path, "read");
-    this.#open.add(entry);
+    this.#openEntries.add(entry);
     return entry.file;
   }
 
@@ -91,54 +91,54 @@ export class DescriptorCache {
       try {
         return this.#disk.openSync(path, mode);
       } catch (error) {
-        if (!isShortage(error) || !this.#evict()) throw error;
+        if (!isResourceShortage(error) || !this.#evict()) throw error;
         this.shrink();
       }
     }
   }
 
-  async #read(entry: Entry, read: () => Promise<number>): Promise<number> {
-    if (this.#queue.length > 0 || !this.#tryPin(entry)) {
-      await new Promise<void>((start) => this.#queue.push({ entry, start }));
+  async #read(entry: CachedFile, read: () => Promise<number>): Promise<number> {
+    if (this.#waitingReads.length > 0 || !this.#tryPin(entry)) {
+      await new Promise<void>((start) => this.#waitingReads.push({ entry, start }));
     }
     try {
       return await read();
     } finally {
-      entry.reads -= 1;
-      if (entry.reads === 0) this.#busyFiles -= 1;
-      while (this.#queue[0] !== undefined && this.#tryPin(this.#queue[0].entry)) {
-        this.#queue.shift()?.start();
+      entry.pendingReadCount -= 1;
+      if (entry.pendingReadCount === 0) this.#busyFileCount -= 1;
+      while (this.#waitingReads[0] !== undefined && this.#tryPin(this.#waitingReads[0].entry)) {
+        this.#waitingReads.shift()?.start();
       }
     }
   }
 
-  #tryPin(entry: Entry): boolean {
-    if (entry.reads === 0) {
-      if (this.#busyFiles >= Math.min(busyFilesMax, this.#capacity >> 1)) return false;
-      this.#busyFiles += 1;
+  #tryPin(entry: CachedFile): boolean {
+    if (entry.pendingReadCount === 0) {
+      if (this.#busyFileCount >= Math.min(busyFilesMax, this.#capacity >> 1)) return false;
+      this.#busyFileCount += 1;
     }
-    entry.reads += 1;
+    entry.pendingReadCount += 1;
     return true;
   }
 
   #trimTo(size: number): void {
-    while (this.#open.size > size) if (!this.#evict()) return;
+    while (this.#openEntries.size > size) if (!this.#evict()) return;
   }
 
   /** Closes the least recently used idle file. Returns false if there is none. */
   #evict(): boolean {
-    let oldest: Entry | undefined;
-    for (const entry of this.#open) {
-      if (entry.reads > 0) continue;
+    let oldest: CachedFile | undefined;
+    for (const entry of this.#openEntries) {
+      if (entry.pendingReadCount > 0) continue;
       if (oldest === undefined || entry.lastUse < oldest.lastUse) oldest = entry;
     }
     if (oldest !== undefined) this.#close(oldest);
     return oldest !== undefined;
   }
 
-  #close(entry: Entry): void {
+  #close(entry: CachedFile): void {
     entry.file?.closeSync();
     entry.file = undefined;
-    this.#open.delete(entry);
+    this.#openEntries.delete(entry);
   }
 }

@@ -6,7 +6,7 @@
  */
 
 import { errorMessage } from "../errors.ts";
-import { type Disk, forwardTo } from "./disk.ts";
+import { type Disk, forwardingDisk } from "./disk.ts";
 
 export function withDirectorySyncGuard(disk: Disk): Disk {
   const failures = new Map<string, unknown>();
@@ -21,7 +21,7 @@ export function withDirectorySyncGuard(disk: Disk): Disk {
     throw error;
   };
   return {
-    ...forwardTo(disk),
+    ...forwardingDisk(disk),
     syncDirectorySync(directory) {
       throwIfFailed(directory);
       try {

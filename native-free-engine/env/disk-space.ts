@@ -26,9 +26,9 @@ interface DiskSpaceDeps {
 
 export class DiskSpaceMonitor {
   readonly #deps: DiskSpaceDeps;
-  #fullError: EngineError | undefined;
+  #diskFullError: EngineError | undefined;
   #rejectsDeletes = false;
-  #refreshing: Promise<void> | undefined;
+  #pendingRefresh: Promise<void> | undefined;
   #refreshedAt = Number.NEGATIVE_INFINITY;
 
   constructor(deps: DiskSpaceDeps) {
@@ -37,7 +37,7 @@ export class DiskSpaceMonitor {
 
   /** Throws DISK_FULL if space is too low. A "reserved" write may use half of the reserve. */
   checkWriteAllowed(kind: "normal" | "reserved"): void {
-    const error = this.#fullError;
+    const error = this.#diskFullError;
     if (error === undefined) return;
     this.#refreshIfStale();
     if (kind === "normal" || this.#rejectsDeletes) throw error;
@@ -46,7 +46,7 @@ export class DiskSpaceMonitor {
   /** True while puts are rejected. Also refreshes a stale reading in the background. */
   get isFull(): boolean {
     this.#refreshIfStale();
-    return this.#fullError !== undefined;
+    return this.#diskFullError !== undefined;
   }
 
   /**
@@ -60,22 +60,22 @@ export class DiskSpaceMonitor {
 
   /** Measures free space. Never rejects: if the measurement fails, writes are allowed. */
   refresh(): Promise<void> {
-    this.#refreshing ??= this.#measure();
-    return this.#refreshing;
+    this.#pendingRefresh ??= this.#measureFreeSpace();
+    return this.#pendingRefresh;
   }
 
-  async #measure(): Promise<void> {
+  async #measureFreeSpace(): Promise<void> {
     const { disk, directory, clock, reserveBytes } = this.#deps;
     this.#refreshedAt = clock.elapsed();
     try {
       const free = await disk.freeBytes(directory);
-      const requiredBytes = reserveBytes * (this.#fullError === undefined ? 1 : resumeRatio);
-      this.#fullError = free >= requiredBytes ? undefined : this.#createFullError(free);
+      const requiredBytes = reserveBytes * (this.#diskFullError === undefined ? 1 : resumeRatio);
+      this.#diskFullError = free >= requiredBytes ? undefined : this.#createDiskFullError(free);
       this.#rejectsDeletes = free < reserveBytes / 2;
     } catch {
-      this.#fullError = undefined;
+      this.#diskFullError = undefined;
     } finally {
-      this.#refreshing = undefined;
+      this.#pendingRefresh = undefined;
     }
   }
 
@@ -88,7 +88,7 @@ export class DiskSpaceMonitor {
    */
   async compactionBytesAvailable(isManual: boolean): Promise<number> {
     await this.refresh();
-    const keepsFullReserve = this.#fullError === undefined && !isManual;
+    const keepsFullReserve = this.#diskFullError === undefined && !isManual;
     const fraction = this.#rejectsDeletes ? minimumReserveFraction : keepsFullReserve ? 1 : 1 / 2;
     return this.#deps.disk.freeBytes(this.#deps.directory).then(
       (free) => free - fraction * this.#deps.reserveBytes,
@@ -100,7 +100,7 @@ export class DiskSpaceMonitor {
     if (this.#deps.clock.elapsed() - this.#refreshedAt > refreshIntervalMs) void this.refresh();
   }
 
-  #createFullError(free: number): EngineError {
+  #createDiskFullError(free: number): EngineError {
     const reserve = this.#deps.reserveBytes;
     return new EngineError(
       "DISK_FULL",

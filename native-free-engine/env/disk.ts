@@ -62,7 +62,7 @@ export interface Disk {
 }
 
 /** A plain object that forwards every call, for wrappers that override a few methods. */
-export function forwardTo(disk: Disk): Disk {
+export function forwardingDisk(disk: Disk): Disk {
   return {
     openSync: (path, mode) => disk.openSync(path, mode),
     listSync: (directory) => disk.listSync(directory),

@@ -14,8 +14,8 @@ export class EventLoopBudget {
   readonly #clock: Clock;
   #isTurnActive = false;
   #isExhausted = false;
-  #startedAt = 0;
-  #units = 0;
+  #turnStartedAt = 0;
+  #unitsSinceClockCheck = 0;
   #nextTurnActions: (() => void)[] = [];
   /** Callers blocked in `waitForBudget`. */
   #waiters: (() => void)[] = [];
@@ -28,16 +28,16 @@ export class EventLoopBudget {
 
   /** Monotonic time at which the engine began work in its most recent event-loop turn. */
   get startedAt(): number {
-    return this.#startedAt;
+    return this.#turnStartedAt;
   }
 
   /** Records `units` of work (1 per small call). Returns true if this turn's budget is spent. */
   shouldYield(units: number): boolean {
     if (!this.#isTurnActive) this.#startTurn();
-    this.#units += units;
-    if (this.#units < unitsPerClockCheck) return this.#isExhausted;
-    this.#units = 0;
-    this.#isExhausted = this.#clock.elapsed() - this.#startedAt > budgetPerTurnMs;
+    this.#unitsSinceClockCheck += units;
+    if (this.#unitsSinceClockCheck < unitsPerClockCheck) return this.#isExhausted;
+    this.#unitsSinceClockCheck = 0;
+    this.#isExhausted = this.#clock.elapsed() - this.#turnStartedAt > budgetPerTurnMs;
     return this.#isExhausted;
   }
 
@@ -85,12 +85,12 @@ export class EventLoopBudget {
 
   #startTurn(): void {
     this.#isTurnActive = true;
-    this.#startedAt = this.#clock.elapsed();
+    this.#turnStartedAt = this.#clock.elapsed();
     // No rejection handler is needed: `sleep` never rejects and the actions cannot throw.
     void this.#clock.sleep(0).then(() => {
       this.#isTurnActive = false;
       this.#isExhausted = false;
-      this.#units = 0;
+      this.#unitsSinceClockCheck = 0;
       const actions = this.#nextTurnActions;
       this.#nextTurnActions = [];
       for (const action of actions) action();

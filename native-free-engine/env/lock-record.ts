@@ -48,7 +48,7 @@ export type Liveness = "alive" | "dead" | "unknown";
 export type SocketState = "listening" | "refused" | "missing" | "unknown";
 
 /** Observations used to decide whether the process named in a LOCK file is still alive. */
-export interface Evidence {
+export interface LivenessEvidence {
   /** Result of connecting to the lock holder's liveness socket. */
   readonly socket: SocketState;
   /** Result of looking up the lock holder's PID, assuming that it ran on this kernel. */
@@ -68,7 +68,11 @@ export interface LockHolder {
  * Decides whether the holder of a LOCK file is alive. `self` describes the process that wants the
  * lock and has already taken the kernel lock. Only the result "dead" permits a takeover.
  */
-export function holderLiveness(holder: LockRecord, self: LockRecord, evidence: Evidence): Liveness {
+export function holderLiveness(
+  holder: LockRecord,
+  self: LockRecord,
+  evidence: LivenessEvidence,
+): Liveness {
   if (evidence.socket === "listening") return "alive";
   const hasBootIds = holder.bootId !== "" && self.bootId !== "";
   const isSameBoot = hasBootIds && holder.bootId === self.bootId;

@@ -8,7 +8,7 @@ import fs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { makeDirectory } from "../base/make-directory.ts";
-import { hasCode, isShortage } from "../errors.ts";
+import { hasCode, isResourceShortage } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { lockDirectory } from "./node-lock.ts";
 
@@ -28,9 +28,9 @@ export function nodeDisk(): Disk {
   // An open descriptor for each locked directory, used to sync it when the process has run out of
   // descriptors (EMFILE). A failed directory sync would stop writes until the next open.
   const reserved = new Map<string, number>();
-  const syncReserved = (directory: string, error: unknown): void => {
+  const syncWithReservedDescriptor = (directory: string, error: unknown): void => {
     const descriptor = reserved.get(directory);
-    if (descriptor === undefined || !isShortage(error)) throw error;
+    if (descriptor === undefined || !isResourceShortage(error)) throw error;
     syncDescriptor(descriptor);
   };
   return {
@@ -48,20 +48,23 @@ export function nodeDisk(): Disk {
       try {
         syncDirectorySync(directory);
       } catch (error) {
-        syncReserved(directory, error);
+        syncWithReservedDescriptor(directory, error);
       }
     },
     syncDirectory: (directory) =>
-      syncDirectory(directory).catch((error) => syncReserved(directory, error)),
+      syncDirectory(directory).catch((error) => syncWithReservedDescriptor(directory, error)),
     freeBytes: async (directory) => {
       const stats = await asyncStatfs(directory);
       return stats.bavail * stats.bsize;
     },
-    lock: (directory) => lockAndReserve(directory, reserved),
+    lock: (directory) => lockAndReserveDescriptor(directory, reserved),
   };
 }
 
-async function lockAndReserve(directory: string, reserved: Map<string, number>): Promise<DiskLock> {
+async function lockAndReserveDescriptor(
+  directory: string,
+  reserved: Map<string, number>,
+): Promise<DiskLock> {
   const lock = await lockDirectory(directory);
   if (isWindows) return lock;
   let descriptor: number | undefined;
@@ -109,7 +112,7 @@ class NodeFile implements DiskFile {
   async read(target: Uint8Array, at: number, length: number, position: number): Promise<number> {
     for (;;) {
       try {
-        return await this.#run<number>("read", (descriptor, done) => {
+        return await this.#runAsyncCall<number>("read", (descriptor, done) => {
           fs.read(descriptor, target, at, length, position, done);
         });
       } catch (error) {
@@ -123,7 +126,7 @@ class NodeFile implements DiskFile {
   }
 
   async write(source: Uint8Array, at: number, length: number, position: number): Promise<number> {
-    return this.#run<number>("write", (descriptor, done) => {
+    return this.#runAsyncCall<number>("write", (descriptor, done) => {
       fs.write(descriptor, source, at, length, position, done);
     });
   }
@@ -133,7 +136,7 @@ class NodeFile implements DiskFile {
   }
 
   async sync(): Promise<void> {
-    await this.#run<void>("fdatasync", (descriptor, done) => {
+    await this.#runAsyncCall<void>("fdatasync", (descriptor, done) => {
       fs.fdatasync(descriptor, (error) => done(error, undefined));
     });
   }
@@ -145,7 +148,7 @@ class NodeFile implements DiskFile {
   closeSync(): void {
     if (this.#closing) return;
     this.#closing = true;
-    if (this.#pendingCalls === 0) this.#release();
+    if (this.#pendingCalls === 0) this.#closeDescriptor();
   }
 
   #requireDescriptor(call: string): number {
@@ -154,7 +157,7 @@ class NodeFile implements DiskFile {
     throw Object.assign(new Error(message), { code: "EBADF", syscall: call, path: this.#path });
   }
 
-  #run<T>(
+  #runAsyncCall<T>(
     call: string,
     start: (descriptor: number, done: (error: Error | null, value: T) => void) => void,
   ): Promise<T> {
@@ -163,7 +166,7 @@ class NodeFile implements DiskFile {
       // `start` throws on invalid arguments, so count the call only after it returns.
       start(descriptor, (error, value) => {
         this.#pendingCalls -= 1;
-        if (this.#closing && this.#pendingCalls === 0) this.#release();
+        if (this.#closing && this.#pendingCalls === 0) this.#closeDescriptor();
         if (error) reject(error);
         else resolve(value);
       });
@@ -171,7 +174,7 @@ class NodeFile implements DiskFile {
     });
   }
 
-  #release(): void {
+  #closeDescriptor(): void {
     try {
       fs.closeSync(this.#descriptor);
     } catch {
@@ -259,7 +262,7 @@ function syncDescriptor(descriptor: number): void {
   try {
     fs.fsyncSync(descriptor);
   } catch (error) {
-    if (!isUnsupported(error)) throw error;
+    if (!isSyncUnsupportedError(error)) throw error;
   }
 }
 
@@ -269,13 +272,13 @@ async function syncDirectory(directory: string): Promise<void> {
   try {
     await asyncSync(descriptor);
   } catch (error) {
-    if (!isUnsupported(error)) throw error;
+    if (!isSyncUnsupportedError(error)) throw error;
   } finally {
     fs.closeSync(descriptor);
   }
 }
 
 /** Some network and FUSE file systems do not support fsync on directories. */
-function isUnsupported(error: unknown): boolean {
+function isSyncUnsupportedError(error: unknown): boolean {
   return hasCode(error, "EINVAL", "ENOTSUP", "EOPNOTSUPP", "ENOSYS");
 }

@@ -21,11 +21,11 @@ import { EngineError, errorMessage, hasCode } from "../errors.ts";
 import type { DiskLock } from "./disk.ts";
 import {
   decodeLockRecord,
-  type Evidence,
   encodeLockRecord,
   holderLiveness,
   isLivenessSocketName,
   type Liveness,
+  type LivenessEvidence,
   type LockHolder,
   type LockRecord,
   lockedError,
@@ -100,35 +100,36 @@ class DirectoryLock implements DiskLock {
   readonly #lockPath: string;
   readonly #temporaryPath: string;
   /** Device and inode, which are the same for every path to the directory. */
-  readonly #identity: string;
+  readonly #directoryId: string;
   /** True if another user can write to the directory, and so needs access to the lock files. */
-  readonly #isShared: boolean;
+  readonly #isWritableByOthers: boolean;
   /** Actions that undo the steps of acquiring the lock. `release` runs them in reverse order. */
   readonly #cleanups: (() => unknown)[] = [];
   #socketDirectory: string;
-  #self: LockRecord;
-  #holdsUnpaddedName = false;
-  #released: Promise<void> | undefined;
+  #ownRecord: LockRecord;
+  #hasUnpaddedAbstractSocket = false;
+  #releasePromise: Promise<void> | undefined;
 
   constructor(directory: string) {
     const stat = fs.statSync(directory, { bigint: true });
     if (!stat.isDirectory()) {
       throw new EngineError("DIRECTORY_INVALID", `${directory} is not a directory`);
     }
-    this.#identity = `${stat.dev}:${stat.ino}`;
-    this.#isShared = (stat.mode & 0o022n) !== 0n || Number(stat.uid) !== process.geteuid?.();
+    this.#directoryId = `${stat.dev}:${stat.ino}`;
+    this.#isWritableByOthers =
+      (stat.mode & 0o022n) !== 0n || Number(stat.uid) !== process.geteuid?.();
     this.#displayPath = directory;
     // Fall back to the JavaScript realpath, because the native one fails on some Windows drives.
     this.#directory =
-      ifAvailable(() => fs.realpathSync.native(directory)) ?? fs.realpathSync(directory);
+      tryOptionalCall(() => fs.realpathSync.native(directory)) ?? fs.realpathSync(directory);
     this.#socketDirectory = this.#directory;
-    this.#self = newRecord(this.#directory);
+    this.#ownRecord = newLockRecord(this.#directory);
     this.#lockPath = join(this.#directory, "LOCK");
-    this.#temporaryPath = join(this.#directory, `LOCK-${this.#self.nonce}.tmp`);
+    this.#temporaryPath = join(this.#directory, `LOCK-${this.#ownRecord.nonce}.tmp`);
   }
 
   async acquire(): Promise<void> {
-    this.#register();
+    this.#registerInThread();
     if (process.platform === "linux") {
       this.#shortenSocketDirectory();
       await this.#bindAbstractSockets();
@@ -137,17 +138,17 @@ class DirectoryLock implements DiskLock {
 
     const contenders = await this.#findContenders();
     // Break ties between competing processes: all but the one with the lowest socket name give up.
-    if (contenders.some((name) => name < this.#self.livenessSocket))
+    if (contenders.some((name) => name < this.#ownRecord.livenessSocket))
       throw await this.#lockedError();
-    await this.#waitForWithdrawal(contenders);
+    await this.#waitForContendersToGiveUp(contenders);
     // A previous holder may have removed our socket as stale between bind() and listen().
-    if ((await this.#probe(this.#self.livenessSocket)) === "missing")
+    if ((await this.#probeSocket(this.#ownRecord.livenessSocket)) === "missing")
       throw await this.#lockedError();
 
     if (await this.#publishRecord()) {
       // Check that LOCK still holds our record. Release 0.1.0 does not look for competing
       // processes, and may have removed our record while replacing a stale one.
-      await this.#waitForWithdrawal(await this.#findContenders());
+      await this.#waitForContendersToGiveUp(await this.#findContenders());
       if (!this.#ownsRecord()) await systemClock.sleep(pollIntervalMs);
       if (!this.#ownsRecord()) throw await this.#lockedError();
     }
@@ -155,8 +156,8 @@ class DirectoryLock implements DiskLock {
   }
 
   release(): Promise<void> {
-    this.#released ??= this.#runCleanups();
-    return this.#released;
+    this.#releasePromise ??= this.#runCleanups();
+    return this.#releasePromise;
   }
 
   async #runCleanups(): Promise<void> {
@@ -170,14 +171,14 @@ class DirectoryLock implements DiskLock {
   }
 
   /** Rejects a second open in this thread. All copies of the package share the registry. */
-  #register(): void {
+  #registerInThread(): void {
     const scope = globalThis as { [registryKey]?: Map<string, LockHolder> };
     scope[registryKey] ??= new Map();
     const registry = scope[registryKey];
-    const holder = registry.get(this.#identity);
+    const holder = registry.get(this.#directoryId);
     if (holder !== undefined) throw lockedError(this.#displayPath, holder);
-    registry.set(this.#identity, { ...this.#self, isSelf: true });
-    this.#cleanups.push(() => registry.delete(this.#identity));
+    registry.set(this.#directoryId, { ...this.#ownRecord, isSelf: true });
+    this.#cleanups.push(() => registry.delete(this.#directoryId));
   }
 
   // Step 1: the kernel lock.
@@ -188,11 +189,11 @@ class DirectoryLock implements DiskLock {
    * padded name. Node 22 and later also bind the unpadded name, to lock out release 0.1.0.
    */
   async #bindAbstractSockets(): Promise<void> {
-    const name = `\0everwrite:${this.#identity}`;
+    const name = `\0everwrite:${this.#directoryId}`;
     if (!(await this.#listen(name.padEnd(socketAddressBytes, "\0")))) return;
-    this.#self = { ...this.#self, kernelLock: namespaceOf("net") };
+    this.#ownRecord = { ...this.#ownRecord, kernelLock: namespaceOf("net") };
     if (Number.parseInt(process.versions.node, 10) >= 22) {
-      this.#holdsUnpaddedName = await this.#listen(name);
+      this.#hasUnpaddedAbstractSocket = await this.#listen(name);
     }
   }
 
@@ -209,7 +210,7 @@ class DirectoryLock implements DiskLock {
         this.#open(path, flags);
         return "opened";
       } catch (error) {
-        rethrowShortage(error);
+        rethrowIfResourceExhausted(error);
         return hasCode(error, "EAGAIN", "EBUSY") ? "busy" : "unsupported";
       }
     };
@@ -217,7 +218,7 @@ class DirectoryLock implements DiskLock {
     if (result === "busy") throw await this.#lockedError();
     // A file system may ignore the exclusive flag, so trust it only if a second open fails.
     if (result === "opened" && tryOpen() === "busy") {
-      this.#self = { ...this.#self, kernelLock: platform };
+      this.#ownRecord = { ...this.#ownRecord, kernelLock: platform };
     }
   }
 
@@ -240,7 +241,7 @@ class DirectoryLock implements DiskLock {
       });
     } catch (error) {
       if (hasCode(error, "EADDRINUSE")) throw await this.#lockedError();
-      rethrowShortage(error);
+      rethrowIfResourceExhausted(error);
       return false;
     }
     // Closing the server also removes its socket file.
@@ -253,7 +254,7 @@ class DirectoryLock implements DiskLock {
   /** Addresses the directory by descriptor, so that a path of any length fits in `sun_path`. */
   #shortenSocketDirectory(): void {
     const path = `/proc/self/fd/${this.#open(this.#directory, fs.constants.O_RDONLY)}`;
-    if (ifAvailable(() => fs.existsSync(path))) this.#socketDirectory = path;
+    if (tryOptionalCall(() => fs.existsSync(path))) this.#socketDirectory = path;
   }
 
   /** Returns the path of socket `name`, or undefined if it is too long for a socket address. */
@@ -263,15 +264,15 @@ class DirectoryLock implements DiskLock {
   }
 
   async #createLivenessSocket(): Promise<void> {
-    const name = `LOCK-${this.#self.nonce}`;
+    const name = `LOCK-${this.#ownRecord.nonce}`;
     const path = this.#socketAddress(name);
     if (path === undefined || !(await this.#listen(path))) return;
     // Let other users probe the socket: connecting requires write permission.
-    if (this.#isShared) ifAvailable(() => fs.chmodSync(path, 0o666));
-    this.#self = { ...this.#self, livenessSocket: name };
+    if (this.#isWritableByOthers) tryOptionalCall(() => fs.chmodSync(path, 0o666));
+    this.#ownRecord = { ...this.#ownRecord, livenessSocket: name };
   }
 
-  async #probe(name: string): Promise<SocketState> {
+  async #probeSocket(name: string): Promise<SocketState> {
     const path = this.#socketAddress(name);
     if (name === "" || path === undefined) return "unknown";
     const socket = new net.Socket();
@@ -281,7 +282,7 @@ class DirectoryLock implements DiskLock {
       });
       return "listening";
     } catch (error) {
-      rethrowShortage(error);
+      rethrowIfResourceExhausted(error);
       // EAGAIN means that the accept backlog is full: the lock holder is alive but paused.
       if (hasCode(error, "EAGAIN")) return "listening";
       if (hasCode(error, "ENOENT")) return "missing";
@@ -293,26 +294,26 @@ class DirectoryLock implements DiskLock {
 
   #otherSockets(): string[] {
     const names = fs.readdirSync(this.#directory).filter(isLivenessSocketName);
-    return names.filter((name) => name !== this.#self.livenessSocket);
+    return names.filter((name) => name !== this.#ownRecord.livenessSocket);
   }
 
   /** Returns the socket names of the other processes that hold the lock or are acquiring it. */
   async #findContenders(): Promise<string[]> {
     const contenders: string[] = [];
     for (const name of this.#otherSockets()) {
-      if ((await this.#probe(name)) === "listening") contenders.push(name);
+      if ((await this.#probeSocket(name)) === "listening") contenders.push(name);
     }
-    if (process.platform === "linux" && !this.#holdsUnpaddedName) {
+    if (process.platform === "linux" && !this.#hasUnpaddedAbstractSocket) {
       // Release 0.1.0 on Node 22 binds its abstract socket name without zero padding. Node 20
       // cannot bind or connect to such a name, so look for it in /proc.
-      const sockets = abstractSockets("self", this.#identity) ?? [];
+      const sockets = abstractSockets("self", this.#directoryId) ?? [];
       if (sockets.some((entry) => !entry.endsWith("@"))) contenders.push("unpadded");
     }
     return contenders;
   }
 
   /** Waits for competing processes to give up. Throws LOCKED if one gets the lock or on timeout. */
-  async #waitForWithdrawal(contenders: readonly string[]): Promise<void> {
+  async #waitForContendersToGiveUp(contenders: readonly string[]): Promise<void> {
     let remaining = contenders;
     for (let poll = 0; remaining.length > 0; poll++) {
       const holder = await this.#liveHolder();
@@ -327,9 +328,9 @@ class DirectoryLock implements DiskLock {
 
   async #removeStaleSockets(): Promise<void> {
     for (const name of this.#otherSockets()) {
-      if ((await this.#probe(name)) !== "refused") continue;
+      if ((await this.#probeSocket(name)) !== "refused") continue;
       for (const file of [`${name}.tmp`, name]) {
-        ifAvailable(() => fs.unlinkSync(join(this.#directory, file)));
+        tryOptionalCall(() => fs.unlinkSync(join(this.#directory, file)));
       }
     }
   }
@@ -341,7 +342,7 @@ class DirectoryLock implements DiskLock {
    * which case the lock is held without a LOCK file.
    */
   async #publishRecord(): Promise<boolean> {
-    const { livenessSocket, kernelLock } = this.#self;
+    const { livenessSocket, kernelLock } = this.#ownRecord;
     const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
     this.#cleanups.push(() => {
       if (this.#ownsRecord()) fs.unlinkSync(this.#lockPath);
@@ -373,8 +374,8 @@ class DirectoryLock implements DiskLock {
    */
   #createRecord(): void {
     try {
-      fs.writeFileSync(this.#temporaryPath, encodeLockRecord(this.#self), { mode: 0o644 });
-      if (this.#isShared) ifAvailable(() => fs.chmodSync(this.#temporaryPath, 0o644));
+      fs.writeFileSync(this.#temporaryPath, encodeLockRecord(this.#ownRecord), { mode: 0o644 });
+      if (this.#isWritableByOthers) tryOptionalCall(() => fs.chmodSync(this.#temporaryPath, 0o644));
       linkOrCopy(this.#temporaryPath, this.#lockPath);
     } finally {
       fs.rmSync(this.#temporaryPath, { force: true });
@@ -389,7 +390,11 @@ class DirectoryLock implements DiskLock {
       if (text === "" && graceMs > 0) await systemClock.sleep(graceMs);
       return;
     }
-    if (holderLiveness(record, this.#self, await this.#evidence(record)) === "dead") return;
+    if (
+      holderLiveness(record, this.#ownRecord, await this.#collectLivenessEvidence(record)) ===
+      "dead"
+    )
+      return;
     const holder = this.#holderOf(record);
     const advice = `; if that process no longer uses it, remove ${this.#lockPath} and try again`;
     throw lockedError(this.#displayPath, holder, holder.isSelf ? "" : advice);
@@ -421,12 +426,12 @@ class DirectoryLock implements DiskLock {
   }
 
   #ownsRecord(): boolean {
-    return this.#readRecord()?.nonce === this.#self.nonce;
+    return this.#readRecord()?.nonce === this.#ownRecord.nonce;
   }
 
-  async #evidence(record: LockRecord): Promise<Evidence> {
-    const socket = await this.#probe(record.livenessSocket || record.socket);
-    const { pids, hostname } = this.#self;
+  async #collectLivenessEvidence(record: LockRecord): Promise<LivenessEvidence> {
+    const socket = await this.#probeSocket(record.livenessSocket || record.socket);
+    const { pids, hostname } = this.#ownRecord;
     // The holder's PID is meaningful only in its own PID namespace. Comparing namespace IDs is
     // safe, because Linux reuses an ID only after all processes in the namespace have exited.
     if (record.pids === "" ? record.hostname === hostname : record.pids === pids) {
@@ -438,13 +443,17 @@ class DirectoryLock implements DiskLock {
       record.namespace || record.kernelLock,
     );
     if (!shouldSearch || !isInOtherNetwork) return { socket, process: "unknown" };
-    return { socket, process: containerLiveness(record.pid, this.#identity) };
+    return { socket, process: containerLiveness(record.pid, this.#directoryId) };
   }
 
   async #liveHolder(): Promise<LockHolder | undefined> {
-    const record = ifAvailable(() => this.#readRecord());
-    if (record === undefined || record.nonce === this.#self.nonce) return undefined;
-    const liveness = holderLiveness(record, this.#self, await this.#evidence(record));
+    const record = tryOptionalCall(() => this.#readRecord());
+    if (record === undefined || record.nonce === this.#ownRecord.nonce) return undefined;
+    const liveness = holderLiveness(
+      record,
+      this.#ownRecord,
+      await this.#collectLivenessEvidence(record),
+    );
     return liveness === "alive" ? this.#holderOf(record) : undefined;
   }
 
@@ -460,14 +469,14 @@ class DirectoryLock implements DiskLock {
 
   #holderOf(record: LockRecord): LockHolder {
     const fields = ["pid", "startTime", "pids", "bootId"] as const;
-    return { ...record, isSelf: fields.every((field) => record[field] === this.#self[field]) };
+    return { ...record, isSelf: fields.every((field) => record[field] === this.#ownRecord[field]) };
   }
 }
 
-function newRecord(directory: string): LockRecord {
+function newLockRecord(directory: string): LockRecord {
   return {
     pid: process.pid,
-    startTime: isProcForeign() ? "" : processStat(process.pid).startTime,
+    startTime: isProcFromOtherPidNamespace() ? "" : processStat(process.pid).startTime,
     bootId: readProc("sys/kernel/random/boot_id")?.trim() ?? "",
     pids: namespaceOf("pid"),
     hostname: os.hostname(),
@@ -475,13 +484,13 @@ function newRecord(directory: string): LockRecord {
     nonce: randomUUID(),
     kernelLock: "",
     livenessSocket: "",
-    isRemote: !ifAvailable(() => isLocal(directory)),
+    isRemote: !tryOptionalCall(() => isOnLocalFileSystem(directory)),
     namespace: "",
     socket: "",
   };
 }
 
-function isLocal(realPath: string): boolean {
+function isOnLocalFileSystem(realPath: string): boolean {
   // A mapped network drive resolves to a UNC path.
   if (process.platform === "win32") return !realPath.startsWith("\\\\");
   const { type } = fs.statfsSync(realPath, { bigint: true });
@@ -528,15 +537,15 @@ function processLiveness(record: LockRecord): Liveness {
     // EPERM means that the process exists.
     if (hasCode(error, "ESRCH")) return "dead";
   }
-  if (isProcForeign()) return "unknown";
+  if (isProcFromOtherPidNamespace()) return "unknown";
   const { isZombie, startTime } = processStat(record.pid);
   const isReused = startTime !== "" && record.startTime !== "" && startTime !== record.startTime;
   return isZombie || isReused ? "dead" : "alive";
 }
 
 /** True if /proc belongs to another PID namespace, so that its PIDs name other processes. */
-function isProcForeign(): boolean {
-  const pid = ifAvailable(() => fs.readlinkSync("/proc/self"));
+function isProcFromOtherPidNamespace(): boolean {
+  const pid = tryOptionalCall(() => fs.readlinkSync("/proc/self"));
   return pid !== undefined && Number(pid) !== process.pid;
 }
 
@@ -574,19 +583,19 @@ function abstractSockets(pid: string, identity: string): string[] | undefined {
 }
 
 function namespaceOf(kind: "net" | "pid"): string {
-  return ifAvailable(() => fs.readlinkSync(`/proc/self/ns/${kind}`)) ?? "";
+  return tryOptionalCall(() => fs.readlinkSync(`/proc/self/ns/${kind}`)) ?? "";
 }
 
 function readProc(path: string): string | undefined {
-  return ifAvailable(() => fs.readFileSync(`/proc/${path}`, "latin1"));
+  return tryOptionalCall(() => fs.readFileSync(`/proc/${path}`, "latin1"));
 }
 
 /** Returns undefined if the platform, the file system or permissions do not allow the call. */
-function ifAvailable<T>(call: () => T): T | undefined {
+function tryOptionalCall<T>(call: () => T): T | undefined {
   try {
     return call();
   } catch (error) {
-    rethrowShortage(error);
+    rethrowIfResourceExhausted(error);
     return undefined;
   }
 }
@@ -595,6 +604,6 @@ function ifAvailable<T>(call: () => T): T | undefined {
  * Rethrows an error caused by a lack of descriptors or memory. Treating such an error as an
  * unsupported feature would skip a locking step.
  */
-function rethrowShortage(error: unknown): void {
+function rethrowIfResourceExhausted(error: unknown): void {
   if (hasCode(error, "EMFILE", "ENFILE", "ENOMEM", "ENOBUFS")) throw error;
 }

@@ -17,7 +17,7 @@ const poolThreads = 4;
 export class ReadLatencyMonitor {
   readonly #clock: Clock;
   #allowsSyncReads: boolean;
-  #fastReadsLeft = 1;
+  #fastReadsUntilSyncMode = 1;
   #readsInFlight = 0;
 
   /** With `startsSlow`, reads are asynchronous until the first fast read. */
@@ -39,7 +39,7 @@ export class ReadLatencyMonitor {
   endSyncRead(startedAt: number): void {
     if (this.#clock.elapsed() - startedAt <= slowReadMs) return;
     this.#allowsSyncReads = false;
-    this.#fastReadsLeft = fastReadsNeeded;
+    this.#fastReadsUntilSyncMode = fastReadsNeeded;
   }
 
   /** Runs an asynchronous read, and records its latency if it succeeds. */
@@ -58,7 +58,7 @@ export class ReadLatencyMonitor {
 
   #recordAsyncRead(isFast: boolean): void {
     if (this.#allowsSyncReads) return;
-    this.#fastReadsLeft = isFast ? this.#fastReadsLeft - 1 : fastReadsNeeded;
-    if (this.#fastReadsLeft <= 0) this.#allowsSyncReads = true;
+    this.#fastReadsUntilSyncMode = isFast ? this.#fastReadsUntilSyncMode - 1 : fastReadsNeeded;
+    if (this.#fastReadsUntilSyncMode <= 0) this.#allowsSyncReads = true;
   }
 }

@@ -1,7 +1,7 @@
 /** The retry policy for a shortage of file descriptors or threads. */
 import type { Clock } from "./clock.ts";
 
-const retryMs = 100;
+const retryDelayMs = 100;
 const retriesMax = 10;
 
 /**
@@ -11,7 +11,7 @@ const retriesMax = 10;
  */
 export class ShortageRetries {
   readonly #clock: Clock;
-  #failures = 0;
+  #consecutiveFailures = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -19,13 +19,13 @@ export class ShortageRetries {
 
   /** Resolves with whether to retry. Always yields, so a caller's loop cannot starve timers. */
   async wait(): Promise<boolean> {
-    this.#failures += 1;
-    const mayRetry = this.#failures <= retriesMax;
-    await this.#clock.sleep(mayRetry ? retryMs : 0);
+    this.#consecutiveFailures += 1;
+    const mayRetry = this.#consecutiveFailures <= retriesMax;
+    await this.#clock.sleep(mayRetry ? retryDelayMs : 0);
     return mayRetry;
   }
 
   reset(): void {
-    this.#failures = 0;
+    this.#consecutiveFailures = 0;
   }
 }

@@ -23,12 +23,12 @@ type SeekAction = (cursor: Cursor) => void;
 export class LevelIterator implements Cursor {
   readonly #tables: readonly LazyTable[];
   readonly #options: TableCursorOptions;
-  #inner = emptyCursor;
-  #position = -1;
+  #tableCursor = emptyCursor;
+  #tableIndex = -1;
   /** Direction of the last move. Determines which table follows an exhausted one. */
   #forward = true;
   /** The seek to apply once `load` has opened the table. */
-  #pendingSeek: SeekAction = toFirst;
+  #pendingSeek: SeekAction = seekToFirst;
 
   constructor(tables: readonly LazyTable[], options: TableCursorOptions) {
     this.#tables = tables;
@@ -36,74 +36,74 @@ export class LevelIterator implements Cursor {
   }
 
   get state(): number {
-    return this.#inner.state;
+    return this.#tableCursor.state;
   }
 
   get bytes(): Uint8Array {
-    return this.#inner.bytes;
+    return this.#tableCursor.bytes;
   }
 
   get prefixAt(): number {
-    return this.#inner.prefixAt;
+    return this.#tableCursor.prefixAt;
   }
 
   get prefixLength(): number {
-    return this.#inner.prefixLength;
+    return this.#tableCursor.prefixLength;
   }
 
   get suffixAt(): number {
-    return this.#inner.suffixAt;
+    return this.#tableCursor.suffixAt;
   }
 
   get suffixLength(): number {
-    return this.#inner.suffixLength;
+    return this.#tableCursor.suffixLength;
   }
 
   get valueAt(): number {
-    return this.#inner.valueAt;
+    return this.#tableCursor.valueAt;
   }
 
   get valueLength(): number {
-    return this.#inner.valueLength;
+    return this.#tableCursor.valueLength;
   }
 
   get kind(): number {
-    return this.#inner.kind;
+    return this.#tableCursor.kind;
   }
 
   get sequence(): number {
-    return this.#inner.sequence;
+    return this.#tableCursor.sequence;
   }
 
   get expiry(): number {
-    return this.#inner.expiry;
+    return this.#tableCursor.expiry;
   }
 
   get head(): number {
-    return this.#inner.head;
+    return this.#tableCursor.head;
   }
 
   first(): void {
     this.#forward = true;
-    this.#seekInTable(0, toFirst);
-    this.#skipEmpty();
+    this.#seekInTable(0, seekToFirst);
+    this.#skipExhaustedTables();
   }
 
   last(): void {
     this.#forward = false;
-    this.#seekInTable(this.#tables.length - 1, toLast);
-    this.#skipEmpty();
+    this.#seekInTable(this.#tables.length - 1, seekToLast);
+    this.#skipExhaustedTables();
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
     this.#forward = true;
     const position = this.#findTable(key, at, length, true);
-    if (this.#selectTable(position)) this.#inner.seek(key, at, length);
+    if (this.#selectTable(position)) this.#tableCursor.seek(key, at, length);
     else {
       const copy = key.slice(at, at + length);
       this.#pendingSeek = (cursor) => cursor.seek(copy, 0, length);
     }
-    this.#skipEmpty();
+    this.#skipExhaustedTables();
   }
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
@@ -113,51 +113,51 @@ export class LevelIterator implements Cursor {
       this.close();
       return;
     }
-    if (this.#selectTable(position)) this.#inner.seekBelow(key, at, length, orEqual);
+    if (this.#selectTable(position)) this.#tableCursor.seekBelow(key, at, length, orEqual);
     else {
       const copy = key.slice(at, at + length);
       this.#pendingSeek = (cursor) => cursor.seekBelow(copy, 0, length, orEqual);
     }
-    this.#skipEmpty();
+    this.#skipExhaustedTables();
   }
 
   next(): void {
     this.#forward = true;
-    this.#inner.next();
-    if (this.#inner.state === atEnd) this.#skipEmpty();
+    this.#tableCursor.next();
+    if (this.#tableCursor.state === atEnd) this.#skipExhaustedTables();
   }
 
   previous(): void {
     this.#forward = false;
-    this.#inner.previous();
-    if (this.#inner.state === atEnd) this.#skipEmpty();
+    this.#tableCursor.previous();
+    if (this.#tableCursor.state === atEnd) this.#skipExhaustedTables();
   }
 
   async load(): Promise<void> {
-    while (this.#inner.state === blocked) {
-      if (this.#inner === blockedCursor) await this.#openAsync();
-      else await this.#inner.load();
-      this.#skipEmpty();
+    while (this.#tableCursor.state === blocked) {
+      if (this.#tableCursor === blockedCursor) await this.#openAsync();
+      else await this.#tableCursor.load();
+      this.#skipExhaustedTables();
     }
   }
 
   close(): void {
-    this.#inner.close();
-    this.#inner = emptyCursor;
-    this.#position = -1;
+    this.#tableCursor.close();
+    this.#tableCursor = emptyCursor;
+    this.#tableIndex = -1;
   }
 
   /** Advances to adjacent tables until one has an entry in the current direction. */
-  #skipEmpty(): void {
-    while (this.#inner.state === atEnd && this.#position >= 0) {
-      const neighbour = this.#position + (this.#forward ? 1 : -1);
+  #skipExhaustedTables(): void {
+    while (this.#tableCursor.state === atEnd && this.#tableIndex >= 0) {
+      const neighbour = this.#tableIndex + (this.#forward ? 1 : -1);
       if (neighbour < 0 || neighbour >= this.#tables.length) return;
-      this.#seekInTable(neighbour, this.#forward ? toFirst : toLast);
+      this.#seekInTable(neighbour, this.#forward ? seekToFirst : seekToLast);
     }
   }
 
   #seekInTable(position: number, move: SeekAction): void {
-    if (this.#selectTable(position)) move(this.#inner);
+    if (this.#selectTable(position)) move(this.#tableCursor);
     else this.#pendingSeek = move;
   }
 
@@ -169,23 +169,23 @@ export class LevelIterator implements Cursor {
     const target = Math.max(0, position);
     const table = this.#tables[target];
     if (table === undefined) return true;
-    const isCurrent = target === this.#position && this.#inner !== blockedCursor;
+    const isCurrent = target === this.#tableIndex && this.#tableCursor !== blockedCursor;
     if (isCurrent) return true;
     // Reset the position first. Otherwise, if opening throws, the next seek would skip this table.
     this.close();
     const mayOpen = table.isOpen || this.#options.mayRead();
-    this.#inner = mayOpen ? table.table().cursor(this.#options) : blockedCursor;
-    this.#position = target;
+    this.#tableCursor = mayOpen ? table.table().cursor(this.#options) : blockedCursor;
+    this.#tableIndex = target;
     return mayOpen;
   }
 
   async #openAsync(): Promise<void> {
-    const position = this.#position;
+    const position = this.#tableIndex;
     const table = await this.#tables[position]?.tableAsync();
     // The iterator was closed during the await.
-    if (table === undefined || this.#position !== position) return;
-    this.#inner = table.cursor(this.#options);
-    this.#pendingSeek(this.#inner);
+    if (table === undefined || this.#tableIndex !== position) return;
+    this.#tableCursor = table.cursor(this.#options);
+    this.#pendingSeek(this.#tableCursor);
   }
 
   /** Index of the last table that starts before the key (or at it, if `orEqual`), or -1. */
@@ -219,5 +219,5 @@ const emptyCursor: Cursor = {
 /** Placeholder used while the selected table waits for an asynchronous open. */
 const blockedCursor: Cursor = { ...emptyCursor, state: blocked };
 
-const toFirst: SeekAction = (cursor) => cursor.first();
-const toLast: SeekAction = (cursor) => cursor.last();
+const seekToFirst: SeekAction = (cursor) => cursor.first();
+const seekToLast: SeekAction = (cursor) => cursor.last();

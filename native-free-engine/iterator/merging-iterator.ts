@@ -3,7 +3,7 @@
  * version visible at the reader's sequence number. Deleted and expired keys are skipped.
  */
 import { atEnd, atEntry, blocked, type Cursor, type CursorEntry } from "../base/cursor.ts";
-import { isHidden, type SnapshotMark } from "./visibility.ts";
+import { isDeletedOrExpired, type SnapshotMark } from "./visibility.ts";
 
 export interface MergingIterator {
   /**
@@ -103,7 +103,7 @@ export class ForwardMergingIterator implements MergingIterator {
         return;
       }
       this.current = best;
-      if (!isHidden(best.kind, best.expiry, time)) {
+      if (!isDeletedOrExpired(best.kind, best.expiry, time)) {
         this.state = atEntry;
         return;
       }
@@ -191,7 +191,7 @@ export class ReverseMergingIterator implements MergingIterator {
         return;
       }
       this.current = best;
-      if (!isHidden(best.kind, best.expiry, this.#readPoint.time)) {
+      if (!isDeletedOrExpired(best.kind, best.expiry, this.#readPoint.time)) {
         this.state = atEntry;
         return;
       }

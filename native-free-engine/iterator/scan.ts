@@ -5,7 +5,7 @@
  */
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
 import { compareBytes } from "../base/bytes.ts";
-import { allocateOut, copyOut } from "../base/copy-out.ts";
+import { allocateResultBytes, copyRangeForCaller } from "../base/copy-out.ts";
 import { atEnd, blocked, type CursorEntry, kindExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
@@ -13,7 +13,7 @@ import { EngineError } from "../errors.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
 
 /** Work charged to `EventLoopBudget` per call, for cursor setup and seeks. A get costs 1 unit. */
-const unitsPerCall = 8;
+const workUnitsPerCall = 8;
 /** Charging this many units makes the event-loop budget read the clock. */
 const unitsPerClockCheck = 16;
 const entriesPerClockCheck = 64;
@@ -48,10 +48,10 @@ export class EngineScan implements Scan {
   /** Target of a `seek` made before the iterator was created. */
   #pendingSeekKey: Uint8Array | undefined;
   /** The value of every entry in a keys-only scan. */
-  readonly #noValue = allocateOut(0);
-  #remaining: number;
+  readonly #emptyValue = allocateResultBytes(0);
+  #remainingEntryCount: number;
   #started = false;
-  #busy = false;
+  #isReading = false;
   #closed = false;
   #ended = false;
   /**
@@ -62,7 +62,7 @@ export class EngineScan implements Scan {
 
   constructor(options: EngineScanOptions) {
     this.#options = options;
-    this.#remaining = options.limit;
+    this.#remainingEntryCount = options.limit;
   }
 
   nextMany(count: number): Promise<Pair[]> {
@@ -75,17 +75,17 @@ export class EngineScan implements Scan {
       throw new TypeError(`count must be a positive integer, got ${String(count)}`);
     }
     if (this.#closed) throw new EngineError("CLOSED", "the scan is closed");
-    if (this.#busy)
+    if (this.#isReading)
       throw new TypeError("the previous nextMany() of this scan has not finished; await it first");
     if (this.#failure !== undefined) throw this.#failure.error;
-    this.#busy = true;
+    this.#isReading = true;
     try {
       // Yield if this event-loop turn's time budget is spent, which many short scans can cause.
       // Yield before reading, so that waiting scans hold no results: with 128 concurrent scans,
       // yielding afterwards spent a third of the time in GC and slowed a 50-entry scan from 25 to
       // 60 µs.
       const { budget, isLowPriority } = this.#options;
-      if (budget.shouldYield(unitsPerCall)) await budget.waitForBudget();
+      if (budget.shouldYield(workUnitsPerCall)) await budget.waitForBudget();
       this.#iterator ??= this.#options.createIterator();
       while (this.#iterator === undefined && !this.#closed) {
         if (isLowPriority) await budget.throttle();
@@ -97,29 +97,30 @@ export class EngineScan implements Scan {
         throw new EngineError("CLOSED", "the scan was closed while waiting to start");
       }
       const pairs: Pair[] = [];
-      const countMax = Math.min(count, this.#remaining);
+      const countMax = Math.min(count, this.#remainingEntryCount);
       for (let bytes = 0; ; ) {
-        bytes += this.#fill(iterator, pairs, countMax, bytesMax - bytes);
+        bytes += this.#appendEntries(iterator, pairs, countMax, bytesMax - bytes);
         if (pairs.length === countMax || bytes >= bytesMax || this.#ended) break;
         if (iterator.state === blocked) await iterator.load();
         if (budget.shouldYield(entriesPerClockCheck)) await budget.resolveNextTurn(undefined);
         if (this.#closed) throw new EngineError("CLOSED", "the scan was closed while reading");
       }
       budget.shouldYield(pairs.length >>> 1);
-      this.#remaining -= pairs.length;
+      this.#remainingEntryCount -= pairs.length;
       return pairs;
     } catch (error) {
       this.#failure = { error };
       throw error;
     } finally {
-      this.#busy = false;
+      this.#isReading = false;
       if (this.#closed) this.#options.onClose();
     }
   }
 
   seek(key: string | Uint8Array): void {
     if (this.#closed) throw new EngineError("CLOSED", "the scan is closed");
-    if (this.#busy) throw new TypeError("cannot seek while nextMany() is running; await it first");
+    if (this.#isReading)
+      throw new TypeError("cannot seek while nextMany() is running; await it first");
     const length = loadKey(key);
     this.#ended = false;
     try {
@@ -148,7 +149,7 @@ export class EngineScan implements Scan {
     if (this.#closed) return;
     this.#closed = true;
     this.#ended = true;
-    if (!this.#busy) this.#options.onClose();
+    if (!this.#isReading) this.#options.onClose();
   }
 
   #seek(iterator: MergingIterator, key: Uint8Array, length: number): void {
@@ -157,11 +158,12 @@ export class EngineScan implements Scan {
     const order =
       startBound === undefined ? 0 : compareBytes(key, 0, length, startBound, 0, startBound.length);
     this.#started = true;
-    if (startBound !== undefined && (reverse ? order >= 0 : order < 0)) this.#start(iterator);
+    if (startBound !== undefined && (reverse ? order >= 0 : order < 0))
+      this.#seekToRangeStart(iterator);
     else iterator.seek(key, 0, length, true);
   }
 
-  #start(iterator: MergingIterator): void {
+  #seekToRangeStart(iterator: MergingIterator): void {
     const { reverse, bounds } = this.#options;
     this.#started = true;
     const { low, high } = bounds;
@@ -174,11 +176,16 @@ export class EngineScan implements Scan {
    * Appends entries to `pairs` until a limit is reached, the event-loop budget is spent or the
    * iterator blocks. Returns the number of value bytes added.
    */
-  #fill(iterator: MergingIterator, pairs: Pair[], countMax: number, bytesMax: number): number {
+  #appendEntries(
+    iterator: MergingIterator,
+    pairs: Pair[],
+    countMax: number,
+    bytesMax: number,
+  ): number {
     const { budget } = this.#options;
     if (!this.#started) {
       const seekKey = this.#pendingSeekKey;
-      if (seekKey === undefined) this.#start(iterator);
+      if (seekKey === undefined) this.#seekToRangeStart(iterator);
       else this.#seek(iterator, seekKey, seekKey.length);
     }
     let bytes = 0;
@@ -198,7 +205,7 @@ export class EngineScan implements Scan {
       pairs.push(pair);
       bytes += pair[1].length;
       // Do not advance past the scan's limit: that entry would never be read.
-      if (pairs.length < this.#remaining) iterator.next();
+      if (pairs.length < this.#remainingEntryCount) iterator.next();
       if (bytes >= bytesMax) break;
     }
     return bytes;
@@ -206,21 +213,21 @@ export class EngineScan implements Scan {
 
   #isPastEnd(cursor: CursorEntry): boolean {
     const { bounds, reverse } = this.#options;
-    if (reverse) return bounds.low !== undefined && compareTo(cursor, bounds.low) < 0;
-    return bounds.high !== undefined && compareTo(cursor, bounds.high) >= 0;
+    if (reverse) return bounds.low !== undefined && compareEntryToKey(cursor, bounds.low) < 0;
+    return bounds.high !== undefined && compareEntryToKey(cursor, bounds.high) >= 0;
   }
 
   #copyEntry(cursor: CursorEntry): Pair {
     const { bytes, prefixAt, prefixLength, suffixAt, suffixLength } = cursor;
-    const key = allocateOut(prefixLength + suffixLength);
+    const key = allocateResultBytes(prefixLength + suffixLength);
     for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
     for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;
-    if (!this.#options.values) return [key, this.#noValue];
-    return [key, copyOut(bytes, cursor.valueAt, cursor.valueLength)];
+    if (!this.#options.values) return [key, this.#emptyValue];
+    return [key, copyRangeForCaller(bytes, cursor.valueAt, cursor.valueLength)];
   }
 }
 
-function compareTo(cursor: CursorEntry, key: Uint8Array): number {
+function compareEntryToKey(cursor: CursorEntry, key: Uint8Array): number {
   const { bytes, prefixAt, prefixLength } = cursor;
   const head = Math.min(prefixLength, key.length);
   const order = compareBytes(bytes, prefixAt, head, key, 0, head);

@@ -16,7 +16,7 @@ export interface SnapshotMark {
 }
 
 /** Whether the entry is a tombstone or has expired at `time`. */
-export function isHidden(kind: number, expiry: number, time: number): boolean {
+export function isDeletedOrExpired(kind: number, expiry: number, time: number): boolean {
   return kind === kindTombstone || (kind === kindExpiring && expiry <= time);
 }
 
@@ -30,7 +30,7 @@ export class VersionRetention {
    * Snapshot stripe (see the file header) of the previous, newer version of this key. For a key's
    * first version, the value is above every stripe.
    */
-  #newerStripe = 0;
+  #previousSnapshotStripe = 0;
 
   /** `snapshots` must be in ascending sequence order. */
   constructor(snapshots: readonly SnapshotMark[], now: number) {
@@ -40,7 +40,7 @@ export class VersionRetention {
   }
 
   startKey(): void {
-    this.#newerStripe = this.#snapshots.length + 1;
+    this.#previousSnapshotStripe = this.#snapshots.length + 1;
   }
 
   /**
@@ -48,10 +48,10 @@ export class VersionRetention {
    * means that a table outside this job may hold an older version, which a tombstone must hide.
    */
   decide(kind: number, sequence: number, expiry: number, mayExistDeeper: boolean): RetentionAction {
-    const stripe = this.#stripeOf(sequence);
-    const newer = this.#newerStripe;
+    const stripe = this.#snapshotStripeOf(sequence);
+    const newer = this.#previousSnapshotStripe;
     if (stripe >= newer) return "drop";
-    this.#newerStripe = stripe;
+    this.#previousSnapshotStripe = stripe;
     const isDeleted = kind === kindTombstone || this.#isExpiredFor(kind, expiry, stripe, newer);
     if (!isDeleted) return "keep";
     if (stripe === 0 && !mayExistDeeper) return "drop";
@@ -60,11 +60,11 @@ export class VersionRetention {
 
   /** Returns the sequence number to store: 0 if the version is visible to every snapshot. */
   storedSequence(sequence: number): number {
-    return this.#stripeOf(sequence) === 0 ? 0 : sequence;
+    return this.#snapshotStripeOf(sequence) === 0 ? 0 : sequence;
   }
 
   /** Returns a version's snapshot stripe: the number of snapshots older than `sequence`. */
-  #stripeOf(sequence: number): number {
+  #snapshotStripeOf(sequence: number): number {
     const snapshots = this.#snapshots;
     let stripe = 0;
     while (stripe < snapshots.length && snapshots[stripe]!.sequence < sequence) stripe++;

@@ -58,13 +58,13 @@ export function encodeState(state: ManifestState): string {
     lastSequence: state.lastSequence,
     logNumber: state.logNumber,
     sealedLogs: state.sealedLogs,
-    added: added.map(encodeAdded),
+    added: added.map(encodeAddedTable),
   });
 }
 
 export function encodeEdit(edit: VersionEdit): string {
   const { added, removed, ...numbers } = edit;
-  return JSON.stringify({ ...numbers, added: added.map(encodeAdded), removed });
+  return JSON.stringify({ ...numbers, added: added.map(encodeAddedTable), removed });
 }
 
 export function parsePayload(json: string): ParsedPayload {
@@ -108,12 +108,12 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
 
 /** Decodes a version edit from a manifest record, or returns an error message. */
 export function decodeEdit(fields: PayloadFields): VersionEdit | string {
-  const added = readList(fields.get("added"), readAdded);
+  const added = readList(fields.get("added"), readAddedTable);
   if (typeof added === "string") return `added: ${added}`;
-  const removed = readList(fields.get("removed") ?? [], readRemoved);
+  const removed = readList(fields.get("removed") ?? [], readRemovedTable);
   if (typeof removed === "string") return `removed: ${removed}`;
   const sealed = fields.get("sealedLogs");
-  const sealedLogs = sealed === undefined ? undefined : readList(sealed, readSealed);
+  const sealedLogs = sealed === undefined ? undefined : readList(sealed, readSealedLog);
   if (typeof sealedLogs === "string") return `sealedLogs: ${sealedLogs}`;
   const numbers: { nextFile?: number; lastSequence?: number; logNumber?: number } = {};
   for (const name of ["nextFile", "lastSequence", "logNumber"] as const) {
@@ -136,7 +136,7 @@ function readList<T>(value: unknown, read: (item: unknown) => T | string): T[] |
   return list;
 }
 
-function readAdded(item: unknown): AddedTable | string {
+function readAddedTable(item: unknown): AddedTable | string {
   const fields = toFieldMap(item);
   if (fields === undefined) return "the value is not a list of objects";
   const level = fields.get("level");
@@ -175,13 +175,13 @@ function readKey(value: unknown): Uint8Array | undefined {
   return bytes.length <= keyBytesMax && base64(bytes) === value ? bytes : undefined;
 }
 
-function readRemoved(item: unknown): RemovedTable | string {
+function readRemovedTable(item: unknown): RemovedTable | string {
   const { level, number } = (item ?? {}) as { level?: unknown; number?: unknown };
   if (!isUint(level) || !isUint(number)) return "level or number is not a non-negative integer";
   return { level, number };
 }
 
-function readSealed(item: unknown): SealedLog | string {
+function readSealedLog(item: unknown): SealedLog | string {
   const { number, end } = (item ?? {}) as { number?: unknown; end?: unknown };
   if (!isUint(number) || !isUint(end)) return "number or end is not a non-negative integer";
   return { number, end };
@@ -196,7 +196,7 @@ function isUint(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
-function encodeAdded({ level, table }: AddedTable): Record<string, string | number> {
+function encodeAddedTable({ level, table }: AddedTable): Record<string, string | number> {
   const fields: Record<string, string | number> = { level };
   for (const name of numericTableFields) fields[name] = table[name];
   if (table.rawBytes !== undefined) fields["rawBytes"] = table.rawBytes;

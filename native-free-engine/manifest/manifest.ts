@@ -9,7 +9,7 @@
 
 import { readU32, trimTrailingZeros } from "../base/bytes.ts";
 import {
-  currentName,
+  currentFileName,
   logName,
   manifestName,
   parseFileName,
@@ -22,9 +22,9 @@ import {
   corruptionError,
   type EngineError,
   ioError,
-  isShortage,
+  isResourceShortage,
   type Place,
-  unlessCorrupt,
+  undefinedIfCorrupt,
 } from "../errors.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import {
@@ -61,7 +61,7 @@ const openingBrace = 0x7b;
 export class ManifestWriter {
   readonly number: number;
   readonly #file: DiskFile;
-  #bytes = 0;
+  #fileBytes = 0;
   /** File offset up to which the manifest is synced. */
   #durableOffset = 0;
   #snapshotBytes = 0;
@@ -102,14 +102,14 @@ export class ManifestWriter {
     });
     try {
       writeFullySync(file, header, 0, header.length, 0);
-      writer.#bytes = header.length;
+      writer.#fileBytes = header.length;
       await writer.#writeEdit(encodeState(state));
       await disk.syncDirectory(directory);
     } catch (cause) {
       writer.close();
       throw ioError({ file: manifestName(number) }, "creation", cause);
     }
-    writer.#snapshotBytes = writer.#bytes;
+    writer.#snapshotBytes = writer.#fileBytes;
     return writer;
   }
 
@@ -119,12 +119,12 @@ export class ManifestWriter {
   }
 
   get bytes(): number {
-    return this.#bytes;
+    return this.#fileBytes;
   }
 
   /** Whether the file exceeds both `bytes` and five times its initial size. */
   shouldRoll(bytes: number): boolean {
-    return this.#bytes > Math.max(bytes, 5 * this.#snapshotBytes);
+    return this.#fileBytes > Math.max(bytes, 5 * this.#snapshotBytes);
   }
 
   /** Resolves once the edit is durable. After a failure, every append rejects with that error. */
@@ -162,9 +162,9 @@ export class ManifestWriter {
   /** Writes and syncs an edit, then appends a seal record, which marks the edit as durable. */
   async #writeEdit(json: string): Promise<void> {
     const text = Buffer.from(json, "utf8");
-    const textEnd = this.#bytes + recordHeaderBytes + text.length;
+    const textEnd = this.#fileBytes + recordHeaderBytes + text.length;
     const end = Math.ceil(textEnd / sectorBytes) * sectorBytes;
-    const bytes = new Uint8Array(end - this.#bytes).fill(0x20);
+    const bytes = new Uint8Array(end - this.#fileBytes).fill(0x20);
     bytes.set(text, recordHeaderBytes);
     this.#writeRecord(bytes, recordTypeEdit);
     await this.#file.sync();
@@ -175,9 +175,9 @@ export class ManifestWriter {
   #writeRecord(bytes: Uint8Array, type: number): void {
     const payloadBytes = bytes.length - recordHeaderBytes;
     const fields = { type, payloadBytes, operations: 0, durableSequence: this.#durableOffset };
-    writeRecordHeader(bytes, 0, this.number, fields, this.#bytes);
-    writeFullySync(this.#file, bytes, 0, bytes.length, this.#bytes);
-    this.#bytes += bytes.length;
+    writeRecordHeader(bytes, 0, this.number, fields, this.#fileBytes);
+    writeFullySync(this.#file, bytes, 0, bytes.length, this.#fileBytes);
+    this.#fileBytes += bytes.length;
   }
 }
 
@@ -188,11 +188,11 @@ export function readManifest(disk: Disk, directory: string, number: number): Man
   if (bytes === undefined) return { kind: "missing" };
   const header = readFileHeader(bytes, bytes.length, { magic: manifestMagic, number });
   if (header.kind === "header") return readEdits(bytes, number);
-  if (header.kind === "damaged") return damagedAt(number, 0, header.what);
+  if (header.kind === "damaged") return corruptionResult(number, 0, header.what);
   return { kind: "tooNew", what: `has format version ${header.version}` };
 }
 
-function damagedAt(number: number, offset: number, what: string): ManifestReadResult {
+function corruptionResult(number: number, offset: number, what: string): ManifestReadResult {
   return { kind: "damaged", place: { file: manifestName(number), offset }, what };
 }
 
@@ -209,32 +209,36 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
     if (edit.kind !== "record") {
       const what = edit.kind === "end" ? "edit record is missing" : edit.what;
       const proof = findDurabilityProof(bytes, at, number);
-      if (proof !== undefined) return damagedAt(number, at, `${what}, and ${proof}`);
-      if (state === undefined) return damagedAt(number, at, what);
+      if (proof !== undefined) return corruptionResult(number, at, `${what}, and ${proof}`);
+      if (state === undefined) return corruptionResult(number, at, what);
       // Zeros are unwritten space, not a torn write.
       const isTorn = trimTrailingZeros(bytes, at, bytes.length) > at;
       return { kind: "ok", state, tornBytes: isTorn ? bytes.length - at : 0 };
     }
     if (edit.type !== recordTypeEdit || edit.durableSequence !== durable) {
-      return damagedAt(number, at, "edit record has the wrong type or durable offset");
+      return corruptionResult(number, at, "edit record has the wrong type or durable offset");
     }
     const payload = parsePayload(decodeText(bytes, edit.payloadAt, edit.payloadBytes));
     if (payload.kind === "tooNew") return payload;
-    if (payload.kind === "damaged") return damagedAt(number, at, payload.what);
+    if (payload.kind === "damaged") return corruptionResult(number, at, payload.what);
     const next =
       state === undefined ? decodeState(payload.fields) : applyPayload(state, payload.fields);
-    if (typeof next === "string") return damagedAt(number, at, next);
+    if (typeof next === "string") return corruptionResult(number, at, next);
     state = next;
     durable = edit.next;
     const seal = readRecord(bytes, durable, bytes.length, number);
     if (seal.kind === "record") {
       if (seal.type !== recordTypeSeal || seal.durableSequence !== durable) {
-        return damagedAt(number, durable, "seal record has the wrong type or durable offset");
+        return corruptionResult(
+          number,
+          durable,
+          "seal record has the wrong type or durable offset",
+        );
       }
     } else {
       const what = seal.kind === "end" ? "seal record is missing" : seal.what;
       const proof = findDurabilityProof(bytes, durable, number);
-      if (proof !== undefined) return damagedAt(number, durable, `${what}, and ${proof}`);
+      if (proof !== undefined) return corruptionResult(number, durable, `${what}, and ${proof}`);
     }
     // Continue even if the seal record was unreadable: a power failure can lose an unsynced seal
     // but keep the next edit, which is still valid.
@@ -313,13 +317,13 @@ export function readCurrent(disk: Disk, directory: string): CurrentReadResult {
 
 /** Returns up to 64 bytes of CURRENT without validation, or undefined if the file is missing. */
 export function readCurrentText(disk: Disk, directory: string): string | undefined {
-  const bytes = readFile(disk, directory, currentName, currentFileBytesMax);
+  const bytes = readFile(disk, directory, currentFileName, currentFileBytesMax);
   return bytes && Buffer.from(bytes).toString("latin1");
 }
 
 /** Atomically points CURRENT at a manifest, which must already be durable. */
 export async function switchCurrent(disk: Disk, directory: string, number: number): Promise<void> {
-  const path = pathIn(directory, currentName);
+  const path = pathIn(directory, currentFileName);
   const temporary = path + temporarySuffix;
   try {
     // A crash may have left a stale temporary file.
@@ -335,7 +339,7 @@ export async function switchCurrent(disk: Disk, directory: string, number: numbe
     disk.renameSync(temporary, path);
     await disk.syncDirectory(directory);
   } catch (cause) {
-    throw ioError({ file: currentName }, "replacement", cause);
+    throw ioError({ file: currentFileName }, "replacement", cause);
   }
 }
 
@@ -365,34 +369,34 @@ interface RollingManifestOptions {
 /** Appends to the active manifest, and replaces it with a snapshot when it grows too large. */
 export class RollingManifest {
   readonly #options: RollingManifestOptions;
-  #current: ManifestWriter;
+  #activeWriter: ManifestWriter;
 
   constructor(first: ManifestWriter, options: RollingManifestOptions) {
-    this.#current = first;
+    this.#activeWriter = first;
     this.#options = options;
   }
 
   /** The error that disabled further appends, if any. */
   get failure(): EngineError | undefined {
-    return this.#current.failure;
+    return this.#activeWriter.failure;
   }
 
   /** Resolves once the edit is durable. Calls must not overlap. */
   async append(edit: VersionEdit): Promise<void> {
-    if (this.#current.shouldRoll(this.#options.rollBytes)) await this.#roll();
-    await this.#current.append(edit);
+    if (this.#activeWriter.shouldRoll(this.#options.rollBytes)) await this.#switchToNewManifest();
+    await this.#activeWriter.append(edit);
   }
 
   finish(): Promise<void> {
-    return this.#current.finish();
+    return this.#activeWriter.finish();
   }
 
   close(): void {
-    this.#current.close();
+    this.#activeWriter.close();
   }
 
-  async #roll(): Promise<void> {
-    const previous = this.#current;
+  async #switchToNewManifest(): Promise<void> {
+    const previous = this.#activeWriter;
     const { disk, directory } = this.#options;
     const number = this.#options.allocateFileNumber();
     let next: ManifestWriter | undefined;
@@ -401,13 +405,13 @@ export class RollingManifest {
       await switchCurrent(disk, directory, number);
     } catch (error) {
       next?.close();
-      if (!isShortage(error)) throw error;
+      if (!isResourceShortage(error)) throw error;
       // Keep the old manifest; the next edit tries again. CURRENT still names the old manifest,
       // because a lack of file descriptors can only fail the steps before the rename.
       tryRemove(disk, pathIn(directory, manifestName(number)));
       return;
     }
-    this.#current = next;
+    this.#activeWriter = next;
     previous.close();
     tryRemove(disk, pathIn(directory, manifestName(previous.number)));
   }
@@ -433,7 +437,7 @@ export function checkManifestNotTruncated(
     // Skip tables numbered below the missing WAL, since they cannot hold its data: a flushed table
     // always has a higher file number than its WAL.
     if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
-    const table = unlessCorrupt(() => describeTable(disk, pathIn(directory, file), number));
+    const table = undefinedIfCorrupt(() => describeTable(disk, pathIn(directory, file), number));
     if (table === undefined || table.info.maxSequence <= state.lastSequence) continue;
     const what = `the table is newer than the manifest, and ${logName(state.logNumber)} is missing`;
     throw corruptionError({ file, offset: 0 }, `${what}: the manifest is truncated`);

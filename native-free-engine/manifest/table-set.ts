@@ -18,7 +18,7 @@ export class TableHandle {
   readonly info: TableInfo;
   readonly #tableCache: TableCache;
   #table: Table | undefined;
-  #opening: Promise<Table> | undefined;
+  #pendingOpen: Promise<Table> | undefined;
   #hasShadowedVersions: boolean | undefined;
   /** Number of live table sets that contain this table. */
   refCount = 0;
@@ -28,7 +28,7 @@ export class TableHandle {
     this.#tableCache = tableCache;
     this.info = info;
     if (metadata !== undefined) {
-      this.#table = Table.adopt(tableCache.tableOptions(info), metadata);
+      this.#table = Table.fromMetadata(tableCache.tableOptions(info), metadata);
       tableCache.trackOpen(this);
     }
   }
@@ -41,8 +41,8 @@ export class TableHandle {
   async tableAsync(): Promise<Table> {
     this.lastAccess = ++this.#tableCache.accessCounter;
     if (this.#table !== undefined) return this.#table;
-    this.#opening ??= this.#open();
-    return this.#opening;
+    this.#pendingOpen ??= this.#open();
+    return this.#pendingOpen;
   }
 
   table(): Table {
@@ -78,7 +78,7 @@ export class TableHandle {
       } else table.release();
       return this.#table;
     } finally {
-      this.#opening = undefined;
+      this.#pendingOpen = undefined;
     }
   }
 
@@ -97,13 +97,13 @@ export class TableHandle {
 /** Opens and deletes a database's tables, and limits how many are open. */
 export class TableCache {
   readonly #deps: TableCacheDeps;
-  readonly #open = new Set<TableHandle>();
-  readonly #removals = new Set<Promise<void>>();
+  readonly #openHandles = new Set<TableHandle>();
+  readonly #pendingRemovals = new Set<Promise<void>>();
   /**
    * Whether unreferenced table files are deleted. Set to false during close, which releases all
    * tables, including live ones.
    */
-  removesObsolete = true;
+  deletesObsoleteFiles = true;
   accessCounter = 0;
 
   constructor(deps: TableCacheDeps) {
@@ -111,9 +111,9 @@ export class TableCache {
   }
 
   trackOpen(handle: TableHandle): void {
-    this.#open.add(handle);
-    if (this.#open.size <= openTablesMax) return;
-    const oldest = [...this.#open].sort((a, b) => a.lastAccess - b.lastAccess);
+    this.#openHandles.add(handle);
+    if (this.#openHandles.size <= openTablesMax) return;
+    const oldest = [...this.#openHandles].sort((a, b) => a.lastAccess - b.lastAccess);
     for (const other of oldest.slice(0, openTablesMax / 8)) {
       if (other !== handle) this.#close(other);
     }
@@ -121,7 +121,7 @@ export class TableCache {
 
   discard(handle: TableHandle): void {
     this.#close(handle);
-    if (this.removesObsolete) this.removeInBackground(tableName(handle.info.number));
+    if (this.deletesObsoleteFiles) this.removeInBackground(tableName(handle.info.number));
   }
 
   /** Deletes an unreferenced database file in the background. */
@@ -131,22 +131,22 @@ export class TableCache {
       .remove(pathIn(directory, file))
       // If deletion fails, the next open retries it.
       .catch(() => {})
-      .finally(() => this.#removals.delete(removal));
-    this.#removals.add(removal);
+      .finally(() => this.#pendingRemovals.delete(removal));
+    this.#pendingRemovals.add(removal);
   }
 
   async waitForRemovals(): Promise<void> {
-    await Promise.all(this.#removals);
+    await Promise.all(this.#pendingRemovals);
   }
 
   closeAll(): void {
-    for (const handle of this.#open) handle.closeTable();
-    this.#open.clear();
+    for (const handle of this.#openHandles) handle.closeTable();
+    this.#openHandles.clear();
   }
 
   #close(handle: TableHandle): void {
     handle.closeTable();
-    this.#open.delete(handle);
+    this.#openHandles.delete(handle);
   }
 
   tableOptions(info: TableInfo): TableOptions {

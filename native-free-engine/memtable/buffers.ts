@@ -46,13 +46,13 @@ const initialIndexSlots = 1 << 10;
 /** Allocates a memtable's buffers: at their maximum size if `full` is set, otherwise small. */
 export function allocateBuffers(bytesMax: number, full: boolean): MemtableBuffers {
   const bytes = full ? bytesMax : Math.min(bytesMax, initialArenaBytes);
-  const slots = full ? slotsFor(bytesMax) : initialIndexSlots;
+  const slots = full ? indexSlotCountFor(bytesMax) : initialIndexSlots;
   return { arena: new SharedArrayBuffer(arenaBytesFor(bytes)), ...allocateIndex(slots) };
 }
 
 /** Sizes an index for a recovered WAL of `bytes` bytes, assuming small entries. */
 export function allocateIndexForLog(bytes: number): Omit<MemtableBuffers, "arena"> {
-  return allocateIndex(slotsFor(bytes));
+  return allocateIndex(indexSlotCountFor(bytes));
 }
 
 /**
@@ -70,7 +70,9 @@ export function nextArenaBytes(bytes: number, requiredBytes: number, bytesMax: n
 }
 
 export function nextSlotCount(slots: number, bytesMax: number): number {
-  return slots < gradualGrowthSlotsMax ? 2 * slots : Math.max(2 * slots, slotsFor(bytesMax));
+  return slots < gradualGrowthSlotsMax
+    ? 2 * slots
+    : Math.max(2 * slots, indexSlotCountFor(bytesMax));
 }
 
 /** Rounds up to a multiple of 8 that fits at least the file header. */
@@ -79,7 +81,7 @@ export function arenaBytesFor(bytes: number): number {
 }
 
 /** Returns the hash index size: one slot per 64 memtable bytes, rounded up to a power of two. */
-function slotsFor(bytes: number): number {
+function indexSlotCountFor(bytes: number): number {
   let slots = initialIndexSlots;
   while (slots < bytes >>> 6) slots *= 2;
   return slots;

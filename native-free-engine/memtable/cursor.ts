@@ -23,14 +23,14 @@ export class MemtableCursor implements Cursor {
   expiry = 0;
   head = 0;
   readonly #memtable: Memtable;
-  readonly #words: Int32Array;
-  readonly #order: MemtableOrder;
-  readonly #limit: number;
-  readonly #skip: number;
+  readonly #arenaWords: Int32Array;
+  readonly #keyOrder: MemtableOrder;
+  readonly #visibleEndOffset: number;
+  readonly #commonPrefixLength: number;
   readonly #entry = newLookupResult();
   /** Memtable offsets of the keys in the current key range (a `MemtableOrder` bucket), sorted. */
-  #keys = noKeys;
-  #position = 0;
+  #bucketKeyOffsets = noKeys;
+  #indexInBucket = 0;
 
   /**
    * The cursor sees only operations below memtable offset `limit`. `skip` is the length of the
@@ -39,39 +39,48 @@ export class MemtableCursor implements Cursor {
   constructor(memtable: Memtable, options: { readonly limit: number; readonly skip: number }) {
     this.#memtable = memtable;
     this.bytes = memtable.arena;
-    this.#words = wordView(memtable.arena);
-    this.#order = memtable.order(options.limit);
-    this.#limit = options.limit;
-    this.#skip = options.skip;
+    this.#arenaWords = wordView(memtable.arena);
+    this.#keyOrder = memtable.order(options.limit);
+    this.#visibleEndOffset = options.limit;
+    this.#commonPrefixLength = options.skip;
   }
 
   first(): void {
-    this.#keys = this.#order.firstBucket(1);
+    this.#bucketKeyOffsets = this.#keyOrder.firstBucket(1);
     this.#moveToVisible(0, 1);
   }
 
   last(): void {
-    this.#keys = this.#order.firstBucket(-1);
-    this.#moveToVisible(this.#keys.length - 1, -1);
+    this.#bucketKeyOffsets = this.#keyOrder.firstBucket(-1);
+    this.#moveToVisible(this.#bucketKeyOffsets.length - 1, -1);
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
-    this.#keys = this.#order.bucketNear(key, at, length);
-    this.#moveToVisible(this.#order.countBelow(this.#keys, key, at, length, 0), 1);
+    this.#bucketKeyOffsets = this.#keyOrder.bucketNear(key, at, length);
+    this.#moveToVisible(
+      this.#keyOrder.countKeysBelow(this.#bucketKeyOffsets, key, at, length, 0),
+      1,
+    );
   }
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
-    this.#keys = this.#order.bucketNear(key, at, length);
-    const count = this.#order.countBelow(this.#keys, key, at, length, orEqual ? 1 : 0);
+    this.#bucketKeyOffsets = this.#keyOrder.bucketNear(key, at, length);
+    const count = this.#keyOrder.countKeysBelow(
+      this.#bucketKeyOffsets,
+      key,
+      at,
+      length,
+      orEqual ? 1 : 0,
+    );
     this.#moveToVisible(count - 1, -1);
   }
 
   next(): void {
-    this.#moveToVisible(this.#position + 1, 1);
+    this.#moveToVisible(this.#indexInBucket + 1, 1);
   }
 
   previous(): void {
-    this.#moveToVisible(this.#position - 1, -1);
+    this.#moveToVisible(this.#indexInBucket - 1, -1);
   }
 
   load(): Promise<void> {
@@ -80,31 +89,31 @@ export class MemtableCursor implements Cursor {
 
   close(): void {
     this.state = atEnd;
-    this.#keys = noKeys;
+    this.#bucketKeyOffsets = noKeys;
   }
 
   /** Returns the fraction of keys in [low, high). */
   fractionInRange(low: Uint8Array | undefined, high: Uint8Array | undefined): number {
     const keyCount = this.#memtable.keyCount;
-    const from = low === undefined ? 0 : this.#order.rank(low);
-    const to = high === undefined ? keyCount : this.#order.rank(high);
+    const from = low === undefined ? 0 : this.#keyOrder.rank(low);
+    const to = high === undefined ? keyCount : this.#keyOrder.rank(high);
     return Math.max(0, to - from) / keyCount;
   }
 
   /** Moves to the first visible key, starting at index `from` and advancing by `step`. */
   #moveToVisible(from: number, step: 1 | -1): void {
-    let keys = this.#keys;
+    let keys = this.#bucketKeyOffsets;
     for (let i = from; ; i += step) {
       if (i < 0 || i >= keys.length) {
-        const adjacent = this.#order.adjacentBucket(keys, step);
+        const adjacent = this.#keyOrder.adjacentBucket(keys, step);
         if (adjacent === undefined) break;
         keys = adjacent;
-        this.#keys = keys;
+        this.#bucketKeyOffsets = keys;
         i = step > 0 ? 0 : keys.length - 1;
       }
-      const at = this.#memtable.newestVersion(keys[i]!, this.#limit);
+      const at = this.#memtable.newestVersion(keys[i]!, this.#visibleEndOffset);
       if (at === 0) continue;
-      this.#position = i;
+      this.#indexInBucket = i;
       this.#loadEntry(at);
       return;
     }
@@ -114,7 +123,7 @@ export class MemtableCursor implements Cursor {
   #loadEntry(at: number): void {
     const entry = this.#entry;
     this.#memtable.readEntry(at, entry);
-    const kindAndKey = this.#words[(at >>> 2) + 1]!;
+    const kindAndKey = this.#arenaWords[(at >>> 2) + 1]!;
     this.suffixAt = keyOffset(at, entry.kind);
     this.suffixLength = kindAndKey & keyLengthMask;
     this.valueAt = entry.at;
@@ -122,7 +131,11 @@ export class MemtableCursor implements Cursor {
     this.kind = entry.kind;
     this.expiry = entry.expiry;
     this.sequence = entry.sequence;
-    this.head = keyHead(this.bytes, this.suffixAt + this.#skip, this.suffixLength - this.#skip);
+    this.head = keyHead(
+      this.bytes,
+      this.suffixAt + this.#commonPrefixLength,
+      this.suffixLength - this.#commonPrefixLength,
+    );
     this.state = atEntry;
   }
 }

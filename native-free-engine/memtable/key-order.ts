@@ -36,39 +36,39 @@ const noKeys: Int32Array = new Int32Array(0);
 
 interface Bucket {
   /** Arena offset of the lower-bound key. The first bucket also holds all smaller keys. */
-  readonly low: number;
-  sorted: Int32Array;
-  tail: number[];
+  readonly lowerBoundOffset: number;
+  sortedOffsets: Int32Array;
+  unsortedOffsets: number[];
 }
 
 export class MemtableOrder {
   #arena: Uint8Array;
-  #words: Int32Array;
+  #arenaWords: Int32Array;
   readonly #buckets: Bucket[] = [];
   /** Buckets that reached `eagerSplitKeys`. Each `addBatch` call splits one. */
-  readonly #oversized: Bucket[] = [];
+  readonly #oversizedBuckets: Bucket[] = [];
   /** The `keyHead` of each bucket's lower bound after the common prefix, for binary search. */
-  #heads = new Float64Array(0);
+  #lowerBoundKeyHeads = new Float64Array(0);
   /** Length of the prefix that all keys have in common. */
   #prefixLength = 0;
-  #firstOperation = 0;
-  #size = 0;
+  #firstOperationOffset = 0;
+  #keyCount = 0;
   #batchSize = initialBatchKeys;
 
   constructor(arena: Uint8Array, words: Int32Array) {
     this.#arena = arena;
-    this.#words = words;
+    this.#arenaWords = words;
   }
 
   /** Switches to a reallocated arena. Offsets remain valid. */
   useArena(arena: Uint8Array, words: Int32Array): void {
     this.#arena = arena;
-    this.#words = words;
+    this.#arenaWords = words;
   }
 
   /** Number of keys added so far. Keys are added in insertion order. */
   get size(): number {
-    return this.#size;
+    return this.#keyCount;
   }
 
   /**
@@ -78,32 +78,36 @@ export class MemtableOrder {
   addBatch(offsets: Int32Array): void {
     const first = offsets[0];
     if (first === undefined) return;
-    if (this.#size === 0) this.#initBuckets(first, offsets);
-    const batch = offsets.subarray(this.#size, this.#size + this.#batchSize);
+    if (this.#keyCount === 0) this.#initBuckets(first, offsets);
+    const batch = offsets.subarray(this.#keyCount, this.#keyCount + this.#batchSize);
     this.#batchSize = Math.min(batchKeysMax, 2 * this.#batchSize);
-    this.#size += batch.length;
+    this.#keyCount += batch.length;
     this.#updateCommonPrefix(batch);
-    this.#distribute(batch);
-    const oversized = this.#oversized.pop();
+    this.#assignToBuckets(batch);
+    const oversized = this.#oversizedBuckets.pop();
     if (oversized === undefined) return;
     const index = this.#buckets.indexOf(oversized);
     if (index >= 0) this.#split(index);
   }
 
   commonPrefix(): Uint8Array {
-    const at = this.#keyOffset(this.#firstOperation);
+    const at = this.#keyOffset(this.#firstOperationOffset);
     return this.#arena.slice(at, at + this.#prefixLength);
   }
 
   /** Returns the sorted keys of the first (`step` 1) or last (`step` -1) non-empty bucket. */
   firstBucket(step: 1 | -1): Int32Array {
-    return this.#sortedFrom(step > 0 ? 0 : this.#buckets.length - 1, step) ?? noKeys;
+    return this.#nextNonEmptyBucketKeys(step > 0 ? 0 : this.#buckets.length - 1, step) ?? noKeys;
   }
 
   /** Returns the sorted keys of the bucket covering `key`, or of the nearest non-empty bucket. */
   bucketNear(key: Uint8Array, at: number, length: number): Int32Array {
     const index = this.#findAndSortBucket(key, at, length);
-    return this.#sortedFrom(index, -1) ?? this.#sortedFrom(index + 1, 1) ?? noKeys;
+    return (
+      this.#nextNonEmptyBucketKeys(index, -1) ??
+      this.#nextNonEmptyBucketKeys(index + 1, 1) ??
+      noKeys
+    );
   }
 
   /** Returns the sorted keys of the bucket next to `keys` in direction `step`. */
@@ -113,11 +117,17 @@ export class MemtableOrder {
     // Find the bucket again by key, because it may have been split since `keys` was returned. Any
     // keys skipped as a result were written after the cursor opened, so it must not see them.
     const index = this.#findBucket(this.#arena, this.#keyOffset(last), this.#keyLength(last));
-    return this.#sortedFrom(index + step, step);
+    return this.#nextNonEmptyBucketKeys(index + step, step);
   }
 
   /** Counts the keys less than `key`. If `order` is 1, also counts an equal key. */
-  countBelow(keys: Int32Array, key: Uint8Array, at: number, length: number, order: 0 | 1): number {
+  countKeysBelow(
+    keys: Int32Array,
+    key: Uint8Array,
+    at: number,
+    length: number,
+    order: 0 | 1,
+  ): number {
     let low = 0;
     let high = keys.length;
     while (low < high) {
@@ -131,18 +141,18 @@ export class MemtableOrder {
   /** Counts the keys less than `key` across all buckets. */
   rank(key: Uint8Array): number {
     const index = this.#findAndSortBucket(key, 0, key.length);
-    const keys = this.#buckets[index]?.sorted ?? noKeys;
-    let rank = this.countBelow(keys, key, 0, key.length, 0);
+    const keys = this.#buckets[index]?.sortedOffsets ?? noKeys;
+    let rank = this.countKeysBelow(keys, key, 0, key.length, 0);
     for (let i = 0; i < index; i++) rank += bucketSize(this.#buckets[i]!);
     return rank;
   }
 
   #initBuckets(first: number, offsets: Int32Array): void {
-    this.#firstOperation = first;
+    this.#firstOperationOffset = first;
     this.#prefixLength = this.#keyLength(first);
-    this.#buckets.push({ low: first, sorted: noKeys, tail: [] });
+    this.#buckets.push({ lowerBoundOffset: first, sortedOffsets: noKeys, unsortedOffsets: [] });
     if (offsets.length > bucketKeysMax) this.#createBuckets(0, offsets);
-    else this.#rebuildHeads();
+    else this.#rebuildKeyHeads();
   }
 
   /** Sorts the bucket covering `key` and returns its index, or -1 if there are no buckets. */
@@ -157,31 +167,31 @@ export class MemtableOrder {
    * Returns the sorted keys of the first non-empty bucket from `index` in direction `step`. A
    * bucket can be empty, because its boundary may be a key that has not been added yet.
    */
-  #sortedFrom(index: number, step: 1 | -1): Int32Array | undefined {
+  #nextNonEmptyBucketKeys(index: number, step: 1 | -1): Int32Array | undefined {
     const buckets = this.#buckets;
     for (let at = index; at >= 0 && at < buckets.length; at += step) {
-      if (bucketSize(buckets[at]!) > 0) return this.#sortedAt(at, step);
+      if (bucketSize(buckets[at]!) > 0) return this.#sortedBucketKeys(at, step);
     }
     return undefined;
   }
 
-  #sortedAt(index: number, step: 1 | -1): Int32Array {
+  #sortedBucketKeys(index: number, step: 1 | -1): Int32Array {
     let at = index;
     for (let count = this.#sortOrSplit(at); count > 1; count = this.#sortOrSplit(at)) {
       if (step < 0) at += count - 1;
     }
-    return this.#buckets[at]!.sorted;
+    return this.#buckets[at]!.sortedOffsets;
   }
 
   /** Returns the number of resulting buckets: 1 if the bucket was sorted, more if it was split. */
   #sortOrSplit(index: number): number {
     const bucket = this.#buckets[index]!;
-    if (bucket.tail.length === 0) return 1;
+    if (bucket.unsortedOffsets.length === 0) return 1;
     if (bucketSize(bucket) > bucketKeysMax) return this.#split(index);
-    const newKeys = Int32Array.from(bucket.tail);
+    const newKeys = Int32Array.from(bucket.unsortedOffsets);
     sortOperations(this.#arena, newKeys);
-    bucket.sorted = mergeOperations(this.#arena, bucket.sorted, newKeys);
-    bucket.tail = [];
+    bucket.sortedOffsets = mergeOperations(this.#arena, bucket.sortedOffsets, newKeys);
+    bucket.unsortedOffsets = [];
     return 1;
   }
 
@@ -189,7 +199,7 @@ export class MemtableOrder {
   #split(index: number): number {
     const offsets = bucketKeys(this.#buckets[index]!);
     const bucketCount = this.#createBuckets(index, offsets);
-    this.#distribute(offsets);
+    this.#assignToBuckets(offsets);
     return bucketCount;
   }
 
@@ -201,15 +211,16 @@ export class MemtableOrder {
     sortOperations(this.#arena, samples);
     // Samples are distinct, so every new bucket gets a key and a split always makes progress.
     const newBuckets = Array.from({ length: bucketCount }, (_, i): Bucket => {
-      const low = i === 0 ? this.#buckets[index]!.low : samples[i * samplesPerBucket]!;
-      return { low, sorted: noKeys, tail: [] };
+      const lowerBoundOffset =
+        i === 0 ? this.#buckets[index]!.lowerBoundOffset : samples[i * samplesPerBucket]!;
+      return { lowerBoundOffset, sortedOffsets: noKeys, unsortedOffsets: [] };
     });
     this.#buckets.splice(index, 1, ...newBuckets);
-    this.#rebuildHeads();
+    this.#rebuildKeyHeads();
     return bucketCount;
   }
 
-  #distribute(operations: Int32Array): void {
+  #assignToBuckets(operations: Int32Array): void {
     const buckets = this.#buckets;
     const arena = this.#arena;
     const prefixLength = this.#prefixLength;
@@ -218,8 +229,9 @@ export class MemtableOrder {
       const at = this.#keyOffset(operation);
       const length = this.#keyLength(operation);
       const head = keyHead(arena, at + prefixLength, length - prefixLength);
-      const bucket = buckets[this.#search(head, arena, at, length)]!;
-      if (bucket.tail.push(operation) === eagerSplitKeys) this.#oversized.push(bucket);
+      const bucket = buckets[this.#searchBuckets(head, arena, at, length)]!;
+      if (bucket.unsortedOffsets.push(operation) === eagerSplitKeys)
+        this.#oversizedBuckets.push(bucket);
     }
   }
 
@@ -229,15 +241,20 @@ export class MemtableOrder {
     if (last < 1) return last;
     const prefixLength = this.#prefixLength;
     const comparedLength = length < prefixLength ? length : prefixLength;
-    const prefixAt = this.#keyOffset(this.#firstOperation);
+    const prefixAt = this.#keyOffset(this.#firstOperationOffset);
     const comparison = compareBytes(key, at, comparedLength, this.#arena, prefixAt, prefixLength);
     if (comparison !== 0) return comparison < 0 ? 0 : last;
-    return this.#search(keyHead(key, at + prefixLength, length - prefixLength), key, at, length);
+    return this.#searchBuckets(
+      keyHead(key, at + prefixLength, length - prefixLength),
+      key,
+      at,
+      length,
+    );
   }
 
   /** Binary search for the bucket of a key that starts with the common prefix. */
-  #search(head: number, key: Uint8Array, at: number, length: number): number {
-    const heads = this.#heads;
+  #searchBuckets(head: number, key: Uint8Array, at: number, length: number): number {
+    const heads = this.#lowerBoundKeyHeads;
     let low = 1;
     let high = heads.length;
     while (low < high) {
@@ -245,23 +262,24 @@ export class MemtableOrder {
       const other = heads[middle]!;
       const isBelow =
         other < head ||
-        (other === head && this.#compare(this.#buckets[middle]!.low, key, at, length) <= 0);
+        (other === head &&
+          this.#compare(this.#buckets[middle]!.lowerBoundOffset, key, at, length) <= 0);
       if (isBelow) low = middle + 1;
       else high = middle;
     }
     return low - 1;
   }
 
-  #rebuildHeads(): void {
-    this.#heads = Float64Array.from(this.#buckets, ({ low }) => {
-      const length = this.#keyLength(low) - this.#prefixLength;
-      return keyHead(this.#arena, this.#keyOffset(low) + this.#prefixLength, length);
+  #rebuildKeyHeads(): void {
+    this.#lowerBoundKeyHeads = Float64Array.from(this.#buckets, ({ lowerBoundOffset }) => {
+      const length = this.#keyLength(lowerBoundOffset) - this.#prefixLength;
+      return keyHead(this.#arena, this.#keyOffset(lowerBoundOffset) + this.#prefixLength, length);
     });
   }
 
   #updateCommonPrefix(operations: Int32Array): void {
     const arena = this.#arena;
-    const firstAt = this.#keyOffset(this.#firstOperation);
+    const firstAt = this.#keyOffset(this.#firstOperationOffset);
     let prefixLength = this.#prefixLength;
     for (let i = 0; i < operations.length && prefixLength > 0; i++) {
       const operation = operations[i]!;
@@ -271,7 +289,7 @@ export class MemtableOrder {
     }
     if (prefixLength === this.#prefixLength) return;
     this.#prefixLength = prefixLength;
-    this.#rebuildHeads();
+    this.#rebuildKeyHeads();
   }
 
   #compare(operation: number, key: Uint8Array, at: number, length: number): number {
@@ -280,22 +298,22 @@ export class MemtableOrder {
   }
 
   #keyOffset(operation: number): number {
-    return keyOffset(operation, this.#words[(operation >>> 2) + 1]! >>> 24);
+    return keyOffset(operation, this.#arenaWords[(operation >>> 2) + 1]! >>> 24);
   }
 
   #keyLength(operation: number): number {
-    return this.#words[(operation >>> 2) + 1]! & keyLengthMask;
+    return this.#arenaWords[(operation >>> 2) + 1]! & keyLengthMask;
   }
 }
 
 function bucketSize(bucket: Bucket): number {
-  return bucket.sorted.length + bucket.tail.length;
+  return bucket.sortedOffsets.length + bucket.unsortedOffsets.length;
 }
 
 function bucketKeys(bucket: Bucket): Int32Array {
   const offsets = new Int32Array(bucketSize(bucket));
-  offsets.set(bucket.sorted);
-  offsets.set(bucket.tail, bucket.sorted.length);
+  offsets.set(bucket.sortedOffsets);
+  offsets.set(bucket.unsortedOffsets, bucket.sortedOffsets.length);
   return offsets;
 }
 

@@ -63,25 +63,25 @@ export class Memtable {
   readonly #hashSeed: number;
   readonly #bytesMax: number;
   #arena: Uint8Array;
-  #words: Int32Array;
+  #arenaWords: Int32Array;
   #nodeBuffer: Buffer;
   /** Offset of the next operation or record. */
-  #end = fileHeaderBytes;
+  #endOffset = fileHeaderBytes;
   /**
    * Hash table with two integers per slot: the arena offset of a key's newest operation (0 if the
    * slot is empty) and the key's hash.
    */
-  #index: Int32Array;
-  #mask: number;
+  #hashIndex: Int32Array;
+  #hashSlotMask: number;
   /** Offset of the first operation of each key, in order of arrival. */
-  #keys: Int32Array;
+  #keyOffsets: Int32Array;
   #keyCount = 0;
   /** One bit per 32 arena bytes, set if an operation starting there has a newer version. */
-  #superseded: Uint8Array;
+  #overwrittenBitmap: Uint8Array;
   /** Created lazily by the first scan. */
-  #order: MemtableOrder | undefined;
+  #keyOrder: MemtableOrder | undefined;
   /** Number of read views that pin this memtable, possibly beyond its flush. */
-  #readers = 0;
+  #readerCount = 0;
 
   constructor(options: MemtableOptions) {
     this.logNumber = options.logNumber;
@@ -91,12 +91,12 @@ export class Memtable {
     this.#bytesMax = options.bytesMax;
     const { arena, index, keys } = options.buffers ?? allocateBuffers(this.#bytesMax, options.full);
     this.#arena = new Uint8Array(arena);
-    this.#words = new Int32Array(arena);
+    this.#arenaWords = new Int32Array(arena);
     this.#nodeBuffer = Buffer.from(arena);
-    this.#index = index;
-    this.#mask = index.length / 2 - 1;
-    this.#keys = keys;
-    this.#superseded = new Uint8Array((arena.byteLength >>> 8) + 1);
+    this.#hashIndex = index;
+    this.#hashSlotMask = index.length / 2 - 1;
+    this.#keyOffsets = keys;
+    this.#overwrittenBitmap = new Uint8Array((arena.byteLength >>> 8) + 1);
     writeFileHeader(this.#arena, 0, {
       magic: logMagic,
       number: options.logNumber,
@@ -119,7 +119,7 @@ export class Memtable {
       buffers: { arena: new SharedArrayBuffer(arenaBytesFor(0)), ...allocateIndexForLog(log.end) },
     });
     memtable.#useArena(log.arena.buffer as SharedArrayBuffer);
-    memtable.#end = log.end;
+    memtable.#endOffset = log.end;
     forEachOperation(log.arena, log.end, (at) => memtable.reindex(at));
     return memtable;
   }
@@ -129,11 +129,11 @@ export class Memtable {
   }
 
   retain(): void {
-    this.#readers += 1;
+    this.#readerCount += 1;
   }
 
   release(): void {
-    this.#readers -= 1;
+    this.#readerCount -= 1;
   }
 
   /**
@@ -141,16 +141,16 @@ export class Memtable {
    * a reader still uses the memtable.
    */
   takeBuffers(): MemtableBuffers | undefined {
-    if (this.#readers > 0) return undefined;
+    if (this.#readerCount > 0) return undefined;
     return {
       arena: this.#arena.buffer as SharedArrayBuffer,
-      index: this.#index.fill(0),
-      keys: this.#keys,
+      index: this.#hashIndex.fill(0),
+      keys: this.#keyOffsets,
     };
   }
 
   get end(): number {
-    return this.#end;
+    return this.#endOffset;
   }
 
   get keyCount(): number {
@@ -162,7 +162,7 @@ export class Memtable {
    * Returns false if that would exceed the memtable's maximum size.
    */
   ensureCapacity(bytes: number): boolean {
-    const requiredBytes = this.#end + bytes + 3 * recordHeaderBytes + 8;
+    const requiredBytes = this.#endOffset + bytes + 3 * recordHeaderBytes + 8;
     if (requiredBytes <= this.#arena.length) return true;
     if (requiredBytes > this.#bytesMax) return false;
     this.#growArena(requiredBytes);
@@ -171,19 +171,19 @@ export class Memtable {
 
   /** Reserves space for a record header and returns its offset. */
   beginRecord(): number {
-    const at = this.#end;
+    const at = this.#endOffset;
     assert(at % 8 === 0, "a record offset must be a multiple of 8");
-    this.#end = at + recordHeaderBytes;
+    this.#endOffset = at + recordHeaderBytes;
     return at;
   }
 
   /** Pads the record to a multiple of 8 and returns the length of its payload. */
   endRecord(at: number): number {
-    if (this.#end % 8 !== 0) {
-      this.#words[this.#end >>> 2] = 0;
-      this.#end += 4;
+    if (this.#endOffset % 8 !== 0) {
+      this.#arenaWords[this.#endOffset >>> 2] = 0;
+      this.#endOffset += 4;
     }
-    return this.#end - at - recordHeaderBytes;
+    return this.#endOffset - at - recordHeaderBytes;
   }
 
   /** Ends the record at `at` and writes its header. Returns the length of its payload. */
@@ -199,7 +199,7 @@ export class Memtable {
    * and `index` afterwards to make it visible to lookups.
    */
   encode(kind: number, key: BytesInput, value: BytesInput, expiry: number): number {
-    const at = this.#end;
+    const at = this.#endOffset;
     let next = at + operationHeaderBytes;
     if (kind === kindExpiring) {
       writeU64(this.#arena, next, expiry);
@@ -207,34 +207,34 @@ export class Memtable {
     }
     const keyLength = this.#writeBytes(key, next);
     const valueLength = this.#writeBytes(value, next + keyLength);
-    const words = this.#words;
+    const words = this.#arenaWords;
     const word = at >>> 2;
     words[word] = 0;
     words[word + 1] = (kind << 24) | keyLength;
     words[word + 2] = valueLength;
     next += keyLength + valueLength;
     while ((next & 3) !== 0) this.#arena[next++] = 0;
-    this.#end = next;
+    this.#endOffset = next;
     return at;
   }
 
   /** Appends encoded operations from another WAL and returns the offset of the first. */
   copyOperations(source: Uint8Array, from: number, end: number): number {
-    const at = this.#end;
+    const at = this.#endOffset;
     this.#arena.set(source.subarray(from, end), at);
-    this.#end = at + end - from;
+    this.#endOffset = at + end - from;
     return at;
   }
 
   /** Like `index`, for an operation that was copied or read from disk. */
   reindex(at: number): void {
-    this.#words[at >>> 2] = 0; // The stored `previous` offset may be invalid here.
+    this.#arenaWords[at >>> 2] = 0; // The stored `previous` offset may be invalid here.
     this.index(at);
   }
 
   /** Indexes the operation at `at` as its key's newest version. Returns its end offset. */
   index(at: number): number {
-    const words = this.#words;
+    const words = this.#arenaWords;
     const kindAndKey = words[(at >>> 2) + 1]!;
     const kind = kindAndKey >>> 24;
     const keyLength = kindAndKey & keyLengthMask;
@@ -242,15 +242,15 @@ export class Memtable {
     const keyAt = keyOffset(at, kind);
     const hash = hash32(this.#arena, keyAt, keyLength, this.#hashSeed) | 0;
     const slot = this.#findSlot(this.#arena, keyAt, keyLength, hash);
-    const newest = this.#index[slot]!;
-    this.#index[slot] = at;
+    const newest = this.#hashIndex[slot]!;
+    this.#hashIndex[slot] = at;
     if (newest !== 0) {
       words[at >>> 2] = newest;
-      this.#superseded[newest >>> 8]! |= 1 << ((newest >>> 5) & 7);
+      this.#overwrittenBitmap[newest >>> 8]! |= 1 << ((newest >>> 5) & 7);
     } else {
-      this.#index[slot + 1] = hash;
-      this.#keys[this.#keyCount++] = at;
-      if (this.#keyCount === this.#keys.length) this.#growIndex();
+      this.#hashIndex[slot + 1] = hash;
+      this.#keyOffsets[this.#keyCount++] = at;
+      if (this.#keyCount === this.#keyOffsets.length) this.#growIndex();
     }
     return at + operationBytes(kind, keyLength, valueLength);
   }
@@ -264,8 +264,8 @@ export class Memtable {
     result: LookupResult,
   ): boolean {
     if (limit <= 0) return false;
-    let at = this.#index[this.#findSlot(key, 0, length, hash | 0)]!;
-    while (at >= limit) at = this.#words[at >>> 2]!;
+    let at = this.#hashIndex[this.#findSlot(key, 0, length, hash | 0)]!;
+    while (at >= limit) at = this.#arenaWords[at >>> 2]!;
     if (at === 0) return false;
     this.readEntry(at, result);
     return true;
@@ -278,24 +278,24 @@ export class Memtable {
   newestVersion(first: number, limit: number): number {
     if (first >= limit) return 0;
     // Skip the hash lookup if the key was never overwritten: a scan step takes 80 ns, not 270.
-    if ((this.#superseded[first >>> 8]! & (1 << ((first >>> 5) & 7))) === 0) return first;
-    const kindAndKey = this.#words[(first >>> 2) + 1]!;
+    if ((this.#overwrittenBitmap[first >>> 8]! & (1 << ((first >>> 5) & 7))) === 0) return first;
+    const kindAndKey = this.#arenaWords[(first >>> 2) + 1]!;
     const keyAt = keyOffset(first, kindAndKey >>> 24);
     const keyLength = kindAndKey & keyLengthMask;
     const hash = hash32(this.#arena, keyAt, keyLength, this.#hashSeed) | 0;
-    let at = this.#index[this.#findSlot(this.#arena, keyAt, keyLength, hash)]!;
-    while (at >= limit) at = this.#words[at >>> 2]!;
+    let at = this.#hashIndex[this.#findSlot(this.#arena, keyAt, keyLength, hash)]!;
+    while (at >= limit) at = this.#arenaWords[at >>> 2]!;
     return at;
   }
 
   /** Decodes the value location and metadata of the operation at `at` into `result`. */
   readEntry(at: number, result: LookupResult): void {
     const word = at >>> 2;
-    const kind = this.#words[word + 1]! >>> 24;
+    const kind = this.#arenaWords[word + 1]! >>> 24;
     const keyAt = keyOffset(at, kind);
     result.bytes = this.#arena;
-    result.at = keyAt + (this.#words[word + 1]! & keyLengthMask);
-    result.length = this.#words[word + 2]!;
+    result.at = keyAt + (this.#arenaWords[word + 1]! & keyLengthMask);
+    result.length = this.#arenaWords[word + 2]!;
     result.kind = kind;
     result.expiry = kind === kindExpiring ? readU64(this.#arena, at + operationHeaderBytes) : 0;
     result.sequence = this.firstSequence + at;
@@ -306,21 +306,21 @@ export class Memtable {
    * during later writes, because newer keys have higher offsets.
    */
   order(limit: number): MemtableOrder {
-    this.#order ??= new MemtableOrder(this.#arena, this.#words);
-    while (!this.#isOrderedUpTo(this.#order, limit)) this.advanceOrder(limit);
-    return this.#order;
+    this.#keyOrder ??= new MemtableOrder(this.#arena, this.#arenaWords);
+    while (!this.#isOrderedUpTo(this.#keyOrder, limit)) this.sortNextBatch(limit);
+    return this.#keyOrder;
   }
 
   /** Does one step of ordering the keys below offset `limit`. Returns true when finished. */
-  advanceOrder(limit: number): boolean {
-    this.#order ??= new MemtableOrder(this.#arena, this.#words);
-    if (this.#isOrderedUpTo(this.#order, limit)) return true;
-    this.#order.addBatch(this.#keys.subarray(0, this.#keyCount));
-    return this.#isOrderedUpTo(this.#order, limit);
+  sortNextBatch(limit: number): boolean {
+    this.#keyOrder ??= new MemtableOrder(this.#arena, this.#arenaWords);
+    if (this.#isOrderedUpTo(this.#keyOrder, limit)) return true;
+    this.#keyOrder.addBatch(this.#keyOffsets.subarray(0, this.#keyCount));
+    return this.#isOrderedUpTo(this.#keyOrder, limit);
   }
 
   #isOrderedUpTo({ size }: MemtableOrder, limit: number): boolean {
-    return size === this.#keyCount || this.#keys[size]! >= limit;
+    return size === this.#keyCount || this.#keyOffsets[size]! >= limit;
   }
 
   #writeBytes(input: BytesInput, at: number): number {
@@ -350,10 +350,10 @@ export class Memtable {
 
   /** Returns the hash index slot that holds the key, or the empty slot to insert it into. */
   #findSlot(key: Uint8Array, keyAt: number, length: number, hash: number): number {
-    const index = this.#index;
-    const words = this.#words;
+    const index = this.#hashIndex;
+    const words = this.#arenaWords;
     const arena = this.#arena;
-    const mask = this.#mask;
+    const mask = this.#hashSlotMask;
     for (let i = hash & mask; ; i = (i + 1) & mask) {
       const slot = 2 * i;
       const at = index[slot]!;
@@ -371,23 +371,23 @@ export class Memtable {
   #growArena(requiredBytes: number): void {
     const bytes = nextArenaBytes(this.#arena.length, requiredBytes, this.#bytesMax);
     const buffer = new SharedArrayBuffer(bytes);
-    new Uint8Array(buffer).set(new Uint8Array(this.#arena.buffer, 0, this.#end));
+    new Uint8Array(buffer).set(new Uint8Array(this.#arena.buffer, 0, this.#endOffset));
     this.#useArena(buffer);
   }
 
   #useArena(buffer: SharedArrayBuffer): void {
     const superseded = new Uint8Array((buffer.byteLength >>> 8) + 1);
-    superseded.set(this.#superseded);
-    this.#superseded = superseded;
+    superseded.set(this.#overwrittenBitmap);
+    this.#overwrittenBitmap = superseded;
     this.#arena = new Uint8Array(buffer);
-    this.#words = new Int32Array(buffer);
+    this.#arenaWords = new Int32Array(buffer);
     this.#nodeBuffer = Buffer.from(buffer);
-    this.#order?.useArena(this.#arena, this.#words);
+    this.#keyOrder?.useArena(this.#arena, this.#arenaWords);
   }
 
   #growIndex(): void {
-    const old = this.#index;
-    const slots = nextSlotCount(this.#mask + 1, this.#bytesMax);
+    const old = this.#hashIndex;
+    const slots = nextSlotCount(this.#hashSlotMask + 1, this.#bytesMax);
     const { index, keys } = allocateIndex(slots);
     const mask = slots - 1;
     for (let i = 0; i < old.length; i += 2) {
@@ -398,10 +398,10 @@ export class Memtable {
       index[2 * slot] = at;
       index[2 * slot + 1] = old[i + 1]!;
     }
-    this.#index = index;
-    this.#mask = mask;
-    keys.set(this.#keys);
-    this.#keys = keys;
+    this.#hashIndex = index;
+    this.#hashSlotMask = mask;
+    keys.set(this.#keyOffsets);
+    this.#keyOffsets = keys;
   }
 }
 

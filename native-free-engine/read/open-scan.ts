@@ -99,11 +99,13 @@ function parseLimit(limit: number | undefined): number {
 
 /** Does one batch of key ordering. Returns true once every memtable is ready to scan. */
 function advanceMemtableOrder(memtables: readonly Memtable[], sequence: number): boolean {
-  return memtables.every((memtable) => memtable.advanceOrder(visibleEnd(memtable, sequence)));
+  return memtables.every((memtable) =>
+    memtable.sortNextBatch(visibleEndOffset(memtable, sequence)),
+  );
 }
 
 /** Returns the arena offset below which operations are visible at `sequence`. */
-function visibleEnd(memtable: Memtable, sequence: number): number {
+function visibleEndOffset(memtable: Memtable, sequence: number): number {
   return sequence + 1 - memtable.firstSequence;
 }
 
@@ -121,7 +123,7 @@ function createCursors(
   const runs = view.set.runs
     .map(({ infos, tables }) => tables.slice(...overlapIndexRange(infos, keyRange)))
     .filter((tables) => tables.length > 0);
-  const orderOf = (memtable: Memtable) => memtable.order(visibleEnd(memtable, sequence));
+  const orderOf = (memtable: Memtable) => memtable.order(visibleEndOffset(memtable, sequence));
   const memtables = view.memtables.filter(
     (memtable) => memtable.firstSequence <= sequence && orderOf(memtable).size > 0,
   );
@@ -136,7 +138,8 @@ function createCursors(
     new LevelIterator(tables, { skip, mayRead });
   return [
     ...memtables.map(
-      (memtable) => new MemtableCursor(memtable, { limit: visibleEnd(memtable, sequence), skip }),
+      (memtable) =>
+        new MemtableCursor(memtable, { limit: visibleEndOffset(memtable, sequence), skip }),
     ),
     ...level0.map((handle) => levelCursor([handle])),
     ...runs.map(levelCursor),

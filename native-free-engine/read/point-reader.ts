@@ -4,7 +4,7 @@
  * unless they miss the cache while the disk is slow.
  */
 
-import { copyOut } from "../base/copy-out.ts";
+import { copyRangeForCaller } from "../base/copy-out.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
@@ -37,7 +37,7 @@ export class PointReader {
   readonly #tree: LsmTree;
   readonly #hashSeed: number;
   readonly #clock: Clock;
-  readonly #budget: EventLoopBudget;
+  readonly #eventLoopBudget: EventLoopBudget;
   readonly #readLatency: ReadLatencyMonitor;
 
   constructor(deps: {
@@ -50,7 +50,7 @@ export class PointReader {
     this.#tree = deps.tree;
     this.#hashSeed = deps.hashSeed;
     this.#clock = deps.clock;
-    this.#budget = deps.budget;
+    this.#eventLoopBudget = deps.budget;
     this.#readLatency = deps.readLatency;
   }
 
@@ -64,7 +64,7 @@ export class PointReader {
     if (outcome === needsDisk) return this.#readAsync([key], mark).then((values) => values[0]);
     const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
     const units = value === undefined ? 1 : 1 + (value.length >>> bytesPerUnitShift);
-    return this.#resolve(value, units);
+    return this.#resolveWithinBudget(value, units);
   }
 
   has(key: Key, mark: SnapshotMark | undefined): Promise<boolean> {
@@ -73,7 +73,7 @@ export class PointReader {
       return this.#readAsync([key], mark).then((values) => values[0] !== undefined);
     }
     const exists = outcome === present && !this.#isDeletedOrExpired(sharedResult, mark);
-    return this.#resolve(exists, 1);
+    return this.#resolveWithinBudget(exists, 1);
   }
 
   getMany(keys: readonly Key[], mark: SnapshotMark | undefined): Promise<Value[]> {
@@ -89,11 +89,14 @@ export class PointReader {
       if (value !== undefined) bytes += value.length;
       values[i] = value;
     }
-    return this.#resolve(values, 1 + (keys.length >>> 1) + (bytes >>> bytesPerUnitShift));
+    return this.#resolveWithinBudget(
+      values,
+      1 + (keys.length >>> 1) + (bytes >>> bytesPerUnitShift),
+    );
   }
 
-  #resolve<T>(result: T, units: number): Promise<T> {
-    const budget = this.#budget;
+  #resolveWithinBudget<T>(result: T, units: number): Promise<T> {
+    const budget = this.#eventLoopBudget;
     return budget.shouldYield(units) ? budget.resolveNextTurn(result) : Promise.resolve(result);
   }
 
@@ -121,7 +124,7 @@ export class PointReader {
 
   #copyValue(result: LookupResult, mark: SnapshotMark | undefined): Value {
     if (this.#isDeletedOrExpired(result, mark)) return undefined;
-    return copyOut(result.bytes, result.at, result.length);
+    return copyRangeForCaller(result.bytes, result.at, result.length);
   }
 
   #isDeletedOrExpired(result: LookupResult, mark: SnapshotMark | undefined): boolean {
@@ -152,7 +155,8 @@ export class PointReader {
           : await this.#findInTablesAsync(view.set, key, hash, mark, result);
         values.push(value);
         const units = 1 + ((value?.length ?? 0) >>> bytesPerUnitShift);
-        if (this.#budget.shouldYield(units)) await this.#budget.resolveNextTurn(undefined);
+        if (this.#eventLoopBudget.shouldYield(units))
+          await this.#eventLoopBudget.resolveNextTurn(undefined);
       }
       return values;
     } finally {

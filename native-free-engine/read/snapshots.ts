@@ -8,50 +8,51 @@ import { EngineError } from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 
 export class SnapshotList {
-  readonly #live = new Set<LiveSnapshot>();
+  readonly #openSnapshots = new Set<LiveSnapshot>();
 
   /** Creates a snapshot of the sequence numbers below `end`. Expiry is evaluated at `time`. */
   take(end: number, time: number): Snapshot {
-    const snapshot = new LiveSnapshot(this.#live, { sequence: end - 1, time });
-    this.#live.add(snapshot);
+    const snapshot = new LiveSnapshot(this.#openSnapshots, { sequence: end - 1, time });
+    this.#openSnapshots.add(snapshot);
     return snapshot;
   }
 
   /** Validates a caller's snapshot and returns its sequence number and time. */
   resolve(snapshot: Snapshot): SnapshotMark {
-    if (!(snapshot instanceof LiveSnapshot) || !snapshot.belongsTo(this.#live)) {
+    if (!(snapshot instanceof LiveSnapshot) || !snapshot.belongsTo(this.#openSnapshots)) {
       throw new TypeError("options.snapshot must come from snapshot() of this engine");
     }
-    if (!this.#live.has(snapshot)) throw new EngineError("CLOSED", "the snapshot is closed");
+    if (!this.#openSnapshots.has(snapshot))
+      throw new EngineError("CLOSED", "the snapshot is closed");
     return snapshot.mark;
   }
 
   /** Returns the open snapshots in ascending sequence order, as compaction requires. */
   marks(): SnapshotMark[] {
-    const marks = [...this.#live].map((snapshot) => snapshot.mark);
+    const marks = [...this.#openSnapshots].map((snapshot) => snapshot.mark);
     return marks.sort((a, b) => a.sequence - b.sequence);
   }
 
   get count(): number {
-    return this.#live.size;
+    return this.#openSnapshots.size;
   }
 }
 
 class LiveSnapshot implements Snapshot {
-  readonly #live: Set<LiveSnapshot>;
+  readonly #openSnapshots: Set<LiveSnapshot>;
   readonly mark: SnapshotMark;
 
   constructor(live: Set<LiveSnapshot>, mark: SnapshotMark) {
-    this.#live = live;
+    this.#openSnapshots = live;
     this.mark = mark;
   }
 
   belongsTo(live: ReadonlySet<LiveSnapshot>): boolean {
-    return this.#live === live;
+    return this.#openSnapshots === live;
   }
 
   async close(): Promise<void> {
-    this.#live.delete(this);
+    this.#openSnapshots.delete(this);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -6,7 +6,7 @@
 
 import { assert } from "../base/assert.ts";
 import {
-  currentName,
+  currentFileName,
   fileNumbers,
   logName,
   manifestName,
@@ -76,7 +76,10 @@ export function readDirectoryState(
   switch (current.kind) {
     case "damaged":
       rejectForeignDatabase(disk, directory);
-      throw corruptionError({ file: currentName, offset: 0 }, `${current.what}; ${salvageAdvice}`);
+      throw corruptionError(
+        { file: currentFileName, offset: 0 },
+        `${current.what}; ${salvageAdvice}`,
+      );
     case "missing":
       rejectOrphanedData(names);
       if (settings.createIfMissing) return { names, state: undefined };
@@ -135,7 +138,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
     active.log.close();
     throw error;
   }
-  removeObsolete(disk, directory, names, { version, logNumber, manifestNumber: number });
+  removeObsoleteFiles(disk, directory, names, { version, logNumber, manifestNumber: number });
   return {
     identity: { databaseId: start.databaseId, hashSeed: start.hashSeed },
     version,
@@ -238,10 +241,10 @@ function rejectOrphanedData(names: readonly string[]): void {
   const dataFile = names.find((name) => ["table", "log"].includes(parseFileName(name).kind));
   if (dataFile === undefined) return;
   const problem = `the file is missing, but ${dataFile} exists`;
-  throw corruptionError({ file: currentName }, `${problem}; ${salvageAdvice}`);
+  throw corruptionError({ file: currentFileName }, `${problem}; ${salvageAdvice}`);
 }
 
-function removeObsolete(
+function removeObsoleteFiles(
   disk: Disk,
   directory: string,
   names: readonly string[],

@@ -5,7 +5,7 @@
  */
 
 import {
-  currentName,
+  currentFileName,
   fileNumbers,
   manifestName,
   parseFileName,
@@ -13,7 +13,7 @@ import {
   tablePath,
 } from "../base/file-names.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { EngineError, unlessCorrupt } from "../errors.ts";
+import { EngineError, undefinedIfCorrupt } from "../errors.ts";
 import { decodeState, parsePayload } from "../manifest/json.ts";
 import { checkManifestNotTruncated, readCurrent, readManifest } from "../manifest/manifest.ts";
 import type { ManifestState } from "../manifest/version.ts";
@@ -35,7 +35,7 @@ export interface SalvageInventory {
   readonly tables: readonly number[];
   readonly logs: readonly number[];
   /** Names of corrupt CURRENT and manifest files. */
-  readonly damaged: readonly string[];
+  readonly damagedFiles: readonly string[];
   /** Greater than every file number used so far. */
   readonly nextFile: number;
 }
@@ -53,14 +53,14 @@ export function takeInventory(
   if (current.kind === "missing" && tables.length + logs.length + manifests.length === 0) {
     throw new EngineError("DATABASE_MISSING", `${directory} holds no database`);
   }
-  const damaged = current.kind === "damaged" ? [currentName] : [];
+  const damagedFiles = current.kind === "damaged" ? [currentFileName] : [];
   const named = current.kind === "ok" ? [current.number] : [];
   // Ignore manifests older than the one CURRENT names: they list deleted tables.
   const later = manifests.filter((number) => number > (named[0] ?? 0));
   const candidates = [...named, ...later];
-  const found = readFirstValidManifest(disk, directory, candidates, damaged);
+  const found = readFirstValidManifest(disk, directory, candidates, damagedFiles);
   // Ignore a truncated manifest: it may list tables that compaction has since deleted.
-  const complete = unlessCorrupt(() => {
+  const complete = undefinedIfCorrupt(() => {
     if (found !== undefined) checkManifestNotTruncated(disk, directory, names, found);
     return found;
   });
@@ -79,7 +79,7 @@ export function takeInventory(
     identity: { databaseId: identity.databaseId, hashSeed: identity.hashSeed },
     tables,
     logs,
-    damaged,
+    damagedFiles,
     nextFile: 1 + Math.max(found?.nextFile ?? 0, ...usedNumbers),
   };
 }
@@ -133,7 +133,7 @@ function identityFromTables(
   const seedCounts = new Map<number, number>();
   for (const number of tables) {
     const path = tablePath(directory, number);
-    const seed = unlessCorrupt(() => describeTable(disk, path, number).hashSeed);
+    const seed = undefinedIfCorrupt(() => describeTable(disk, path, number).hashSeed);
     if (seed !== undefined) seedCounts.set(seed, (seedCounts.get(seed) ?? 0) + 1);
   }
   const [mostCommon] = [...seedCounts].sort((a, b) => b[1] - a[1]);

@@ -8,7 +8,7 @@ import { compare, readU32 } from "../base/bytes.ts";
 import { tableName, tablePath } from "../base/file-names.ts";
 import { locationSeed } from "../base/hash.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { unlessCorrupt } from "../errors.ts";
+import { undefinedIfCorrupt } from "../errors.ts";
 import { BlockColumns } from "../sstable/block-columns.ts";
 import { decompress } from "../sstable/compression.ts";
 import { codecNone, codecValues, trailerBytes, validateBlock } from "../sstable/format.ts";
@@ -25,7 +25,7 @@ export interface LostRegion {
 
 export interface CopiedTable {
   /** The new table, or undefined if no block was readable. */
-  readonly built: TableInfo | undefined;
+  readonly newTable: TableInfo | undefined;
   readonly lost: readonly LostRegion[];
 }
 
@@ -48,7 +48,7 @@ export function copyIntactBlocks(
 ): CopiedTable {
   const { number, target, format } = job;
   const bytes = readWholeFile(disk, tablePath(directory, number));
-  const metadata = unlessCorrupt(() => decodeMetadataFromFile(bytes, number));
+  const metadata = undefinedIfCorrupt(() => decodeMetadataFromFile(bytes, number));
   const sequences = job.sequences ?? {
     min: metadata?.properties.minSequence ?? 0,
     max: metadata?.properties.maxSequence ?? 0,
@@ -68,13 +68,13 @@ export function copyIntactBlocks(
       const offset = bytes.length;
       lost.push({ file: tableName(number), offset, bytes: job.bytes - offset });
     }
-    if (writer.entries > 0) return { built: writer.finish(sequences).info, lost };
+    if (writer.entries > 0) return { newTable: writer.finish(sequences).info, lost };
   } catch (error) {
     writer.abandon();
     throw error;
   }
   writer.abandon();
-  return { built: undefined, lost };
+  return { newTable: undefined, lost };
 }
 
 /** Lists the blocks from the index without verifying them, or scans if there is no index. */

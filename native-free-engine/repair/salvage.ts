@@ -18,7 +18,7 @@ import type { Job } from "../compaction/job.ts";
 import { inlineWorkers, type Workers, withDirectorySyncs } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { EngineError, unlessCorrupt } from "../errors.ts";
+import { EngineError, undefinedIfCorrupt } from "../errors.ts";
 import { ManifestWriter, switchCurrent } from "../manifest/manifest.ts";
 import {
   type AddedTable,
@@ -87,17 +87,17 @@ class Salvage {
   readonly #directory: string;
   readonly #inventory: SalvageInventory;
   readonly #workers: Workers;
-  readonly #lost: LostRegion[];
+  readonly #lostRegions: LostRegion[];
   /** Files to preserve in `lost/`. */
   readonly #damagedFiles: Set<string>;
   readonly #replacedFiles = new Set<string>();
   readonly #tables: AddedTable[] = [];
-  #nextFile: number;
-  #sequence: number;
+  #nextFileNumber: number;
+  #highestSequence: number;
   #tablesKept = 0;
   #tablesRewritten = 0;
   #tablesLost = 0;
-  #logEntries = 0;
+  #logEntryCount = 0;
   #recordsSkipped = 0;
   #orderInferred = false;
 
@@ -106,12 +106,12 @@ class Salvage {
     this.#directory = directory;
     this.#inventory = inventory;
     this.#workers = withDirectorySyncs(disk, inlineWorkers(disk, clock));
-    this.#lost = inventory.missing.map(({ number, bytes }) => {
+    this.#lostRegions = inventory.missing.map(({ number, bytes }) => {
       return { file: tableName(number), offset: 0, bytes };
     });
-    this.#damagedFiles = new Set(inventory.damaged);
-    this.#nextFile = inventory.nextFile;
-    this.#sequence = inventory.state?.lastSequence ?? 0;
+    this.#damagedFiles = new Set(inventory.damagedFiles);
+    this.#nextFileNumber = inventory.nextFile;
+    this.#highestSequence = inventory.state?.lastSequence ?? 0;
   }
 
   async run(): Promise<SalvageReport> {
@@ -120,15 +120,15 @@ class Salvage {
     else await this.#repairWithManifest(state);
     this.#preserveDamagedFiles();
     await this.#installManifest();
-    this.#removeReplaced();
+    this.#removeReplacedFiles();
     return {
       tablesKept: this.#tablesKept,
       tablesRewritten: this.#tablesRewritten,
       tablesLost: this.#tablesLost + this.#inventory.missing.length,
-      logEntries: this.#logEntries,
+      logEntries: this.#logEntryCount,
       recordsSkipped: this.#recordsSkipped,
-      bytesLost: this.#lost.reduce((sum, { bytes }) => sum + bytes, 0),
-      lost: this.#lost,
+      bytesLost: this.#lostRegions.reduce((sum, { bytes }) => sum + bytes, 0),
+      lost: this.#lostRegions,
       orderInferred: this.#orderInferred,
       filesMoved: [...this.#damagedFiles].sort(),
     };
@@ -152,7 +152,7 @@ class Salvage {
     }
     for (const { number, end } of sealedLogs) {
       if (number < logNumber || this.#inventory.logs.includes(number)) continue;
-      this.#lost.push({ file: logName(number), offset: 0, bytes: end });
+      this.#lostRegions.push({ file: logName(number), offset: 0, bytes: end });
       this.#recordsSkipped += 1;
     }
     for (const number of this.#inventory.logs) {
@@ -185,7 +185,7 @@ class Salvage {
     this.#orderInferred = inferred;
     const inputs = sources.map(({ info }) => info);
     const outputsMax = 2 * Math.ceil(totalTableBytes(inputs) / tableBytes) + inputs.length + 2;
-    const built = await this.#run({
+    const built = await this.#runJob({
       kind: "compaction",
       directory: this.#directory,
       format: this.#tableFormat(levelCount - 1),
@@ -193,7 +193,7 @@ class Salvage {
       // Time 0 keeps the compaction from dropping expired entries.
       now: 0,
       runs,
-      numbers: Array.from({ length: outputsMax }, () => this.#nextFile++),
+      numbers: Array.from({ length: outputsMax }, () => this.#nextFileNumber++),
       tableBytes,
       deeper: [],
     });
@@ -204,7 +204,7 @@ class Salvage {
 
   #keepTable(table: TableInfo): readonly TableInfo[] {
     this.#tablesKept += 1;
-    this.#sequence = Math.max(this.#sequence, table.maxSequence);
+    this.#highestSequence = Math.max(this.#highestSequence, table.maxSequence);
     return [table];
   }
 
@@ -213,28 +213,29 @@ class Salvage {
     const { minSequence: min, maxSequence: max } = info;
     const copied = copyIntactBlocks(this.#disk, this.#directory, {
       number,
-      target: this.#nextFile++,
+      target: this.#nextFileNumber++,
       format: this.#tableFormat(level),
       sequences: hasMetadata ? { min, max } : undefined,
       bytes: info.bytes,
     });
     // If only the table metadata was corrupt, no entries were lost.
-    if (!hasMetadata || copied.built?.entries !== info.entries) this.#lost.push(...copied.lost);
+    if (!hasMetadata || copied.newTable?.entries !== info.entries)
+      this.#lostRegions.push(...copied.lost);
     (isDamaged ? this.#damagedFiles : this.#replacedFiles).add(tableName(number));
-    this.#sequence = Math.max(this.#sequence, max);
-    if (copied.built === undefined) {
+    this.#highestSequence = Math.max(this.#highestSequence, max);
+    if (copied.newTable === undefined) {
       this.#tablesLost += 1;
       return [];
     }
     this.#tablesRewritten += 1;
-    return [copied.built];
+    return [copied.newTable];
   }
 
   #readTableAge(number: number): TableAge {
     const path = tablePath(this.#directory, number);
-    const table = unlessCorrupt(() => describeTable(this.#disk, path, number));
+    const table = undefinedIfCorrupt(() => describeTable(this.#disk, path, number));
     if (!table) return { info: unknownTableInfo, number, level: 0, hasMetadata: false };
-    this.#sequence = Math.max(this.#sequence, table.info.maxSequence);
+    this.#highestSequence = Math.max(this.#highestSequence, table.info.maxSequence);
     return { info: table.info, number, level: table.properties.level, hasMetadata: true };
   }
 
@@ -242,44 +243,44 @@ class Salvage {
     const path = tablePath(this.#directory, info.number);
     const { hashSeed } = this.#inventory.identity;
     const cache = new BlockCache(0);
-    const table = unlessCorrupt(() =>
+    const table = undefinedIfCorrupt(() =>
       Table.open({ disk: this.#disk, path, info, hashSeed, cache }),
     );
     try {
-      return unlessCorrupt(() => table?.verify()) !== undefined;
+      return undefinedIfCorrupt(() => table?.verify()) !== undefined;
     } finally {
       table?.release();
     }
   }
 
   #readLog(number: number, end = 0): SalvagedLog {
-    const nextSequence = alignedSequence(this.#sequence);
+    const nextSequence = alignedSequence(this.#highestSequence);
     const log = salvageLog(this.#disk, this.#directory, { number, nextSequence, end });
-    this.#sequence = Math.max(this.#sequence, log.endSequence);
+    this.#highestSequence = Math.max(this.#highestSequence, log.endSequence);
     return log;
   }
 
   async #flushLog(log: SalvagedLog): Promise<readonly TableInfo[]> {
-    this.#lost.push(...log.lost);
+    this.#lostRegions.push(...log.lost);
     this.#recordsSkipped += log.lost.length;
-    this.#logEntries += log.operations;
+    this.#logEntryCount += log.operations;
     (log.lost.length > 0 ? this.#damagedFiles : this.#replacedFiles).add(logName(log.number));
     if (log.operations === 0) return [];
     const memtable = log.buildMemtable(this.#inventory.identity.hashSeed);
-    return this.#run({
+    return this.#runJob({
       kind: "flush",
       directory: this.#directory,
       format: this.#tableFormat(0),
       snapshots: [],
       now: 0,
-      number: this.#nextFile++,
+      number: this.#nextFileNumber++,
       arena: memtable.arena,
       end: memtable.end,
       firstSequence: log.firstSequence,
     });
   }
 
-  async #run(job: Job): Promise<readonly TableInfo[]> {
+  async #runJob(job: Job): Promise<readonly TableInfo[]> {
     return (await this.#workers.run(job)).tables;
   }
 
@@ -315,13 +316,13 @@ class Salvage {
 
   async #installManifest(): Promise<void> {
     this.#disk.syncDirectorySync(this.#directory);
-    const number = this.#nextFile++;
-    const logNumber = this.#nextFile++;
+    const number = this.#nextFileNumber++;
+    const logNumber = this.#nextFileNumber++;
     const manifest = await ManifestWriter.create(this.#disk, this.#directory, number, {
       ...this.#inventory.identity,
       version: applyEdit(emptyVersion, { added: this.#tables, removed: [] }),
-      nextFile: this.#nextFile,
-      lastSequence: alignedSequence(this.#sequence),
+      nextFile: this.#nextFileNumber,
+      lastSequence: alignedSequence(this.#highestSequence),
       logNumber,
       sealedLogs: [],
     });
@@ -330,7 +331,7 @@ class Salvage {
   }
 
   /** Deletes the rewritten and damaged files. The damaged ones remain linked in `lost/`. */
-  #removeReplaced(): void {
+  #removeReplacedFiles(): void {
     const live = new Set(this.#tables.map(({ table }) => tableName(table.number)));
     for (const name of [...this.#damagedFiles, ...this.#replacedFiles]) {
       const path = pathIn(this.#directory, name);

@@ -3,7 +3,7 @@
  * and WAL continuity. Takes no lock and writes nothing.
  */
 import { compare } from "../base/bytes.ts";
-import { currentName, tableName } from "../base/file-names.ts";
+import { currentFileName, tableName } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
 import { corruptionError, EngineError, errorMessage, isEngineError } from "../errors.ts";
@@ -54,7 +54,7 @@ export async function verifyDatabase(disk: Disk, directory: string): Promise<Ver
   const verifiedTables = new Map<number, number>();
   for (let attempts = 1; ; attempts++) {
     const problems: VerifyProblem[] = [];
-    const found = runCheck(problems, currentName, () =>
+    const found = runCheck(problems, currentFileName, () =>
       readDirectoryState(disk, directory, settings),
     );
     const report = verifyFiles(disk, directory, verifiedTables, found, problems);

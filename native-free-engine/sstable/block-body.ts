@@ -52,25 +52,25 @@ const freeBuffersMax = 32;
  * may still reference values in it.
  */
 export class ReadBufferPool {
-  readonly #free: Uint8Array[] = [];
-  #retired: Uint8Array[] = [];
+  readonly #freeBuffers: Uint8Array[] = [];
+  #retiredBuffers: Uint8Array[] = [];
 
   /** Returns a buffer of at least `length` bytes with arbitrary contents. */
   take(length: number): Uint8Array {
     if (length > compactionReadBytes) return allocateUninitialized(length);
-    return this.#free.pop() ?? allocateUninitialized(compactionReadBytes);
+    return this.#freeBuffers.pop() ?? allocateUninitialized(compactionReadBytes);
   }
 
   retire(bytes: Uint8Array): void {
-    if (bytes.length === compactionReadBytes) this.#retired.push(bytes);
+    if (bytes.length === compactionReadBytes) this.#retiredBuffers.push(bytes);
   }
 
   /** Makes retired buffers available again. The caller must hold no references into them. */
   recycleRetired(): void {
-    if (this.#retired.length === 0) return;
-    for (const bytes of this.#retired)
-      if (this.#free.length < freeBuffersMax) this.#free.push(bytes);
-    this.#retired = [];
+    if (this.#retiredBuffers.length === 0) return;
+    for (const bytes of this.#retiredBuffers)
+      if (this.#freeBuffers.length < freeBuffersMax) this.#freeBuffers.push(bytes);
+    this.#retiredBuffers = [];
   }
 }
 

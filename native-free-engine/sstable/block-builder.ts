@@ -13,18 +13,24 @@ import {
   writeVarint,
 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
-import { bodyHeaderBytes, flagSequences, flagWide, kindBits, prefixLengthMax } from "./block.ts";
+import {
+  bodyHeaderBytes,
+  flagHasSequences,
+  flagWideOffsets,
+  kindMask,
+  prefixLengthMax,
+} from "./block.ts";
 import { rawBytesMax } from "./format.ts";
 
 /** Up to this length, a byte loop is faster than creating a view and calling `set`. */
-const loopBytesMax = 24;
+const copyLoopBytesMax = 24;
 
 export class BlockBuilder {
   n = 0;
   readonly #bytesMax: number;
   #keyBuffer = new Uint8Array(16 << 10);
   #keyBufferEnd = 0;
-  #tags = new Uint8Array(128);
+  #hashTags = new Uint8Array(128);
   #kinds = new Uint8Array(128);
   #keyLengths = new Int32Array(128);
   readonly #valueSources: Uint8Array[] = [];
@@ -46,13 +52,13 @@ export class BlockBuilder {
   }
 
   /** Length of the common prefix of `key` and the last key added. */
-  sharedWithLast(key: Uint8Array, at: number, length: number): number {
+  prefixSharedWithLastKey(key: Uint8Array, at: number, length: number): number {
     const keys = this.#keyBuffer;
     return sharedPrefixBytes(keys, this.#lastKeyAt, this.#lastKeyLength, key, at, length);
   }
 
   /** Compares the last key added with `key`, given the length of their common prefix. */
-  compareLast(key: Uint8Array, at: number, length: number, shared: number): number {
+  compareLastKey(key: Uint8Array, at: number, length: number, shared: number): number {
     const lastLength = this.#lastKeyLength;
     if (shared === lastLength || shared === length) return lastLength - length;
     return this.#keyBuffer[this.#lastKeyAt + shared]! - key[at + shared]!;
@@ -92,27 +98,27 @@ export class BlockBuilder {
     expiry: number,
     tag: number,
   ): void {
-    const n = this.n;
-    if (n === this.#tags.length) this.#growColumns();
+    const entryCount = this.n;
+    if (entryCount === this.#hashTags.length) this.#growColumns();
     const at = this.#keyBufferEnd;
     this.#keyBufferEnd = at + keyLength;
     if (this.#keyBufferEnd > this.#keyBuffer.length) this.#growKeyBuffer();
-    this.#prefixLength = n === 0 ? keyLength : Math.min(this.#prefixLength, shared);
+    this.#prefixLength = entryCount === 0 ? keyLength : Math.min(this.#prefixLength, shared);
     const keyBuffer = this.#keyBuffer;
     for (let i = 0; i < keyLength; i++) keyBuffer[at + i] = key[keyAt + i]!;
-    this.#valueSources[n] = value;
-    this.#valueOffsets[n] = valueAt;
-    this.#tags[n] = tag;
-    this.#kinds[n] = kind;
-    this.#keyLengths[n] = keyLength;
-    this.#valueLengths[n] = valueLength;
-    this.#sequences[n] = sequence;
-    this.#expiries[n] = expiry;
+    this.#valueSources[entryCount] = value;
+    this.#valueOffsets[entryCount] = valueAt;
+    this.#hashTags[entryCount] = tag;
+    this.#kinds[entryCount] = kind;
+    this.#keyLengths[entryCount] = keyLength;
+    this.#valueLengths[entryCount] = valueLength;
+    this.#sequences[entryCount] = sequence;
+    this.#expiries[entryCount] = expiry;
     if (sequence > 0) this.#hasSequences = true;
     this.#entryBytes += entrySizeBound(keyLength, valueLength, kind);
     this.#lastKeyAt = at;
     this.#lastKeyLength = keyLength;
-    this.n = n + 1;
+    this.n = entryCount + 1;
   }
 
   /** Upper bound on the number of bytes that `encode` writes. */
@@ -133,22 +139,22 @@ export class BlockBuilder {
    * the builder and returns the end offset.
    */
   encode(target: Uint8Array, at: number): number {
-    const n = this.n;
+    const entryCount = this.n;
     const sizeBound = this.sizeBound;
     assert(sizeBound <= rawBytesMax, "the versions of one key exceed the maximum block size");
     const wide = sizeBound > 0xffff;
     const prefixLength = Math.min(this.#prefixLength, prefixLengthMax);
-    writeU32(target, at, n);
+    writeU32(target, at, entryCount);
     writeU16(target, at + 4, prefixLength);
-    target[at + 6] = (wide ? flagWide : 0) | (this.#hasSequences ? flagSequences : 0);
+    target[at + 6] = (wide ? flagWideOffsets : 0) | (this.#hasSequences ? flagHasSequences : 0);
     target[at + 7] = 0;
     const tagsAt = at + bodyHeaderBytes;
-    for (let i = 0; i < n; i++) target[tagsAt + i] = this.#tags[i]!;
-    const offsetsAt = tagsAt + n;
-    let next = offsetsAt + n * (wide ? 4 : 2);
+    for (let i = 0; i < entryCount; i++) target[tagsAt + i] = this.#hashTags[i]!;
+    const offsetsAt = tagsAt + entryCount;
+    let next = offsetsAt + entryCount * (wide ? 4 : 2);
     for (let i = 0; i < prefixLength; i++) target[next + i] = this.#keyBuffer[i]!;
     next += prefixLength;
-    for (let i = 0, from = 0; i < n; i++) {
+    for (let i = 0, from = 0; i < entryCount; i++) {
       if (wide) writeU32(target, offsetsAt + 4 * i, next - at);
       else writeU16(target, offsetsAt + 2 * i, next - at);
       next = this.#encodeEntry(target, next, i, from, prefixLength);
@@ -175,7 +181,7 @@ export class BlockBuilder {
       writeU48(target, next, this.#sequences[i]!);
       next += 6;
     }
-    if ((kind & kindBits) === kindExpiring) {
+    if ((kind & kindMask) === kindExpiring) {
       writeU48(target, next, this.#expiries[i]!);
       next += 6;
     }
@@ -185,7 +191,7 @@ export class BlockBuilder {
     next += suffixLength;
     const value = this.#valueSources[i]!;
     const valueAt = this.#valueOffsets[i]!;
-    if (valueLength <= loopBytesMax) {
+    if (valueLength <= copyLoopBytesMax) {
       for (let k = 0; k < valueLength; k++) target[next + k] = value[valueAt + k]!;
     } else {
       target.set(new Uint8Array(value.buffer, value.byteOffset + valueAt, valueLength), next);
@@ -211,8 +217,8 @@ export class BlockBuilder {
   }
 
   #growColumns(): void {
-    const size = 2 * this.#tags.length;
-    this.#tags = copyInto(this.#tags, new Uint8Array(size));
+    const size = 2 * this.#hashTags.length;
+    this.#hashTags = copyInto(this.#hashTags, new Uint8Array(size));
     this.#kinds = copyInto(this.#kinds, new Uint8Array(size));
     this.#keyLengths = copyInto(this.#keyLengths, new Int32Array(size));
     this.#valueOffsets = copyInto(this.#valueOffsets, new Int32Array(size));
@@ -225,7 +231,7 @@ export class BlockBuilder {
 /** Upper bound on an entry's size, excluding its sequence number. */
 function entrySizeBound(keyLength: number, valueLength: number, kind: number): number {
   const lengths = varintBytes(keyLength) + varintBytes(valueLength);
-  return 1 + lengths + ((kind & kindBits) === kindExpiring ? 6 : 0) + keyLength + valueLength;
+  return 1 + lengths + ((kind & kindMask) === kindExpiring ? 6 : 0) + keyLength + valueLength;
 }
 
 /** Upper bound on a body's size. `entryBytes` is the sum of `entrySizeBound` over its entries. */

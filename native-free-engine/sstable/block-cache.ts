@@ -22,10 +22,10 @@ const typicalBlockBytes = 4 << 10;
 const firstChunkUnits = [(512 << 10) >>> unitShift, (2 << 20) >>> unitShift];
 
 interface Chunk {
-  readonly units: number;
+  readonly unitCount: number;
   readonly bytes: Uint8Array;
   /** For the block or free range that starts at each unit: `byte length << 1 | referenced bit`. */
-  readonly states: Int32Array;
+  readonly extentStates: Int32Array;
   /**
    * For the block that starts at each unit: its table's array of cache positions, which eviction
    * must update. Undefined for free space.
@@ -46,10 +46,10 @@ export class BlockCache {
   /** Larger blocks are not cached, because they would evict too many others. */
   readonly #blockBytesMax: number;
   readonly #missesPerAdmissionRound: number;
-  #bytes = 0;
-  #handChunk = 0;
-  #handUnit = 0;
-  #wrapped = false;
+  #usedBytes = 0;
+  #clockHandChunk = 0;
+  #clockHandUnit = 0;
+  #hasClockWrapped = false;
 
   constructor(bytesMax: number) {
     assert(bytesMax >= 0 && bytesMax <= cacheBytesMax, "block cache size is out of range");
@@ -61,12 +61,12 @@ export class BlockCache {
 
   /** Memory used by cached blocks. */
   get bytes(): number {
-    return this.#bytes;
+    return this.#usedBytes;
   }
 
   /** Whether blocks can still be inserted without eviction. */
   get hasRoom(): boolean {
-    return !this.#wrapped && this.#chunkSizes.length > 0;
+    return !this.#hasClockWrapped && this.#chunkSizes.length > 0;
   }
 
   /**
@@ -94,7 +94,7 @@ export class BlockCache {
 
   /** Sets the block's referenced bit and returns its length. */
   touch(slot: number): number {
-    const states = this.#chunks[(slot - 1) >>> chunkShift]!.states;
+    const states = this.#chunks[(slot - 1) >>> chunkShift]!.extentStates;
     const unit = (slot - 1) & unitMask;
     const state = states[unit]!;
     if ((state & 1) === 0) states[unit] = state | 1;
@@ -106,14 +106,14 @@ export class BlockCache {
     if (length > this.#blockBytesMax || length === 0 || slots[block]! > 0) return;
     const units = bytesToUnits(length);
     const unit = this.#allocate(units);
-    const chunk = this.#chunks[this.#handChunk]!;
+    const chunk = this.#chunks[this.#clockHandChunk]!;
     const view = new Uint8Array(source.buffer, source.byteOffset + at, length);
     chunk.bytes.set(view, unit << unitShift);
-    chunk.states[unit] = length << 1;
+    chunk.extentStates[unit] = length << 1;
     chunk.owners[unit] = slots;
     chunk.blocks[unit] = block;
-    slots[block] = ((this.#handChunk << chunkShift) | unit) + 1;
-    this.#bytes += units * unitBytes;
+    slots[block] = ((this.#clockHandChunk << chunkShift) | unit) + 1;
+    this.#usedBytes += units * unitBytes;
   }
 
   evictTable(slots: Int32Array): void {
@@ -130,15 +130,15 @@ export class BlockCache {
    */
   #allocate(need: number): number {
     for (;;) {
-      if (this.#handChunk === this.#chunks.length) this.#addChunk();
-      const chunk = this.#chunks[this.#handChunk]!;
-      let from = this.#handUnit;
+      if (this.#clockHandChunk === this.#chunks.length) this.#addChunk();
+      const chunk = this.#chunks[this.#clockHandChunk]!;
+      let from = this.#clockHandUnit;
       let to = from;
-      while (to < chunk.units && to - from < need) {
-        const state = chunk.states[to]!;
+      while (to < chunk.unitCount && to - from < need) {
+        const state = chunk.extentStates[to]!;
         const next = to + bytesToUnits(state >>> 1);
         if ((state & 1) !== 0 && chunk.owners[to] !== undefined) {
-          chunk.states[to] = state & ~1;
+          chunk.extentStates[to] = state & ~1;
           from = next;
         }
         to = next;
@@ -146,18 +146,18 @@ export class BlockCache {
       if (to - from >= need) {
         this.#evictRange(chunk, from, to);
         if (to - from > need) markFree(chunk, from + need, to);
-        this.#handUnit = from + need;
+        this.#clockHandUnit = from + need;
         return from;
       }
-      this.#handUnit = 0;
-      this.#handChunk = (this.#handChunk + 1) % this.#chunkSizes.length;
-      if (this.#handChunk === 0) this.#wrapped = true;
+      this.#clockHandUnit = 0;
+      this.#clockHandChunk = (this.#clockHandChunk + 1) % this.#chunkSizes.length;
+      if (this.#clockHandChunk === 0) this.#hasClockWrapped = true;
     }
   }
 
   #evictRange(chunk: Chunk, from: number, to: number): void {
     for (let unit = from; unit < to; ) {
-      const next = unit + bytesToUnits(chunk.states[unit]! >>> 1);
+      const next = unit + bytesToUnits(chunk.extentStates[unit]! >>> 1);
       if (chunk.owners[unit] !== undefined) this.#evict(chunk, unit);
       unit = next;
     }
@@ -166,19 +166,19 @@ export class BlockCache {
   #evict(chunk: Chunk, unit: number): void {
     chunk.owners[unit]![chunk.blocks[unit]!] = 0;
     chunk.owners[unit] = undefined;
-    this.#bytes -= bytesToUnits(chunk.states[unit]! >>> 1) * unitBytes;
+    this.#usedBytes -= bytesToUnits(chunk.extentStates[unit]! >>> 1) * unitBytes;
   }
 
   #addChunk(): void {
-    const units = this.#chunkSizes[this.#chunks.length]!;
+    const unitCount = this.#chunkSizes[this.#chunks.length]!;
     const chunk: Chunk = {
-      units,
-      bytes: new Uint8Array(units * unitBytes),
-      states: new Int32Array(units),
-      owners: new Array<Int32Array | undefined>(units).fill(undefined),
-      blocks: new Int32Array(units),
+      unitCount,
+      bytes: new Uint8Array(unitCount * unitBytes),
+      extentStates: new Int32Array(unitCount),
+      owners: new Array<Int32Array | undefined>(unitCount).fill(undefined),
+      blocks: new Int32Array(unitCount),
     };
-    markFree(chunk, 0, units);
+    markFree(chunk, 0, unitCount);
     this.#chunks.push(chunk);
   }
 }
@@ -194,7 +194,7 @@ function planChunks(units: number): number[] {
 }
 
 function markFree(chunk: Chunk, from: number, to: number): void {
-  chunk.states[from] = ((to - from) << unitShift) << 1;
+  chunk.extentStates[from] = ((to - from) << unitShift) << 1;
   chunk.owners[from] = undefined;
 }
 

@@ -10,14 +10,14 @@ import {
   entryAt,
   firstEntryOffset,
   flagPacked,
-  kindBits,
+  kindMask,
   malformed,
   packedBit,
   prefixHead,
   readEntry,
 } from "./block.ts";
 
-const view = emptyEntryView();
+const scratchEntry = emptyEntryView();
 const noBytes = new Uint8Array(0);
 /** A `BlockColumns` is kept for reuse only if it holds at most this many entries (10 KiB). */
 const reusableCapacityMax = 256;
@@ -47,8 +47,8 @@ export class BlockColumns {
   sequence = new Float64Array(64);
   expiry = new Float64Array(64);
   head = new Float64Array(64);
-  #at = 0;
-  #skip = 0;
+  #bodyOffset = 0;
+  #commonPrefixLength = 0;
 
   clear(): void {
     this.n = 0;
@@ -58,7 +58,7 @@ export class BlockColumns {
   }
 
   /** Whether the arrays are small enough to keep for reuse. */
-  get isSmall(): boolean {
+  get isReusable(): boolean {
     return this.kind.length <= reusableCapacityMax;
   }
 
@@ -78,10 +78,10 @@ export class BlockColumns {
     this.bytes = bytes;
     this.prefixLength = readU16(bytes, at + 4);
     this.prefixAt = first - this.prefixLength;
-    this.#at = at;
+    this.#bodyOffset = at;
     this.end = end;
-    this.#skip = skip;
-    this.#reserve(this.n);
+    this.#commonPrefixLength = skip;
+    this.#ensureCapacity(this.n);
     return undefined;
   }
 
@@ -97,10 +97,10 @@ export class BlockColumns {
 
   /** Decodes entries [from, to). Extends the decoded range if adjacent, or else replaces it. */
   #decode(from: number, to: number): string | undefined {
-    const { bytes, n, prefixLength } = this;
-    const at = this.#at;
+    const { bytes, n: entryCount, prefixLength } = this;
+    const at = this.#bodyOffset;
     const end = this.end;
-    const skip = this.#skip;
+    const skip = this.#commonPrefixLength;
     const flags = bytes[at + 6]!;
     const headStartsInPrefix = skip < prefixLength;
     const { base, scale } = headStartsInPrefix
@@ -108,33 +108,35 @@ export class BlockColumns {
       : { base: 0, scale: 1 };
     const suffixSkip = headStartsInPrefix ? 0 : skip - prefixLength;
     const first = this.prefixAt + prefixLength;
-    let next = from === 0 ? first : entryAt(bytes, at, n, from);
+    let next = from === 0 ? first : entryAt(bytes, at, entryCount, from);
     if (next < first) return `entry ${from} has an invalid offset`;
     for (let i = from; i < to; i++) {
-      if (next >= end || entryAt(bytes, at, n, i) !== next)
+      if (next >= end || entryAt(bytes, at, entryCount, i) !== next)
         return `entry ${i} has an invalid offset`;
-      next = readEntry(bytes, next, flags, view);
-      if (!isValidKind(view.kind, flags)) return `entry ${i} has unknown kind ${view.kind}`;
+      next = readEntry(bytes, next, flags, scratchEntry);
+      if (!isValidKind(scratchEntry.kind, flags))
+        return `entry ${i} has unknown kind ${scratchEntry.kind}`;
       if (next > end) return `entry ${i} extends past the end of its block`;
-      const { suffixAt, suffixLength } = view;
+      const { suffixAt, suffixLength } = scratchEntry;
       this.suffixAt[i] = suffixAt;
       this.suffixLength[i] = suffixLength;
-      this.valueAt[i] = view.valueAt;
-      this.valueLength[i] = view.valueLength;
-      this.kind[i] = view.kind;
-      this.sequence[i] = view.sequence;
-      this.expiry[i] = view.expiry;
-      const head = keyHead(bytes, suffixAt + suffixSkip, suffixLength - suffixSkip);
-      this.head[i] = headStartsInPrefix ? base + Math.floor(head / scale) : head;
+      this.valueAt[i] = scratchEntry.valueAt;
+      this.valueLength[i] = scratchEntry.valueLength;
+      this.kind[i] = scratchEntry.kind;
+      this.sequence[i] = scratchEntry.sequence;
+      this.expiry[i] = scratchEntry.expiry;
+      const keyHeads = keyHead(bytes, suffixAt + suffixSkip, suffixLength - suffixSkip);
+      this.head[i] = headStartsInPrefix ? base + Math.floor(keyHeads / scale) : keyHeads;
     }
-    if (to === n && next !== end) return "unexpected bytes after the last entry of a block";
+    if (to === entryCount && next !== end)
+      return "unexpected bytes after the last entry of a block";
     if (from !== this.to) this.from = from;
     this.to = to;
     return undefined;
   }
 
   /** Returns entry `i`'s tag (the top byte of its key hash) from the body at `at`. */
-  tag(at: number, i: number): number {
+  hashTag(at: number, i: number): number {
     return this.bytes[at + bodyHeaderBytes + i]!;
   }
 
@@ -186,16 +188,17 @@ export class BlockColumns {
     const prefixOrder = compareBytes(bytes, prefixAt, shared, key, at, shared);
     if (prefixOrder !== 0) return prefixOrder < 0 ? this.n : 0;
     if (length < prefixLength) return 0;
-    const flags = bytes[this.#at + 6]!;
+    const flags = bytes[this.#bodyOffset + 6]!;
     const rest = at + prefixLength;
     const restLength = length - prefixLength;
     let low = 0;
     let high = this.n;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const offset = entryAt(bytes, this.#at, this.n, middle);
-      if (offset >= this.end || readEntry(bytes, offset, flags, view) > this.end) return malformed;
-      const { suffixAt, suffixLength } = view;
+      const offset = entryAt(bytes, this.#bodyOffset, this.n, middle);
+      if (offset >= this.end || readEntry(bytes, offset, flags, scratchEntry) > this.end)
+        return malformed;
+      const { suffixAt, suffixLength } = scratchEntry;
       if (compareBytes(bytes, suffixAt, suffixLength, key, rest, restLength) < order) {
         low = middle + 1;
       } else {
@@ -205,9 +208,9 @@ export class BlockColumns {
     return low;
   }
 
-  #reserve(n: number): void {
-    if (n <= this.kind.length) return;
-    const size = Math.max(n, 2 * this.kind.length);
+  #ensureCapacity(entryCount: number): void {
+    if (entryCount <= this.kind.length) return;
+    const size = Math.max(entryCount, 2 * this.kind.length);
     this.suffixAt = new Int32Array(size);
     this.suffixLength = new Int32Array(size);
     this.valueAt = new Int32Array(size);
@@ -221,5 +224,5 @@ export class BlockColumns {
 
 function isValidKind(kind: number, flags: number): boolean {
   if (kind <= kindExpiring) return true;
-  return kind >= packedBit && (flags & flagPacked) !== 0 && (kind & kindBits) <= kindExpiring;
+  return kind >= packedBit && (flags & flagPacked) !== 0 && (kind & kindMask) <= kindExpiring;
 }

@@ -20,7 +20,7 @@ import type { BlockCache } from "./block-cache.ts";
 import { decompress } from "./compression.ts";
 import { codecDeflate, codecValues, trailerBytes, validateBlock } from "./format.ts";
 import { openTableFile, tableReadError } from "./metadata.ts";
-import { isPacked, unpackBody } from "./packed-block.ts";
+import { hasCompressedValues, unpackBody } from "./packed-block.ts";
 
 /** While the cache has room, a miss also reads the next blocks, warming it 16 times faster. */
 const prefetchBytes = 64 << 10;
@@ -33,7 +33,7 @@ export interface BlockRange {
 }
 
 /** Read buffer shared by all tables of a thread. Valid until the next synchronous read. */
-const scratch = new Uint8Array(prefetchBytes);
+const sharedReadBuffer = new Uint8Array(prefetchBytes);
 
 export interface BlockReaderOptions {
   readonly disk: Disk;
@@ -48,12 +48,12 @@ export class BlockReader {
   readonly count: number;
   readonly offsets: Uint32Array;
   /** The body from the last `fetchSync` is `bytes[at, end)`. */
-  bytes: Uint8Array = scratch;
+  bytes: Uint8Array = sharedReadBuffer;
   at = 0;
   end = 0;
   readonly #options: BlockReaderOptions;
   readonly #cache: BlockCache;
-  readonly #slots: Int32Array;
+  readonly #cacheSlots: Int32Array;
   #file: DiskFile | undefined;
   #refCount = 1;
 
@@ -64,11 +64,11 @@ export class BlockReader {
     this.#file = file;
     this.offsets = offsets;
     this.count = offsets.length - 1;
-    this.#slots = new Int32Array(this.count);
+    this.#cacheSlots = new Int32Array(this.count);
   }
 
   isCached(block: number): boolean {
-    return this.#slots[block]! > 0;
+    return this.#cacheSlots[block]! > 0;
   }
 
   /**
@@ -76,7 +76,7 @@ export class BlockReader {
    * false if the block is not cached and `mayRead` is false.
    */
   fetchSync(block: number, mayRead: boolean): boolean {
-    const slot = this.#slots[block]!;
+    const slot = this.#cacheSlots[block]!;
     const cache = this.#cache;
     if (slot > 0) {
       cache.hits++;
@@ -102,7 +102,7 @@ export class BlockReader {
     this.#cache.misses++;
     const body = this.decodeBody(await this.readRangeAsync(block, block + 1), block);
     // Do not cache the block if the table was closed during the read.
-    if (this.#refCount > 0) this.#insert(block, body);
+    if (this.#refCount > 0) this.#insertIntoCache(block, body);
     return body;
   }
 
@@ -145,7 +145,10 @@ export class BlockReader {
     const problem = validateBlock(bytes, at, length, seed);
     if (problem !== undefined) throw this.corruptionError(block, problem);
     const end = at + length - trailerBytes;
-    if (isPacked(bytes, at) !== (bytes[end] === codecValues) && bytes[end] !== codecDeflate) {
+    if (
+      hasCompressedValues(bytes, at) !== (bytes[end] === codecValues) &&
+      bytes[end] !== codecDeflate
+    ) {
       throw this.corruptionError(block, "block flags do not match the codec in the trailer");
     }
     if (bytes[end] !== codecDeflate) return this.#checkHeader({ bytes, at, end }, block);
@@ -155,12 +158,12 @@ export class BlockReader {
   }
 
   /** Verifies and fully decompresses a block. Throws CORRUPTION if it is invalid. */
-  unpack(range: BlockRange, block: number): BlockBody {
+  decompressBlock(range: BlockRange, block: number): BlockBody {
     const body = this.decodeBody(range, block);
-    return isPacked(body.bytes, body.at) ? this.unpackValues(body, block) : body;
+    return hasCompressedValues(body.bytes, body.at) ? this.decompressValues(body, block) : body;
   }
 
-  unpackValues({ bytes, at, end }: BlockBody, block: number): BlockBody {
+  decompressValues({ bytes, at, end }: BlockBody, block: number): BlockBody {
     const unpacked = unpackBody(bytes, at, end, false);
     if (unpacked === undefined)
       throw this.corruptionError(block, "cannot decompress the block's values");
@@ -185,7 +188,7 @@ export class BlockReader {
     assert(this.#refCount > 0, "table released more often than retained");
     this.#refCount--;
     if (this.#refCount > 0) return;
-    this.#cache.evictTable(this.#slots);
+    this.#cache.evictTable(this.#cacheSlots);
     this.#file?.closeSync();
     this.#file = undefined;
   }
@@ -194,29 +197,31 @@ export class BlockReader {
     const end = this.#cache.hasRoom ? this.#prefetchEnd(wanted) : wanted + 1;
     const at = this.offsets[wanted]!;
     const length = this.offsets[end]! - at;
-    if (length > scratch.length) return this.#decodeAndCache(this.readRange(wanted, end), wanted);
-    this.#readSync(scratch, length, at);
-    const range = { bytes: scratch, first: wanted, end };
+    if (length > sharedReadBuffer.length)
+      return this.#decodeAndCache(this.readRange(wanted, end), wanted);
+    this.#readSync(sharedReadBuffer, length, at);
+    const range = { bytes: sharedReadBuffer, first: wanted, end };
     for (let block = wanted + 1; block < end; block++) {
       // Corruption in a prefetched block is reported only when that block is requested.
       const seed = locationSeed(this.#options.number, this.offsets[block]!);
       const bytes = this.offsets[block + 1]! - this.offsets[block]!;
-      if (validateBlock(scratch, this.offsets[block]! - at, bytes, seed) !== undefined) break;
+      if (validateBlock(sharedReadBuffer, this.offsets[block]! - at, bytes, seed) !== undefined)
+        break;
       this.#decodeAndCache(range, block);
     }
-    return this.#cache.shouldAdmit(this.#slots, wanted)
+    return this.#cache.shouldAdmit(this.#cacheSlots, wanted)
       ? this.#decodeAndCache(range, wanted)
       : this.decodeBody(range, wanted);
   }
 
   #decodeAndCache(range: BlockRange, block: number): BlockBody {
     const body = this.decodeBody(range, block);
-    this.#insert(block, body);
+    this.#insertIntoCache(block, body);
     return body;
   }
 
-  #insert(block: number, body: BlockBody): void {
-    this.#cache.insert(this.#slots, block, body.bytes, body.at, body.end - body.at);
+  #insertIntoCache(block: number, body: BlockBody): void {
+    this.#cache.insert(this.#cacheSlots, block, body.bytes, body.at, body.end - body.at);
   }
 
   /** Returns the exclusive end of the block range to prefetch, starting at `block`. */

@@ -4,7 +4,7 @@ import { type BlockBody, compactionReadBytes, type ReadBufferPool } from "./bloc
 import type { BlockColumns, KeySpan } from "./block-columns.ts";
 import type { BlockRange, BlockReader } from "./block-reader.ts";
 import type { KeyIndex } from "./key-index.ts";
-import { isPacked, unpackBody } from "./packed-block.ts";
+import { hasCompressedValues, unpackBody } from "./packed-block.ts";
 
 export interface BlockStreamOptions {
   readonly span: KeySpan;
@@ -16,16 +16,16 @@ export interface BlockStreamOptions {
 export class BlockStream {
   readonly #reader: BlockReader;
   readonly #buffers: ReadBufferPool;
-  readonly #span: KeySpan;
+  readonly #keyRange: KeySpan;
   /** Blocks [first, end) overlap the key range. Only the first and last may extend beyond it. */
-  readonly #first: number;
-  readonly #end: number;
-  readonly #keepsPacked: boolean;
-  #next: number;
-  #range: BlockRange | undefined;
+  readonly #firstBlock: number;
+  readonly #endBlock: number;
+  readonly #keepsValuesCompressed: boolean;
+  #nextBlock: number;
+  #bufferedBlocks: BlockRange | undefined;
   /** Buffer for decompressed blocks, in use up to `#decompressedEnd`. */
-  #unpacked: Uint8Array | undefined;
-  #unpackedEnd = 0;
+  #decompressedBuffer: Uint8Array | undefined;
+  #decompressedEnd = 0;
 
   /** Keeps the table open until `close` is called. */
   constructor(reader: BlockReader, index: KeyIndex, options: BlockStreamOptions) {
@@ -33,11 +33,11 @@ export class BlockStream {
     const { low, high } = span;
     this.#reader = reader;
     this.#buffers = options.buffers;
-    this.#span = span;
-    this.#keepsPacked = options.keepsPacked;
-    this.#first = low === undefined ? 0 : Math.max(0, index.floor(low, 0, low.length));
-    this.#end = high === undefined ? reader.count : index.floor(high, 0, high.length) + 1;
-    this.#next = this.#first;
+    this.#keyRange = span;
+    this.#keepsValuesCompressed = options.keepsPacked;
+    this.#firstBlock = low === undefined ? 0 : Math.max(0, index.floor(low, 0, low.length));
+    this.#endBlock = high === undefined ? reader.count : index.floor(high, 0, high.length) + 1;
+    this.#nextBlock = this.#firstBlock;
     reader.retain();
   }
 
@@ -47,58 +47,60 @@ export class BlockStream {
    */
   read(columns: BlockColumns, skip: number): boolean {
     const reader = this.#reader;
-    while (this.#next < this.#end) {
-      const block = this.#next++;
+    while (this.#nextBlock < this.#endBlock) {
+      const block = this.#nextBlock++;
       const body = reader.decodeBody(this.#rangeContaining(block), block);
-      const isUnpacked = !isPacked(body.bytes, body.at);
-      const { bytes, at, end } = isUnpacked ? body : this.#unpack(body, block);
+      const isUnpacked = !hasCompressedValues(body.bytes, body.at);
+      const { bytes, at, end } = isUnpacked ? body : this.#decompress(body, block);
       const problem = columns.decode(bytes, at, end, skip);
       if (problem !== undefined) throw reader.corruptionError(block, problem);
-      if (block === this.#first || block === this.#end - 1) columns.restrictTo(this.#span);
+      if (block === this.#firstBlock || block === this.#endBlock - 1)
+        columns.restrictTo(this.#keyRange);
       if (columns.from < columns.to) return true;
     }
     return false;
   }
 
   close(): void {
-    this.#retireRange();
-    if (this.#unpacked !== undefined) this.#buffers.retire(this.#unpacked);
-    this.#unpacked = undefined;
+    this.#releaseReadBuffer();
+    if (this.#decompressedBuffer !== undefined) this.#buffers.retire(this.#decompressedBuffer);
+    this.#decompressedBuffer = undefined;
     this.#reader.release();
   }
 
   #rangeContaining(first: number): BlockRange {
-    if (this.#range !== undefined && first < this.#range.end) return this.#range;
+    if (this.#bufferedBlocks !== undefined && first < this.#bufferedBlocks.end)
+      return this.#bufferedBlocks;
     const { offsets } = this.#reader;
     const to = offsets[first]! + compactionReadBytes;
     let end = first + 1;
-    while (end < this.#end && offsets[end + 1]! <= to) end++;
-    this.#retireRange();
-    this.#range = this.#reader.readRange(first, end, this.#buffers);
-    return this.#range;
+    while (end < this.#endBlock && offsets[end + 1]! <= to) end++;
+    this.#releaseReadBuffer();
+    this.#bufferedBlocks = this.#reader.readRange(first, end, this.#buffers);
+    return this.#bufferedBlocks;
   }
 
   /** Decompresses a body into a pooled buffer. */
-  #unpack(packed: BlockBody, block: number): BlockBody {
-    const unpacked = unpackBody(packed.bytes, packed.at, packed.end, this.#keepsPacked);
+  #decompress(packed: BlockBody, block: number): BlockBody {
+    const unpacked = unpackBody(packed.bytes, packed.at, packed.end, this.#keepsValuesCompressed);
     if (unpacked === undefined)
       throw this.#reader.corruptionError(block, "cannot decompress the block's values");
     const { length } = unpacked;
-    let target = this.#unpacked;
-    if (target === undefined || this.#unpackedEnd + length > target.length) {
+    let target = this.#decompressedBuffer;
+    if (target === undefined || this.#decompressedEnd + length > target.length) {
       if (target !== undefined) this.#buffers.retire(target);
       target = this.#buffers.take(length);
-      this.#unpacked = target;
-      this.#unpackedEnd = 0;
+      this.#decompressedBuffer = target;
+      this.#decompressedEnd = 0;
     }
-    const at = this.#unpackedEnd;
-    this.#unpackedEnd = at + length;
+    const at = this.#decompressedEnd;
+    this.#decompressedEnd = at + length;
     target.set(unpacked, at);
-    return { bytes: target, at, end: this.#unpackedEnd };
+    return { bytes: target, at, end: this.#decompressedEnd };
   }
 
-  #retireRange(): void {
-    if (this.#range !== undefined) this.#buffers.retire(this.#range.bytes);
-    this.#range = undefined;
+  #releaseReadBuffer(): void {
+    if (this.#bufferedBlocks !== undefined) this.#buffers.retire(this.#bufferedBlocks.bytes);
+    this.#bufferedBlocks = undefined;
   }
 }

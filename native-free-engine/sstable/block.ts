@@ -22,9 +22,9 @@ import { absent, type LookupResult, present } from "../base/lookup-result.ts";
 
 export const bodyHeaderBytes = 8;
 /** Block flag: entry offsets are u32 instead of u16. */
-export const flagWide = 1;
+export const flagWideOffsets = 1;
 /** Each entry stores a sequence number. */
-export const flagSequences = 2;
+export const flagHasSequences = 2;
 /** Values are compressed individually (packed-block.ts). */
 export const flagPacked = 4;
 /** Longest common key prefix that a block can store in its u16 length field. */
@@ -36,7 +36,7 @@ export const prefixLengthMax = 0xffff;
  */
 export const packedBit = 0x80;
 export const usesReferenceBit = 0x40;
-export const kindBits = 0x3f;
+export const kindMask = 0x3f;
 
 /** Result code for a block that is invalid despite a correct checksum. */
 export const malformed = -1;
@@ -70,7 +70,7 @@ export function firstEntryOffset(bytes: Uint8Array, at: number, end: number): nu
   const n = readU32(bytes, at);
   const flags = bytes[at + 6]!;
   if (n === 0 || flags > 7 || bytes[at + 7] !== 0) return malformed;
-  const width = (flags & flagWide) === 0 ? 2 : 4;
+  const width = (flags & flagWideOffsets) === 0 ? 2 : 4;
   const first = at + bodyHeaderBytes + n * (1 + width) + readU16(bytes, at + 4);
   return first < end ? first : malformed;
 }
@@ -78,7 +78,7 @@ export function firstEntryOffset(bytes: Uint8Array, at: number, end: number): nu
 /** Returns the offset of entry `i` in `bytes`. */
 export function entryAt(bytes: Uint8Array, at: number, n: number, i: number): number {
   const offsetsAt = at + bodyHeaderBytes + n;
-  return (bytes[at + 6]! & flagWide) === 0
+  return (bytes[at + 6]! & flagWideOffsets) === 0
     ? at + readU16(bytes, offsetsAt + 2 * i)
     : at + readU32(bytes, offsetsAt + 4 * i);
 }
@@ -98,13 +98,13 @@ export function readEntry(bytes: Uint8Array, at: number, flags: number, entry: E
     next = skipLongVarint(bytes, next - 1);
   }
   entry.kind = kind;
-  if ((flags & flagSequences) === 0) {
+  if ((flags & flagHasSequences) === 0) {
     entry.sequence = 0;
   } else {
     entry.sequence = readU48(bytes, next);
     next += 6;
   }
-  if ((kind & kindBits) !== kindExpiring) {
+  if ((kind & kindMask) !== kindExpiring) {
     entry.expiry = 0;
   } else {
     entry.expiry = readU48(bytes, next);
@@ -149,7 +149,7 @@ export function searchBlock(
     const suffixAt = candidate.suffixAt;
     const restAt = keyAt + prefixLength;
     if (!rangesEqual(bytes, suffixAt, key, restAt, candidate.suffixLength)) continue;
-    const prefixAt = tagsEnd + ((flags & flagWide) === 0 ? 2 : 4) * n;
+    const prefixAt = tagsEnd + ((flags & flagWideOffsets) === 0 ? 2 : 4) * n;
     if (!rangesEqual(bytes, prefixAt, key, keyAt, prefixLength)) return absent;
     // Skip a version that is too new for the reader. The key's older versions follow it.
     if (candidate.sequence > sequence) continue;

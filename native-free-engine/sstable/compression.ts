@@ -6,7 +6,7 @@ import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { Codec } from "../api.ts";
 import { readU32 } from "../base/bytes.ts";
 import { codecDeflate, codecNone, codecValues } from "./format.ts";
-import { isPacked, type PackedBody, packBody, unpackBody } from "./packed-block.ts";
+import { hasCompressedValues, type PackedBody, packBody, unpackBody } from "./packed-block.ts";
 
 /** Use the fastest setting, because every compaction recompresses the blocks. */
 const deflateOptions = { level: 1 };
@@ -39,7 +39,7 @@ export function compress(bytes: Uint8Array, at: number, length: number, choice: 
  */
 export function decompress(bytes: Uint8Array, at: number, end: number): Uint8Array | undefined {
   const raw = decodeByCodec(bytes, at, end);
-  return raw?.length === readU32(bytes, end + 1) && !isPacked(raw, 0) ? raw : undefined;
+  return raw?.length === readU32(bytes, end + 1) && !hasCompressedValues(raw, 0) ? raw : undefined;
 }
 
 function decodeByCodec(bytes: Uint8Array, at: number, end: number): Uint8Array | undefined {

@@ -32,7 +32,7 @@ export const dataBytesMax = 2 ** 32 - 1;
 
 /** Location and checksum of the index, filter or properties. */
 export interface MetadataSection {
-  readonly at: number;
+  readonly offset: number;
   readonly bytes: number;
   readonly checksum: number;
 }
@@ -136,9 +136,9 @@ export function readFooter(bytes: Uint8Array, at: number, number: number, offset
   }
   const { index, filter, properties } = footer;
   if (
-    index.at + index.bytes !== filter.at ||
-    filter.at + filter.bytes !== properties.at ||
-    properties.at + properties.bytes !== offset
+    index.offset + index.bytes !== filter.offset ||
+    filter.offset + filter.bytes !== properties.offset ||
+    properties.offset + properties.bytes !== offset
   ) {
     throw corruptionError(location, "the index, filter, properties and footer are not contiguous");
   }
@@ -146,14 +146,14 @@ export function readFooter(bytes: Uint8Array, at: number, number: number, offset
 }
 
 function writeSection(bytes: Uint8Array, at: number, section: MetadataSection): void {
-  writeU64(bytes, at, section.at);
+  writeU64(bytes, at, section.offset);
   writeU32(bytes, at + 8, section.bytes);
   writeU32(bytes, at + 12, section.checksum);
 }
 
 function readSection(bytes: Uint8Array, at: number): MetadataSection {
   return {
-    at: readU64(bytes, at),
+    offset: readU64(bytes, at),
     bytes: readU32(bytes, at + 8),
     checksum: readU32(bytes, at + 12),
   };

@@ -16,30 +16,30 @@ export interface KeyIndexData {
   readonly prefixAt: number;
   readonly prefixLength: number;
   /** End offset of each key suffix, relative to the end of the prefix. */
-  readonly ends: Int32Array;
+  readonly suffixEndOffsets: Int32Array;
   /** The first six bytes of each key suffix, as a number. */
-  readonly heads: Float64Array;
+  readonly keyHeads: Float64Array;
 }
 
 export class KeyIndex {
   readonly count: number;
   readonly data: KeyIndexData;
   readonly #bytes: Uint8Array;
-  readonly #prefixAt: number;
+  readonly #prefixOffset: number;
   readonly #prefixLength: number;
-  readonly #keysAt: number;
-  readonly #ends: Int32Array;
-  readonly #heads: Float64Array;
+  readonly #suffixesOffset: number;
+  readonly #suffixEndOffsets: Int32Array;
+  readonly #keyHeads: Float64Array;
 
   constructor(data: KeyIndexData) {
     this.data = data;
-    this.count = data.ends.length;
+    this.count = data.suffixEndOffsets.length;
     this.#bytes = data.bytes;
-    this.#ends = data.ends;
-    this.#prefixAt = data.prefixAt;
+    this.#suffixEndOffsets = data.suffixEndOffsets;
+    this.#prefixOffset = data.prefixAt;
     this.#prefixLength = data.prefixLength;
-    this.#keysAt = data.prefixAt + data.prefixLength;
-    this.#heads = data.heads;
+    this.#suffixesOffset = data.prefixAt + data.prefixLength;
+    this.#keyHeads = data.keyHeads;
   }
 
   /** Builds an index of `keys`, which must be in ascending order. */
@@ -59,33 +59,33 @@ export class KeyIndex {
     if (headerBytes + 4 * count + prefixLength + keyBytes !== length) {
       return `index of ${count} keys does not match its length of ${length} bytes`;
     }
-    const ends = new Int32Array(count);
+    const suffixEndOffsets = new Int32Array(count);
     let last = 0;
     for (let i = 0; i < count; i++) {
       const end = readU32(bytes, at + headerBytes + 4 * i);
       if (end < last || end > keyBytes) return `index key ${i} has an invalid end offset`;
-      ends[i] = end;
+      suffixEndOffsets[i] = end;
       last = end;
     }
     if (last !== keyBytes) return "unexpected bytes after the last index key";
     const prefixAt = at + headerBytes + 4 * count;
     const keysAt = prefixAt + prefixLength;
-    const heads = new Float64Array(count);
+    const keyHeads = new Float64Array(count);
     for (let i = 0, from = 0; i < count; i++) {
-      heads[i] = keyHead(bytes, keysAt + from, ends[i]! - from);
-      from = ends[i]!;
+      keyHeads[i] = keyHead(bytes, keysAt + from, suffixEndOffsets[i]! - from);
+      from = suffixEndOffsets[i]!;
     }
-    return new KeyIndex({ bytes, prefixAt, prefixLength, ends, heads });
+    return new KeyIndex({ bytes, prefixAt, prefixLength, suffixEndOffsets, keyHeads });
   }
 
   /** Returns a copy of key `i`. */
   key(i: number): Uint8Array {
-    const from = i === 0 ? 0 : this.#ends[i - 1]!;
-    const length = this.#ends[i]! - from;
+    const from = i === 0 ? 0 : this.#suffixEndOffsets[i - 1]!;
+    const length = this.#suffixEndOffsets[i]! - from;
     const key = new Uint8Array(this.#prefixLength + length);
-    for (let j = 0; j < this.#prefixLength; j++) key[j] = this.#bytes[this.#prefixAt + j]!;
+    for (let j = 0; j < this.#prefixLength; j++) key[j] = this.#bytes[this.#prefixOffset + j]!;
     for (let j = 0; j < length; j++) {
-      key[this.#prefixLength + j] = this.#bytes[this.#keysAt + from + j]!;
+      key[this.#prefixLength + j] = this.#bytes[this.#suffixesOffset + from + j]!;
     }
     return key;
   }
@@ -96,7 +96,7 @@ export class KeyIndex {
     if (prefixLength > 0) {
       const shared = length < prefixLength ? length : prefixLength;
       for (let i = 0; i < shared; i++) {
-        const difference = key[at + i]! - this.#bytes[this.#prefixAt + i]!;
+        const difference = key[at + i]! - this.#bytes[this.#prefixOffset + i]!;
         if (difference !== 0) return difference < 0 ? -1 : this.count - 1;
       }
       if (length < prefixLength) return -1;
@@ -104,7 +104,7 @@ export class KeyIndex {
     const rest = at + prefixLength;
     const restLength = length - prefixLength;
     const head = keyHead(key, rest, restLength);
-    const heads = this.#heads;
+    const heads = this.#keyHeads;
     let low = 0;
     let high = this.count;
     while (low < high) {
@@ -119,9 +119,9 @@ export class KeyIndex {
   }
 
   #compareSuffix(i: number, key: Uint8Array, at: number, length: number): number {
-    const from = i === 0 ? 0 : this.#ends[i - 1]!;
-    const ownLength = this.#ends[i]! - from;
-    return compareBytes(this.#bytes, this.#keysAt + from, ownLength, key, at, length);
+    const from = i === 0 ? 0 : this.#suffixEndOffsets[i - 1]!;
+    const ownLength = this.#suffixEndOffsets[i]! - from;
+    return compareBytes(this.#bytes, this.#suffixesOffset + from, ownLength, key, at, length);
   }
 }
 

@@ -102,15 +102,15 @@ export function decodeMetadata(
   const footer = readFooter(encoded, footerAt, number, metadataAt + footerAt);
   const file = tableName(number);
   const corruptAt = (offset: number, problem: string) => corruptionError({ file, offset }, problem);
-  if (footer.index.at !== metadataAt)
+  if (footer.index.offset !== metadataAt)
     throw corruptAt(metadataAt, "the index is not at the start of the table metadata");
   for (const name of ["index", "filter", "properties"] as const) {
-    const { at, bytes, checksum: expected } = footer[name];
-    const actual = checksum(encoded, at - metadataAt, bytes, locationSeed(number, at));
-    if (actual !== expected) throw corruptAt(at, `${name} checksum does not match`);
+    const { offset, bytes, checksum: expected } = footer[name];
+    const actual = checksum(encoded, offset - metadataAt, bytes, locationSeed(number, offset));
+    if (actual !== expected) throw corruptAt(offset, `${name} checksum does not match`);
   }
-  const filterAt = footer.filter.at - metadataAt;
-  const propertiesAt = footer.properties.at - metadataAt;
+  const filterAt = footer.filter.offset - metadataAt;
+  const propertiesAt = footer.properties.offset - metadataAt;
 
   const offsets = readOffsets(encoded, footer);
   if (typeof offsets === "string") throw corruptAt(metadataAt, offsets);
@@ -120,9 +120,9 @@ export function decodeMetadata(
   if (index.count !== footer.blocks)
     throw corruptAt(metadataAt, "the index and the footer have different block counts");
   const filter = readFilter(encoded, filterAt, footer.filter.bytes);
-  if (typeof filter === "string") throw corruptAt(footer.filter.at, filter);
+  if (typeof filter === "string") throw corruptAt(footer.filter.offset, filter);
   const properties = decodeProperties(encoded, propertiesAt, footer.properties.bytes);
-  if (typeof properties === "string") throw corruptAt(footer.properties.at, properties);
+  if (typeof properties === "string") throw corruptAt(footer.properties.offset, properties);
   const bytes = metadataAt + encoded.length;
   const { hashSeed } = footer;
   return { index, offsets, filter, properties, hashSeed, footerAt: metadataAt + footerAt, bytes };
@@ -164,7 +164,7 @@ function* readMetadataSteps(
   if (footerAt < 0 || (yield { target: end, at: footerAt }) !== footerBytes) {
     throw corruptAt(0, `a file of ${bytes} bytes is too short to be a table`);
   }
-  const metadataAt = readFooter(end, 0, number, footerAt).index.at;
+  const metadataAt = readFooter(end, 0, number, footerAt).index.offset;
   if (metadataAt > footerAt) {
     throw corruptAt(footerAt, "the index offset is past the footer");
   }
@@ -223,7 +223,7 @@ function readOffsets(encoded: Uint8Array, footer: Footer): Uint32Array | string 
   if (4 * (blocks + 1) > index.bytes) return `the index is too short for ${blocks} blocks`;
   const offsets = new Uint32Array(blocks + 1);
   for (let i = 0; i <= blocks; i++) offsets[i] = readU32(encoded, 4 * i);
-  if (offsets[0] !== 0 || offsets[blocks] !== index.at)
+  if (offsets[0] !== 0 || offsets[blocks] !== index.offset)
     return "block offsets do not cover the data section";
   for (let i = 0; i < blocks; i++) {
     if (offsets[i + 1]! <= offsets[i]! + trailerBytes) return `block ${i} is too short`;

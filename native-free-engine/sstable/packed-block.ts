@@ -14,10 +14,10 @@ import {
   emptyEntryView,
   entryAt,
   firstEntryOffset,
+  flagHasSequences,
   flagPacked,
-  flagSequences,
-  flagWide,
-  kindBits,
+  flagWideOffsets,
+  kindMask,
   malformed,
   packedBit,
   readEntry,
@@ -25,14 +25,14 @@ import {
 } from "./block.ts";
 import { packableBytesMax } from "./format.ts";
 import {
+  compressValue,
   copyToPacked,
   copyToRaw,
-  indexReference,
+  type DictionaryRange,
+  decompressValue,
+  indexDictionary,
   packedBuffer,
-  packValue,
-  type Reference,
   rawBuffer,
-  unpackValue,
 } from "./value-compression.ts";
 
 /**
@@ -42,7 +42,7 @@ import {
 const passThroughRatioMax = 3;
 export const passThroughBlockBytesMax = packableBytesMax / (passThroughRatioMax + 1);
 const entry = emptyEntryView();
-const reference: Reference = { at: 0, end: 0, isUsed: false };
+const dictionary: DictionaryRange = { at: 0, end: 0, isUsed: false };
 
 export interface PackedBody {
   /** The compressed block. The next `packBody` or `unpackBody` call may overwrite it. */
@@ -57,7 +57,7 @@ export interface PackedBody {
  */
 export function packBody(bytes: Uint8Array, at: number, length: number): PackedBody | undefined {
   const flags = bytes[at + 6]!;
-  if (length > packableBytesMax || (flags & flagWide) !== 0) return undefined;
+  if (length > packableBytesMax || (flags & flagWideOffsets) !== 0) return undefined;
   rawBuffer.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length));
   const n = readU32(rawBuffer, 0);
   const offsetsAt = bodyHeaderBytes + n;
@@ -66,9 +66,9 @@ export function packBody(bytes: Uint8Array, at: number, length: number): PackedB
   packedBuffer[6] = flags | flagPacked;
   const firstEnd = readEntry(rawBuffer, first, flags, entry);
   const hasReference = n > 1 && entry.kind < packedBit;
-  reference.at = entry.valueAt;
-  reference.end = hasReference ? firstEnd : entry.valueAt;
-  indexReference(reference);
+  dictionary.at = entry.valueAt;
+  dictionary.end = hasReference ? firstEnd : entry.valueAt;
+  indexDictionary(dictionary);
   let rawBytes = length;
   let next = first;
   for (let i = 0, from = first; i < n; i++) {
@@ -91,13 +91,13 @@ function packEntry(from: number, end: number, flags: number, to: number, mayPack
   const { kind, valueAt } = entry;
   const scratchAt = packableBytesMax;
   const packedEnd =
-    mayPack && kind < packedBit ? packValue(valueAt, end, reference, scratchAt) : scratchAt;
+    mayPack && kind < packedBit ? compressValue(valueAt, end, dictionary, scratchAt) : scratchAt;
   if (packedEnd === scratchAt) {
     copyToPacked(from, to, end - from);
     return to + end - from;
   }
   const length = packedEnd - scratchAt;
-  packedBuffer[to] = kind | packedBit | (reference.isUsed ? usesReferenceBit : 0);
+  packedBuffer[to] = kind | packedBit | (dictionary.isUsed ? usesReferenceBit : 0);
   let next = writeVarint(packedBuffer, to + 1, entry.suffixLength);
   next = writeVarint(packedBuffer, next, length);
   for (let i = offsetAfterLengths(flags); i < valueAt; i++) packedBuffer[next++] = rawBuffer[i]!;
@@ -111,7 +111,7 @@ function savedBytes(bytes: Uint8Array, valueAt: number, valueLength: number): nu
 }
 
 /** Whether the block at offset `at` may contain individually compressed values. */
-export function isPacked(bytes: Uint8Array, at: number): boolean {
+export function hasCompressedValues(bytes: Uint8Array, at: number): boolean {
   return (bytes[at + 6]! & flagPacked) !== 0;
 }
 
@@ -132,11 +132,11 @@ export function unpackBody(
   const flags = packedBuffer[6]!;
   const offsetsAt = bodyHeaderBytes + n;
   const first = offsetsAt + 2 * n + readU16(packedBuffer, 4);
-  if ((flags & flagWide) !== 0 || first >= length) return undefined;
+  if ((flags & flagWideOffsets) !== 0 || first >= length) return undefined;
   copyToRaw(0, 0, first);
   if (!keepsPacked) rawBuffer[6] = flags & ~flagPacked;
-  reference.at = 0;
-  reference.end = 0;
+  dictionary.at = 0;
+  dictionary.end = 0;
   let next = first;
   for (let i = 0, from = first; i < n; i++) {
     if (readU16(packedBuffer, offsetsAt + 2 * i) !== from) return undefined;
@@ -146,8 +146,8 @@ export function unpackBody(
     next = unpackEntry(from, entryEnd, flags, next, keepsPacked);
     if (next === malformed) return undefined;
     if (i === 0 && entry.kind < packedBit) {
-      reference.at = next - entry.valueLength;
-      reference.end = next;
+      dictionary.at = next - entry.valueLength;
+      dictionary.end = next;
     }
     from = entryEnd;
   }
@@ -175,11 +175,11 @@ function unpackEntry(
     copyToRaw(from, to, end - from);
     return to + end - from;
   }
-  rawBuffer[to] = kind & kindBits;
+  rawBuffer[to] = kind & kindMask;
   let next = writeVarint(rawBuffer, to + 1, suffixLength);
   next = writeVarint(rawBuffer, next, readVarint(packedBuffer, valueAt));
   for (let i = offsetAfterLengths(flags); i < valueAt; i++) rawBuffer[next++] = packedBuffer[i]!;
-  return unpackValue(valueAt, end, reference, next);
+  return decompressValue(valueAt, end, dictionary, next);
 }
 
 /**
@@ -187,7 +187,7 @@ function unpackEntry(
  * to the result. Returns false if the value is malformed.
  */
 export function unpackLookupResult(found: LookupResult, bytes: Uint8Array, at: number): boolean {
-  if (!isPacked(bytes, at) || found.length > packableBytesMax) return false;
+  if (!hasCompressedValues(bytes, at) || found.length > packableBytesMax) return false;
   let length = 0;
   if ((found.kind & usesReferenceBit) !== 0) {
     const first = entryAt(bytes, at, readU32(bytes, at), 0);
@@ -197,19 +197,19 @@ export function unpackLookupResult(found: LookupResult, bytes: Uint8Array, at: n
     rawBuffer.set(new Uint8Array(bytes.buffer, bytes.byteOffset + entry.valueAt, length));
   }
   packedBuffer.set(new Uint8Array(bytes.buffer, bytes.byteOffset + found.at, found.length));
-  reference.at = 0;
-  reference.end = length;
-  const end = unpackValue(0, found.length, reference, length);
+  dictionary.at = 0;
+  dictionary.end = length;
+  const end = decompressValue(0, found.length, dictionary, length);
   found.bytes = rawBuffer;
   found.at = length;
   found.length = end - length;
-  found.kind &= kindBits;
+  found.kind &= kindMask;
   return end !== malformed;
 }
 
 /** Returns the offset just after the two length varints of `entry`. */
 function offsetAfterLengths(flags: number): number {
-  const sequenceBytes = (flags & flagSequences) === 0 ? 0 : 6;
-  const expiryBytes = (entry.kind & kindBits) === kindExpiring ? 6 : 0;
+  const sequenceBytes = (flags & flagHasSequences) === 0 ? 0 : 6;
+  const expiryBytes = (entry.kind & kindMask) === kindExpiring ? 6 : 0;
   return entry.suffixAt - sequenceBytes - expiryBytes;
 }

@@ -11,7 +11,7 @@ import { appendToSlab, type BlockBody, copyBody } from "./block-body.ts";
 import { BlockColumns } from "./block-columns.ts";
 import type { BlockRange, BlockReader } from "./block-reader.ts";
 import type { KeyIndex } from "./key-index.ts";
-import { isPacked, unpackLookupResult } from "./packed-block.ts";
+import { hasCompressedValues, unpackLookupResult } from "./packed-block.ts";
 
 const readAheadBytes = 128 << 10;
 /**
@@ -52,29 +52,29 @@ export class TableCursor implements Cursor {
   head = 0;
   readonly #reader: BlockReader;
   readonly #index: KeyIndex;
-  readonly #skip: number;
-  readonly #mayRead: () => boolean;
+  readonly #commonPrefixLength: number;
+  readonly #allowsSyncRead: () => boolean;
   #columns = noColumns;
   #entryIndex = 0;
   /** Index of the block in `#columns`, or -1. */
-  #block = -1;
+  #blockIndex = -1;
   /** Offset of the current block in its buffer if its values are compressed, otherwise -1. */
-  #packedAt = -1;
+  #compressedBodyOffset = -1;
   #bufferedRange: BlockRange | undefined;
   #readAheadBlocks = 1;
   /** The seek in progress, saved so that `load` can resume it. */
   #targetBlock = 0;
-  #target: SeekTarget = "first";
-  #key: Uint8Array = noBytes;
-  #keyAt = 0;
-  #keyLength = 0;
+  #seekTarget: SeekTarget = "first";
+  #seekKey: Uint8Array = noBytes;
+  #seekKeyOffset = 0;
+  #seekKeyLength = 0;
   #closed = false;
 
   constructor(reader: BlockReader, index: KeyIndex, options: TableCursorOptions) {
     this.#reader = reader;
     this.#index = index;
-    this.#skip = options.skip;
-    this.#mayRead = options.mayRead;
+    this.#commonPrefixLength = options.skip;
+    this.#allowsSyncRead = options.mayRead;
     reader.retain();
   }
 
@@ -100,10 +100,10 @@ export class TableCursor implements Cursor {
     if (this.state !== atEntry) return;
     const i = this.#entryIndex + 1;
     if (i < this.#columns.n) {
-      if (this.#packedAt >= 0) this.#unpackCurrentBlock();
+      if (this.#compressedBodyOffset >= 0) this.#decompressCurrentBlock();
       this.#setCurrentEntry(i);
     } else {
-      this.#moveTo(this.#block + 1, "first");
+      this.#moveTo(this.#blockIndex + 1, "first");
     }
   }
 
@@ -111,10 +111,10 @@ export class TableCursor implements Cursor {
     if (this.state !== atEntry) return;
     const i = this.#entryIndex - 1;
     if (i >= 0) {
-      if (this.#packedAt >= 0) this.#unpackCurrentBlock();
+      if (this.#compressedBodyOffset >= 0) this.#decompressCurrentBlock();
       this.#setCurrentEntry(i);
     } else {
-      this.#moveTo(this.#block - 1, "last");
+      this.#moveTo(this.#blockIndex - 1, "last");
     }
   }
 
@@ -123,14 +123,14 @@ export class TableCursor implements Cursor {
       const block = this.#targetBlock;
       if (this.#readAheadBlocks === 1) {
         const body = await this.#reader.fetchAsync(block);
-        if (!this.#closed) this.#decode(block, this.#ensureUnpacked(body, block));
+        if (!this.#closed) this.#decode(block, this.#ensureDecompressed(body, block));
       } else {
         const { first, end } = this.#readAheadRange(block);
         const range = await this.#reader.readRangeAsync(first, end);
         if (!this.#closed) this.#bufferedRange = range;
       }
       this.#readAheadBlocks = Math.min(2 * this.#readAheadBlocks, readAheadBlocksMax);
-      this.#moveTo(block, this.#target);
+      this.#moveTo(block, this.#seekTarget);
     }
   }
 
@@ -144,9 +144,9 @@ export class TableCursor implements Cursor {
   }
 
   #setSeekKey(key: Uint8Array, at: number, length: number): void {
-    this.#key = key;
-    this.#keyAt = at;
-    this.#keyLength = length;
+    this.#seekKey = key;
+    this.#seekKeyOffset = at;
+    this.#seekKeyLength = length;
   }
 
   /** Seeks non-sequentially, which resets read-ahead. */
@@ -160,7 +160,7 @@ export class TableCursor implements Cursor {
     let target = to;
     while (!this.#closed && block >= 0 && block < this.#reader.count) {
       this.#targetBlock = block;
-      this.#target = target;
+      this.#seekTarget = target;
       if (!this.#tryLoadBlock(block)) {
         this.#suspendSeek();
         return;
@@ -168,7 +168,7 @@ export class TableCursor implements Cursor {
       const i = this.#findEntryIndex(target);
       if (i >= 0 && i < this.#columns.n) {
         this.#setCurrentEntry(i);
-        if (this.kind >= packedBit) this.#unpackCurrentValue(i);
+        if (this.kind >= packedBit) this.#decompressCurrentValue(i);
         return;
       }
       block += i < 0 ? -1 : 1;
@@ -180,9 +180,9 @@ export class TableCursor implements Cursor {
   /** Blocks the cursor until `load`. Copies the seek key, since the caller may reuse its buffer. */
   #suspendSeek(): void {
     this.state = blocked;
-    if (this.#target === "first" || this.#target === "last") return;
-    const at = this.#keyAt;
-    this.#setSeekKey(this.#key.slice(at, at + this.#keyLength), 0, this.#keyLength);
+    if (this.#seekTarget === "first" || this.#seekTarget === "last") return;
+    const at = this.#seekKeyOffset;
+    this.#setSeekKey(this.#seekKey.slice(at, at + this.#seekKeyLength), 0, this.#seekKeyLength);
   }
 
   /** Returns the target's entry index: -1 if before this block, the entry count if after it. */
@@ -191,7 +191,12 @@ export class TableCursor implements Cursor {
     if (target === "first") return 0;
     if (target === "last") return columns.n - 1;
     const order = target === "belowOrEqual" ? 1 : 0;
-    const bound = columns.lowerBound(this.#key, this.#keyAt, this.#keyLength, order);
+    const bound = columns.lowerBound(
+      this.#seekKey,
+      this.#seekKeyOffset,
+      this.#seekKeyLength,
+      order,
+    );
     if (bound === malformed)
       throw this.#corruptionError("an entry extends past the end of its block");
     return target === "seek" ? bound : bound - 1;
@@ -199,18 +204,18 @@ export class TableCursor implements Cursor {
 
   /** Makes `block` the current block. Returns false if that needs an asynchronous read. */
   #tryLoadBlock(block: number): boolean {
-    if (block === this.#block) return true;
+    if (block === this.#blockIndex) return true;
     const reader = this.#reader;
     const range = this.#bufferedRange;
     if (range !== undefined && block >= range.first && block < range.end) {
-      this.#decode(block, reader.unpack(range, block));
+      this.#decode(block, reader.decompressBlock(range, block));
       return true;
     }
     if (reader.fetchSync(block, false)) {
       this.#decode(block, this.#copyFromCache(reader, block));
       return true;
     }
-    if (!this.#mayRead()) return false;
+    if (!this.#allowsSyncRead()) return false;
     if (this.#readAheadBlocks === 1) {
       reader.fetchSync(block, true);
       this.#decode(block, this.#copyFromCache(reader, block));
@@ -218,29 +223,29 @@ export class TableCursor implements Cursor {
       const { first, end } = this.#readAheadRange(block);
       const read = reader.readRange(first, end);
       this.#bufferedRange = read;
-      this.#decode(block, reader.unpack(read, block));
+      this.#decode(block, reader.decompressBlock(read, block));
     }
     this.#readAheadBlocks = Math.min(2 * this.#readAheadBlocks, readAheadBlocksMax);
     return true;
   }
 
   #decode(block: number, body: BlockBody): void {
-    this.#block = -1;
+    this.#blockIndex = -1;
     if (this.#columns === noColumns) this.#columns = spareColumns.pop() ?? new BlockColumns();
-    const problem = this.#columns.open(body.bytes, body.at, body.end, this.#skip);
+    const problem = this.#columns.open(body.bytes, body.at, body.end, this.#commonPrefixLength);
     if (problem !== undefined) throw this.#reader.corruptionError(block, problem);
-    this.#block = block;
-    this.#packedAt = isPacked(body.bytes, body.at) ? body.at : -1;
+    this.#blockIndex = block;
+    this.#compressedBodyOffset = hasCompressedValues(body.bytes, body.at) ? body.at : -1;
   }
 
   #decodeFrom(i: number): void {
-    const isSeek = this.#target !== "first" && this.#target !== "last";
+    const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";
     const problem = this.#columns.decodeFrom(i, isSeek);
     if (problem !== undefined) throw this.#corruptionError(problem);
   }
 
   #corruptionError(problem: string): EngineError {
-    return this.#reader.corruptionError(this.#block, problem);
+    return this.#reader.corruptionError(this.#blockIndex, problem);
   }
 
   /**
@@ -249,22 +254,22 @@ export class TableCursor implements Cursor {
    */
   #copyFromCache(body: BlockBody, block: number): BlockBody {
     const { bytes, at, end } = body;
-    const isSeek = this.#target !== "first" && this.#target !== "last";
-    return isSeek || !isPacked(bytes, at)
+    const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";
+    return isSeek || !hasCompressedValues(bytes, at)
       ? copyBody(bytes, at, end)
-      : this.#ensureUnpacked(body, block);
+      : this.#ensureDecompressed(body, block);
   }
 
-  #unpackCurrentValue(i: number): void {
+  #decompressCurrentValue(i: number): void {
     const { bytes } = this;
     scratchValue.kind = this.kind;
     scratchValue.at = this.valueAt;
     scratchValue.length = this.valueLength;
-    if (!unpackLookupResult(scratchValue, bytes, this.#packedAt))
+    if (!unpackLookupResult(scratchValue, bytes, this.#compressedBodyOffset))
       throw this.#corruptionError("cannot decompress value");
     const at = appendToSlab(bytes, scratchValue.bytes, scratchValue.at, scratchValue.length);
     if (at === -1) {
-      this.#unpackCurrentBlock();
+      this.#decompressCurrentBlock();
       this.#setCurrentEntry(i);
       return;
     }
@@ -273,24 +278,29 @@ export class TableCursor implements Cursor {
     this.valueLength = scratchValue.length;
   }
 
-  #unpackCurrentBlock(): void {
+  #decompressCurrentBlock(): void {
     const { bytes } = this.#columns;
-    const at = this.#packedAt;
-    const block = this.#block;
-    this.#decode(block, this.#reader.unpackValues({ bytes, at, end: this.#columns.end }, block));
+    const at = this.#compressedBodyOffset;
+    const block = this.#blockIndex;
+    this.#decode(
+      block,
+      this.#reader.decompressValues({ bytes, at, end: this.#columns.end }, block),
+    );
   }
 
-  #ensureUnpacked(body: BlockBody, block: number): BlockBody {
-    return isPacked(body.bytes, body.at) ? this.#reader.unpackValues(body, block) : body;
+  #ensureDecompressed(body: BlockBody, block: number): BlockBody {
+    return hasCompressedValues(body.bytes, body.at)
+      ? this.#reader.decompressValues(body, block)
+      : body;
   }
 
   #releaseColumns(): void {
     const columns = this.#columns;
     if (columns === noColumns) return;
     this.#columns = noColumns;
-    this.#block = -1;
+    this.#blockIndex = -1;
     columns.clear();
-    if (columns.isSmall && spareColumns.length < spareColumnsMax) spareColumns.push(columns);
+    if (columns.isReusable && spareColumns.length < spareColumnsMax) spareColumns.push(columns);
   }
 
   /** Returns the block range to read ahead from `block`, in the direction of iteration. */
@@ -299,7 +309,7 @@ export class TableCursor implements Cursor {
     const { offsets } = reader;
     let first = block;
     let end = block + 1;
-    if (this.#target === "last") {
+    if (this.#seekTarget === "last") {
       const from = offsets[end]! - readAheadBytes;
       while (end - first < this.#readAheadBlocks && first > 0 && offsets[first - 1]! >= from) {
         if (reader.isCached(first - 1)) break;

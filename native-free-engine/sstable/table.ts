@@ -37,9 +37,9 @@ export class Table {
   readonly #metadata: TableMetadata;
   readonly #reader: BlockReader;
   readonly #cache: BlockCache;
-  readonly #bits: Uint8Array;
-  readonly #bitCount: number;
-  readonly #probes: number;
+  readonly #filterBits: Uint8Array;
+  readonly #filterBitCount: number;
+  readonly #filterProbeCount: number;
 
   private constructor(options: TableOptions, metadata: TableMetadata, file?: DiskFile) {
     checkAgainstManifest(metadata, options);
@@ -49,9 +49,9 @@ export class Table {
     this.#metadata = metadata;
     this.#reader = new BlockReader(readerOptions, metadata.offsets, file);
     this.#cache = options.cache;
-    this.#bits = metadata.filter.bits;
-    this.#bitCount = metadata.filter.bitCount;
-    this.#probes = metadata.filter.probes;
+    this.#filterBits = metadata.filter.bits;
+    this.#filterBitCount = metadata.filter.bitCount;
+    this.#filterProbeCount = metadata.filter.probes;
   }
 
   /** Opens the file, reads its metadata and checks it against the manifest entry. */
@@ -83,7 +83,7 @@ export class Table {
   }
 
   /** Wraps a newly written table using its in-memory metadata. The first read opens the file. */
-  static adopt(options: TableOptions, cloned: CloneableMetadata): Table {
+  static fromMetadata(options: TableOptions, cloned: CloneableMetadata): Table {
     const { offsets, filter, properties, hashSeed, footerAt, bytes } = cloned;
     const index = new KeyIndex(cloned.index);
     return new Table(options, { index, offsets, filter, properties, hashSeed, footerAt, bytes });
@@ -114,7 +114,8 @@ export class Table {
     const status = searchBlock(bytes, reader.at, end, key, at, length, hash, sequence, found);
     if (status === malformed)
       throw reader.corruptionError(block, "an entry extends past the end of its block");
-    if (status === present && found.kind > kindExpiring) this.#unpack(found, reader, block);
+    if (status === present && found.kind > kindExpiring)
+      this.#decompressValue(found, reader, block);
     return status;
   }
 
@@ -142,7 +143,7 @@ export class Table {
     if (status === malformed)
       throw reader.corruptionError(block, "an entry extends past the end of its block");
     if (status === present && found.kind > kindExpiring) {
-      this.#unpack(found, body, block);
+      this.#decompressValue(found, body, block);
       // Copy the value: another lookup may reuse the buffer before the caller resumes.
       found.bytes = found.bytes.slice(found.at, found.at + found.length);
       found.at = 0;
@@ -150,7 +151,7 @@ export class Table {
     return status;
   }
 
-  #unpack(found: LookupResult, { bytes, at }: BlockBody, block: number): void {
+  #decompressValue(found: LookupResult, { bytes, at }: BlockBody, block: number): void {
     if (unpackLookupResult(found, bytes, at)) return;
     throw this.#reader.corruptionError(block, "cannot decompress value");
   }
@@ -161,7 +162,7 @@ export class Table {
   }
 
   mayContain(hash: number): boolean {
-    return mayContain(this.#bits, this.#bitCount, this.#probes, hash);
+    return mayContain(this.#filterBits, this.#filterBitCount, this.#filterProbeCount, hash);
   }
 
   /** Returns a cursor over all versions. The table stays open until the cursor is closed. */
@@ -170,7 +171,7 @@ export class Table {
   }
 
   /** Streams a key range for compaction. The table stays open until the stream is closed. */
-  blocks(options: BlockStreamOptions): BlockStream {
+  streamBlocks(options: BlockStreamOptions): BlockStream {
     return new BlockStream(this.#reader, this.#metadata.index, options);
   }
 

@@ -27,7 +27,7 @@ const sequenceOverheadMax = 10;
 const skipShift = 5;
 
 /** The dictionary's range in `rawBuffer`, and whether the last compressed value used it. */
-export interface Reference {
+export interface DictionaryRange {
   at: number;
   end: number;
   isUsed: boolean;
@@ -37,31 +37,37 @@ export interface Reference {
  * The hash tables map a 4-byte string to its last offset in `rawBuffer`, plus `hashOffsetBase`.
  * Raising that base invalidates all entries without clearing the tables.
  */
-const slotBits = 11;
-const referenceHashTable = new Int32Array(1 << slotBits);
-const valueHashTable = new Int32Array(1 << slotBits);
-const baseMax = 2 ** 30;
-let base = 0;
+const hashTableBits = 11;
+const dictionaryHashTable = new Int32Array(1 << hashTableBits);
+const valueHashTable = new Int32Array(1 << hashTableBits);
+const hashOffsetBaseMax = 2 ** 30;
+let hashOffsetBase = 0;
 
 /** Starts a new block: invalidates the hash tables and indexes the block's dictionary. */
-export function indexReference({ at, end }: Reference): void {
-  base += packableBytesMax;
-  if (base > baseMax) {
-    referenceHashTable.fill(0);
+export function indexDictionary({ at, end }: DictionaryRange): void {
+  hashOffsetBase += packableBytesMax;
+  if (hashOffsetBase > hashOffsetBaseMax) {
+    dictionaryHashTable.fill(0);
     valueHashTable.fill(0);
-    base = packableBytesMax;
+    hashOffsetBase = packableBytesMax;
   }
-  for (let i = at; i + matchBytesMin <= end; i++) referenceHashTable[hashAt(i)] = base + i;
+  for (let i = at; i + matchBytesMin <= end; i++)
+    dictionaryHashTable[hashAt(i)] = hashOffsetBase + i;
 }
 
 /**
  * Compresses `rawBuffer[from, end)` to `packedBuffer` at `to`. Returns the end offset, or `to` if
  * the value does not shrink.
  */
-export function packValue(from: number, end: number, reference: Reference, to: number): number {
+export function compressValue(
+  from: number,
+  end: number,
+  reference: DictionaryRange,
+  to: number,
+): number {
   const limit = to + end - from;
   const last = end - matchBytesMin;
-  const tableBase = base | 0;
+  const tableBase = hashOffsetBase | 0;
   const referenceAt = reference.at;
   const referenceEnd = reference.end;
   let next = writeVarint(packedBuffer, to, end - from);
@@ -70,7 +76,7 @@ export function packValue(from: number, end: number, reference: Reference, to: n
   reference.isUsed = false;
   while (at <= last) {
     const slot = hashAt(at);
-    const referenceMatch = (referenceHashTable[slot]! - tableBase) | 0;
+    const referenceMatch = (dictionaryHashTable[slot]! - tableBase) | 0;
     const selfMatch = (valueHashTable[slot]! - tableBase) | 0;
     valueHashTable[slot] = (tableBase + at) | 0;
     let matchLength = 0;
@@ -119,7 +125,12 @@ function writeSequence(to: number, from: number, length: number, extraLength: nu
  * Decompresses `packedBuffer[from, end)` to `rawBuffer` at `to`. Returns the end offset, or -1 if
  * the data is malformed. The dictionary (`reference`) must end at or before `to`.
  */
-export function unpackValue(from: number, end: number, reference: Reference, to: number): number {
+export function decompressValue(
+  from: number,
+  end: number,
+  reference: DictionaryRange,
+  to: number,
+): number {
   const { at: referenceAt, end: referenceEnd } = reference;
   let at = skipVarint(packedBuffer, from);
   const limit = to + readVarint(packedBuffer, from);
@@ -178,7 +189,7 @@ export function copyToRaw(from: number, to: number, length: number): void {
 }
 
 function hashAt(at: number): number {
-  return Math.imul(rawView.getInt32(at, true), 0x9e3779b1) >>> (32 - slotBits);
+  return Math.imul(rawView.getInt32(at, true), 0x9e3779b1) >>> (32 - hashTableBits);
 }
 
 /** Counts the matching bytes at offsets `a` and `b` of `rawBuffer`, up to `lengthMax`. */

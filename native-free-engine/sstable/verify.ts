@@ -11,7 +11,7 @@ import { codecDeflate } from "./format.ts";
 import type { TableMetadata } from "./metadata.ts";
 import { emptyTableCounts } from "./properties.ts";
 
-const readBytes = 256 << 10;
+const readChunkBytes = 256 << 10;
 
 /** Throws CORRUPTION on the first problem. */
 export function verifyTable(metadata: TableMetadata, reader: BlockReader, number: number) {
@@ -19,15 +19,15 @@ export function verifyTable(metadata: TableMetadata, reader: BlockReader, number
   const verifier = new BlockVerifier(metadata, reader);
   for (let first = 0; first < reader.count; ) {
     let end = first + 1;
-    while (end < reader.count && offsets[end + 1]! - offsets[first]! <= readBytes) end++;
+    while (end < reader.count && offsets[end + 1]! - offsets[first]! <= readChunkBytes) end++;
     const range = reader.readRange(first, end);
     for (let block = first; block < end; block++) verifier.verifyBlock(range, block);
     first = end;
   }
   const { counts } = verifier;
   // Every block was valid, so report a mismatch at the offset of the table metadata.
-  const place = { file: tableName(number), offset: offsets.at(-1)! };
-  const mismatchError = (problem: string) => corruptionError(place, problem);
+  const location = { file: tableName(number), offset: offsets.at(-1)! };
+  const mismatchError = (problem: string) => corruptionError(location, problem);
   for (const name of Object.keys(counts) as (keyof typeof counts)[]) {
     if (counts[name] === properties[name]) continue;
     throw mismatchError(
@@ -59,7 +59,7 @@ class BlockVerifier {
   verifyBlock(range: BlockRange, block: number): void {
     const columns = this.#columns;
     const { counts } = this;
-    const body = this.#reader.unpack(range, block);
+    const body = this.#reader.decompressBlock(range, block);
     const problem = columns.decode(body.bytes, body.at, body.end, 0);
     if (problem !== undefined) throw this.#reader.corruptionError(block, problem);
     counts.blocks++;
@@ -81,7 +81,7 @@ class BlockVerifier {
         );
       }
       if (order > 0) counts.keys++;
-      this.#checkHash(block, key, columns.tag(body.at, i));
+      this.#checkHash(block, key, columns.hashTag(body.at, i));
       this.#countEntry(columns, i, key.length);
       this.lastKey = key;
       this.#lastSequence = sequence;

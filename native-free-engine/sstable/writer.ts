@@ -9,7 +9,7 @@ import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import { type Disk, type DiskFile, tryRemove, writeFullySync } from "../env/disk.ts";
-import { kindBits, packedBit } from "./block.ts";
+import { kindMask, packedBit } from "./block.ts";
 import { BlockBuilder } from "./block-builder.ts";
 import { buildFilter } from "./bloom-filter.ts";
 import { compress } from "./compression.ts";
@@ -40,20 +40,20 @@ const metadataBytesPerKey = 2;
 export class TableWriter {
   readonly #disk: Disk;
   readonly #path: string;
-  readonly #number: number;
+  readonly #fileNumber: number;
   readonly #format: TableFormat;
   readonly #file: DiskFile;
   readonly #builder: BlockBuilder;
   #buffer = new Uint8Array(writeBufferBytes);
   #bufferEnd = 0;
   /** Bytes written to the file, excluding those still in `#buffer`. */
-  #written = 0;
-  #hashes = new Int32Array(1024);
-  readonly #offsets: number[] = [];
+  #writtenBytes = 0;
+  #keyHashes = new Int32Array(1024);
+  readonly #blockOffsets: number[] = [];
   readonly #firstKeys: Uint8Array[] = [];
   readonly #counts = emptyTableCounts();
   /** Whether the current block has values that compaction copied without decompressing. */
-  #hasPacked = false;
+  #hasCompressedValues = false;
   #lastHash = 0;
   #lastSequence = 0;
 
@@ -65,7 +65,7 @@ export class TableWriter {
   }) {
     this.#disk = options.disk;
     this.#path = options.path;
-    this.#number = options.number;
+    this.#fileNumber = options.number;
     this.#format = options.format;
     this.#builder = new BlockBuilder(options.format.blockBytes - trailerBytes);
     this.#file = options.disk.openSync(options.path, "create");
@@ -73,12 +73,12 @@ export class TableWriter {
 
   /** Estimated file size if the table were finished now. */
   get bytes(): number {
-    const data = this.#written + this.#bufferEnd + this.#builder.sizeBound;
+    const data = this.#writtenBytes + this.#bufferEnd + this.#builder.sizeBound;
     return data + metadataBytesPerKey * this.#counts.keys + footerBytes;
   }
 
   get blocks(): number {
-    return this.#offsets.length;
+    return this.#blockOffsets.length;
   }
 
   get entries(): number {
@@ -104,8 +104,9 @@ export class TableWriter {
     assert(keyLength <= keyBytesMax && valueLength <= valueBytesMax, "key or value is too large");
     const builder = this.#builder;
     const counts = this.#counts;
-    const shared = counts.entries === 0 ? 0 : builder.sharedWithLast(key, keyAt, keyLength);
-    const order = counts.entries === 0 ? -1 : builder.compareLast(key, keyAt, keyLength, shared);
+    const shared =
+      counts.entries === 0 ? 0 : builder.prefixSharedWithLastKey(key, keyAt, keyLength);
+    const order = counts.entries === 0 ? -1 : builder.compareLastKey(key, keyAt, keyLength, shared);
     if (order < 0) {
       this.#lastHash = hash32(key, keyAt, keyLength, this.#format.hashSeed);
       this.#addKeyHash(this.#lastHash);
@@ -131,10 +132,10 @@ export class TableWriter {
     );
     counts.entries++;
     counts.keyBytes += keyLength;
-    if (kind >= packedBit) this.#hasPacked = true;
+    if (kind >= packedBit) this.#hasCompressedValues = true;
     counts.valueBytes += kind < packedBit ? valueLength : readVarint(value, valueAt);
     if (kind === kindTombstone) counts.tombstones++;
-    if ((kind & kindBits) !== kindExpiring) return;
+    if ((kind & kindMask) !== kindExpiring) return;
     if (counts.firstExpiry === 0 || expiry < counts.firstExpiry) counts.firstExpiry = expiry;
   }
 
@@ -142,7 +143,7 @@ export class TableWriter {
   finish(sequences: { readonly min: number; readonly max: number }): BuiltTable {
     assert(this.#counts.entries > 0, "cannot finish an empty table");
     this.#finishBlock();
-    const metadataAt = this.#written + this.#bufferEnd;
+    const metadataAt = this.#writtenBytes + this.#bufferEnd;
     const properties: TableProperties = {
       level: this.#format.level ?? 0,
       minSequence: sequences.min,
@@ -152,19 +153,19 @@ export class TableWriter {
       ...this.#counts,
     };
     const encoded = encodeMetadata(metadataAt, {
-      number: this.#number,
+      number: this.#fileNumber,
       hashSeed: this.#format.hashSeed,
-      offsets: this.#offsets,
+      offsets: this.#blockOffsets,
       firstKeys: this.#firstKeys,
-      filter: buildFilter(this.#hashes, this.#counts.keys, this.#format.hashSeed),
+      filter: buildFilter(this.#keyHashes, this.#counts.keys, this.#format.hashSeed),
       properties,
     });
     this.#flush();
     writeFullySync(this.#file, encoded, 0, encoded.length, metadataAt);
     this.#file.syncSync();
     this.#file.closeSync();
-    const info = toTableInfo(properties, this.#number, metadataAt + encoded.length);
-    const { index, ...rest } = decodeMetadata(encoded, metadataAt, this.#number);
+    const info = toTableInfo(properties, this.#fileNumber, metadataAt + encoded.length);
+    const { index, ...rest } = decodeMetadata(encoded, metadataAt, this.#fileNumber);
     return { info, metadata: { ...rest, index: index.data } };
   }
 
@@ -180,8 +181,8 @@ export class TableWriter {
     if (this.#bufferEnd + bound > this.#buffer.length) this.#flush();
     if (bound > this.#buffer.length) this.#buffer = new Uint8Array(bound);
     const at = this.#bufferEnd;
-    const offset = this.#written + at;
-    this.#offsets.push(offset);
+    const offset = this.#writtenBytes + at;
+    this.#blockOffsets.push(offset);
     this.#counts.blocks++;
     this.#firstKeys.push(builder.firstKey());
     const length = builder.encode(this.#buffer, at) - at;
@@ -190,28 +191,28 @@ export class TableWriter {
     this.#counts.rawBytes += rawBytes;
     // Readers only decompress values in blocks that use the `values` codec.
     assert(
-      !this.#hasPacked || codec === codecValues,
+      !this.#hasCompressedValues || codec === codecValues,
       "a block with compressed values must use the values codec",
     );
-    this.#hasPacked = false;
+    this.#hasCompressedValues = false;
     if (codec === codecDeflate) this.#counts.deflatedBlocks++;
-    const trailer = { codec, rawBytes, number: this.#number, offset };
+    const trailer = { codec, rawBytes, number: this.#fileNumber, offset };
     this.#bufferEnd += writeBlockTrailer(this.#buffer, at, storedBytes, trailer);
-    assert(this.#written + this.#bufferEnd <= dataBytesMax, "table data must be under 4 GiB");
+    assert(this.#writtenBytes + this.#bufferEnd <= dataBytesMax, "table data must be under 4 GiB");
   }
 
   #flush(): void {
-    writeFullySync(this.#file, this.#buffer, 0, this.#bufferEnd, this.#written);
-    this.#written += this.#bufferEnd;
+    writeFullySync(this.#file, this.#buffer, 0, this.#bufferEnd, this.#writtenBytes);
+    this.#writtenBytes += this.#bufferEnd;
     this.#bufferEnd = 0;
   }
 
   #addKeyHash(hash: number): void {
-    if (this.#counts.keys === this.#hashes.length) {
-      const grown = new Int32Array(2 * this.#hashes.length);
-      grown.set(this.#hashes);
-      this.#hashes = grown;
+    if (this.#counts.keys === this.#keyHashes.length) {
+      const grown = new Int32Array(2 * this.#keyHashes.length);
+      grown.set(this.#keyHashes);
+      this.#keyHashes = grown;
     }
-    this.#hashes[this.#counts.keys++] = hash;
+    this.#keyHashes[this.#counts.keys++] = hash;
   }
 }

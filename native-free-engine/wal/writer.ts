@@ -4,7 +4,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { type Disk, type DiskFile, writeFullySync } from "../env/disk.ts";
-import { EngineError, errorMessage, isShortage } from "../errors.ts";
+import { EngineError, errorMessage, isResourceShortage } from "../errors.ts";
 
 /** Bytes of zeros to preallocate, so that most fdatasync calls need not update the file size. */
 const preallocateBytes = 256 << 10;
@@ -52,14 +52,14 @@ export class WalWriter {
     try {
       this.#open();
     } catch (cause) {
-      if (isShortage(cause)) throw cause;
-      this.#poison("write", cause);
+      if (isResourceShortage(cause)) throw cause;
+      this.#failPermanently("write", cause);
     }
   }
 
   /** Appends the unwritten part of `arena[0, end)` to the file. */
   writeSync(arena: Uint8Array, end: number, preallocate: boolean): void {
-    this.#guard("write", () => {
+    this.#runFileOperation("write", () => {
       const file = this.#open();
       writeFullySync(file, arena, this.#writtenBytes, end - this.#writtenBytes, this.#writtenBytes);
       this.#writtenBytes = end;
@@ -69,7 +69,7 @@ export class WalWriter {
 
   /** Asynchronous version of `writeSync`, for large write groups. */
   async write(arena: Uint8Array, end: number): Promise<void> {
-    await this.#guardAsync("write", async () => {
+    await this.#runFileOperationAsync("write", async () => {
       const file = this.#open();
       let at = this.#writtenBytes;
       while (at < end) at += await file.write(arena, at, Math.min(end - at, 1 << 20), at);
@@ -79,7 +79,7 @@ export class WalWriter {
 
   /** Makes all written bytes durable. The first call also syncs the directory entry. */
   syncSync(): void {
-    this.#guard("sync", () => {
+    this.#runFileOperation("sync", () => {
       const upTo = this.#writtenBytes;
       this.#open().syncSync();
       if (!this.#isDirectorySynced) this.#disk.syncDirectorySync(this.#directory);
@@ -89,7 +89,7 @@ export class WalWriter {
   }
 
   async sync(): Promise<void> {
-    await this.#guardAsync("sync", async () => {
+    await this.#runFileOperationAsync("sync", async () => {
       const upTo = this.#writtenBytes;
       await this.#open().sync();
       if (!this.#isDirectorySynced) await this.#disk.syncDirectory(this.#directory);
@@ -119,29 +119,29 @@ export class WalWriter {
     this.#allocatedBytes = from + preallocateBytes;
   }
 
-  #guard(operation: string, action: () => void): void {
+  #runFileOperation(operation: string, action: () => void): void {
     if (this.#failure !== undefined) throw this.#failure;
     try {
       action();
     } catch (cause) {
-      throw this.#poison(operation, cause);
+      throw this.#failPermanently(operation, cause);
     }
   }
 
-  async #guardAsync(operation: string, action: () => Promise<void>): Promise<void> {
+  async #runFileOperationAsync(operation: string, action: () => Promise<void>): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
     this.#pendingCalls += 1;
     try {
       await action();
     } catch (cause) {
-      throw this.#poison(operation, cause);
+      throw this.#failPermanently(operation, cause);
     } finally {
       this.#pendingCalls -= 1;
       if (this.#closed) this.close();
     }
   }
 
-  #poison(operation: string, cause: unknown): EngineError {
+  #failPermanently(operation: string, cause: unknown): EngineError {
     this.#failure ??= new EngineError(
       "LOG_FAILED",
       `${operation} of WAL file ${this.name} failed: ${errorMessage(cause)}; ` +

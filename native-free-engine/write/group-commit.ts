@@ -11,7 +11,7 @@ import type { BatchOperation, BytesInput } from "../api.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
-import { type EngineError, shortageError } from "../errors.ts";
+import { type EngineError, resourceShortageError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
 import { recordTypeGroup, recordTypeSeal } from "../wal/record.ts";
 import {
@@ -22,8 +22,8 @@ import {
   type WriteEntry,
 } from "./batch.ts";
 import {
+  createDeferred,
   type Deferred,
-  defer,
   SyncLatencyMonitor,
   WalSyncer,
   type WalSyncerHost,
@@ -60,7 +60,7 @@ interface StalledWrite {
 /** The WAL record that is being built. */
 interface WriteGroup {
   readonly segment: Segment;
-  readonly at: number;
+  readonly recordOffset: number;
   operations: number;
   /** `writeAck` resolves when the record is written, and `syncAck` when it is durable. */
   writeAck: Deferred | undefined;
@@ -70,18 +70,18 @@ interface WriteGroup {
 export class GroupCommit {
   readonly #host: GroupCommitHost;
   readonly #clock: Clock;
-  readonly #budget: EventLoopBudget;
+  readonly #eventLoopBudget: EventLoopBudget;
   readonly #syncer: WalSyncer;
   readonly #retries: ShortageRetries;
-  #logRetry: Promise<void> | undefined;
-  #group: WriteGroup | undefined;
-  #scheduled = false;
-  #writing: Promise<void> | undefined;
+  #walCreationRetry: Promise<void> | undefined;
+  #currentGroup: WriteGroup | undefined;
+  #isCommitScheduled = false;
+  #pendingWalWrite: Promise<void> | undefined;
   #hasSyncWrites = false;
   readonly #stalledWrites: StalledWrite[] = [];
   #stalledSince = 0;
   #isResuming = false;
-  #delayMs = 0;
+  #accumulatedDelayMs = 0;
   #failure: EngineError | undefined;
   /** The sync that runs after a failure, to persist the writes already acknowledged. */
   #finalSync: Promise<void> | undefined;
@@ -91,7 +91,7 @@ export class GroupCommit {
   constructor(deps: { host: GroupCommitHost; clock: Clock; budget: EventLoopBudget }) {
     this.#host = deps.host;
     this.#clock = deps.clock;
-    this.#budget = deps.budget;
+    this.#eventLoopBudget = deps.budget;
     this.#retries = new ShortageRetries(deps.clock);
     this.#syncer = new WalSyncer({
       syncLatency: new SyncLatencyMonitor(),
@@ -110,8 +110,8 @@ export class GroupCommit {
   }
 
   /** The pending retry, if creating a WAL failed for lack of file descriptors. Never rejects. */
-  get logRetry(): Promise<void> | undefined {
-    return this.#logRetry;
+  get walCreationRetry(): Promise<void> | undefined {
+    return this.#walCreationRetry;
   }
 
   get hasStalledWrites(): boolean {
@@ -181,23 +181,23 @@ export class GroupCommit {
    * while an asynchronous write is in flight; await `waitForWrites` and try again.
    */
   flushGroup(): boolean {
-    if (this.#writing !== undefined) return false;
+    if (this.#pendingWalWrite !== undefined) return false;
     this.#commit();
-    return this.#writing === undefined;
+    return this.#pendingWalWrite === undefined;
   }
 
   /** Resolves when every accepted write is in the WAL. Never rejects. */
   async waitForWrites(): Promise<void> {
-    while (this.#group !== undefined || this.#writing !== undefined) {
-      if (!this.flushGroup()) await this.#writing;
+    while (this.#currentGroup !== undefined || this.#pendingWalWrite !== undefined) {
+      if (!this.flushGroup()) await this.#pendingWalWrite;
     }
   }
 
   /** Resolves when no log is being written or synced. Never rejects. */
-  async idle(): Promise<void> {
+  async waitUntilIdle(): Promise<void> {
     await this.waitForWrites();
     await this.#finalSync;
-    await this.#syncer.idle();
+    await this.#syncer.waitUntilIdle();
   }
 
   get hasUnsyncedWrites(): boolean {
@@ -209,7 +209,7 @@ export class GroupCommit {
     await this.waitForWrites();
     if (this.#failure !== undefined) throw this.#failure;
     if (!this.hasUnsyncedWrites) return;
-    const deferred = defer();
+    const deferred = createDeferred();
     this.#syncer.requestSync(this.#syncer.writtenSequence, deferred);
     await deferred.promise;
   }
@@ -239,8 +239,8 @@ export class GroupCommit {
   /** Rejects all pending and future writes. */
   fail(error: EngineError): void {
     this.#failure ??= error;
-    const group = this.#group;
-    this.#group = undefined;
+    const group = this.#currentGroup;
+    this.#currentGroup = undefined;
     if (group !== undefined) rejectGroup(group, this.#failure);
     this.#syncer.fail(this.#failure);
     this.resumeStalledWrites();
@@ -270,7 +270,7 @@ export class GroupCommit {
     // `#makeRoom` may just have hit a WAL error. Reject now, as nothing would resume the write.
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     if (this.#stalledWrites.length === 0) this.#stalledSince = this.#clock.elapsed();
-    const deferred = defer();
+    const deferred = createDeferred();
     this.#stalledWrites.push({ writes: writes.map(copyWriteEntry), bytes, sync, deferred });
     return deferred.promise;
   }
@@ -290,10 +290,10 @@ export class GroupCommit {
       return true;
     } catch (shortage) {
       this.#host.releaseDescriptors();
-      this.#logRetry ??= this.#retries.wait().then((mayRetry) => {
-        this.#logRetry = undefined;
+      this.#walCreationRetry ??= this.#retries.wait().then((mayRetry) => {
+        this.#walCreationRetry = undefined;
         if (mayRetry) this.resumeStalledWrites();
-        else this.rejectStalledWrites(shortageError(shortage));
+        else this.rejectStalledWrites(resourceShortageError(shortage));
       });
       return false;
     }
@@ -307,34 +307,40 @@ export class GroupCommit {
   }
 
   #openGroup(): WriteGroup {
-    if (this.#group === undefined) {
+    if (this.#currentGroup === undefined) {
       const segment = this.#host.active();
-      const at = segment.memtable.beginRecord();
-      this.#group = { segment, at, operations: 0, writeAck: undefined, syncAck: undefined };
+      const recordOffset = segment.memtable.beginRecord();
+      this.#currentGroup = {
+        segment,
+        recordOffset,
+        operations: 0,
+        writeAck: undefined,
+        syncAck: undefined,
+      };
     }
-    if (!this.#scheduled && this.#writing === undefined) {
-      this.#scheduled = true;
+    if (!this.#isCommitScheduled && this.#pendingWalWrite === undefined) {
+      this.#isCommitScheduled = true;
       queueMicrotask(this.#onMicrotask);
     }
-    return this.#group;
+    return this.#currentGroup;
   }
 
   readonly #onMicrotask = (): void => {
-    this.#scheduled = false;
-    if (this.#writing === undefined) this.#commit();
+    this.#isCommitScheduled = false;
+    if (this.#pendingWalWrite === undefined) this.#commit();
   };
 
   #commit(): void {
-    const group = this.#group;
+    const group = this.#currentGroup;
     if (group === undefined) return;
-    this.#group = undefined;
+    this.#currentGroup = undefined;
     const { memtable, log } = group.segment;
-    const { at, operations } = group;
+    const { recordOffset, operations } = group;
     const durable = this.#host.durableSequence();
-    const payloadBytes = memtable.finishRecord(at, recordTypeGroup, operations, durable);
+    const payloadBytes = memtable.finishRecord(recordOffset, recordTypeGroup, operations, durable);
     const end = memtable.end;
     if (payloadBytes > blockingWriteBytesMax) {
-      this.#writing = log.write(memtable.arena, end).then(
+      this.#pendingWalWrite = log.write(memtable.arena, end).then(
         () => this.#onWritten(group, end),
         (error: EngineError) => this.#onWriteFailed(group, error),
       );
@@ -350,7 +356,7 @@ export class GroupCommit {
   }
 
   #onWritten(group: WriteGroup, end: number): void {
-    this.#writing = undefined;
+    this.#pendingWalWrite = undefined;
     const sequence = group.segment.memtable.firstSequence + end;
     this.#host.publish(sequence);
     this.#syncer.markUnsynced(group.segment);
@@ -359,13 +365,13 @@ export class GroupCommit {
       this.#syncer.requestSync(sequence, group.syncAck);
     }
     if (group.writeAck !== undefined)
-      this.#acknowledge(group.writeAck, end - group.at, group.operations);
-    if (this.#group !== undefined) this.#openGroup();
+      this.#acknowledge(group.writeAck, end - group.recordOffset, group.operations);
+    if (this.#currentGroup !== undefined) this.#openGroup();
     this.resumeStalledWrites();
   }
 
   #onWriteFailed(group: WriteGroup, error: EngineError): void {
-    this.#writing = undefined;
+    this.#pendingWalWrite = undefined;
     this.fail(error);
     rejectGroup(group, error);
   }
@@ -377,28 +383,29 @@ export class GroupCommit {
   #acknowledge(deferred: Deferred, bytes: number, operations: number): void {
     // Call `shouldYield` even during a stall: it updates the timestamp that `DiskSpaceMonitor` uses
     // to schedule its free-space checks.
-    const shouldYield = this.#budget.shouldYield(operations);
+    const shouldYield = this.#eventLoopBudget.shouldYield(operations);
     const stallMsPerByte = this.#host.stallMsPerByte();
-    this.#delayMs = stallMsPerByte === 0 ? 0 : this.#delayMs + bytes * stallMsPerByte;
-    if (this.#delayMs >= delayMsMin) {
-      const ms = Math.min(this.#delayMs, delayMsMax);
-      this.#delayMs = 0;
+    this.#accumulatedDelayMs =
+      stallMsPerByte === 0 ? 0 : this.#accumulatedDelayMs + bytes * stallMsPerByte;
+    if (this.#accumulatedDelayMs >= delayMsMin) {
+      const ms = Math.min(this.#accumulatedDelayMs, delayMsMax);
+      this.#accumulatedDelayMs = 0;
       this.#host.recordStall(ms);
       // No rejection handler is needed, because `sleep` never rejects.
       void this.#clock.sleep(ms).then(deferred.resolve);
       return;
     }
-    if (shouldYield) this.#budget.onNextTurn(deferred.resolve);
+    if (shouldYield) this.#eventLoopBudget.onNextTurn(deferred.resolve);
     else deferred.resolve();
   }
 }
 
 function ackPromise(group: WriteGroup, sync: boolean): Promise<void> {
   if (sync) {
-    group.syncAck ??= defer();
+    group.syncAck ??= createDeferred();
     return group.syncAck.promise;
   }
-  group.writeAck ??= defer();
+  group.writeAck ??= createDeferred();
   return group.writeAck.promise;
 }
 

@@ -35,7 +35,7 @@ export class SegmentManager implements GroupCommitHost {
   readonly #deps: SegmentManagerDeps;
   #durableSequence: number;
   stallMs = 0;
-  #logBytes = 0;
+  #sealedLogBytes = 0;
   #flushPrepared = false;
 
   constructor(deps: SegmentManagerDeps) {
@@ -47,7 +47,7 @@ export class SegmentManager implements GroupCommitHost {
   /** Bytes written to logs since opening. */
   get logBytes(): number {
     const { tree } = this.#deps;
-    return this.#logBytes + tree.active.log.writtenBytes;
+    return this.#sealedLogBytes + tree.active.log.writtenBytes;
   }
 
   active(): Segment {
@@ -76,7 +76,7 @@ export class SegmentManager implements GroupCommitHost {
     const full = tree.active;
     commit().seal(full);
     if (commit().failure !== undefined) return false;
-    this.#logBytes += full.log.writtenBytes;
+    this.#sealedLogBytes += full.log.writtenBytes;
     tree.active = this.#createSegment(full, bytes);
     tree.sealed = [full, ...tree.sealed];
     tree.sequence = tree.active.memtable.firstSequence + fileHeaderBytes;

@@ -25,9 +25,9 @@ interface WalSyncerDeps {
 export class WalSyncer {
   readonly #deps: WalSyncerDeps;
   /** Segments whose WAL has unsynced writes, oldest first. */
-  #unsynced: Segment[] = [];
+  #unsyncedSegments: Segment[] = [];
   #waiters: { readonly sequence: number; readonly deferred: Deferred }[] = [];
-  #syncing: Promise<void> | undefined;
+  #runningSync: Promise<void> | undefined;
   #failure: EngineError | undefined;
 
   constructor(deps: WalSyncerDeps) {
@@ -35,7 +35,7 @@ export class WalSyncer {
   }
 
   markUnsynced(segment: Segment): void {
-    if (this.#unsynced.at(-1) !== segment) this.#unsynced.push(segment);
+    if (this.#unsyncedSegments.at(-1) !== segment) this.#unsyncedSegments.push(segment);
   }
 
   /** Resolves `deferred` once all operations below `sequence` are durable. */
@@ -50,25 +50,25 @@ export class WalSyncer {
   }
 
   get hasUnsyncedWrites(): boolean {
-    return this.#unsynced.length > 0;
+    return this.#unsyncedSegments.length > 0;
   }
 
   /** The sequence number at the end of the written WAL data. */
   get writtenSequence(): number {
-    const segment = this.#unsynced.at(-1);
+    const segment = this.#unsyncedSegments.at(-1);
     if (segment === undefined) return this.#deps.host.durableSequence();
     return segment.memtable.firstSequence + segment.log.writtenBytes;
   }
 
   /** Resolves when no sync is running. Never rejects. */
-  async idle(): Promise<void> {
-    while (this.#syncing !== undefined) await this.#syncing;
+  async waitUntilIdle(): Promise<void> {
+    while (this.#runningSync !== undefined) await this.#runningSync;
   }
 
   /** Stops syncing the WAL of a segment that has been flushed to a table. */
   onSegmentFlushed(segment: Segment): void {
-    this.#unsynced = this.#unsynced.filter((other) => other !== segment);
-    this.#resolveDurable();
+    this.#unsyncedSegments = this.#unsyncedSegments.filter((other) => other !== segment);
+    this.#acknowledgeDurableWrites();
   }
 
   /**
@@ -76,7 +76,7 @@ export class WalSyncer {
    * durability "interval" must still become durable. Never rejects.
    */
   async syncRemaining(): Promise<void> {
-    await this.idle();
+    await this.waitUntilIdle();
     await this.#syncInThreadPool();
   }
 
@@ -87,13 +87,13 @@ export class WalSyncer {
   }
 
   #startSync(): void {
-    if (this.#syncing !== undefined || this.#failure !== undefined) return;
-    if (this.#deps.syncLatency.isFast() && this.#unsynced.length === 1) {
-      this.#syncBlocking(this.#unsynced[0]!);
+    if (this.#runningSync !== undefined || this.#failure !== undefined) return;
+    if (this.#deps.syncLatency.isFast() && this.#unsyncedSegments.length === 1) {
+      this.#syncBlocking(this.#unsyncedSegments[0]!);
       return;
     }
-    this.#syncing = this.#syncInThreadPool().finally(() => {
-      this.#syncing = undefined;
+    this.#runningSync = this.#syncInThreadPool().finally(() => {
+      this.#runningSync = undefined;
       if (this.#waiters.length > 0) this.#startSync();
     });
   }
@@ -108,15 +108,15 @@ export class WalSyncer {
       return;
     }
     this.#deps.syncLatency.record(this.#deps.clock.elapsed() - startedAt);
-    this.#unsynced = [];
+    this.#unsyncedSegments = [];
     this.#deps.host.markDurable(upTo);
-    this.#resolveDurable();
+    this.#acknowledgeDurableWrites();
   }
 
   /** Syncs the unsynced WALs, oldest first. Never rejects; errors go to `onFailure`. */
   async #syncInThreadPool(): Promise<void> {
-    for (const segment of [...this.#unsynced]) {
-      if (!this.#unsynced.includes(segment)) continue;
+    for (const segment of [...this.#unsyncedSegments]) {
+      if (!this.#unsyncedSegments.includes(segment)) continue;
       const startedAt = this.#deps.clock.elapsed();
       // Read the WAL's size just before its sync, to include writes made while older WALs were
       // syncing. This may be the WAL's last sync, so no later one would mark those writes durable.
@@ -125,21 +125,21 @@ export class WalSyncer {
         await segment.log.sync();
       } catch (error) {
         // A flush may have closed the log meanwhile; then its operations are durable in a table.
-        if (!this.#unsynced.includes(segment)) continue;
+        if (!this.#unsyncedSegments.includes(segment)) continue;
         this.#deps.onFailure(error as EngineError);
         return;
       }
       this.#deps.syncLatency.record(this.#deps.clock.elapsed() - startedAt);
       if (segment.log.writtenBytes === size) {
-        this.#unsynced = this.#unsynced.filter((other) => other !== segment);
+        this.#unsyncedSegments = this.#unsyncedSegments.filter((other) => other !== segment);
       }
       // Older WALs are already synced, so every write up to this position is durable.
       this.#deps.host.markDurable(segment.memtable.firstSequence + size);
-      this.#resolveDurable();
+      this.#acknowledgeDurableWrites();
     }
   }
 
-  #resolveDurable(): void {
+  #acknowledgeDurableWrites(): void {
     const durable = this.#deps.host.durableSequence();
     const waiting = this.#waiters;
     this.#waiters = waiting.filter((waiter) => waiter.sequence > durable);
@@ -185,7 +185,7 @@ export interface Deferred {
   readonly reject: (error: unknown) => void;
 }
 
-export function defer(): Deferred {
+export function createDeferred(): Deferred {
   let resolve: () => void = () => {};
   let reject: (error: unknown) => void = () => {};
   const promise = new Promise<void>((onResolve, onReject) => {

@@ -1,6 +1,6 @@
 /** Converts node replies to the public `Found` and `Stored` results, and applies resolvers. */
 
-import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
+import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import type { Result } from "../core/commands.ts";
 import { findBucket } from "../core/ring/buckets.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
@@ -16,7 +16,7 @@ const noBytes = new Uint8Array(0);
 
 export function foundFromReply({ result, token }: NodeReply): Found {
   if (result.kind !== "found") throw unexpectedReplyError(result);
-  const context = new Context(copyAllOut(token ?? noBytes), result.fastest);
+  const context = new Context(copyForCaller(token ?? noBytes), result.fastest);
   return new FoundValues(result, context);
 }
 
@@ -25,7 +25,7 @@ export function foundFromScan({ siblings }: Versions): Found {
   const values = siblings.map(({ value }) => value);
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
-  return new FoundValues({ values, written, expiries }, new Context(copyAllOut(noBytes)));
+  return new FoundValues({ values, written, expiries }, new Context(copyForCaller(noBytes)));
 }
 
 export function applyCustomResolver(
@@ -59,7 +59,7 @@ export function mergedValues(found: Found): readonly Uint8Array[] {
 
 export function storedFromReply({ result, token }: NodeReply): Stored {
   if (result.kind !== "stored") throw unexpectedReplyError(result);
-  const context = new Context(copyAllOut(token ?? noBytes), result.fastest);
+  const context = new Context(copyForCaller(token ?? noBytes), result.fastest);
   const { acks, trace } = result;
   return trace ? { context, acks, trace } : { context, acks };
 }
@@ -79,13 +79,13 @@ class FoundValues implements Found {
 
   constructor(fields: Omit<Found, "context" | "value">, context: Context, merged?: Uint8Array) {
     // Copy the values, because they are unaligned views of a buffer that other replies share.
-    this.values = fields.values.map(copyAllOut);
+    this.values = fields.values.map(copyForCaller);
     this.written = fields.written;
     this.degraded = fields.degraded === true;
     this.trace = fields.trace;
     this.context = context;
     this.#expiries = fields.expiries;
-    this.#mergedValue = merged && copyAllOut(merged);
+    this.#mergedValue = merged && copyForCaller(merged);
   }
 
   get expiries(): Found["expiries"] {

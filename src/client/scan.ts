@@ -1,6 +1,6 @@
 /** Scans the cluster partition by partition. Each page is read from r replicas. */
 
-import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
+import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { partitionsDefault } from "../core/base/limits.ts";
 import type { Command, Result } from "../core/commands.ts";
@@ -61,7 +61,7 @@ export function scanBucket(
   options: ScanOptions,
 ): AsyncGenerator<[key: Uint8Array, found: Found]> {
   return scanEntries(deps, toScanSpec(deps, bucket, options), ({ key, versions }) => [
-    copyAllOut(key.bytes),
+    copyForCaller(key.bytes),
     applyBucketResolver(foundFromScan(versions), findBucketResolver(deps.ring(), bucket)),
   ]);
 }
@@ -76,9 +76,9 @@ export function exportEntries(
   const scan = toScanSpec(deps, allBuckets ? undefined : (bucket ?? ""), options);
   return scanEntries(deps, { ...scan, retries: exportRetries }, ({ key, versions }) => ({
     bucket: key.bucket,
-    key: copyAllOut(key.bytes),
+    key: copyForCaller(key.bytes),
     siblings: oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
-      value: copyAllOut(value),
+      value: copyForCaller(value),
       expiresAt: expiresAt === 0 ? undefined : expiresAt,
       time,
       actor: dot.actor,

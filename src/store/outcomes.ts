@@ -1,5 +1,5 @@
 /** Converts errors to store outcomes and delivers outcomes asynchronously. */
-import { isShortage } from "../../native-free-engine/errors.ts";
+import { isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
 import type { StoreOutcome } from "../core/events.ts";
 import { isClusterError, messageOf } from "../errors.ts";
@@ -17,7 +17,7 @@ export function toFailedOutcome(error: unknown): FailedOutcome {
 
 /** Whether the error leaves the engine unable to write until the node restarts. */
 export function isFatal(error: unknown): boolean {
-  if (isClusterError(error) || isShortage(error)) return false;
+  if (isClusterError(error) || isResourceShortage(error)) return false;
   const nonFatal = ["CLOSED", "DISK_FULL", "KEY_TOO_LARGE", "VALUE_TOO_LARGE", "BATCH_TOO_LARGE"];
   return !(isEngineError(error) && nonFatal.includes(error.code));
 }

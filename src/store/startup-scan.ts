@@ -5,7 +5,7 @@
  */
 
 import { setTimeout } from "node:timers/promises";
-import { isShortage } from "../../native-free-engine/errors.ts";
+import { isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError, type Pair, type Snapshot } from "../../native-free-engine/index.ts";
 import type { Partition } from "../core/base/ids.ts";
 import { digestOf } from "../core/versions/digest.ts";
@@ -107,7 +107,7 @@ export class StartupScan {
         return;
       } catch (error) {
         // If the process ran out of file descriptors, wait and resume after the last counted key.
-        if (!isShortage(error)) throw error;
+        if (!isResourceShortage(error)) throw error;
         await setTimeout(shortageRetryMs);
       }
     }

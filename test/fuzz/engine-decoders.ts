@@ -30,7 +30,7 @@ import { BlockColumns } from "../../native-free-engine/sstable/block-columns.ts"
 import { codecDeflate, trailerBytes } from "../../native-free-engine/sstable/format.ts";
 import { decodeMetadataFromFile } from "../../native-free-engine/sstable/metadata.ts";
 import {
-  isPacked,
+  hasCompressedValues,
   unpackBody,
   unpackLookupResult,
 } from "../../native-free-engine/sstable/packed-block.ts";
@@ -167,15 +167,15 @@ async function blockCases(): Promise<CaseGenerator> {
         throw new Error(`value of ${found.length} bytes at offset ${found.at} overruns the block`);
       }
       if (answer === present && found.kind >= packedBit) unpackLookupResult(found, bytes, 0);
-      if (isPacked(bytes, 0)) return checkPackedBlock(bytes, columns);
+      if (hasCompressedValues(bytes, 0)) return checkPackedBlock(bytes, columns);
       return problem === undefined;
     });
   };
 }
 
 /**
- * Returns whether a block with compressed values unpacks to a valid block body, with both settings
- * of the last argument of `unpackBody`.
+ * Returns whether a block with compressed values unpacks to a valid body, both when all values are
+ * decompressed and when some may stay compressed.
  */
 function checkPackedBlock(bytes: Uint8Array, columns: BlockColumns): boolean {
   const bodies = [false, true].map((keeps) => unpackBody(bytes, 0, bytes.length, keeps)?.slice());

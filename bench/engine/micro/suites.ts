@@ -73,7 +73,7 @@ function blockSearch(): MicroCase[] {
     for (let i = 0; i < entries; i++) {
       const key = toUint8Array(keyAt(block * entries + i));
       const value = values.valueAt(i);
-      const shared = builder.sharedWithLast(key, 0, 16);
+      const shared = builder.prefixSharedWithLastKey(key, 0, 16);
       builder.add(key, 0, 16, shared, value, 0, 100, kindValue, 0, 0, hashOf(key) >>> 24);
     }
     ends[block] = builder.encode(bytes, block * 4096);

@@ -7,7 +7,7 @@
 import { describe, expect, test } from "vitest";
 import { kindExpiring, kindTombstone, kindValue } from "../../../native-free-engine/base/cursor.ts";
 import {
-  isHidden,
+  isDeletedOrExpired,
   type SnapshotMark,
   VersionRetention,
 } from "../../../native-free-engine/iterator/visibility.ts";
@@ -163,7 +163,7 @@ describe("retention over all short histories and small snapshot sets", () => {
     forEachCase((versions, state) => {
       if (state.deeper || state.snapshots.length > 0) return;
       const { kind, expiry } = versions[0]!;
-      const isVisible = !isHidden(kind, expiry, state.now);
+      const isVisible = !isDeletedOrExpired(kind, expiry, state.now);
       expect(rewrite(versions, state).length, JSON.stringify(versions)).toBe(isVisible ? 1 : 0);
     });
   });
@@ -244,13 +244,13 @@ class SingleKeyModel {
 
 describe("an entry", () => {
   test("is hidden at and after its expiry time", () => {
-    expect(isHidden(kindExpiring, 100, 99)).toBe(false);
-    expect(isHidden(kindExpiring, 100, 100)).toBe(true);
-    expect(isHidden(kindExpiring, 100, 101)).toBe(true);
+    expect(isDeletedOrExpired(kindExpiring, 100, 99)).toBe(false);
+    expect(isDeletedOrExpired(kindExpiring, 100, 100)).toBe(true);
+    expect(isDeletedOrExpired(kindExpiring, 100, 101)).toBe(true);
   });
 
   test("without an expiry is hidden only if it is a tombstone", () => {
-    expect(isHidden(kindValue, 0, latestSequence)).toBe(false);
-    expect(isHidden(kindTombstone, 0, 0)).toBe(true);
+    expect(isDeletedOrExpired(kindValue, 0, latestSequence)).toBe(false);
+    expect(isDeletedOrExpired(kindTombstone, 0, 0)).toBe(true);
   });
 });

@@ -19,7 +19,7 @@ import {
   ReverseMergingIterator,
 } from "../../../native-free-engine/iterator/merging-iterator.ts";
 import type { SnapshotMark } from "../../../native-free-engine/iterator/visibility.ts";
-import { isHidden } from "../../../native-free-engine/iterator/visibility.ts";
+import { isDeletedOrExpired } from "../../../native-free-engine/iterator/visibility.ts";
 import { BlockBuilder } from "../../../native-free-engine/sstable/block-builder.ts";
 import { BlockColumns } from "../../../native-free-engine/sstable/block-columns.ts";
 import { seed } from "../../support/random.ts";
@@ -72,7 +72,7 @@ function referenceScan(readPoint: SnapshotMark, sources: readonly (readonly Entr
       const versions = source.filter((one) => compare(one.key, key) === 0);
       const newest = versions.find(({ sequence }) => sequence <= readPoint.sequence);
       if (newest === undefined) continue;
-      if (!isHidden(newest.kind, newest.expiry, readPoint.time)) visible.push(newest);
+      if (!isDeletedOrExpired(newest.kind, newest.expiry, readPoint.time)) visible.push(newest);
       break;
     }
   }
@@ -130,7 +130,7 @@ function createBlockSource(
     if (block.length === 0) return false;
     const builder = new BlockBuilder(1 << 16);
     for (const { key, value, kind, sequence, expiry } of block) {
-      const shared = builder.n === 0 ? 0 : builder.sharedWithLast(key, 0, key.length);
+      const shared = builder.n === 0 ? 0 : builder.prefixSharedWithLastKey(key, 0, key.length);
       const tag = 0;
       builder.add(
         ...([key, 0, key.length, shared, value, 0, value.length] as const),
@@ -160,10 +160,10 @@ test("a merge yields every entry once, ordered by key and then by newest source"
     );
     const got: string[] = [];
     for (; !merge.isAtEnd; merge.next()) {
-      const { columns, at } = merge;
-      const from = columns.valueAt[at]!;
-      const value = columns.bytes.slice(from, from + columns.valueLength[at]!);
-      got.push(formatEntry({ ...entry(key.slice(0, columns.copyKey(at, key))), value }));
+      const { columns, entryIndex } = merge;
+      const from = columns.valueAt[entryIndex]!;
+      const value = columns.bytes.slice(from, from + columns.valueLength[entryIndex]!);
+      got.push(formatEntry({ ...entry(key.slice(0, columns.copyKey(entryIndex, key))), value }));
     }
     expect(got, `seed ${start}`).toEqual(expected.map(({ one }) => formatEntry(one)));
   }

@@ -11,8 +11,8 @@ import {
   type CompactionPlan,
   compactionScore,
   pickCompaction,
-  pickIdle,
-  pickRange,
+  pickIdleCompaction,
+  pickRangeCompaction,
 } from "../../../native-free-engine/compaction/picker.ts";
 import {
   applyEdit,
@@ -159,8 +159,9 @@ test("every kind of compaction terminates and preserves the data", () => {
       const bounds = choice === 0 ? unbounded : { low, high: key(`${1000 + pick(random, 6000)}`) };
       compactUntilDone(tree, (version) => {
         let plan = pickCompaction(version, limits, state);
-        if (choice === 1) plan ??= pickIdle(version);
-        if (choice === 0 || choice === 2) plan ??= pickRange(version, bounds, { now: 0, before });
+        if (choice === 1) plan ??= pickIdleCompaction(version);
+        if (choice === 0 || choice === 2)
+          plan ??= pickRangeCompaction(version, bounds, { now: 0, before });
         if (plan !== undefined) kinds[plan.kind] += 1;
         return plan;
       });
@@ -186,7 +187,9 @@ test("a full compaction leaves one level and no tombstones", () => {
         compactUntilDone(tree, (version) => pickCompaction(version, limits, state));
     }
     const before = tree.nextFile++;
-    compactUntilDone(tree, (version) => pickRange(version, unbounded, { now: 0, before }));
+    compactUntilDone(tree, (version) =>
+      pickRangeCompaction(version, unbounded, { now: 0, before }),
+    );
     expect(tree.version.levels.filter((tables) => tables.length > 0)).toHaveLength(1);
     expect(tree.tombstones, `seed ${seed}, trial ${trial}`).toBe(0);
     expect(tree.read()).toEqual(tree.expected);
@@ -201,7 +204,7 @@ test("a range compaction covers all earlier tables and terminates despite new wr
   let round = 40;
   compactUntilDone(tree, (version) => {
     tree.flush(randomEntries(random, round++));
-    return pickRange(version, unbounded, { now: 0, before });
+    return pickRangeCompaction(version, unbounded, { now: 0, before });
   });
   expect(tree.version.levels[0]!.every((table) => table.number > before)).toBe(true);
   expect(tree.version.levels.slice(1).filter((tables) => tables.length > 0)).toHaveLength(1);
@@ -212,8 +215,8 @@ test("compacting an empty range does nothing", () => {
   const tree = new ModelTree();
   tree.flush(new Map([["m", 1]]));
   const bounds = { low: key("a"), high: key("b") };
-  expect(pickRange(tree.version, bounds, { now: 0, before: 99 })).toBeUndefined();
-  expect(pickRange(emptyVersion, unbounded, { now: 0, before: 99 })).toBeUndefined();
+  expect(pickRangeCompaction(tree.version, bounds, { now: 0, before: 99 })).toBeUndefined();
+  expect(pickRangeCompaction(emptyVersion, unbounded, { now: 0, before: 99 })).toBeUndefined();
 });
 
 test("a range compaction rewrites, rather than moves, tables with tombstones or expired entries", () => {
@@ -227,7 +230,7 @@ test("a range compaction rewrites, rather than moves, tables with tombstones or 
   const lowest = { ...table, number: 1, smallest: key("x"), largest: key("z") };
   const plan = (fields: Partial<TableInfo>) => {
     const levels = [[], [{ ...table, ...fields }], [lowest], [], [], [], []];
-    return pickRange({ levels }, unbounded, { now: 0, before: 99 })?.kind;
+    return pickRangeCompaction({ levels }, unbounded, { now: 0, before: 99 })?.kind;
   };
   expect(plan({})).toBe("move");
   expect(plan({ tombstones: 1 })).toBe("merge");
@@ -237,12 +240,14 @@ test("a range compaction rewrites, rather than moves, tables with tombstones or 
 test("a bottom-level table is rewritten once, and only if it has expired entries", () => {
   const tree = new ModelTree();
   tree.flush(new Map([["m", 1]]));
-  compactUntilDone(tree, (version) => pickRange(version, unbounded, { now: 0, before: 99 }));
+  compactUntilDone(tree, (version) =>
+    pickRangeCompaction(version, unbounded, { now: 0, before: 99 }),
+  );
   const [table] = tree.version.levels[1]!;
   const at = (firstExpiry: number, before: number) => {
     const expiring = { levels: tree.version.levels.map((tables) => [...tables]) };
     expiring.levels[1] = [{ ...table!, firstExpiry }];
-    return pickRange(expiring, unbounded, { now: 50, before });
+    return pickRangeCompaction(expiring, unbounded, { now: 50, before });
   };
   expect(at(50, 99)).toMatchObject({ kind: "merge", from: 1, to: 1 });
   expect(at(51, 99)).toBeUndefined();

@@ -11,8 +11,8 @@ import {
   compactionScore,
   type PickState,
   pickCompaction,
-  pickIdle,
-  pickRange,
+  pickIdleCompaction,
+  pickRangeCompaction,
   writePressure,
 } from "../../../native-free-engine/compaction/picker.ts";
 import { applyEdit, overlaps, type Version } from "../../../native-free-engine/manifest/version.ts";
@@ -69,8 +69,8 @@ describe("a plan on any tree", () => {
     const before = pick(random, 2) === 0 ? Number.MAX_SAFE_INTEGER : 1 + pick(random, 100);
     return [
       pickCompaction(version, limits, { cursors: [] }),
-      pickIdle(version),
-      pickRange(version, bounds, { now: 100, before }),
+      pickIdleCompaction(version),
+      pickRangeCompaction(version, bounds, { now: 100, before }),
     ].filter((plan) => plan !== undefined);
   }
 
@@ -214,9 +214,9 @@ describe("level 0", () => {
 
   test("is compacted when idle, even with a single table", () => {
     const lower = fakeTable(1, "c", "d");
-    const plan = pickIdle(versionOf([wide(2)], [lower]));
+    const plan = pickIdleCompaction(versionOf([wide(2)], [lower]));
     expect(plan).toMatchObject({ kind: "merge", runs: [[{ number: 2 }], [{ number: 1 }]] });
-    expect(pickIdle(versionOf([], [lower]))).toBeUndefined();
+    expect(pickIdleCompaction(versionOf([], [lower]))).toBeUndefined();
   });
 });
 
@@ -271,13 +271,13 @@ describe("deeper levels", () => {
 
   test("compact a tombstone-heavy table with overlapping tables when idle", () => {
     const dense = fakeTable(5, "c", "d", { tombstones: 5 });
-    const idle = pickIdle(versionOf([], [dense], [fakeTable(1, "a", "z")]));
+    const idle = pickIdleCompaction(versionOf([], [dense], [fakeTable(1, "a", "z")]));
     expect(idle).toMatchObject({
       kind: "merge",
       from: 1,
       runs: [[{ number: 5 }], [{ number: 1 }]],
     });
-    expect(pickIdle(versionOf([], [dense], [fakeTable(1, "x", "z")]))).toBeUndefined();
+    expect(pickIdleCompaction(versionOf([], [dense], [fakeTable(1, "x", "z")]))).toBeUndefined();
   });
 
   test("never trigger a compaction out of the last level", () => {

@@ -2,10 +2,10 @@
 import { expect, test } from "vitest";
 import {
   decodeLockRecord,
-  type Evidence,
   encodeLockRecord,
   holderLiveness,
   type Liveness,
+  type LivenessEvidence,
   type LockRecord,
 } from "../../../native-free-engine/env/lock-record.ts";
 
@@ -22,11 +22,11 @@ const required = {
 const defaults = { pids: "", socket: "", kernelLock: "", livenessSocket: "", isRemote: false };
 const record: LockRecord = { ...required, ...defaults };
 const self = { ...record, kernelLock: "net:1" };
-const noEvidence: Evidence = { socket: "unknown", process: "unknown" };
+const noEvidence: LivenessEvidence = { socket: "unknown", process: "unknown" };
 const otherHost = { hostname: "other", bootId: "other" };
 const withSocket = { livenessSocket: socket };
 
-test.each<[string, Liveness, Partial<LockRecord>, Partial<Evidence>]>([
+test.each<[string, Liveness, Partial<LockRecord>, Partial<LivenessEvidence>]>([
   ["no evidence", "unknown", {}, {}],
   ["a running process", "alive", {}, { process: "alive" }],
   ["no process and another hostname", "dead", { hostname: "other" }, { process: "dead" }],
@@ -49,7 +49,7 @@ test.each<[string, Liveness, Partial<LockRecord>, Partial<Evidence>]>([
 
 test("local evidence is ignored for another host if either side uses a network mount", () => {
   const holder = { ...self, ...otherHost, ...withSocket };
-  const evidence: Evidence = { socket: "refused", process: "dead" };
+  const evidence: LivenessEvidence = { socket: "refused", process: "dead" };
   expect(holderLiveness({ ...holder, isRemote: true }, self, evidence)).toBe("unknown");
   expect(holderLiveness(holder, { ...self, isRemote: true }, evidence)).toBe("unknown");
 });

@@ -124,7 +124,7 @@ describe("memtable key order", () => {
           tracked.put(key);
         }
         // Simulate another reader that has partly sorted the memtable.
-        if (pick(random, 4) === 0) tracked.memtable.advanceOrder(tracked.memtable.end);
+        if (pick(random, 4) === 0) tracked.memtable.sortNextBatch(tracked.memtable.end);
         if (pick(random, 4) === 0) cursors.push(new CheckedCursor(tracked));
         if (cursors.length > 6) cursors.splice(pick(random, cursors.length), 1);
         for (const cursor of cursors) cursor.move(random, keyOf(random, pick(random, 5000)));
@@ -155,7 +155,7 @@ describe("memtable key order", () => {
       const limit = tracked.memtable.end;
       const expected = tracked.sortedEntries();
       let slices = 1;
-      for (; !tracked.memtable.advanceOrder(limit); slices++) {
+      for (; !tracked.memtable.sortNextBatch(limit); slices++) {
         for (let i = 0; i < 100; i++) tracked.put(keyOf(random, 12_000 + 100 * slices + i));
       }
       const distinct = tracked.memtable.keyCount;

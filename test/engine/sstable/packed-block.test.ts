@@ -9,7 +9,7 @@ import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
 import { newLookupResult, present } from "../../../native-free-engine/base/lookup-result.ts";
 import {
   flagPacked,
-  kindBits,
+  kindMask,
   packedBit,
   searchBlock,
   usesReferenceBit,
@@ -19,7 +19,7 @@ import { BlockColumns } from "../../../native-free-engine/sstable/block-columns.
 import { decompress } from "../../../native-free-engine/sstable/compression.ts";
 import { codecNone, trailerBytes } from "../../../native-free-engine/sstable/format.ts";
 import {
-  isPacked,
+  hasCompressedValues,
   packBody,
   unpackBody,
   unpackLookupResult,
@@ -42,7 +42,7 @@ beforeAll(loadHash);
 function encodeBody(entries: readonly Entry[]): Uint8Array {
   const builder = new BlockBuilder(64 << 10);
   for (const { key, value, kind, sequence, expiry } of entries) {
-    const shared = builder.n === 0 ? 0 : builder.sharedWithLast(key, 0, key.length);
+    const shared = builder.n === 0 ? 0 : builder.prefixSharedWithLastKey(key, 0, key.length);
     const tag = hash32(key, 0, key.length, hashSeed) >>> 24;
     const { length } = value;
     builder.add(key, 0, key.length, shared, value, 0, length, kind, sequence, expiry, tag);
@@ -102,7 +102,7 @@ describe("a packed body", () => {
       const body = encodeBody(entries);
       const bytes = pack(body);
       if (bytes === undefined) return;
-      expect(isPacked(bytes, 0)).toBe(true);
+      expect(hasCompressedValues(bytes, 0)).toBe(true);
       expect(bytes.length).toBeLessThanOrEqual((body.length * 7) / 8);
       expect(hex(unpack(bytes) ?? text(""))).toBe(hex(body));
       for (const { key, value, sequence } of entries) {
@@ -200,7 +200,7 @@ describe("a packed body", () => {
       const problem = columns.decode(body, 0, body.length, 0);
       if (problem !== undefined) continue;
       expect(columns.n).toBe(bad[0]! + 256 * bad[1]!);
-      for (let j = 0; j < columns.n; j++) expect(columns.kind[j]! & kindBits).toBeLessThan(3);
+      for (let j = 0; j < columns.n; j++) expect(columns.kind[j]! & kindMask).toBeLessThan(3);
     }
   });
 });

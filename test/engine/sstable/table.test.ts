@@ -184,7 +184,7 @@ describe("a table that was just built", () => {
     const entries = randomEntries(seededIntegers(3), { count: 200, versions: true });
     const built = buildTable(disk, entries);
     disk.failReadAt(disk.reads + 1, "EIO");
-    const table = Table.adopt(optionsFor(disk, built), built.metadata);
+    const table = Table.fromMetadata(optionsFor(disk, built), built.metadata);
     disk.heal();
     for (const expected of entries)
       expect(lookup(table, expected.key, expected.sequence)).toEqual(expected);

@@ -2,7 +2,11 @@
 import { expect, test } from "vitest";
 import { EngineError } from "../../../native-free-engine/errors.ts";
 import type { Segment } from "../../../native-free-engine/memtable/memtable.ts";
-import { type Deferred, defer, WalSyncer } from "../../../native-free-engine/write/wal-syncer.ts";
+import {
+  createDeferred,
+  type Deferred,
+  WalSyncer,
+} from "../../../native-free-engine/write/wal-syncer.ts";
 
 /** Returns a segment with WAL syncs that the test completes manually. */
 function manualSegment(firstSequence: number) {
@@ -10,7 +14,7 @@ function manualSegment(firstSequence: number) {
   const log = {
     writtenBytes: 0,
     sync: (): Promise<void> => {
-      const deferred = defer();
+      const deferred = createDeferred();
       running.push(deferred);
       return deferred.promise;
     },
@@ -38,7 +42,7 @@ function createSyncer() {
   const write = (target: ReturnType<typeof manualSegment>, bytes: number): Promise<void> => {
     target.log.writtenBytes += bytes;
     syncs.markUnsynced(target.segment);
-    const deferred = defer();
+    const deferred = createDeferred();
     syncs.requestSync(target.segment.memtable.firstSequence + target.log.writtenBytes, deferred);
     return deferred.promise;
   };
