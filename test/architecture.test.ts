@@ -1,6 +1,6 @@
 /**
- * Enforces the repository's structure: layers, import cycles, dependencies, file names and
- * leftovers. Each test expects an empty list of offenders.
+ * Enforces the repository's rules for layers, import cycles, dependencies, file names and to-do
+ * markers. Each test collects the violations of one rule and expects none.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -12,7 +12,10 @@ const sources = readSources();
 const engine = sources.filter(({ path }) => path.startsWith("native-free-engine/"));
 const shipped = sources.filter(({ path }) => /^(bin|src|native-free-engine)\//.test(path));
 
-/** The files or folders that may import each package, so that replacing it is a local change. */
+/**
+ * For each external package, the only files or folders that may import it. The restriction keeps
+ * the replacement of a package a local change.
+ */
 const importersOf: Readonly<Record<string, readonly string[]>> = {
   "xxhash-wasm": ["native-free-engine/base/hash.ts"],
   "bloom-filters": ["native-free-engine/sstable/bloom-filter.ts"],
@@ -144,7 +147,8 @@ describe("imports", () => {
       /^(native-free-engine\/(?!base\/)|src\/(store|core\/(requests|anti-entropy|consensus))\/)/;
     const servers = /^src\/server\//;
     expect(loaded.filter((path) => heavy.test(path) || servers.test(path))).toEqual([
-      // The engine's base/ folder depends on this small file.
+      // errors.ts is the one allowed exception: it is small, and the engine's base/ folder imports
+      // it.
       "native-free-engine/errors.ts",
     ]);
   });
@@ -158,7 +162,8 @@ describe("imports", () => {
 
 describe("the engine", () => {
   test("gets time and randomness only through Env", () => {
-    // These files implement `Clock` and the timeout for unresponsive worker threads.
+    // The exempt files need real time: they implement `Clock` and the timeout for unresponsive
+    // worker threads.
     const exempt = ["system-clock.ts", "compaction/thread-workers.ts"];
     const banned = ["Date.now", "Math.random", "performance", "setTimeout", "setInterval"];
     const inside = engine.filter(({ path }) => !exempt.some((edge) => path.endsWith(edge)));
@@ -250,7 +255,10 @@ function offendingNames(banned: readonly string[], among: readonly Source[]): st
   );
 }
 
-/** Searches all tracked files, including documents and scripts. */
+/**
+ * Returns the lines that match `pattern` in the files tracked by Git, including documents and
+ * scripts.
+ */
 function offendingLines(pattern: RegExp): string[] {
   return (trackedFiles() ?? [])
     .filter((path) => path !== "package-lock.json")
@@ -264,7 +272,7 @@ function isInside(path: string, folder: string): boolean {
   return folder.endsWith("/") && path.startsWith(folder);
 }
 
-/** Tests may import the built package. */
+/** Returns true if an import path refers to build output in dist/ or to another existing file. */
 function isBuilt(path: string): boolean {
   return path.startsWith("dist/") || existsSync(join(root, path));
 }

@@ -80,7 +80,8 @@ describe("the tarball", () => {
         .map(([, file]) => file)
         .filter((file) => file !== "shared");
     };
-    // Any chunk may import `shared`, which holds the error codes and limits.
+    // The expected lists omit the `shared` chunk (error codes and limits), which any chunk may
+    // import.
     expect(importsOfChunk("shared")).toEqual([]);
     expect(importsOfChunk("kvctl")).toEqual([]);
     expect(importsOfChunk("base")).toEqual([]);
@@ -126,7 +127,7 @@ describe("the build", () => {
     mkdirSync(join(directory, "src"));
     writeFileSync(join(directory, "src", "index.ts"), "export const one = 1;\n");
     run(process.execPath, [compiler], directory);
-    // Keep dot files, as `rm -r dist/*` does.
+    // Delete the build output but keep dot files, as `rm -r dist/*` does.
     const visible = readdirSync(output).filter((name) => !name.startsWith("."));
     for (const name of visible) rmSync(join(output, name), { recursive: true });
     run(process.execPath, [compiler], directory);

@@ -1,4 +1,7 @@
-/** The working directory, buffers, descriptors, preloads and standard streams of the process. */
+/**
+ * Tests how the package interacts with process-wide state: the working directory, buffers, file
+ * descriptors, preloaded modules and standard streams.
+ */
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import {
@@ -32,7 +35,7 @@ async function run(command: string): Promise<string> {
   return (await promisify(execFile)("sh", args, { cwd, timeout: 240_000 })).stdout;
 }
 
-/** A descriptor on which writes fail or block. */
+/** Returns a file descriptor on which writes fail or block, depending on `kind`. */
 function brokenDestination(kind: string): number {
   if (kind === "full") return openSync("/dev/full", "w");
   const path = join(cwd, "pipe");
@@ -69,7 +72,8 @@ describe.runIf(process.platform === "linux")("process state", () => {
     '"$0" --import ./preload.cjs',
     'env NODE_OPTIONS="-r ./preload.cjs" "$0"',
   ])("workers skip the preload in %s", async (node) => {
-    // process.chdir throws in a worker thread.
+    // The preload calls process.chdir, which throws in a worker thread, so a worker that runs the
+    // preload fails.
     writeFileSync(join(cwd, "preload.cjs"), 'process.chdir(".");');
     expect(await run(`exec ${node} "$1" flush`)).toBe("ok\n");
   });

@@ -14,7 +14,10 @@ if (isLong) process.env.TEST_LONG = "1";
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-test-"));
 const report = join(scratch, "vitest.json");
 
-/** Each step is a command, and a function from its output to counts. */
+/**
+ * The steps of a test run. Each has a name, a command and optionally a `count` function that
+ * returns its numbers of passed and failed tests.
+ */
 const declarations = { name: "declarations", command: ["tsc", "-p", "tsconfig.json"] };
 const build = { name: "build", command: ["node", ".build.mjs"] };
 const tests = {

@@ -8,8 +8,8 @@ import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 /**
- * Files that need their own process, because they measure it, change it or mock modules. All other
- * files share worker processes, which load and compile the sources only once.
+ * Test files that need their own process, because they measure or change process-wide state, or
+ * mock modules. All other files share worker processes, which compile the sources only once.
  */
 const isolated = [
   "test/*.test.ts",
@@ -18,7 +18,10 @@ const isolated = [
   "test/**/{adversary-f*,fairness,level-process,lock,threads}.test.ts",
 ];
 
-/** These files wait for real clusters. Starting them early overlaps the waits with other tests. */
+/**
+ * Matches test files that spend most of their time waiting for real clusters. They start early, so
+ * that other tests run during the waits.
+ */
 const slow = /\/test\/(cli|compat|nemesis|package|server)\b/;
 
 class SlowFirst extends BaseSequencer {
@@ -28,7 +31,10 @@ class SlowFirst extends BaseSequencer {
   }
 }
 
-/** Isolated files run first, because a worker is reused only by consecutive shared files. */
+/**
+ * Returns a test file's sort rank, lowest first. Isolated files run before all shared files,
+ * because Vitest reuses a worker only for consecutive shared files.
+ */
 function rankOf({ moduleId, project }: TestSpecification): number {
   return (project.config.isolate ? 0 : 2) + (slow.test(moduleId) ? 0 : 1);
 }
@@ -38,7 +44,7 @@ export default defineConfig({
   test: {
     globalSetup: ["test/support/build-first.ts"],
     pool: "forks",
-    // More workers than cores: many tests wait for processes of their own.
+    // Use up to two workers per core, because many tests mostly wait for child processes.
     maxWorkers: Math.min(4, availableParallelism() * 2),
     // Timeouts only catch hangs. They allow for a machine that is five times slower than usual.
     testTimeout: 300_000,
@@ -54,7 +60,8 @@ export default defineConfig({
           include: ["test/**/*.test.ts"],
           exclude: isolated,
           isolate: false,
-          // Node 20 parses this bundle at every process start. Tests that run npm need it and are isolated.
+          // Clear the extra CA bundle, which Node 20 would parse at every process start. Tests that
+          // run npm need the bundle and belong to the "alone" project.
           env: { NODE_EXTRA_CA_CERTS: "" },
         },
       },

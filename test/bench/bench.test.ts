@@ -1,4 +1,7 @@
-/** Tests key generation, significance testing, estimates, reports and arguments. */
+/**
+ * Tests the benchmark's key generation, significance tests, estimates, reports and argument
+ * parsing.
+ */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -49,7 +52,8 @@ describe("keys", () => {
     const draws = Array.from({ length: 20_000 }, () => zipf.rank());
     expect(Math.min(...draws)).toBe(0);
     expect(Math.max(...draws)).toBeLessThan(n);
-    // The expected frequency is 1 / sum(1 / i^0.99) over 1,000 ranks.
+    // In a Zipfian distribution over 1,000 ranks, rank 0 has probability 1 / sum(1 / i^0.99), about
+    // 0.13.
     const share = draws.filter((rank) => rank === 0).length / draws.length;
     expect(share).toBeGreaterThan(0.11);
     expect(share).toBeLessThan(0.15);
@@ -98,7 +102,7 @@ describe("significance testing", () => {
     const mine = { ...ours, ...slower };
     expect(first([mine, { ...peer, ...slower }, { ...peer, ...slower }])).toBe("same");
     expect(first([mine, { ...peer, ...steady }, { ...peer, ...steady }])).toBe("worse");
-    // Peers in another row do not affect this row.
+    // A slowdown of the other engines in row "b" must not change the verdict for the first row.
     const elsewhere = { ...peer, ...slower, row: "b" };
     expect(first([mine, elsewhere, elsewhere])).toBe("worse");
   });
@@ -379,8 +383,9 @@ function runCompare(before: BenchReport, after: BenchReport): { code: number; te
 }
 
 /**
- * Returns Everwrite's verdicts for 40 rows of five engines and three rounds, each with a random
- * noise level. Only Everwrite's first row changes, by the fraction `slowdown`.
+ * Simulates a comparison of two benchmark runs and returns Everwrite's verdict for each of 40
+ * result rows. A row has five engines, three rounds and a random noise level. The only real change
+ * is that Everwrite is slower in the first row, by the fraction `slowdown`.
  */
 function simulateComparison(
   random: Xorshift32,

@@ -1,4 +1,7 @@
-/** Invalid cluster requests fail with the expected error and exit code, and the node stays up. */
+/**
+ * Tests that invalid cluster requests fail with the expected error and exit code, and that the node
+ * stays up.
+ */
 import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

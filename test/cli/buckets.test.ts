@@ -1,4 +1,7 @@
-/** kvctl bucket, and the effect of bucket settings on other commands, against a node process. */
+/**
+ * Tests `kvctl bucket`, and the effect of bucket settings on other commands, against a node
+ * process.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "./serve-process.ts";
 

@@ -28,7 +28,7 @@ function client(from: CertificatePair = authority): CertificatePair {
 }
 
 interface HandshakeResult {
-  /** Undefined if the client accepted the server's certificate. */
+  /** The client's handshake error, or undefined if the client accepted the server's certificate. */
   readonly clientError: string | undefined;
   /** The server's verification result for the client certificate. */
   readonly clientAuth:

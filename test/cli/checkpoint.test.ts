@@ -1,4 +1,4 @@
-/** kvctl -e checkpoint and kvctl restore, with real processes. */
+/** Tests `kvctl checkpoint` on a cluster and `kvctl restore`, with real node processes. */
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
@@ -69,7 +69,8 @@ test("a rolled-back data directory is detected through peers and rebuilt", async
   await second?.end("SIGTERM");
   cpSync(data, copy, { recursive: true });
   const again = await serve(["--data", data]);
-  // A write with w=2 ensures that a peer has seen this incarnation.
+  // Write with w=2 so that a peer learns of the restart. Rollback detection needs that peer's
+  // record after the older directory copy is put back below.
   await vi.waitUntil(
     async () => (await run("put", "since", "1", "--w", "2")).code === 0,
     waitOptions,
@@ -80,6 +81,7 @@ test("a rolled-back data directory is detected through peers and rebuilt", async
   const old = await serve(["--data", data, "--log-level", "warn"]);
   try {
     await vi.waitUntil(() => old.stderr().includes("node.forgotten"), waitOptions);
+    expect(old.stderr()).toContain('"message":"the data directory was rolled back');
     await vi.waitUntil(async () => {
       const got = await kvctlInProcess(["-e", old.address, "get", "since", "--r", "2"]);
       return got.code === 0 && got.stdout === "1";

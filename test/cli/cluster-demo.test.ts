@@ -1,4 +1,4 @@
-/** The cluster demo passes, detects inconsistent replicas and cleans up after itself. */
+/** Tests that the cluster demo passes, detects inconsistent replicas and cleans up after itself. */
 import { spawn } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -39,7 +39,7 @@ describe("kvctl demo", () => {
       env: { ...process.env, TMPDIR: temporary },
       stdio: ["ignore", "pipe", "inherit"],
     });
-    // The nodes are running once the first step is printed.
+    // Wait until the demo prints "started", which means that its nodes are running.
     await new Promise<void>((resolve) => {
       let stdout = "";
       child.stdout.setEncoding("utf8").on("data", (text: string) => {
@@ -68,7 +68,7 @@ describe("kvctl demo", () => {
         return Number((await kvctl(["--db", db, "scan", "--count"])).stdout);
       });
       const copies = (await Promise.all(counts)).reduce((sum, count) => sum + count, 0);
-      // 100 cities and 50 new records.
+      // The demo writes 150 keys (100 cities and 50 new records), each with three replicas.
       expect(copies).toBe(3 * 150);
     },
     300_000,

@@ -1,4 +1,4 @@
-/** Data and admin commands against a cluster of three node processes. */
+/** Tests data and admin commands against a cluster of three node processes. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -85,7 +85,7 @@ describe("put, get and del on a cluster", () => {
     const union = await run("get", "set", "--resolve", "union");
     expect(union.code).toBe(0);
     expect(JSON.parse(union.stdout)).toEqual(["a", "b", "c"]);
-    // union cannot merge values that are not JSON arrays.
+    // The union resolver fails on this key because its values are not JSON arrays.
     expect(await run("get", "newest", "--resolve", "union")).toMatchObject({ code: 4, stdout: "" });
   });
 
@@ -167,7 +167,7 @@ describe("import, scan and export on a cluster", () => {
 
   test("siblings round-trip when their total size exceeds the value limit", async () => {
     const { run, feed } = cluster;
-    // JSON escapes each of these characters as six bytes.
+    // JSON escapes U+0001 as six bytes, so each exported value grows to 3.6 MB.
     const value = "\u0001".repeat(600_000);
     for (const end of ["a", "b"]) await feed(value + end, "put", "long/s", "-", "--blind");
     const exported = await run("export", "--prefix", "long/");
@@ -376,7 +376,8 @@ describe("with nodes down", () => {
       expect(error.hint).toContain("kvctl status");
       return error.hint.match(/--\w+/g) ?? [];
     };
-    // Requests time out until the failure detector has marked the second node as down.
+    // Poll for the quorum error. Requests time out instead until the failure detector has marked
+    // the second node as down.
     await expect
       .poll(() => suggestedFlags("put", "k", "v", "--strict"), { timeout: 60_000 })
       .toEqual(["--r", "--w"]);

@@ -1,4 +1,4 @@
-/** Keys and values that look like options, and arguments that are not UTF-8. */
+/** Tests keys and values that look like options, and arguments that are not UTF-8. */
 import { spawnSync } from "node:child_process";
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

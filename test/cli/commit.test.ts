@@ -1,4 +1,7 @@
-/** commit must apply only the previewed plan, even if more changes are staged concurrently. */
+/**
+ * Tests that `kvctl commit` applies only the previewed plan, even if more membership changes are
+ * staged concurrently.
+ */
 import { expect, test, vi } from "vitest";
 import { commitCommand } from "../../bin/commands/commit.ts";
 import type { Invocation } from "../../bin/lib/command.ts";

@@ -1,4 +1,7 @@
-/** import restores what export writes: between clusters, embedded databases, and across the two. */
+/**
+ * Tests that `kvctl import` restores the output of `kvctl export`. The source and the target may
+ * each be a cluster or an embedded database.
+ */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
@@ -62,7 +65,10 @@ async function copy(from: Target, to: Target, exportArgs: string[], importArgs =
   expect(imported.code, imported.stderr).toBe(0);
 }
 
-/** For each "bucket/key", its values and expiry times, oldest first. */
+/**
+ * Returns a cluster's data as a map from "bucket/key" to the value and expiry time of each sibling,
+ * oldest first.
+ */
 async function contents(client: Client, decode: typeof text | typeof hex = text) {
   const found: Record<string, unknown[][]> = {};
   for await (const { bucket, key, siblings } of client.exportEntries({ allBuckets: true })) {
@@ -158,7 +164,8 @@ test("expiry times survive a copy from an embedded database to a cluster and bac
 
 test("sibling sets over the limits of a put round-trip, and errors name the key", async () => {
   const [source, target] = [await newCluster(), await newCluster()];
-  // Control characters take six bytes each in a line.
+  // Fill the values with control characters, which JSON escapes as six bytes each, to make the
+  // exported lines long.
   const large = Array.from({ length: 6 }, (_, i) => ({ value: Buffer.alloc(1 << 20, i) }));
   const many = Array.from({ length: 190 }, (_, i) => ({ value: String(i) }));
   await source.client.putSiblings("large", large);

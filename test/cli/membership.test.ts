@@ -1,4 +1,4 @@
-/** Membership commands (plan, commit, abort, leave, ring force) against node processes. */
+/** Tests membership commands (plan, commit, abort, leave, ring force) against node processes. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** Key presses at the confirmation prompt. */
+/** Tests key presses at the confirmation prompt. */
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
 import { promptYesNo } from "../../bin/lib/membership.ts";

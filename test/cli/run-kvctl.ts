@@ -54,7 +54,8 @@ export function kvctl(args: readonly string[], options: RunOptions = {}): Promis
 }
 
 /**
- * Does not support stdin. Calls that set `env` must not overlap, because they modify process.env.
+ * Runs kvctl inside the test process and captures its output. Stdin is not supported. Calls that
+ * set `env` must not overlap, because they modify process.env.
  */
 export async function kvctlInProcess(
   args: readonly string[],

@@ -1,4 +1,4 @@
-/** Salvaging a node's directory resets its replica state if data was lost. */
+/** Tests that salvaging a node's directory resets its replica state if data was lost. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -14,7 +14,10 @@ export interface ServeProcess {
   end(signal: NodeJS.Signals): Promise<number | null>;
 }
 
-/** Resolves on the node's first stdout line. Rejects with its stderr if it exits before that. */
+/**
+ * Spawns `kvctl serve` and resolves when the node prints its first line to stdout. Rejects with the
+ * node's stderr if the process exits first.
+ */
 export function serve(args: readonly string[]): Promise<ServeProcess> {
   const child = spawn(process.execPath, [kvctlPath, "serve", "--json", ...args], {
     stdio: ["ignore", "pipe", "pipe"],

@@ -1,4 +1,4 @@
-/** kvctl serve: startup, startup errors and shutdown. */
+/** Tests `kvctl serve`: startup, startup errors and shutdown. */
 import { spawn } from "node:child_process";
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

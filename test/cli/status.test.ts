@@ -1,4 +1,4 @@
-/** Status formatting and health checks. */
+/** Tests status formatting and health checks. */
 import { expect, test } from "vitest";
 import { statusText } from "../../bin/commands/status.ts";
 import { isConverged, isHealthy, nextPollArgs } from "../../bin/lib/cluster-health.ts";

@@ -1,4 +1,4 @@
-/** kvctl token: output, token file contents and authentication against a node. */
+/** Tests `kvctl token`: output, token file contents and authentication against a node. */
 import { createHash } from "node:crypto";
 import { chmodSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

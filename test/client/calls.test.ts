@@ -1,4 +1,4 @@
-/** Timeouts, retries and cancellation of calls, with fake connections and fake timers. */
+/** Tests timeouts, retries and cancellation of calls, with fake connections and fake timers. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import {
@@ -80,7 +80,8 @@ describe("call deadline", () => {
     const { calls, connections } = createDispatcher(1);
     const outcome = trackOutcome(calls.run(requestFor(getCommand, { timeoutMs: 300 })));
     await advanceTime(5);
-    // After a stall, timers fire before the reply is read from the socket.
+    // Simulate a 2 s event-loop stall. After a stall, timers fire before a waiting reply is read
+    // from the socket, so the call must not time out yet.
     const before = performance.now();
     vi.spyOn(performance, "now").mockReturnValueOnce(before + 2000);
     await advanceTime(5);

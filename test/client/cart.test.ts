@@ -1,6 +1,6 @@
 /**
- * Dynamo's shopping cart on two partitioned replicas. Removed items reappear in a list merged by
- * union, but not in an OR-Set.
+ * Tests Dynamo's shopping cart on two partitioned replicas. Removed items reappear in a list merged
+ * by union, but not in an OR-Set.
  */
 import { expect, test } from "vitest";
 import { fromSiblings } from "../../src/client/crdt/crdt.ts";

@@ -1,4 +1,4 @@
-/** The client API against a scripted fake node. */
+/** Tests the client API against a scripted fake node. */
 import { afterEach, describe, expect, test, vi } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";

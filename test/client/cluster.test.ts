@@ -1,4 +1,4 @@
-/** The client on a real three-node cluster, through node failures and restarts. */
+/** Tests the client on a real three-node cluster, through node failures and restarts. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { Socket } from "node:net";
 import { tmpdir } from "node:os";
@@ -125,7 +125,8 @@ test("all calls succeed while one node crashes", async () => {
     worker(i % 2 === 0 ? aware : any, `lane ${i}`),
   );
   await expect.poll(() => done.length, { timeout: 20_000 }).toBeGreaterThan(40);
-  // Destroy the sockets before the node sends go-away, so that in-flight requests are lost.
+  // Destroy the sockets before close() can announce the shutdown to clients, so that in-flight
+  // requests are lost as in a crash.
   expect(destroyInboundSockets(third)).toBeGreaterThan(1);
   await third.close();
   const closedAt = done.length;

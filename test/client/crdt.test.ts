@@ -1,4 +1,4 @@
-/** Merge laws, semantics and strict decoding of the built-in CRDTs. */
+/** Tests merge laws, semantics and strict decoding of the built-in CRDTs. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type Crdt, fromSiblings } from "../../src/client/crdt/crdt.ts";
@@ -9,7 +9,7 @@ import { type PnCounter, pnCounter } from "../../src/client/crdt/pn-counter.ts";
 const seed = 20251121;
 const replicas = 3;
 
-/** An edit on a replica, or a merge from another replica. */
+/** One step of a random history: an edit on a replica, or a merge from another replica. */
 type Step = readonly [what: number, replica: number, item: number];
 
 const steps: fc.Arbitrary<Step[]> = fc.array(
@@ -102,7 +102,8 @@ describe("CRDT semantics", () => {
   test("an OR-Set contains an item if and only if one of its adds was not observed by a remove", () => {
     const property = fc.property(steps, (history) => {
       const states: OrSet[] = Array.from({ length: replicas }, () => orSet.empty);
-      // The model: each replica's known adds by tag, and whether each was removed.
+      // Reference model: for each replica, a map from the unique tag of each known add to its item
+      // and whether it was removed.
       const seen = states.map(() => new Map<string, { item: string; isRemoved: boolean }>());
       for (const [number, [action, replica, choice]] of history.entries()) {
         const item = items[choice] ?? "";

@@ -1,4 +1,4 @@
-/** The client's data centre selection and failover. */
+/** Tests the client's data centre selection and failover. */
 
 import { afterEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
@@ -21,7 +21,10 @@ interface LinkedNode {
   readonly link: WanProxy;
 }
 
-/** Starts two west nodes and then two east nodes. Each owns every partition. */
+/**
+ * Starts two fake nodes in data centre "west", then two in "east". Each node owns every partition.
+ * `delays` is the network delay to each data centre, in ms.
+ */
 async function startNodes(delays: {
   readonly west: number;
   readonly east: number;
@@ -47,7 +50,7 @@ async function startNodes(delays: {
 async function open(to: readonly LinkedNode[], options?: ConnectOptions): Promise<Client> {
   const client = await connect(
     to.map(({ link }) => link.address),
-    // On a busy machine, hedges would inflate the request counts.
+    // Disable hedging: on a busy machine, hedged requests would inflate the request counts.
     { hedge: false, ...options },
   );
   closers.push(() => client.close());

@@ -1,4 +1,4 @@
-/** Client-side hedging and failover from a silent node. */
+/** Tests client-side hedging and failover from a silent node. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import {
   adminCommand,
@@ -71,7 +71,9 @@ describe("hedging", () => {
     await advanceTime(490);
     expect(connections[1].sent.length).toBe(0);
     await advanceTime(20);
-    // Both nodes may be overloaded, so the budget applies: 1 initial, 3 for calls, 5 for time.
+    // Until the second node responds, both nodes may be overloaded, so the hedge budget limits
+    // failover. The budget allows 9 requests: 1 initially, 3 earned by the 60 calls and 5 earned by
+    // elapsed time.
     expect(connections[1].sent.length).toBe(9);
     connections[1].markResponsive();
     await advanceTime(25);
@@ -113,7 +115,8 @@ describe("a silent node", () => {
   test("delays no call by more than 150 ms, even if the budget is empty", async () => {
     const { calls, connections } = createDispatcher(2);
     for (let i = 0; i < 60; i++) trackOutcome(calls.run(requestFor(getCommand)));
-    // The node is slow at first, which drains the budget, and then freezes.
+    // The first node is slow at first, so hedged requests use up the hedge budget. Then the node
+    // stops responding.
     await advanceTime(20);
     connections[0].markResponsive();
     await advanceTime(10);

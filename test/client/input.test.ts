@@ -1,4 +1,4 @@
-/** Validation of client arguments: error codes and messages. */
+/** Tests validation of client arguments: error codes and messages. */
 import { runInNewContext } from "node:vm";
 import { describe, expect, test } from "vitest";
 import { Context } from "../../src/client/context.ts";
@@ -34,7 +34,7 @@ describe("endpoints", () => {
     "a b:1",
     "[::1",
     "::1",
-    // These are invalid URL hosts, or contain other URL components.
+    // The remaining endpoints have an invalid host, or contain URL parts other than host and port.
     "[::::]:1",
     "user@a:1",
     "a?b:1",
@@ -107,7 +107,8 @@ describe("keys and values", () => {
 });
 
 describe("numeric options", () => {
-  // A numeric string would pass the range check and then be concatenated to the current time.
+  // "100" must be rejected by type. It would pass the range check, and adding it to the current
+  // time would concatenate strings.
   test.each([9, 60_001, Number.NaN, -1, "100", {}, true])("timeoutMs rejects %j", (value) => {
     expect(thrownBy(() => input.checkedTimeout(value as never))).toMatchObject({
       code: "DEADLINE_INVALID",
@@ -115,7 +116,8 @@ describe("numeric options", () => {
     });
   });
 
-  // An integer such as 1e300 would otherwise fail later, in the wire encoder.
+  // 1e300 is an integer, so without an upper bound it would pass validation and fail in the wire
+  // encoder.
   test.each([0, -1, 1.5, 8, 1e300, "2", Number.NaN])("r and w reject %j", (value) => {
     for (const name of ["r", "w"] as const) {
       expect(thrownBy(() => input.checkedQuorum(name, value as never))).toMatchObject({

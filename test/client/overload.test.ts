@@ -1,4 +1,7 @@
-/** The client's request window under overload, and recovery after the load drops. */
+/**
+ * Tests the client's adaptive limit on in-flight requests (`RequestWindow`) under overload, and its
+ * recovery after the load drops.
+ */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import { inFlightMax, RequestWindow } from "../../src/client/request-window.ts";
@@ -9,7 +12,7 @@ import { stored } from "./fake-node.ts";
 describe("RequestWindow", () => {
   const late = { waited: 900, timeoutMs: 1_000 };
 
-  /** Records one reply every 10 ms between `from` and `to`. */
+  /** Records one reply with latency `waitedMs` every 10 ms, from time `from` until time `to`. */
   function recordReplies(window: RequestWindow, from: number, to: number, waitedMs: number): void {
     for (let now = from; now < to; now += 10) window.record(now, waitedMs, late.timeoutMs);
   }
@@ -52,7 +55,10 @@ describe("overloaded nodes", () => {
   let calls: CallDispatcher;
   let count: number;
 
-  /** Serves requests one at a time, including those that the client has cancelled. */
+  /**
+   * A fake connection to a slow node that serves requests one at a time, including requests that
+   * the client has cancelled.
+   */
   class SlowConnection extends FakeConnection {
     readonly #window = new RequestWindow();
     readonly #open = new Set<number>();

@@ -1,4 +1,4 @@
-/** The connection pool against fake nodes on real sockets. */
+/** Tests the connection pool against fake nodes on real sockets. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
@@ -61,7 +61,10 @@ function isSlow(command: Command): boolean {
 /** Enough keys to cover every partition. */
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 
-/** Reads until each node has received a request, so the client has seen its earlier messages. */
+/**
+ * Issues reads until every node in `targets` has served one. Messages arrive in order, so the
+ * client has then processed everything that those nodes sent earlier.
+ */
 async function roundTripTo(client: Client, targets: readonly FakeNode[]): Promise<void> {
   const before = targets.map(({ requests }) => requests.length);
   do await Promise.all(keys.map((key) => client.get(key)));
@@ -128,7 +131,8 @@ describe("members", () => {
     const client = await open([a, b]);
     await until(() => b.connections > 0);
     await client.get("key");
-    // Node `a` owns nothing in the older ring, so a request to it proves that ring was ignored.
+    // Node `a` is absent from the older ring that `b` sends. If `a` still receives requests, the
+    // client has ignored that ring.
     await roundTripTo(client, [a]);
   });
 
@@ -181,7 +185,8 @@ describe("members", () => {
 describe("routing", () => {
   test("any: round-robins over the endpoints, and uses other members only if those fail", async () => {
     const [a, b, c] = (await startNodes(3)) as [FakeNode, FakeNode, FakeNode];
-    // On a busy machine, a hedge would make the client avoid one of the nodes.
+    // Disable hedging: on a busy machine, a hedged request would make the client avoid the slower
+    // node.
     const client = await open([a, b], { routing: "any", hedge: false });
     await until(() => a.connections + b.connections === 2);
     await client.get("first");
@@ -200,7 +205,7 @@ describe("routing", () => {
       node.answer = ({ kind }) =>
         kind === "get" ? ({ ...found("x"), fastest: 3 } as never) : stored;
     }
-    // Hedges would make the request counts nondeterministic.
+    // Disable hedging, which would make the request counts nondeterministic.
     const client = await open([a, b, c], { hedge: false });
     await until(() => a.connections + b.connections + c.connections === 3);
     for (const key of keys) {
@@ -215,7 +220,8 @@ describe("routing", () => {
 
   test("a node is tried last only if a majority reports it as down", async () => {
     const { client, a, b, c } = await startWithThirdDown({ hedge: false });
-    // Writes prefer the context's `fastest` node, which makes the counts deterministic.
+    // A write prefers the node that its causal context names as `fastest`. Setting that field makes
+    // the number of writes per node deterministic.
     const putPreferring = async (fastest: number): Promise<void> => {
       for (const node of [a, b, c]) {
         node.answer = ({ kind }) =>
@@ -250,10 +256,12 @@ describe("routing", () => {
           .map(({ request }) => ({ node, request })),
       );
     const calls: Promise<unknown>[] = [];
-    // The second call starts on the first call's hedge target, and must hedge to the avoided node.
+    // Each slow call is sent to two nodes. After the first call, the client avoids the node that
+    // was slow. The second call must still hedge to that node, and not to `c`, which is reported as
+    // down.
     for (const asked of [2, 4]) {
       calls.push(client.get("slow", { timeoutMs: 4000 }));
-      // These reads refill the hedge budget.
+      // Issue fast reads to refill the hedge budget until the slow call has been hedged.
       while (slow().length < asked) await Promise.all(keys.map((key) => client.get(key)));
     }
     expect(c.requests.length).toBe(before);
@@ -364,7 +372,8 @@ describe("a connection", () => {
     const cutting = setInterval(() => b.dropConnections(), 5);
     closers.push(() => clearInterval(cutting));
     await until(() => b.admitted === before + 4);
-    // At least half of 50, 100, 200 and 400 ms; a timer may be a millisecond early.
+    // The four backoff delays are 50, 100, 200 and 400 ms. Jitter can halve them to 375 ms in
+    // total, and each timer may fire 1 ms early.
     expect(performance.now() - since).toBeGreaterThan(370);
   });
 });

@@ -1,4 +1,7 @@
-/** The built-in resolvers are independent of sibling order and skip values in other formats. */
+/**
+ * Tests that the built-in resolvers are independent of sibling order and skip values in other
+ * formats.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { pnCounter } from "../../src/client/crdt/pn-counter.ts";

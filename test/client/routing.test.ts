@@ -1,4 +1,4 @@
-/** The pure functions that choose a node for a request. */
+/** Tests the pure functions that choose a node for a request. */
 import { describe, expect, test } from "vitest";
 import {
   downByMajority,
@@ -94,7 +94,8 @@ test("a node is down if a majority of reports says so", () => {
   expect([...downByMajority([[1], [1], []])]).toEqual([1]);
   expect([...downByMajority([[1], []])]).toEqual([]);
   expect([...downByMajority([[4]])]).toEqual([4]);
-  // An isolated node reports all other nodes as down.
+  // Node 1 is isolated and reports all other nodes as down. The two reports against node 1 outvote
+  // it.
   expect([...downByMajority([[2, 3, 4, 5], [1], [1]])]).toEqual([1]);
   expect([...downByMajority([])]).toEqual([]);
 });

@@ -1,4 +1,4 @@
-/** Session guarantees: read-your-writes and monotonic reads with any read quorum. */
+/** Tests session guarantees: read-your-writes and monotonic reads with any read quorum. */
 
 import { describe, expect, test } from "vitest";
 import type { Bucket, Found, GetOptions, PutOptions } from "../../src/client/api.ts";
@@ -21,7 +21,10 @@ import { text } from "./fake-node.ts";
 const clusterId = "0123456789abcdef0123456789abcdef";
 const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
 
-/** Three fake replicas of one key. A read merges the first r, and a write goes to only one. */
+/**
+ * Three fake replicas of one key. A read merges the first `r` replicas, and a write reaches only
+ * one replica.
+ */
 class FakeReplicas {
   readonly versions = [noVersions, noVersions, noVersions];
   readonly reads: (number | undefined)[] = [];

@@ -1,4 +1,4 @@
-/** TLS connections and rejected handshakes, on real sockets. */
+/** Tests TLS connections and rejected handshakes, on real sockets. */
 
 import type { AddressInfo } from "node:net";
 import { createServer } from "node:net";

@@ -1,4 +1,4 @@
-/** `update`, `increment` and `putSiblings` on a real three-node cluster. */
+/** Tests `update`, `increment` and `putSiblings` on a real three-node cluster. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { Incrementer } from "../../src/client/increment.ts";
 import { UpdateQueue } from "../../src/client/update-queue.ts";

@@ -14,7 +14,7 @@ process.on("exit", () => {
 });
 
 export class Build {
-  /** The default root is this repository. */
+  /** `root` is the directory of a built checkout. It defaults to this repository. */
   constructor(root = join(import.meta.dirname, "../..")) {
     this.root = root;
     this.manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
@@ -55,7 +55,8 @@ export class Build {
   }
 
   #spawn(args, { cwd, env } = {}) {
-    // The developer's own settings could point kvctl at a real cluster.
+    // Drop inherited KVCTL_* and EVERWRITE_* variables, which could point kvctl at the developer's
+    // real cluster.
     const inherited = Object.entries(process.env).filter(
       ([name]) => !/^(KVCTL|EVERWRITE)_/.test(name),
     );
@@ -79,7 +80,7 @@ export class Build {
   }
 }
 
-/** Polls until `condition` is true. The two-minute limit only ends a run that hangs. */
+/** Polls until `condition` is true. Throws after two minutes, so that a stuck test ends. */
 export async function waitFor(description, condition) {
   const deadline = performance.now() + 120_000;
   while (!(await condition())) {

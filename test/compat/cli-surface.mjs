@@ -1,4 +1,7 @@
-/** Observes kvctl from outside: commands, flags, environment variables and JSON fields. */
+/**
+ * Runs kvctl to collect its public interface: commands, flags, environment variables and JSON
+ * fields.
+ */
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -38,7 +41,7 @@ class Scenario {
     this.record = record;
   }
 
-  /** Runs a command without recording it. */
+  /** Runs a kvctl command without recording its exit code or JSON fields. */
   kvctl(command, env = this.env) {
     return this.build.kvctl([...command.split(" "), "--json"], { cwd: this.directory, env });
   }
@@ -195,7 +198,8 @@ export const collectCluster = collector("cluster", async (scenario) => {
   }
   const restarted = await scenario.serve(joinFlags(3));
   await scenario.kvctl("status --wait 2m");
-  // Moves to a stopped node stay pending, so the output does not depend on timing.
+  // Stage a fourth node and stop it. Partition moves to a stopped node stay pending, so the output
+  // of the next commands does not depend on timing.
   const fourth = await scenario.serve(`${joinFlags(4)} --stage`);
   await fourth.stop();
   for (const command of ["commit", "transfers", "ring"]) {
@@ -206,7 +210,8 @@ export const collectCluster = collector("cluster", async (scenario) => {
     nodes.slice(1).every(({ live }) => !live),
   );
   await scenario.observe("ring force --lost 2,3,4 --yes");
-  // A restored node without live peers keeps waiting for its transfers.
+  // Start a restored node with no live peers, so that `kvctl transfers` has waiting transfers to
+  // list.
   await seed.stop();
   await scenario.serve(`--data restored --listen ${first}`);
   await scenario.observe("transfers", "transfers (restored node)");
@@ -252,7 +257,8 @@ export const collectSettings = collector("settings", async (scenario) => {
   await scenario.serve("--config valid.json");
   for (const name of Object.keys(file)) scenario.record("file", name);
 
-  // Every setting in this file is invalid, so the node starts only if it reads every variable.
+  // Give each setting an invalid value in the config file and a valid value in its environment
+  // variable. The node then starts only if every variable overrides the file.
   const settings = { ...shared, data: "n2", listen: second, advertise: second, join: first };
   const invalid = {};
   const env = {};

@@ -1,4 +1,7 @@
-/** The current build opens the data that write-fixtures.mjs wrote with the released commit. */
+/**
+ * Tests that the current build opens the data that write-fixtures.mjs wrote with the released
+ * commit.
+ */
 import { chmodSync, cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import net from "node:net";
 import { tmpdir } from "node:os";
@@ -20,7 +23,8 @@ const dates = [
   { date: "2020-01-02T01:00:00Z", expired: true },
 ];
 
-// Cleanup runs in reverse order, so the mocks stay in place until every node has closed.
+// Register the mock cleanup first. Cleanup hooks run in reverse order, so the mocks stay in place
+// until every node has closed.
 beforeEach(() => {
   onTestFinished(() => void vi.restoreAllMocks());
 });
@@ -33,7 +37,7 @@ describe.each(dates)("on $date", ({ date, expired }) => {
       const directory = copyFixture(name);
       expect(await everwrite.verifyEngine(directory)).toMatchObject({ ok: true, problems: [] });
       await expectEngine(directory, engineContent(expired));
-      // Worker threads would not see the mocked clock.
+      // Disable worker threads, which would not see the mocked clock.
       const engine = await everwrite.openEngine(directory, { workers: false });
       expect(engine.stats().recovery.entries).toBe(name === "engine-closed" ? 0 : 5);
       await engine.put("none/2", "upgraded");
@@ -64,7 +68,7 @@ describe.each(dates)("on $date", ({ date, expired }) => {
     await expectBucket(client, { ...kept, hinted: ["written while node 3 was down"] });
     await expectNamedBuckets(client, expired);
 
-    // A session token and a context that the release issued are still valid.
+    // A session token and a causal context issued by the released version must still be valid.
     const session = client.session(readFileSync(join(fixtures, "session.txt"), "utf8"));
     expect(texts((await session.get("siblings")).values)).toEqual(["left", "right"]);
     const context = everwrite.Context.parse(readFileSync(join(fixtures, "context.txt"), "utf8"));
@@ -85,7 +89,8 @@ test("a cluster checkpoint restores at new addresses", async () => {
     await startNode({ data, listen });
   }
   const client = await connect([...addresses.values()].join());
-  // Without a repair, restored nodes converge only after their scheduled anti-entropy round.
+  // Request a repair, so that the restored nodes do not wait for their next scheduled anti-entropy
+  // round.
   await waitFor("the restored nodes to rebuild", async () => {
     await client.admin("repair");
     const { rebuilding, rootsAgree } = (await client.admin("status")) as Status;
@@ -95,7 +100,8 @@ test("a cluster checkpoint restores at new addresses", async () => {
   await expectNamedBuckets(client, false);
 });
 
-// Released exports carry no expiry times, so these tests run on the real clock.
+// Export files from the released version contain no expiry times, so the import tests need no
+// mocked clock.
 test.each([
   ["engine.ndjson", []],
   ["engine.tsv", ["--format", "tsv", "--hex"]],
@@ -114,7 +120,7 @@ test("a cluster export imports with its siblings", async () => {
 function engineContent(expired: boolean): Record<string, string> {
   const content: Record<string, string> = { [binary]: binary, empty: "" };
   for (const codec of ["none", "values", "deflate"]) {
-    // none/0 and none/1 were deleted.
+    // Skip the keys "none/0" and "none/1", which write-fixtures.mjs deleted.
     for (let index = codec === "none" ? 2 : 0; index < 40; index++) {
       content[`${codec}/${index}`] = `value ${index} of 40;`.repeat(8);
     }
@@ -123,7 +129,10 @@ function engineContent(expired: boolean): Record<string, string> {
   return expired ? content : { ...content, "ttl/table": "one day", "ttl/wal": "one day" };
 }
 
-/** The default bucket before node 3 stopped. key/1 was deleted. */
+/**
+ * Returns the expected content of the fixture's default bucket before node 3 was stopped. "key/1"
+ * is absent because write-fixtures.mjs deleted it.
+ */
 function clusterContent(expired: boolean): Record<string, string[]> {
   const content: Record<string, string[]> = {
     [binary]: [binary],
@@ -136,7 +145,10 @@ function clusterContent(expired: boolean): Record<string, string[]> {
   return expired ? content : { ...content, ttl: ["one day"] };
 }
 
-/** Checks point reads as well as a scan, because only they depend on filters and key hashes. */
+/**
+ * Asserts that the database in `directory` contains `expected`. Uses point reads as well as a scan,
+ * because scans do not exercise Bloom filters or key hashes.
+ */
 async function expectEngine(directory: string, expected: Record<string, string>): Promise<void> {
   const engine = await everwrite.openEngine(directory, { readOnly: true });
   try {
@@ -205,14 +217,17 @@ async function connect(endpoints: string): Promise<Client> {
   return client;
 }
 
-/** Sets the wall clock of this thread to `date` and lets it run on. */
+/** Mocks `Date.now` in this thread so that it starts at `date` and advances in real time. */
 function setClock(date: string): void {
   const realNow = Date.now;
   const offsetMs = Date.parse(date) - realNow();
   vi.spyOn(Date, "now").mockImplementation(() => realNow() + offsetMs);
 }
 
-/** Git does not store permissions, so the copy gets owner-only ones. */
+/**
+ * Copies a fixture to a temporary directory and returns its path. Sets owner-only permissions,
+ * which Git does not preserve.
+ */
 function copyFixture(name: string): string {
   const directory = temporaryDirectory();
   cpSync(join(fixtures, name), directory, { recursive: true });
@@ -228,7 +243,10 @@ function temporaryDirectory(): string {
   return directory;
 }
 
-/** Latin-1 maps every byte to one character, so binary data compares exactly. */
+/**
+ * Decodes bytes as Latin-1, which maps each byte to one character, so that binary data compares
+ * exactly.
+ */
 function text(value: Uint8Array): string {
   return Buffer.from(value).toString("latin1");
 }

@@ -1,4 +1,4 @@
-/** The current code beside a node and a client of the released commit. */
+/** Tests that the current build interoperates with a node and a client of the released version. */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";

@@ -3,8 +3,8 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 
 /**
- * Returns `count` free ports. They are below the ephemeral range, so the system does not assign
- * one to another socket before its node starts, or while the node restarts.
+ * Returns `count` free ports below the ephemeral range. The OS never assigns such ports
+ * automatically, so they stay free while a node starts or restarts.
  */
 export async function freePorts(count) {
   const ports = new Set();

@@ -1,4 +1,7 @@
-/** Collects the public surface of a build as lines of the form `section path: name name …`. */
+/**
+ * Collects the public API and CLI names of a build, as lines of the form `section path: name name
+ * …`.
+ */
 import { collectCluster, collectEmbedded, collectHelp, collectSettings } from "./cli-surface.mjs";
 import { collectTypes } from "./type-surface.mjs";
 

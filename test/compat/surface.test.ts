@@ -1,6 +1,7 @@
 /**
- * The public surface may only grow. surface.txt is generated from the release: when this test
- * fails, restore the missing name instead of editing that file.
+ * Tests that every public API and CLI name of the released version still exists. surface.txt is
+ * generated from the release: if this test fails, restore the missing name instead of editing that
+ * file.
  */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";

@@ -28,13 +28,15 @@ export async function collectTypes(build, record) {
     for (const exported of checker.getExportsOfModule(module)) {
       const { name, flags } = exported;
       const symbol = flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
-      // `export type *` also lists functions, which nobody can call.
+      // Skip functions that are re-exported only by `export type *`, because they do not exist at
+      // run time.
       if (!(symbol.flags & ts.SymbolFlags.Type || name in values)) continue;
       record(prefix, name);
       if (symbol.flags & ts.SymbolFlags.Type) {
         visit(checker.getDeclaredTypeOfSymbol(symbol), `${prefix} ${name}`, []);
       }
-      // The error code registries are recorded from their runtime values.
+      // Skip the error code registries (`*Codes`), which are recorded separately from their runtime
+      // values.
       if (name in values && !name.endsWith("Codes")) {
         visit(checker.getTypeOfSymbol(symbol), `${prefix} value ${name}`, []);
       }
@@ -48,7 +50,7 @@ export async function collectTypes(build, record) {
     const descend = (child, suffix) => visit(child, path + suffix, [...ancestors, type]);
     const isMapped = type.objectFlags & ts.ObjectFlags.Mapped;
     if (checker.isTupleType(type) || (!isMapped && isDeclaredIn(type.symbol, /node_modules/))) {
-      // Look through containers such as Promise and Array.
+      // For library containers such as Promise and Array, visit only the type arguments.
       if (isDeclaredIn(type.symbol, /node_modules\/abstract-level/)) return;
       if (!(type.objectFlags & ts.ObjectFlags.Reference)) return;
       for (const argument of checker.getTypeArguments(type)) descend(argument, "");
@@ -60,7 +62,8 @@ export async function collectTypes(build, record) {
       if (isDeclaredIn(member, /node_modules/)) continue;
       descend(checker.getTypeOfSymbol(member), `.${name}`);
     }
-    // A type that a call takes or returns has its methods described under its own export.
+    // Skip call signatures inside parameter and return types (paths that contain "("). Those
+    // signatures are recorded where the type itself is exported.
     if (path.includes("(")) return;
     for (const signature of [...type.getCallSignatures(), ...type.getConstructSignatures()]) {
       for (const [position, parameter] of signature.parameters.entries()) {

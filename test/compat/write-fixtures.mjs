@@ -1,6 +1,6 @@
 /**
- * Writes fixtures/ with the released commit: `node test/compat/write-fixtures.mjs`.
- * fixtures.test.ts states the expected content independently.
+ * Regenerates fixtures/ by running the released version: `node test/compat/write-fixtures.mjs`.
+ * fixtures.test.ts has its own copy of the expected data.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -13,7 +13,8 @@ import { buildReleased } from "./released.mjs";
 const dayMs = 86_400_000;
 const binary = Uint8Array.of(0, 255, 10, 128);
 
-// A fixed date in the past lets tests check TTLs on both sides of their expiry in any year.
+// Write the fixtures at a fixed date, so that tests can set their clock to before or after the TTLs
+// expire.
 const offsetMs = Date.parse("2020-01-01T00:00:00Z") - Date.now();
 const realNow = Date.now;
 Date.now = () => realNow() + offsetMs;
@@ -34,7 +35,7 @@ if (process.argv[2] === "--kill") {
   await writeCluster();
   const fixtures = join(import.meta.dirname, "fixtures");
   rmSync(fixtures, { recursive: true, force: true });
-  // Lock files identify this machine and process. They are not data.
+  // Leave lock files out of the fixtures, because they identify this machine and process.
   const filter = (path) => !basename(path).startsWith("LOCK");
   cpSync(scratch, fixtures, { recursive: true, filter });
 }
@@ -93,7 +94,8 @@ async function writeCluster() {
   assert.deepEqual(missing, []);
   await writeExport("cluster.ndjson", ["-e", nodes[0].address, "export"]);
 
-  // Applications store these tokens, so they must stay valid as well.
+  // Save a causal context and a session token too. Applications store both, so they must stay valid
+  // after an upgrade.
   const session = client.session();
   const { context } = await session.get("siblings");
   writeFileSync("context.txt", String(context));

@@ -1,4 +1,4 @@
-/** Arbitrary messages of every kind, as a node or a client might send them. */
+/** fast-check generators for every kind of message that a node or a client can send. */
 import fc from "fast-check";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
@@ -19,7 +19,10 @@ const safeInteger = fc.oneof(small, fc.maxSafeNat());
 const word = fc.nat({ max: 0xffffffff });
 const time = fc.oneof(fc.constant(0), fc.nat({ max: 2 ** 48 - 1 }));
 const hash = fc.record({ high: word, low: word });
-/** Often drawn from four fixed IDs, so that vectors, dots and siblings share actors. */
+/**
+ * Generates an actor ID. It is often one of four fixed IDs, so that version vectors, dots and
+ * siblings share actors.
+ */
 const actor = fc.oneof(
   fc.constantFrom("0192a3b4c5d6e7f8", "0192a3b4c5d6e7f9", "ffffffffffffffff", "0000000000000001"),
   fc.tuple(word, word).map((words) => words.map((w) => w.toString(16).padStart(8, "0")).join("")),
@@ -55,7 +58,7 @@ const dots = fc
   .uniqueArray(dot, { selector: ({ actor, counter }) => `${actor}/${counter}`, maxLength: 4 })
   .map((found) => [...found].sort(compareDots));
 
-/** The newest event of each actor. */
+/** Generates a sorted list of up to five dots, with at most one dot per actor. */
 const events = fc
   .uniqueArray(dot, { selector: (each) => each.actor, maxLength: 5 })
   .map((found) => [...found].sort(compareDots));

@@ -1,4 +1,7 @@
-/** The background work budget shrinks when ticks are late, regardless of the tick interval. */
+/**
+ * Tests that the background work budget shrinks when ticks are late, regardless of the tick
+ * interval.
+ */
 import { expect, test } from "vitest";
 import { BackgroundBudget } from "../../src/core/background-budget.ts";
 
@@ -36,7 +39,8 @@ test("a long or changing tick interval does not reduce the budget", () => {
       [121, 10],
     ]),
   ).toBe(1);
-  // The last tick is early because new work arrived.
+  // An early tick must not shrink the budget. The last tick comes after 13 ms instead of 50 ms, as
+  // it does when new work arrives.
   expect(
     shareAfter([
       [0, 50],

@@ -22,7 +22,10 @@ export interface Copy {
   readonly known: ReadonlySet<Id>;
 }
 
-/** `least` and `most` are the lower and upper bounds on the operations that the writer saw. */
+/**
+ * A write in the model. Its client had seen every operation in `least`, and no operation outside
+ * `most`.
+ */
 interface Event {
   readonly hasValue: boolean;
   readonly least: ReadonlySet<Id>;
@@ -74,7 +77,10 @@ export class CausalModel {
     Object.assign(this.#clients[client]!, newClient());
   }
 
-  /** `skip` advances the coordinator's counter to simulate writes to other keys. */
+  /**
+   * Issues a new write from `client`, coordinated by `replica`. `skip` advances the coordinator's
+   * counter to simulate writes to other keys.
+   */
   put(
     client: number,
     replica: number,
@@ -114,7 +120,10 @@ export class CausalModel {
     return all;
   }
 
-  /** Returns the siblings that the copy must have (`least`) and may have (`most`). */
+  /**
+   * Returns the IDs of the siblings that a replica in the given state must have (`least`) and may
+   * have (`most`).
+   */
   expected({ known }: Copy): { readonly least: readonly Id[]; readonly most: readonly Id[] } {
     return { least: this.#live(known, "most"), most: this.#live(known, "least") };
   }
@@ -151,7 +160,9 @@ export class CausalModel {
     client.context = written.context;
     const { least, most } = this.events.get(id)!;
     client.least = new Set(least).add(id);
-    // The returned context may cover writes superseded at the coordinator, but no unseen sibling.
+    // The context that a write returns may also cover writes already superseded at the coordinator,
+    // so add those to the upper bound. It must not cover a live sibling that the client has not
+    // seen.
     const superseded = [...this.#closure(known).least].filter((old) =>
       [...known].some((other) => this.#saw(other, old, "least")),
     );

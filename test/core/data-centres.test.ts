@@ -1,4 +1,6 @@
-/** Replica placement across data centres, and each node's view of local and remote replicas. */
+/**
+ * Tests replica placement across data centres, and each node's view of local and remote replicas.
+ */
 import { describe, expect, test } from "vitest";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
 import {
@@ -73,7 +75,8 @@ describe("a plan", () => {
           members.filter((member) => member.dc === dc),
         ),
       ).toBeLessThanOrEqual(1);
-      // First owners are balanced within each data centre.
+      // Within a data centre, each node is first in the owner list of about the same number of
+      // partitions.
       const leads = rows.map((row) => row.slice(0, 1));
       expect(
         spreadOf(
@@ -204,7 +207,8 @@ describe("a node", () => {
     expect(view.localPendingOwners(0)).toEqual([...row, 9]);
     expect(view.remoteReplicas(0)).toEqual([]);
     expect(new Set(view.preferenceList(0)).size).toBe(9);
-    // Existing nodes see the new node as a second remote data centre.
+    // For node 1, the new node 9 forms a second group of remote replicas, because it is in a third
+    // data centre.
     const east = new Ring(stateOf(south, owners, { moves }), 1);
     expect(east.remoteReplicas(0)).toEqual([[5, 6, 7], [9]]);
   });

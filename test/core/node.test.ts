@@ -1,4 +1,4 @@
-/** Node-level handling of events that span several state machines. */
+/** Tests node-level handling of events that span several state machines. */
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -25,7 +25,10 @@ const replicaWrite: Message = {
   deadlineMs: 1_000,
 };
 
-/** Starts node 1 of three that own every partition. `third` overrides fields of member 3. */
+/**
+ * Starts node 1 of a three-node ring in which every node owns every partition. `third` overrides
+ * fields of member 3.
+ */
 function startNode(third: Partial<Member>): Node {
   const members = [memberOf(1), memberOf(2), { ...memberOf(3), ...third }];
   const row = third.state === "left" ? [1, 2] : [1, 2, 3];
@@ -125,6 +128,6 @@ test("a node that rebuilds at most half of its partitions is not reported to cli
 
 test("a node reports its own rebuild to clients", () => {
   const node = startNode({});
-  // The node has not loaded its replica state yet.
+  // The node reports itself as rebuilding because it has not loaded its replica state yet.
   expect(rebuildingUpdates(node.step({ kind: "tick", now: 2, everyMs: 10 })).at(-1)).toEqual([1]);
 });

@@ -1,4 +1,4 @@
-/** A leaving node stops accepting hints once it has no replicas. */
+/** Tests that a leaving node stops accepting hints once it has no replicas. */
 
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
@@ -10,7 +10,10 @@ import { noVersions } from "../../src/core/versions/versions.ts";
 import { stubContext } from "../support/node-context.ts";
 import { memberOf } from "../support/replica-cluster.ts";
 
-/** Returns node 3's replies to a hinted write for node 2. */
+/**
+ * Asks node 3 to store a hint for node 2 and returns its replies. `state` is node 3's membership
+ * state.
+ */
 function answerOf(state: Member["state"], moves: readonly Move[]): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(

@@ -23,7 +23,7 @@ import type { WriteCounts } from "../support/history.ts";
 import { ScriptDriver } from "../support/script-driver.ts";
 import { sized } from "../support/test-size.ts";
 
-/** Distance between the disk operations that are tested. */
+/** A power cut is simulated at every `stride`th disk operation. */
 const stride = sized({ short: 7, long: 1 });
 const windowOperations = 80 * stride;
 const scripts = Array.from({ length: 4 * scale }, (_, i) => generateScript(firstSeed + i, 60));
@@ -33,7 +33,10 @@ interface Progress {
   readonly checkpoints: number;
 }
 
-/** Checks the crash states in one window of operations. Returns true if more windows follow. */
+/**
+ * Checks recovery from crashes in the `windowOperations` disk operations that start at index
+ * `from`. Returns true if the script has further operations.
+ */
 async function checkWindow(script: Script, from: number): Promise<boolean> {
   let driver: ScriptDriver | undefined;
   const captureProgress = (): Progress => ({

@@ -20,16 +20,22 @@ import { ScriptDriver } from "../support/script-driver.ts";
 import { sized } from "../support/test-size.ts";
 
 const faults = ["EIO", "EIO-sticky", "ENOSPC", "ENOSPC-sticky", "short"] as const;
-/** In script 3201, a successful directory sync follows a failed one. */
+/**
+ * Seeds of scripts that always run. With seed 3201, a directory sync succeeds after an earlier
+ * directory sync failed.
+ */
 const regressionSeeds = [3201];
 const generatedSeeds = Array.from({ length: scale }, (_, i) => firstSeed + 200 + i);
 const scripts = [...regressionSeeds, ...generatedSeeds].map((seed) => generateScript(seed, 12));
 /** Number of disk operations after which a persistent fault clears. */
 const healAfter = 40;
-/** Distance between the disk operations that are tested. */
+/** A fault is injected at every `stride`th disk operation. */
 const stride = sized({ short: 11, long: 1 });
 
-/** Runs the script with one fault. The fault must clear, or a full disk would hang the script. */
+/**
+ * Runs the script and injects `fault` at disk operation number `operation`. The fault clears after
+ * `healAfter` operations, because a permanently full disk would hang the script.
+ */
 async function runWithFault(
   script: Script,
   fault: (typeof faults)[number],

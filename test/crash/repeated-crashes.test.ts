@@ -1,4 +1,4 @@
-/** Recovery survives repeated power cuts. */
+/** Tests that recovery survives repeated power cuts. */
 import { expect, test } from "vitest";
 import { afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";

@@ -23,7 +23,7 @@ import { sized } from "../support/test-size.ts";
 const scripts = Array.from({ length: 2 * scale }, (_, i) =>
   generateScript(firstSeed + 100 + i, 24),
 );
-/** Number of disk operations between the tested first crashes. */
+/** The first power cut is simulated at every `stride`th disk operation. */
 const stride = sized({ short: 75, long: 15 });
 const initialProgress: WriteCounts = { issued: 0, durable: 0, acked: 0 };
 

@@ -1,4 +1,4 @@
-/** Handling of corrupt, truncated and unwritable WAL files. */
+/** Tests handling of corrupt, truncated and unwritable WAL files. */
 import { describe, expect, test } from "vitest";
 import { History } from "../support/history.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";

@@ -53,7 +53,8 @@ export function fieldsOf(name) {
 
 function isEngineExport(name, engine, client) {
   const symbol = client.get(name);
-  // The main entry point wraps the engine's functions to load them lazily.
+  // The main entry point wraps the engine's functions to load them lazily. A wrapper is a different
+  // symbol, so match functions by name.
   const isWrapper = engine.has(name) && symbol.flags & ts.SymbolFlags.Function;
   return isWrapper || engine.get(name) === symbol;
 }
@@ -61,7 +62,8 @@ function isEngineExport(name, engine, client) {
 function exportsOf(entryPoint) {
   const module = checker.getSymbolAtLocation(program.getSourceFile(entryPoints[entryPoint]));
   const values = checker.getTypeOfSymbol(module);
-  // `export type *` also lists functions, which callers cannot use.
+  // Omit functions that are re-exported only by `export type *`, because they do not exist at run
+  // time.
   const isUsable = ({ name, flags }) =>
     !(flags & ts.SymbolFlags.Value) || checker.getPropertyOfType(values, name);
   const symbols = checker.getExportsOfModule(module).filter(isUsable);
@@ -108,7 +110,8 @@ function referencedTypes(exported) {
       if (child !== node.initializer) visit(child);
     });
   };
-  // Iterating a Set also visits the elements that are added during the loop.
+  // This loop also finds indirectly referenced types: `visit` adds to the Set, and iteration
+  // includes the added elements.
   for (const symbol of symbols) symbol.declarations.forEach(visit);
   return [...symbols].slice(exportCount).map((symbol) => [symbol.name, symbol]);
 }
@@ -172,7 +175,8 @@ function signatureOf(node) {
   if (ts.isVariableDeclaration(node)) return constantSignature(node);
   if (ts.isExportSpecifier(node)) return node.parent.parent.getText();
   if (ts.isTypeAliasDeclaration(node) && node.type.getText().includes("(typeof ")) {
-    // The source text would refer to a private table, so print the resulting type.
+    // Print the expanded type, because the alias's source text applies `typeof` to a constant that
+    // is not exported.
     return `type ${node.name.text} = ${expandedType(node.type)}`;
   }
   const file = node.getSourceFile();
@@ -189,7 +193,7 @@ function expandedType(node) {
 
 function constantSignature({ name, type, initializer }) {
   if (type) return `const ${name.text}: ${print(type)}`;
-  // The error registries have their own page.
+  // Omit multi-line initializers. They are the error code registries, which errors.md documents.
   const value = initializer.getText().includes("\n") ? "{ /* … */ }" : print(initializer);
   return `const ${name.text} = ${value}`;
 }

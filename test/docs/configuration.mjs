@@ -3,7 +3,10 @@ import { fieldsOf } from "./api.mjs";
 import { kvctl } from "./cli.mjs";
 import { code, page, table } from "./markdown.mjs";
 
-/** Many defaults are computed at startup. reference.test.ts checks those that the schema sets. */
+/**
+ * The documented default of each setting. The list is written by hand because many defaults are
+ * computed at startup. reference.test.ts checks the defaults that the schema defines.
+ */
 export const defaults = {
   data: "required",
   listen: "the previous address, or `127.0.0.1:7400`",
@@ -40,7 +43,8 @@ export async function configurationPage({ startNode }) {
   );
   const options = kvctl("serve", "--help").matchAll(/^ {2}(--[\w-]+).*? {2,}(.+(?:\n {3,}.+)*)/gm);
   const flags = new Map([...options].map(([, flag, help]) => [flag, help]));
-  // Null is invalid for every setting, so the error lists the accepted values of each.
+  // Set every setting to null, which is always invalid, to get a validation error that lists each
+  // setting's accepted values.
   const invalid = Object.fromEntries(settings.map(({ name }) => [name, null]));
   const { message } = await startNode(invalid).catch((error) => error);
   const rows = settings.map(({ name, type, comment }) => {
@@ -53,7 +57,7 @@ export async function configurationPage({ startNode }) {
     return [
       code(name),
       flags.has(flag) ? code(flag) : "none",
-      // An environment variable cannot hold an object.
+      // Settings that take an object have no environment variable.
       type.includes("Record<") ? "none" : code(variable),
       defaults[name],
       accepted ?? code(type),

@@ -40,7 +40,7 @@ test.each(pages)("links in %s resolve", (page) => {
   expect(links.filter((link) => !linkResolves(page, link))).toEqual([]);
 });
 
-/** A file or directory in prose or in a code block, without a sentence's final full stop. */
+/** Matches a repository path in prose or in a code block, excluding a trailing full stop. */
 const repositoryPath = /(?<![\w./-])(?:src|bin|bench|test|docs|native-free-engine)\/[\w./-]*\w/g;
 
 test.each(pages)("repository paths in %s exist", (page) => {
@@ -50,7 +50,7 @@ test.each(pages)("repository paths in %s exist", (page) => {
 });
 
 describe("JavaScript examples", () => {
-  // Doc comments in the API references may contain fragments of programs.
+  // Skip the API reference pages, because their examples may be fragments that cannot run.
   const guides = pages.filter((page) => !page.includes("api-"));
   const examples = guides.flatMap((page) =>
     (read(page).match(/(?<=^```js\n).*?(?=^```)/gms) ?? []).map((source, index) => ({
@@ -58,7 +58,8 @@ describe("JavaScript examples", () => {
       source,
     })),
   );
-  // `npm run install-nodes` installs the oldest supported Node. CI requires it.
+  // Run the examples on the oldest supported Node if `npm run install-nodes` has installed it. In
+  // CI, that version must be installed.
   const oldest = cachedNode(oldestSupportedVersion);
   const binary = process.env["CI"] || existsSync(oldest) ? oldest : process.execPath;
   const plainNodes: RunningNode[] = [];

@@ -1,4 +1,4 @@
-/** Validation of options and byte arrays passed to engine methods. */
+/** Tests validation of options and byte arrays passed to engine methods. */
 import { runInNewContext } from "node:vm";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/api.ts";

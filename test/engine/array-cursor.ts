@@ -1,7 +1,8 @@
 /**
- * A cursor over a sorted array that exercises the edge cases of the Cursor contract. It can block
- * on any move, invalidates its fields while blocked, and splits keys into prefix and suffix at
- * random. It never overwrites an exposed buffer, because merging iterators rely on that.
+ * A test cursor over a sorted array that exercises the edge cases of the `Cursor` contract. Any
+ * move may report `blocked`, as if waiting for a disk read, which invalidates the cursor's fields.
+ * Keys are split into prefix and suffix at random. Exposed buffers are never overwritten, because
+ * merging iterators rely on their contents.
  */
 import { compare, keyHead } from "../../native-free-engine/base/bytes.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../../native-free-engine/base/cursor.ts";
@@ -29,7 +30,7 @@ export class ArrayCursor implements Cursor {
   sequence = 0;
   expiry = 0;
   head = 0;
-  /** Lets tests detect unnecessary cursor moves. */
+  /** Number of cursor moves so far. Tests use the count to detect unnecessary moves. */
   moves = 0;
   readonly #entries: readonly Entry[];
   readonly #options: ArrayCursorOptions;

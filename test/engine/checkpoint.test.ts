@@ -1,4 +1,4 @@
-/** A checkpoint that fails at any step removes its files and can be retried. */
+/** Tests that a checkpoint that fails at any step removes its files and can be retried. */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
@@ -38,7 +38,8 @@ for (const [target, targetExists] of [
           expect(disk.existsSync("/copy"), `step ${step}`).toBe(targetExists);
           expect(disk.files().filter((path) => path.startsWith("/copy/"))).toEqual([]);
         }
-        // After a WAL failure, the engine rejects checkpoints as well as writes.
+        // Retry the checkpoint only if there is no background error. After a WAL failure, the
+        // engine rejects checkpoints as well as writes.
         if (failure !== undefined && engine.stats().backgroundError === undefined) {
           await engine.checkpoint("/copy");
           retried += 1;
@@ -57,7 +58,8 @@ for (const [target, targetExists] of [
 test("only the first of two concurrent checkpoints into one directory succeeds", async () => {
   for (const targetExists of [false, true]) {
     const { engine, open } = await openWithData({ targetExists });
-    // Both checkpoints wait for this write, which takes several event-loop turns.
+    // Start a large write that takes several event-loop turns. Both checkpoints wait for the write,
+    // so they overlap.
     const writing = engine.put("large", new Uint8Array(4 << 20));
     await Promise.resolve();
     const copies = [engine.checkpoint("/copy"), engine.checkpoint("/copy")];

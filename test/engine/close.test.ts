@@ -1,4 +1,4 @@
-/** Closing an engine settles every pending call, even if the disk stays full. */
+/** Tests that closing an engine settles every pending call, even if the disk stays full. */
 import { beforeEach, expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
@@ -85,7 +85,8 @@ test("no subcompaction starts after close is called", async () => {
 test("a full disk does not hang close or a pending flush", async () => {
   const engine = await open();
   for (let i = 0; i < 3; i++) await engine.put(`key-${i}`, value);
-  // Leave space for the WAL seal and the manifest, but not for a table.
+  // Leave 700 bytes free: enough for the WAL's closing seal record and the manifest, but not for an
+  // SSTable.
   disk.capacityBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 700);
   const flush = engine.flush();
   await nextTurn();
@@ -103,7 +104,8 @@ test("a full disk does not hang close or a pending flush", async () => {
 test("close on a full disk rejects stalled writes and persists accepted writes", async () => {
   const engine = await open();
   await engine.put("fills a log", new Uint8Array(850));
-  // Leave space for a short second WAL, its seal and the manifest, but not for the table.
+  // Leave 800 bytes free: enough for a short second WAL, its closing seal record and the manifest,
+  // but not for an SSTable.
   disk.capacityBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 800);
   await engine.put("taken", "value");
   const waiting = Promise.allSettled([

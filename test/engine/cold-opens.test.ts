@@ -1,6 +1,6 @@
 /**
- * On a slow disk, only the first access blocks the event loop. Later reads of data blocks and table
- * metadata are asynchronous.
+ * Tests that on a slow disk, only the first access blocks the event loop. Later reads of data
+ * blocks and table metadata are asynchronous.
  */
 import { expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/api.ts";
@@ -37,7 +37,8 @@ test.each([
   expect(values.map((value) => Buffer.from(value!).toString())).toEqual(
     mapEntries((i) => `value ${i}`),
   );
-  // Opening a table takes two reads: the footer, then the remaining metadata.
+  // Only the first table open may block. It takes two reads: the footer, then the remaining
+  // metadata.
   expect(counters.blocking).toBeLessThanOrEqual(2);
   expect(counters.awaited).toBeGreaterThanOrEqual(tables);
   await engine.close();

@@ -13,7 +13,10 @@ import { pick, randomFrom, seed } from "../support/random.ts";
 import { sized } from "../support/test-size.ts";
 
 const kills = Number(process.env["KILLS"] ?? sized({ short: 12, long: 50 }));
-/** Writes before the kill timer starts, so that a short run on a slow machine still compacts. */
+/**
+ * Number of writes that the child must complete before the kill timer starts, so that a short run
+ * on a slow machine still reaches a compaction.
+ */
 const writesMin = sized({ short: 50, long: 0 });
 /** Maximum delay of the kill timer. */
 const killDelayMsMax = 250;

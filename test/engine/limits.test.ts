@@ -1,5 +1,5 @@
 /**
- * Input validation and limits. Errors report the value and the limit, and leave the engine
+ * Tests input validation and limits. Errors report the value and the limit, and leave the engine
  * unchanged. Accepted writes copy the caller's buffers during the call.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";

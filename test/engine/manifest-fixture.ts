@@ -32,7 +32,10 @@ export const initialManifestState: ManifestState = {
   sealedLogs: [],
 };
 
-/** Edit k adds a table, removes the table of edit k - 1, and increments every counter. */
+/**
+ * Returns the `k`th version edit of a test sequence. It adds a table, removes the table that edit k
+ * - 1 added, and increments every manifest counter.
+ */
 export function numberedEdit(k: number): VersionEdit {
   const added = [{ level: 0, table: fakeTable(100 + k, "c", "x") }];
   const removed = k > 1 ? [{ level: 0, number: 99 + k }] : [];
@@ -64,7 +67,10 @@ export function readTestManifest(disk: MemoryDisk) {
   return readManifest(disk, directory, number);
 }
 
-/** Encodes arbitrary payloads as a manifest with valid checksums and seals. */
+/**
+ * Builds a manifest file from arbitrary record payloads, with valid checksums and seal (completion)
+ * records.
+ */
 export function encodeRawManifest(payloads: readonly string[]): Uint8Array {
   const file: number[] = [];
   const header = new Uint8Array(fileHeaderBytes);

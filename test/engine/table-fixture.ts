@@ -89,7 +89,10 @@ export function randomBytes(random: (below: number) => number, length: number): 
   return bytes;
 }
 
-/** Sorted entries over about `count` keys; with `versions`, some keys have several. */
+/**
+ * Returns sorted random entries for about `count` keys. If `versions` is true, some keys have
+ * several versions.
+ */
 export function randomEntries(
   random: (below: number) => number,
   options: { readonly count: number; readonly versions: boolean; readonly prefix?: string },

@@ -31,7 +31,7 @@ export function fakeTable(
   };
 }
 
-/** A version with these tables, by level. */
+/** Builds a `Version` in which argument i lists the tables of level i. */
 export function versionOf(...levels: readonly (readonly TableInfo[])[]) {
   const added: AddedTable[] = levels.flatMap((tables, level) =>
     tables.map((table) => ({ level, table })),

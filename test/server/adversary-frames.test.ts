@@ -1,6 +1,6 @@
 /**
- * Invalid frames and forged contexts from authenticated connections. Each must be rejected with the
- * right code, apply nothing and leave other clients unaffected.
+ * Tests invalid frames and forged contexts from authenticated connections. Each must be rejected
+ * with the right code, apply nothing and leave other clients unaffected.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
@@ -20,7 +20,7 @@ import { sized } from "../support/test-size.ts";
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
 
-/** Plaintext, so that the tests can write raw bytes quickly. */
+/** The cluster runs without TLS, so that the tests can write raw bytes quickly. */
 const cluster = new SecureCluster({ hasTls: false });
 let node: RunningNode;
 let admin: Client;
@@ -61,7 +61,10 @@ function payloadOf(...messages: readonly Message[]): Uint8Array {
   return Buffer.concat(writer.take());
 }
 
-/** Sends raw bytes with a writer's token and returns the node's close code. */
+/**
+ * Connects with a token that has the write role, sends raw bytes, and returns the node's WebSocket
+ * close code.
+ */
 async function send(...parts: readonly Uint8Array[]): Promise<number | undefined> {
   const headers = { authorization: `Bearer ${cluster.token("writer")}` };
   const { status, socket, closed } = await rawUpgrade(node.address, { headers });
@@ -83,7 +86,8 @@ describe("a frame is rejected without effect", () => {
   test("if it is text, compressed, unmasked or has an unknown opcode", async () => {
     expect(await send(rawFrame(bytes("put attack"), { first: 0x81 }))).toBe(1003);
     expect(await send(rawFrame(put, { first: 0x81 }))).toBe(1007);
-    // RSV1 means compressed. RSV2, RSV3 and opcodes 3 and 11 are reserved.
+    // Each first byte is invalid in a WebSocket frame: it sets RSV1 (compression), RSV2 or RSV3, or
+    // uses the reserved opcode 3 or 11.
     for (const first of [0xc2, 0xa2, 0x92, 0x83, 0x8b]) {
       expect([first, await send(rawFrame(put, { first }))]).toEqual([first, 1002]);
     }
@@ -95,7 +99,7 @@ describe("a frame is rejected without effect", () => {
     const huge = new Uint8Array(requestFrameBytesMax + 1);
     huge.set(put);
     expect(await send(rawFrame(huge))).toBe(1009);
-    // The node must not allocate memory for a declared length.
+    // The node must reject a huge length in a frame header without allocating that much memory.
     const before = process.memoryUsage().rss;
     for (const length of [2n ** 31n, 2n ** 53n, 2n ** 63n - 1n, 2n ** 64n - 1n]) {
       expect(await send(rawFrame(put, { length }))).toBe(1009);
@@ -109,7 +113,8 @@ describe("a frame is rejected without effect", () => {
       rawFrame(put.subarray(i, i + 1), { first: i === 0 ? 0x02 : i + 1 === put.length ? 0x80 : 0 }),
     );
     expect(await send(...fragments)).toBe(1008);
-    // Empty fragments are cheap to send, so they must count too.
+    // Empty fragments are cheap to send, so they must also count towards the limit on fragments per
+    // message.
     const empty = rawFrame(new Uint8Array(0), { first: 0 });
     const flood = [rawFrame(new Uint8Array(0), { first: 2 }), ...Array(5000).fill(empty)];
     expect(await send(Buffer.concat(flood))).toBe(1008);

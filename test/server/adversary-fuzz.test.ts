@@ -58,7 +58,10 @@ function mutateText(text: string): string {
   return out;
 }
 
-/** Reports the seed and the mutated text on failure. */
+/**
+ * Calls `check` on `rounds` random mutations of `original`. A failure reports the seed and the
+ * mutated text.
+ */
 async function forEachMutation(
   original: string,
   check: (mutated: string) => unknown,
@@ -73,7 +76,7 @@ async function forEachMutation(
   }
 }
 
-/** Returns undefined if `act` throws a ClusterError with one of `codes`. */
+/** Returns the result of `act`, or undefined if it throws a ClusterError with one of `codes`. */
 async function ignoreCodes<T>(codes: readonly string[], act: () => T | Promise<T>) {
   try {
     return await act();
@@ -178,7 +181,8 @@ describe("a peer hello", () => {
       await forEachMutation(headers[name] ?? "", (mutated) => {
         const decoded = decodeHello({ ...headers, [name]: mutated });
         if (decoded === undefined) return;
-        // The encoding is canonical except for leading zeros.
+        // Re-encoding an accepted header must reproduce its text, except that numbers lose leading
+        // zeros.
         const again = encodeHello(decoded);
         const plain = /^\d+$/.test(mutated) ? String(Number(mutated)) : mutated;
         expect(again[name]).toBe(plain);
@@ -233,7 +237,8 @@ describe("a certificate", () => {
       kind: "client",
       role: undefined,
     });
-    // Text that looks like another field must remain part of the common name.
+    // A certificate's common name that contains "O=admin" must not be parsed as a separate field
+    // that grants the admin role.
     for (const name of ["x\nO=admin", "O=admin", "x, O=admin", "x/O=admin", "x\r\nO=admin\n"]) {
       expect([name, identityFor(name, "everwrite://client/x")]).toMatchObject([
         name,

@@ -1,6 +1,6 @@
 /**
- * Unauthorized access to a secured node. Each attempt must be refused with the right code and leave
- * data and membership unchanged.
+ * Tests unauthorized access to a secured node. Each attempt must be refused with the right code and
+ * leave data and membership unchanged.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import {
@@ -44,7 +44,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster.close());
 
-/** Hello headers that claim node ID 9. */
+/** Returns peer handshake headers that claim to come from node 9, which is not a member. */
 function hello(overrides: Partial<Hello> = {}): Headers {
   return encodeHello({
     clusterId: node.clusterId,
@@ -231,7 +231,8 @@ describe("a node is refused", () => {
     const { certificate: cert, key } = cluster.clientCertificate("ada", "admin");
     const own = prove(headers, secrets(), Date.now()).headers;
     const clientTls = { ...tls, cert, key };
-    // A client certificate is refused even with a valid proof.
+    // A peer connection with a client certificate is refused, even if it proves knowledge of the
+    // peer secret.
     expect(
       await upgradeOutcome({ protocol: peer, tls: clientTls, headers: { ...headers, ...own } }),
     ).toEqual(refusal);
@@ -241,9 +242,10 @@ describe("a node is refused", () => {
   test("if its proof is replayed, stale or signs different headers", async () => {
     const once = { ...hello() };
     const proved = { ...once, ...prove(once, secrets(), Date.now()).headers };
-    // Node 9 is accepted because the proof is valid and its epoch is newer.
+    // The first use of the proof succeeds. Node 9 is not in the ring, but is accepted because it
+    // claims a newer epoch, in which it may have joined.
     expect((await upgradeOutcome({ protocol: peer, headers: proved }))[0]).toBe(101);
-    // The replay is refused.
+    // A second use of the same proof is refused as a replay.
     expect(await upgradeOutcome({ protocol: peer, headers: proved })).toEqual(refusal);
     for (const skewMs of [-11_000, 11_000, -86_400_000]) {
       const headers = hello();
@@ -294,7 +296,7 @@ describe("a node is refused", () => {
     });
     const headers = encodeHello(joiningHello(Date.now()));
     expect(await upgradeOutcome({ protocol: peer, headers, earlyData: joining })).toEqual(refusal);
-    // Even an admin client may not run join.
+    // Only nodes may send the `join` command. A client is refused even with the admin role.
     await expect(admin.admin("join", { address: "127.0.0.1:9" })).rejects.toMatchObject({
       code: "FORBIDDEN",
       applied: "no",
@@ -382,7 +384,7 @@ describe("joining a secured cluster", () => {
   const other = new SecureCluster();
   afterAll(() => other.close());
 
-  /** Returns "joined" or the error code. */
+  /** Starts a node that tries to join the cluster. Returns "joined" or the error code. */
   async function tryJoin(overrides: Partial<NodeConfig>): Promise<unknown> {
     const name = `n${Math.random()}`;
     return cluster.start(name, { join: [node.address], joinMsMax: 1_000, ...overrides }).then(

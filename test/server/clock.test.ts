@@ -1,4 +1,4 @@
-/** The node clock tracks the wall clock and is monotonic. */
+/** Tests that the node clock tracks the wall clock and is monotonic. */
 import { expect, test } from "vitest";
 import { NodeClock } from "../../src/server/clock.ts";
 

@@ -1,4 +1,4 @@
-/** Two data centres of three real nodes each, with an 80 ms round trip between them. */
+/** Tests two data centres of three real nodes each, with an 80 ms round trip between them. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -19,7 +19,10 @@ const links: WanProxy[] = [];
 let west: Client;
 let east: Client;
 
-/** Identifies a connection's origin from the node ID or token in its HTTP headers. */
+/**
+ * Returns a predicate that tells whether a connection comes from outside data centre `dc`, using
+ * the node ID or bearer token in its HTTP headers.
+ */
 function isRemoteTo(dc: string): (head: string) => boolean {
   return (head) => {
     const node = /everwrite-node: (\d+)/i.exec(head)?.[1];
@@ -60,14 +63,20 @@ interface Status {
 const statusOf = async (client: Client): Promise<Status> =>
   (await client.admin("status")) as Status;
 
-/** The token tells the proxies the client's data centre. The nodes ignore it. */
+/**
+ * Connects a client located in data centre `dc`. Its bearer token only tells the latency proxies
+ * where the client is; the nodes ignore the token.
+ */
 async function clientOf(dc: string): Promise<Client> {
   const from = dcByNode.indexOf(dc as "west");
   const endpoints = links.slice(from, from + 3).map(({ address }) => address);
   return connect(endpoints, { dc, token: dc });
 }
 
-/** A call that waits for the remote data centre can never be faster than one round trip. */
+/**
+ * Returns the lowest latency of `count` calls to `act`. A result below the round-trip time between
+ * data centres shows that a call did not wait for the remote one.
+ */
 async function minLatencyMs(count: number, act: (i: number) => Promise<unknown>): Promise<number> {
   const latencies: number[] = [];
   for (let i = 0; i < count; i++) {

@@ -1,4 +1,4 @@
-/** Mapping of engine open errors to node error codes. */
+/** Tests mapping of engine open errors to node error codes. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

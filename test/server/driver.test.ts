@@ -1,4 +1,4 @@
-/** The driver: effect ordering, ticks and isolation of exceptions in the core. */
+/** Tests the driver: effect ordering, ticks and isolation of exceptions in the core. */
 import { afterEach, expect, test, vi } from "vitest";
 import type { Result } from "../../src/core/commands.ts";
 import type { Effect, Event, StoreOutcome, StoreWork } from "../../src/core/events.ts";
@@ -125,7 +125,8 @@ test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
     return events.filter(({ kind }) => kind === "tick").length;
   };
   expect(ticksWithin(1_000)).toBe(100);
-  // Pings do not count as activity.
+  // The link change makes the core send a ping. Pings do not count as activity, so ticks still slow
+  // to the idle interval of 50 ms.
   driver.onLinkChanged(2, true);
   expect(ticksWithin(1_000)).toBe(20);
   expect(events.at(-1)).toMatchObject({ everyMs: 50 });

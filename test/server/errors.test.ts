@@ -1,4 +1,4 @@
-/** The error code registry. */
+/** Tests the error code registry. */
 import { expect, test } from "vitest";
 import { engineCodes } from "../../native-free-engine/index.ts";
 import { ClusterError, clusterCodes, isClusterCode, isClusterError } from "../../src/errors.ts";

@@ -29,7 +29,8 @@ export class NodeFixture {
 
   async start(name: string, overrides: Partial<NodeConfig> = {}): Promise<RunningNode> {
     const node = await startSmallNode(this.path(name), overrides);
-    // close() rejects after a disk failure, which `died` has already reported.
+    // Ignore errors from close(). It rejects after a disk failure, which the `node.died` promise
+    // has already reported.
     this.#closers.push(() => node.close().catch(() => undefined));
     return node;
   }

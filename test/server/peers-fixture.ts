@@ -45,7 +45,7 @@ export function withNodeLeft(ring: RingState, node: number): RingState {
 export interface TestPeer {
   readonly peers: Peers;
   readonly received: { readonly from: number; readonly message: Message }[];
-  /** The frame epoch of each received message. */
+  /** For each received message, the sender's ring epoch from the frame header. */
   readonly epochs: number[];
   readonly links: string[];
   /** Peers that refused this node with NODE_UNKNOWN. */

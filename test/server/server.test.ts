@@ -1,4 +1,4 @@
-/** Startup, serving and shutdown of in-process nodes with real sockets and directories. */
+/** Tests startup, serving and shutdown of in-process nodes with real sockets and directories. */
 import fs from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
@@ -61,7 +61,8 @@ describe("one node", () => {
       code: "CONFIG_INVALID",
       message: `${quorum} must be from 1 to n, got 4 with n 3`,
     });
-    // The failed start must not have stored n = 3.
+    // The failed start must not have saved the default n = 3, so the same directory can still start
+    // with n = 5.
     expect((await start("a", { n: 5, [quorum]: 4 })).state).toBe("member");
   });
 
@@ -236,7 +237,8 @@ describe("startup fails with a specific error", () => {
     const engine = await openEngine(fixture.path("a"));
     await engine.put("key", "value");
     await engine.close();
-    // An embedded engine does not restrict its directory, so pass the permission check first.
+    // Make the directory owner-only, which an embedded engine does not do. Otherwise startup would
+    // fail on permissions before it checks the contents.
     const { chmodSync } = await import("node:fs");
     chmodSync(fixture.path("a"), 0o700);
     expect(await startupError({ data: "a" })).toMatchObject({ code: "DATA_DIR_INVALID" });
@@ -331,7 +333,7 @@ describe("a join request", () => {
     expect(await sendSeedRequest(node.address, joinCommand({ address }))).toEqual(first);
     const other = await sendSeedRequest(node.address, joinCommand({ address, attempt: "two" }));
     expect(other).toMatchObject({ kind: "answer", json: { id: 2 } });
-    // Node 2 owns no data yet, so the next join does not wait for it.
+    // Node 2 is unreachable but owns no partition yet, so the next join does not need its vote.
     const third = await sendSeedRequest(
       node.address,
       joinCommand({ address: alsoUnreachable, attempt: "three" }),

@@ -1,4 +1,4 @@
-/** Encodings, comments and permissions of configuration, secret, token and PEM files. */
+/** Tests encodings, comments and permissions of configuration, secret, token and PEM files. */
 import { createHash } from "node:crypto";
 import { chmodSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

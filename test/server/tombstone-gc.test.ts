@@ -1,4 +1,4 @@
-/** Tombstone GC on nodes with real sockets and directories. */
+/** Tests tombstone GC on nodes with real sockets and directories. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,6 +1,7 @@
 /**
- * A dot implies all earlier writes of its actor to the key, so the store must switch actors
- * whenever it may have lost one of those writes.
+ * Tests the allocation of dots (an actor ID and a counter that identify a write). A dot implies
+ * that all earlier writes of its actor to the key are known, so the store must switch to a new
+ * actor ID whenever it may have lost a write.
  */
 import { expect, test } from "vitest";
 import { EngineError } from "../../native-free-engine/errors.ts";

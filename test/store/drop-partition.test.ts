@@ -1,4 +1,4 @@
-/** Dropping a partition, and regaining it during the drop. */
+/** Tests dropping a partition, and regaining it during the drop. */
 import { expect, test } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import {

@@ -1,4 +1,7 @@
-/** The store acknowledges work only when its data is durable, even if the work changed nothing. */
+/**
+ * Tests that the store acknowledges an operation only when the affected data is durable, even if
+ * the operation changed nothing.
+ */
 import { expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { Store } from "../../src/store/store.ts";

@@ -1,4 +1,4 @@
-/** The store's handling of corruption, engine failures, closing and unsupported versions. */
+/** Tests the store's handling of corruption, engine failures, closing and unsupported versions. */
 import { describe, expect, test, vi } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import { Store } from "../../src/store/store.ts";

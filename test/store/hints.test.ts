@@ -1,4 +1,4 @@
-/** Hint storage: merging, paging, conditional deletion and the size limit. */
+/** Tests hint storage: merging, paging, conditional deletion and the size limit. */
 import { expect, test } from "vitest";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import { type Entry, merge } from "../../src/core/versions/versions.ts";

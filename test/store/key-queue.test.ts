@@ -1,4 +1,4 @@
-/** The per-key task queue of the store. */
+/** Tests the per-key task queue of the store. */
 import { expect, test } from "vitest";
 import { noVersions } from "../../src/core/versions/versions.ts";
 import { KeyQueue } from "../../src/store/key-queue.ts";

@@ -1,4 +1,6 @@
-/** `kvctl --db` on a stopped node's directory shows user data and hides node-local state. */
+/**
+ * Tests that `kvctl --db` on a stopped node's directory shows user data and hides node-local state.
+ */
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";

@@ -25,7 +25,10 @@ export function replaySteps(
   return steps.reduce((state, step) => step.apply(state), history.base);
 }
 
-/** Lists every combination of failed steps, since a later write may have stored their effects. */
+/**
+ * Returns every sequence of steps that the stored record may reflect. Each failed step may be
+ * present or absent, because a later write may have stored its effect.
+ */
 export function possibleStepSequences(steps: readonly RecordStep[]): (readonly RecordStep[])[] {
   let choices: (readonly RecordStep[])[] = [[]];
   for (const step of steps) {

@@ -103,7 +103,7 @@ test("every metadata record is documented", () => {
 
 test("a record with unsorted operations is invalid", () => {
   const documented = bytesInPage("remembering-record", path).slice();
-  // This time delta puts the second operation before 1970.
+  // Splice in a varint time delta so large that the second operation's timestamp would be negative.
   const early = [...documented.subarray(0, 0x12), 0x81, 0xa0, 0xab, 0xfe, 0xf9, 0x7f];
   const corrupt = Uint8Array.from([...early, ...documented.subarray(0x14)]);
   expect(decodeRecord(corrupt, actors)).toMatchObject({

@@ -58,7 +58,10 @@ export async function closeStore({ store, engine }: OpenStore): Promise<void> {
   await engine.close();
 }
 
-/** Resolves with the final outcome, skipping a write's intermediate `written`. */
+/**
+ * Runs a store operation and resolves with its final outcome. Ignores the `written` outcome that a
+ * write reports before it is durable.
+ */
 export function runWork(store: Store, work: StoreWork): Promise<StoreOutcome> {
   return new Promise((resolve) => {
     store.run(work, (outcome) => {
@@ -71,7 +74,10 @@ export const siblingLimits = { siblingsMax: 64, siblingBytesMax: 1 << 22 };
 
 export type Written = Extract<StoreOutcome, { kind: "written" }>;
 
-/** Resolves with the `written` outcome once the write is durable. Rejects on any other outcome. */
+/**
+ * Writes `change` to `key` and resolves with the `written` outcome once the write is durable.
+ * Rejects if the store reports a failure.
+ */
 export function writeDurably(
   store: Store,
   key: Key,

@@ -88,7 +88,8 @@ export class StoreModel {
     let resolve = (): void => {};
     this.#trackPending(new Promise<void>((done) => (resolve = done)));
     let dot: Dot | undefined;
-    // Like the store, each step applies the write to the merged records of all targets.
+    // Add a step to the history of each target record (data or hint). As in the store, the write
+    // applies to the merged versions of all target records.
     const group = copies.map((target) => this.#historyOf(key, target));
     for (const history of group) {
       const before = group.map((one) => ({ one, at: one.steps.length }));
@@ -182,7 +183,10 @@ export class StoreModel {
     return outcome.versions;
   }
 
-  /** Waits for all outcomes, checks the store against the model, and starts new histories. */
+  /**
+   * Waits for pending operations and checks the store against the model. Each record's history then
+   * restarts from the verified state.
+   */
   async verify(): Promise<void> {
     await this.#waitForOutcomes();
     const all = [...this.#histories.values()];
@@ -319,7 +323,10 @@ export class StoreModel {
     );
   }
 
-  /** Saves an error thrown in a store callback, for `#waitForOutcomes` to rethrow. */
+  /**
+   * Runs `check` inside a store callback and saves any error that it throws, for `#waitForOutcomes`
+   * to rethrow.
+   */
   #captureError(check: () => void): void {
     try {
       check();
@@ -361,7 +368,11 @@ export class StoreModel {
     throw new Error(`${label}: found ${JSON.stringify(found)}, all steps give ${full}`);
   }
 
-  /** Steps read other records' histories, so verify all records before resetting any. */
+  /**
+   * Checks each stored record against its history, of which at least `stepsMin` steps must have
+   * been applied. Resets the histories only after all checks, because a step may read another
+   * record's history.
+   */
   async #verifyAndReset(
     copies: readonly { readonly history: RecordHistory; readonly stepsMin: number }[],
     when: string,

@@ -1,4 +1,4 @@
-/** Single-key behaviour of the store: versions, durability, ordering and failures. */
+/** Tests single-key behaviour of the store: versions, durability, ordering and failures. */
 import { describe, expect, test } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import {

@@ -1,4 +1,4 @@
-/** Tombstone GC in the store: sweeps, filtering of stale data, and crash recovery. */
+/** Tests tombstone GC in the store: sweeps, filtering of stale data, and crash recovery. */
 import { describe, expect, test } from "vitest";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
@@ -127,7 +127,7 @@ describe("GC sweep", () => {
   });
 });
 
-/** The mean record size, excluding the 1-byte value. */
+/** Returns the mean stored size of the records of `keys`, excluding each record's 1-byte value. */
 async function meanOverheadBytes(
   engine: { get(key: Uint8Array): Promise<Uint8Array | undefined> },
   keys: readonly Key[],
@@ -157,7 +157,8 @@ describe("a merge from an older GC round", () => {
     const late = { kind: "merge", entries: [{ key: cart, versions: milk }] } as const;
     expect(await runWork(store, { ...late, round: 0 })).toMatchObject({ changed: 0, stale: 1 });
     expect(valuesIn(await readVersions(store, cart))).toEqual([]);
-    // A sender in the same round is trusted: the store assumes that it lost the value.
+    // The store accepts the same value from a sender in the current GC round. That sender has also
+    // applied the watermark, so the store assumes that its own copy was lost rather than deleted.
     expect(await runWork(store, { ...late, round: 1 })).toMatchObject({ changed: 1, stale: 0 });
     expect(valuesIn(await readVersions(store, cart))).toEqual(["milk"]);
     await closeStore(opened);
@@ -206,7 +207,8 @@ describe("GC watermark", () => {
     const disk: MemoryDisk = new MemoryDisk({ watch });
     const opened = await openStore(disk);
     await writeDurably(opened.store, cart, change("milk", { expiresAt: 5_000 }));
-    // Round 1 strips the causal metadata, so only the expiry can trigger another sweep.
+    // GC round 1 strips the causal metadata just before the value expires. In round 2, only the
+    // expiry can make the store scan the partition again.
     await runGcRound(opened.store, 1, 4_999);
     isWatched = true;
     await runGcRound(opened.store, 2, 5_000);
@@ -248,7 +250,8 @@ describe("GC watermark", () => {
     await closeStore(first);
     const opened = await openStore(first.disk);
     const watermark = { round: 1, events, expiredBefore: 0 };
-    // A peer can send the watermark immediately after this node restarts.
+    // Install the watermark before the store is ready, as happens when a peer sends it immediately
+    // after this node restarts.
     await runWork(opened.store, { kind: "install-watermark", partition, watermark });
     await opened.store.ready();
     expect(valuesIn(await readVersions(opened.store, cart))).toEqual([]);

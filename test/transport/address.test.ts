@@ -1,4 +1,4 @@
-/** Address parsing and rate limit keys. */
+/** Tests address parsing, and how remote addresses are grouped for rate limiting. */
 import { expect, test } from "vitest";
 import { parseEndpoints } from "../../src/client/endpoints.ts";
 import { restoreNode } from "../../src/index.ts";

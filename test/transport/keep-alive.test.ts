@@ -1,4 +1,4 @@
-/** Detection of dead connections. */
+/** Tests detection of dead connections. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { KeepAlive } from "../../src/transport/keep-alive.ts";
 

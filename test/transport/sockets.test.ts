@@ -1,4 +1,4 @@
-/** WebSocket framing, limits and refusals over real loopback sockets. */
+/** Tests WebSocket framing, limits and refusals over real loopback sockets. */
 import { type AddressInfo, connect as connectTcp, createServer } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { WebSocket } from "ws";
@@ -120,7 +120,10 @@ test("delivers upgrade response headers and frames in both directions", async ()
   ]);
 });
 
-/** Compare as strings, because deep equality on arrays of this size takes a second. */
+/**
+ * Encodes bytes for comparison as strings, because deep equality on large byte arrays takes about a
+ * second.
+ */
 function toBase64(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("base64");
 }
@@ -129,7 +132,8 @@ test("frames of boundary lengths arrive intact and in order between probes", asy
   const node = await startServer();
   const client = dialClient(node.address);
   await client.opened;
-  // Boundaries of the 7-bit and 16-bit length encodings and of the 16 KiB single write.
+  // Test lengths around the limits of WebSocket's 7-bit and 16-bit length fields, and around the 16
+  // KiB limit for sending a frame in one socket write.
   const lengths = [0, 1, 125, 126, 255, 256, 16_383, 16_384, 16_385, 65_535, 65_536, 3];
   const sent = lengths.map((length) => Uint8Array.from({ length }, (_, i) => i * 7 + length));
   const directions = [
@@ -247,7 +251,8 @@ test("partial, malformed and oversized handshakes do not affect other clients", 
     socket.resume();
   }
   await expectStillServing(node);
-  // The last two close immediately; the first stays open until its timeout.
+  // The node closes the malformed and oversized handshakes immediately. Do not wait for the partial
+  // handshake, which stays open until it times out.
   await Promise.all(ended.slice(1));
 });
 

@@ -1,4 +1,4 @@
-/** Classification of TLS errors as permanent or transient. */
+/** Tests classification of TLS errors as permanent or transient. */
 import { expect, test } from "vitest";
 import { classifyDialError } from "../../src/transport/tls-failure.ts";
 

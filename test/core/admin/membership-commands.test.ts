@@ -1,4 +1,4 @@
-/** Validation, proposals and replies of the membership admin commands. */
+/** Tests validation, proposals and replies of the membership admin commands. */
 
 import { describe, expect, test } from "vitest";
 import type { AdminArguments } from "../../../src/core/admin/handler.ts";
@@ -12,14 +12,17 @@ import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf, ringOf } from "../../support/consensus-cluster.ts";
 import { stubContext } from "../../support/node-context.ts";
 
-/** A single node on which every proposal is decided immediately. */
+/**
+ * Runs membership commands on one node, with a consensus stub that decides every proposal
+ * immediately.
+ */
 class AdminHarness {
   state: RingState;
   readonly down = new Set<number>();
   readonly lostVotes = new Set<number>();
   readonly silent = new Set<number>();
   readonly ahead = new Set<number>();
-  /** Generations that were announced before they were forced. */
+  /** The generation numbers that `ring force` passed to `announceGeneration`, in call order. */
   readonly announced: number[] = [];
   whileAnnouncing = (): void => {};
   readonly #deps: MembershipDeps;
@@ -69,7 +72,10 @@ class AdminHarness {
     return this.state.members.find(({ id }) => id === node)?.state;
   }
 
-  /** Each node reports 100 bytes per owned partition. */
+  /**
+   * Returns a fake state report for each responsive member, with 100 bytes of data per owned
+   * partition.
+   */
   #reports(): ReadonlyMap<number, StateReport> {
     const { members, owners, epoch } = this.state;
     const answering = members.filter(({ id }) => !this.down.has(id) && !this.silent.has(id));

@@ -1,4 +1,4 @@
-/** Batch sizes and throttling that keep anti-entropy from delaying client requests. */
+/** Tests batch sizes and throttling that keep anti-entropy from delaying client requests. */
 import { describe, expect, test } from "vitest";
 import { numberedKey, ReplicaCluster } from "../../support/replica-cluster.ts";
 
@@ -33,7 +33,8 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
     expect(largest.entries).toBeGreaterThan(64);
     expect(largest.entries).toBeLessThanOrEqual(128);
     expect(largest.digests).toBeGreaterThan(512);
-    // The digest limit is approximate: leaf sizes are estimated from earlier leaves.
+    // Allow some overshoot of the limit on digests per message, because the number of keys in a
+    // Merkle leaf is estimated from earlier leaves.
     expect(largest.digests).toBeLessThan(1_300);
   });
 

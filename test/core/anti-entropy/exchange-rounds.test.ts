@@ -1,4 +1,7 @@
-/** Merkle trees from different GC rounds are not compared: one side has purged more metadata. */
+/**
+ * Tests that replicas in different tombstone GC rounds do not compare Merkle trees. The trees would
+ * differ just because one replica has purged more metadata.
+ */
 
 import { expect, test } from "vitest";
 import { Responder } from "../../../src/core/anti-entropy/responder.ts";
@@ -10,7 +13,10 @@ import { memberOf } from "../../support/replica-cluster.ts";
 
 const root = { high: 1, low: 2 };
 
-/** Creates a responder in GC round 5 and records its messages and round mismatches. */
+/**
+ * Creates the responding side of an anti-entropy exchange, in tombstone GC round 5. Records the
+ * messages that it sends and the GC round mismatches that it reports.
+ */
 function createResponder(hash = root) {
   const sent: Message[] = [];
   const rounds: object[] = [];

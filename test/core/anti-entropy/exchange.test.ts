@@ -1,4 +1,4 @@
-/** Convergence, cost and fault tolerance of anti-entropy on two to five nodes. */
+/** Tests convergence, cost and fault tolerance of anti-entropy on two to five nodes. */
 import { describe, expect, test } from "vitest";
 import { type Key, toMapKey } from "../../../src/core/base/key.ts";
 import type { Message, TreeMessage } from "../../../src/core/messages.ts";
@@ -25,7 +25,7 @@ function haveConverged(cluster: ReplicaCluster): boolean {
   });
 }
 
-/** Sends each write to a random subset of the key's owners. */
+/** Makes replicas diverge by applying each write to only a random subset of the key's owners. */
 function diverge(
   cluster: ReplicaCluster,
   { keys, writes }: { keys: number; writes: number },
@@ -135,7 +135,8 @@ describe("replicas that differ", () => {
       cluster.store(2).mergeEntry(entry);
     }
     expect(countOf(cluster, "tree-nodes")).toBeGreaterThan(4);
-    // By chance, a leaf can differ in two consecutive rounds because of two in-flight writes.
+    // Allow up to 3 pushes. Two separate in-flight writes can make a Merkle leaf differ in
+    // consecutive rounds, which looks like real divergence.
     expect(countOf(cluster, "tree-push")).toBeLessThanOrEqual(3);
   });
 
@@ -149,7 +150,8 @@ describe("replicas that differ", () => {
       cluster.run(100);
       cluster.store(2).mergeEntry(entry);
     }
-    // About 30 rounds run, and every fourth syncs the leaf.
+    // About 30 anti-entropy rounds run, and every fourth round syncs the constantly changing Merkle
+    // leaf.
     expect(countOf(cluster, "tree-leaves")).toBeGreaterThan(2);
     expect(countOf(cluster, "tree-leaves")).toBeLessThan(2 * 18);
   });

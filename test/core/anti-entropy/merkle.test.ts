@@ -8,7 +8,10 @@ import { seed } from "../../support/random.ts";
 const word = fc.integer({ min: 0, max: 0xffffffff });
 const hash = fc.record({ high: word, low: word });
 
-/** Generates tokens in only 41 leaves of the partition, so that leaves hold several keys. */
+/**
+ * Generates key hashes that fall into only 41 leaves of the partition's Merkle tree, so that leaves
+ * hold several keys.
+ */
 function tokenIn(partition: number, partitions: number): fc.Arbitrary<Hash> {
   const width = 2 ** 32 / partitions;
   const few = fc.integer({ min: 0, max: 40 }).map((i) => (i * width) / 41);

@@ -1,4 +1,4 @@
-/** Slab copies share a buffer but never overlap. */
+/** Tests that byte arrays copied into a slab allocator share one buffer but never overlap. */
 import { expect, test } from "vitest";
 import { copyToSlab, tryEncodeAscii } from "../../../src/core/base/slab.ts";
 

@@ -1,5 +1,6 @@
 /**
- * Consensus on epochs: each epoch has one ring despite faults, and proposals eventually succeed.
+ * Tests consensus on ring changes: nodes never decide different rings for one epoch despite faults,
+ * and proposals eventually succeed.
  */
 
 import { describe, expect, test } from "vitest";
@@ -70,7 +71,8 @@ describe("members", () => {
     cluster.run(100);
     expect(isDecided(proposal.outcome)).toBe(true);
     expect(cluster.live.map(({ state }) => state.epoch)).toEqual([2, 2, 2, 2, 2]);
-    // Prepare, promise, accept, accepted and ring, for each of four peers.
+    // The proposer exchanges five messages with each of four peers: prepare, promise, accept,
+    // accepted and the decided ring.
     expect(cluster.messages).toBe(20);
   });
 
@@ -174,7 +176,7 @@ describe("a minority", () => {
     const other = cluster.propose(3, weightChange(3, 5));
     cluster.run(3_000);
     expect(isDecided(other.outcome)).toBe(true);
-    // The earlier state was decided, so the later change was made on top of it.
+    // A majority had accepted node 1's proposal, so the final ring contains both weight changes.
     const { members } = cluster.newest;
     expect(members.map(({ weight }) => weight)).toEqual([2, 1, 5]);
     expect(cluster.violations).toEqual([]);
@@ -333,7 +335,8 @@ function runFaults(runSeed: number): void {
     saveMsMax: [0, 20, 100][(runSeed >> 2) % 3]!,
   });
   const { random } = cluster;
-  // Short pauses crash nodes mid-proposal. Long pauses let several epochs pass between crashes.
+  // The pause between steps varies by seed. With short pauses, nodes crash mid-proposal. With long
+  // pauses, several epochs are decided between crashes.
   const pauseMs = [400, 40][(runSeed >> 3) % 2]!;
   const submitted: { mark: string; proposal: { outcome?: RingState | Failed } }[] = [];
   for (let step = 0; step < 60; step++) {

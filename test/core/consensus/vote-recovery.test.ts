@@ -1,4 +1,7 @@
-/** No epoch is decided twice after votes are lost or a ring is forced. */
+/**
+ * Tests that no epoch gets two different rings after a node loses its Paxos votes or an operator
+ * runs `ring force`.
+ */
 
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
@@ -76,7 +79,8 @@ describe("a voter with a rolled-back disk", () => {
     const conflicting = cluster.propose(2, weightChange(1, 9), 3_000);
     cluster.run(4_000);
     expect(conflicting.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
-    // The node must still abstain after a restart that detects no new rollback.
+    // Restart node 3 during vote recovery. It must still refuse to vote, although this restart
+    // detects no disk rollback.
     cluster.crash(3);
     cluster.start(3);
     cluster.run(2_000);
@@ -213,7 +217,8 @@ describe("a forced ring", () => {
     cluster.run(1_500);
     expect(isDecided(proposal.outcome)).toBe(true);
     expect(cluster.nodes.get(5)!.state.generation).toBe(2);
-    // The majority decides seven epochs in the old generation. All will be discarded.
+    // The cut-off majority decides seven more epochs in generation 1. The forced ring of generation
+    // 2 must replace them all.
     for (let weight = 2; weight < 9; weight++) {
       cluster.propose(1, weightChange(1, weight));
       cluster.run(500);

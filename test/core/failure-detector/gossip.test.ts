@@ -1,4 +1,4 @@
-/** Failure detection and gossip on a simulated network. */
+/** Tests failure detection and gossip on a simulated network. */
 
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
@@ -39,9 +39,12 @@ class GossipCluster {
   /** The hint count that each node reports. */
   readonly hints: number[] = [];
 
-  /** One-way delay. Jitter can double it. */
+  /** Returns the one-way network delay between two nodes. Jitter can double the delay. */
   delayMs: (from: NodeId, to: NodeId) => number = () => 5;
-  /** Sum of the number of suspected peers over all liveness changes. */
+  /**
+   * Running total of suspicions. Each liveness change adds the number of peers that the node then
+   * suspects.
+   */
   suspicions = 0;
 
   constructor(count: number) {

@@ -1,10 +1,10 @@
-/** Merging heartbeats and selecting them for gossip messages of bounded size. */
+/** Tests merging heartbeats and selecting them for gossip messages of bounded size. */
 import { expect, test } from "vitest";
 import { Heartbeats } from "../../../src/core/failure-detector/heartbeats.ts";
 import type { Heartbeat } from "../../../src/core/messages.ts";
 
 const self = 100;
-/** The sender, in tests where its identity is irrelevant. */
+/** ID of the node that forwards heartbeats, in tests where the sender does not matter. */
 const relayNode = 99;
 
 function heartbeatOf(node: number, more: Partial<Heartbeat> = {}): Heartbeat {
@@ -12,7 +12,7 @@ function heartbeatOf(node: number, more: Partial<Heartbeat> = {}): Heartbeat {
   return { node, ...defaults, ...more };
 }
 
-/** Creates a table of nodes 1 to `count`, none of which changed recently. */
+/** Creates a heartbeat table for nodes 1 to `count`, with no entry marked as recently changed. */
 function createTable(count: number, max: number): Heartbeats {
   const heartbeats = new Heartbeats(max);
   for (let node = 1; node <= count; node++) heartbeats.merge(heartbeatOf(node), relayNode);
@@ -39,7 +39,8 @@ test("all heartbeats are sent if they fit in one message", () => {
 
 test("changed heartbeats are sent first and the rest round-robin", () => {
   const heartbeats = createTable(30, 8);
-  // A new suspicion counts as a change. A higher counter alone does not.
+  // A heartbeat counts as changed if it suspects a new peer (node 21), but not if only its counter
+  // increased (nodes 1 to 20).
   for (let node = 1; node <= 20; node++)
     heartbeats.merge(heartbeatOf(node, { heartbeat: 2 }), relayNode);
   heartbeats.merge(heartbeatOf(21, { heartbeat: 2, suspects: [3] }), relayNode);
@@ -92,7 +93,7 @@ test("a heartbeat from the node itself overrides an incarnation with a later sta
   heartbeats.merge(before, relayNode);
   expect(heartbeats.merge(now, relayNode)).toBe(false);
   expect(heartbeats.merge(now, 1)).toBe(true);
-  // Peers may still gossip the previous incarnation.
+  // A heartbeat from before node 1 restarted must be ignored when another peer forwards it.
   expect(heartbeats.merge({ ...before, heartbeat: 7 }, relayNode)).toBe(false);
   expect(heartbeats.of(1)).toBe(now);
   const next = heartbeatOf(1, { started: 900, heartbeat: 8 });

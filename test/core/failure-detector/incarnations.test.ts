@@ -1,4 +1,7 @@
-/** Rollback detection fires whenever a peer saw the lost history, and has no false positives. */
+/**
+ * Tests that a node detects a rolled-back data directory whenever a peer has seen its newer state,
+ * and never reports a rollback falsely.
+ */
 
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
@@ -203,7 +206,8 @@ describe("a data directory rollback", () => {
     cluster.stop(2);
     cluster.stop(1);
     cluster.start(1);
-    // Only node 3 sees this incarnation, and it stops before node 1 restarts.
+    // Only node 3 observes this run of node 1. Node 3 then stops, so no live peer can reveal the
+    // rollback of node 1's disk.
     cluster.run(30_000);
     cluster.stop(3);
     cluster.restoreDisk(1, copy);

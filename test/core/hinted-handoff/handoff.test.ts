@@ -1,4 +1,7 @@
-/** Hints reach their target and are deleted only after the target has stored them durably. */
+/**
+ * Tests that hints reach their target and are deleted only after the target has stored them
+ * durably.
+ */
 
 import { describe, expect, test } from "vitest";
 import { toMapKey } from "../../../src/core/base/key.ts";
@@ -197,7 +200,8 @@ describe("hints", () => {
       }));
       cluster.run(8_000);
       const kept = [1, 3, 4].map((holder) => hintCount(cluster, holder, 2));
-      // An owner may store the hints only if their target is in another data centre.
+      // Node 4 must pass on all 50 hints. Node 3 owns the partition, so it may take them only if
+      // their target, node 2, is in another data centre.
       expect([dc, kept[2], kept[0]! + kept[1]!]).toEqual([dc, 0, 50]);
       if (dc === "dc1") expect(kept[0]).toBe(50);
     }

@@ -1,6 +1,6 @@
 /**
- * Decoding of truncated, mutated, extended and random frames. Each frame either re-encodes to the
- * same bytes or is rejected with an offset and a reason. The decoder must not throw, hang or
+ * Tests decoding of truncated, mutated, extended and random frames. Each frame either re-encodes to
+ * the same bytes or is rejected with an offset and a reason. The decoder must not throw, hang or
  * allocate more than the input could encode.
  */
 import fc from "fast-check";
@@ -42,7 +42,8 @@ function checkDecode(bytes: Uint8Array): Frame {
   const writer = new FrameWriter(1, () => frame);
   for (const message of frame.messages) writer.add(message);
   const [again = bytes.subarray(0, headerBytes)] = writer.take();
-  // The encoding is canonical: commands omit key tokens, and text has one valid form.
+  // Re-encoding must reproduce the input, because each message has only one valid encoding:
+  // commands omit the derivable key hash, and text has one valid form.
   expect(hex(again)).toBe(hex(bytes));
   return frame;
 }
@@ -54,7 +55,8 @@ test("every kind has a sample", () => {
 test.each(samples)("$kind is rejected when truncated at any offset", ({ frame }) => {
   for (let length = 0; length < frame.length; length++) {
     const cut = checkDecode(frame.subarray(0, length));
-    // A header alone is a frame without messages.
+    // Every truncation is invalid except at the end of the header, which leaves a valid empty
+    // frame.
     if (length !== headerBytes) expect(cut.kind).toBe("invalid");
   }
 });
@@ -137,7 +139,7 @@ describe("the decoder rejects", () => {
   });
 
   test("a list longer than the remaining bytes, before allocating it", () => {
-    // 2^49 tokens of eight bytes each.
+    // The varint declares a list of 2^49 tokens of eight bytes each.
     const count = [...Array(7).fill(0x80), 0x01];
     const why = "3: list is too long: 562949953421312 elements (limit 65536) in 0 bytes";
     expect(decodeOutcome(kinds["tree-pull"], 1, 1, ...count)).toBe(why);

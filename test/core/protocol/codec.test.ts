@@ -1,4 +1,4 @@
-/** Message round trips, lanes and framing. */
+/** Tests message round trips, lanes and framing. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";

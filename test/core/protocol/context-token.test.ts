@@ -1,4 +1,7 @@
-/** A signed causal context verifies only if it is unmodified and used with its key and cluster. */
+/**
+ * Tests that a signed causal context verifies only if it is unmodified and used with its key and
+ * cluster.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -18,7 +21,10 @@ const cart = keyOf("carts", new TextEncoder().encode("ann"));
 const scope = { clusterId, key: cart };
 const keys: [MacKey, MacKey] = [macKey(8), macKey(7)];
 
-/** Non-retried operation IDs per token, regardless of how many the replicas store. */
+/**
+ * Number of recent operation IDs that a signed context keeps. Older IDs are kept only if the
+ * operation was retried.
+ */
 const operationsKept = 8;
 
 const context: CausalContext = {

@@ -1,4 +1,4 @@
-/** Protocol version 2: extension fields, and what a version 1 connection receives instead. */
+/** Tests protocol version 2: extension fields, and what a version 1 connection receives instead. */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";

@@ -1,4 +1,4 @@
-/** Rate limits on handing over partitions that a node no longer owns. */
+/** Tests rate limits on handing over partitions that a node no longer owns. */
 import { expect, test } from "vitest";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import {
@@ -11,7 +11,10 @@ import type { RingView } from "../../../src/core/ring/ring.ts";
 const partitions = 1024;
 const seconds = 20;
 
-/** Runs a node that owns nothing. `outcome` is the store's reply to every tree read. */
+/**
+ * Runs `FormerOwnerCleanup` on a node that owns no partitions. `outcome` is the store's reply to
+ * every Merkle tree read, and `isAccepted` sets whether handovers succeed.
+ */
 function run(outcome: StoreOutcome, isAccepted: boolean) {
   const counts = { treeReads: 0, attempts: 0, handedOver: 0 };
   const due: (() => void)[] = [];
@@ -72,7 +75,8 @@ test("failed handovers are retried at a limited rate", () => {
   const { treeReads, attempts, handedOver } = run(nonEmptyTree, false);
   expect(handedOver).toBe(0);
   expect(treeReads).toBe(attempts);
-  // After the ring change delay, two scans run per second, with 16 partitions each.
+  // After the initial delay that follows a ring change, cleanup runs twice per second and tries 16
+  // partitions each time.
   expect(attempts).toBeLessThanOrEqual(16 * 2 * seconds);
   expect(attempts).toBeGreaterThan(16 * seconds);
 });

@@ -1,4 +1,4 @@
-/** Completion of moves, and cleanup of data on former owners. */
+/** Tests completion of moves, and cleanup of data on former owners. */
 
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
@@ -208,7 +208,8 @@ describe("moves", () => {
     const waiting = () => harness.state.moves.filter(({ to }) => to.includes(5)).length;
     expect(waiting()).toBeGreaterThan(0);
     harness.complete = new Set([1, 2, 3, 4]);
-    // A short restart does not redirect the node's moves.
+    // Node 5 is down for 50 s at a time, which is too short for its pending moves to be reassigned
+    // to other nodes.
     for (let starts = 0; starts < 3; starts++) {
       harness.down.add(5);
       harness.run(50_000);
@@ -221,7 +222,7 @@ describe("moves", () => {
     expect(harness.state.moves).toEqual([]);
     expect(harness.state.owners.every((row) => row.length === 3 && !row.includes(4))).toBe(true);
     expect(harness.state.members[3]).toMatchObject({ id: 4, state: "left" });
-    // Node 5 gets its share after it returns.
+    // Node 5 receives its share of partitions once it is up again.
     const shareOf5 = () => harness.state.owners.filter((row) => row.includes(5)).length;
     const before = shareOf5();
     harness.complete = new Set([1, 2, 3, 5]);

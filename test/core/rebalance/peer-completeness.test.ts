@@ -1,4 +1,7 @@
-/** Peers' reports of complete replicas, which gate move completion and data removal. */
+/**
+ * Tests how a node learns which peers hold all of a partition's data. Finishing a move and deleting
+ * the old replica both depend on these reports.
+ */
 
 import { expect, test } from "vitest";
 import type { Message, ReplicaStatus } from "../../../src/core/messages.ts";
@@ -7,7 +10,10 @@ import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-cluster.ts";
 
-/** Node 1 owns partition 0, is a pending owner of 1, and has no replica of 2. */
+/**
+ * Returns a ring in which node 1 owns partition 0, is a pending owner of partition 1, and has no
+ * replica of partition 2.
+ */
 function ringIn(epoch: number): Ring {
   const state = {
     clusterId: "5eed".repeat(8),

@@ -1,4 +1,4 @@
-/** Replica state transitions after a start, a disk loss and an epoch change. */
+/** Tests replica state transitions after a start, a disk loss and an epoch change. */
 import { describe, expect, test } from "vitest";
 import type { ReplicaStatus } from "../../../src/core/messages.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
@@ -22,7 +22,10 @@ function areCurrent(cluster: ReplicaCluster, ...nodes: readonly number[]): boole
   return nodes.every((node) => [...statusesOf(cluster, node)].join() === "current");
 }
 
-/** Returns the elapsed time in ms. */
+/**
+ * Runs the cluster until all replicas on `nodes` are in state `current`. Returns the simulated time
+ * taken, in ms.
+ */
 function runUntilCurrent(cluster: ReplicaCluster, ...nodes: readonly number[]): number {
   const begun = cluster.now;
   cluster.run(70_000, () => areCurrent(cluster, ...nodes));
@@ -378,7 +381,8 @@ describe("a new owner", () => {
       moves: [{ partition: 0, to: [2, 3, 4] }],
     }));
     expect(areCurrent(cluster, 1, 2, 3)).toBe(true);
-    // The move completed in the missed epoch. Then node 4 was removed and node 1 is an owner again.
+    // Skip an epoch in which node 1 could have lost partition 0 to node 4. Node 1 is an owner in
+    // the new ring, but must rebuild because it may have missed writes.
     cluster.change(({ members }) => ({
       members: members.slice(0, 3),
       moves: [],

@@ -1,4 +1,4 @@
-/** Only a complete replica can be the source of a transfer. */
+/** Tests that only a complete replica can be the source of a transfer. */
 
 import { expect, test } from "vitest";
 import type { StoreWork } from "../../../src/core/events.ts";
@@ -19,7 +19,10 @@ const request: TransferMessage & { readonly kind: "transfer-ask" } = {
   after: undefined,
 };
 
-/** Returns the replies of node 1, the sole owner of partition 0, in the given replica state. */
+/**
+ * Requests a transfer of `partition` from node 1 and returns its replies. Node 1 is the sole owner
+ * of partition 0, in replica state `status`.
+ */
 function answersOf(status: ReplicaStatus, partition = 0): readonly Message[] {
   const sent: Message[] = [];
   const state = {

@@ -1,4 +1,4 @@
-/** Cost and fault tolerance of partition transfers. */
+/** Tests cost and fault tolerance of partition transfers. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Message } from "../../../src/core/messages.ts";
@@ -179,7 +179,8 @@ describe("an interrupted transfer", () => {
     }
     runUntilRebuilt(cluster);
     expect(cluster.store(4).data.size).toBe(keys);
-    // Each restart loses at most two in-flight chunks for each of two partitions.
+    // Allow for resent keys: each of 3 restarts loses at most 2 in-flight chunks of 50 keys for
+    // each of 2 partitions.
     expect(keysSent(cluster)).toBeLessThanOrEqual(keys + 3 * 2 * 2 * 50 + 100);
   });
 
@@ -263,7 +264,7 @@ describe("invalid messages", () => {
     cluster.run(4_000);
     cluster.sent.length = 0;
     const ask = { kind: "transfer-ask", transfer: 7, ...defaults, ...asked } as const;
-    // Node 1 owns all partitions but the second.
+    // Send the request to node 1, which owns every partition except partition 1.
     cluster.services(1).transfers.receive(cluster.now, 2, ask);
     cluster.run(1_000);
     const answers = cluster.sent.filter(({ message }) => /^transfer/.test(message.kind));

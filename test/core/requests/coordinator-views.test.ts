@@ -1,4 +1,4 @@
-/** Request traces, scans, and reads on a rebuilding coordinator. */
+/** Tests request traces, scans, and reads on a rebuilding coordinator. */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import {

@@ -1,4 +1,4 @@
-/** Validation, limits, timeouts and quorum guarantees of the coordinator. */
+/** Tests validation, limits, timeouts and quorum guarantees of the coordinator. */
 import { describe, expect, test, vi } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";

@@ -1,4 +1,4 @@
-/** Request defaults come from the bucket first, then from the node. */
+/** Tests that request defaults come from the bucket first, then from the node. */
 import { expect, test } from "vitest";
 import { requestDefaultsOf } from "../../../src/core/requests/pending-request.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";

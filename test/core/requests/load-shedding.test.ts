@@ -1,4 +1,4 @@
-/** A node sheds requests that it could not answer before their deadline. */
+/** Tests that a node sheds requests that it could not answer before their deadline. */
 import { describe, expect, test } from "vitest";
 import { LoadShedder } from "../../../src/core/requests/load-shedding.ts";
 import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
@@ -6,7 +6,10 @@ import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
 const deadlineMs = 2_000;
 const cart = keyNamed("cart");
 
-/** Simulates a FIFO queue with `arriving` requests per ms and one completion every `eachMs`. */
+/**
+ * Simulates a FIFO request queue behind `shedder`, with `arriving` new requests per ms and one
+ * completion every `eachMs`. Returns the queueing times and the number of shed requests.
+ */
 function serve(
   shedder: LoadShedder,
   load: {

@@ -1,4 +1,7 @@
-/** Delayed forwarded writes from or to a previous incarnation must not be applied. */
+/**
+ * Tests that a delayed forwarded write is not applied if its sender or receiver has restarted since
+ * it was sent.
+ */
 import { expect, test } from "vitest";
 import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
 

@@ -1,4 +1,7 @@
-/** Coordinator components: placement, timer wheel, hedge budget, scan pages, expiry and traces. */
+/**
+ * Tests coordinator components: placement, timer wheel, hedge budget, scan pages, expiry and
+ * traces.
+ */
 import { describe, expect, test } from "vitest";
 import { HedgeBudget } from "../../../src/core/base/hedge-budget.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";

@@ -1,4 +1,4 @@
-/** Hinted handoff, anti-entropy and rebuilds across data centres. */
+/** Tests hinted handoff, anti-entropy and rebuilds across data centres. */
 import { describe, expect, test } from "vitest";
 import { ExchangeSchedule } from "../../../src/core/anti-entropy/schedule.ts";
 import {
@@ -15,7 +15,7 @@ const seed = Number(process.env["SEED"] ?? 1);
 const partitions = 4;
 const allOwners = [1, 2, 3, 4, 5, 6];
 
-/** Nodes up to 3 are in the west, all others in the east. */
+/** Returns a member in data centre "west" for IDs 1 to 3, and in "east" for higher IDs. */
 function memberIn(id: number): Member {
   return { ...memberOf(id), dc: id <= 3 ? "west" : "east" };
 }
@@ -35,7 +35,10 @@ function stateOf(owners: readonly (readonly number[])[], count = 6): RingState {
   };
 }
 
-/** Nodes 1 to 6 own every partition. Further nodes are in the east and own nothing. */
+/**
+ * Creates a cluster in which nodes 1 to 6 own every partition. Any further nodes are in data centre
+ * "east" and own nothing.
+ */
 function createCluster(nodes = 6): ReplicaCluster {
   const cluster = new ReplicaCluster({ seed, nodes, n: 3, partitions });
   cluster.change(() => {
@@ -75,7 +78,10 @@ function runUntilCurrent(cluster: ReplicaCluster, node: number): void {
   expect(areCurrent(cluster, node), `seed ${seed}`).toBe(true);
 }
 
-/** Writes keys in the west only, and stores hints for eastern node 4 on node 1. */
+/**
+ * Writes `count` keys in data centre "west" only. Node 1 stores hints for node 4, which is in
+ * "east".
+ */
 function storeHints(cluster: ReplicaCluster, count: number): readonly Entry[] {
   return Array.from({ length: count }, (_, i) => {
     const entry = cluster.put(1, numberedKey(i), "kept", [1, 2, 3]);
@@ -189,7 +195,10 @@ describe("hint recipients", () => {
 describe("the anti-entropy schedule", () => {
   const pace = { localIntervalMs: 1_000, remoteIntervalMs: 10_000, share: 1, isLive: () => true };
 
-  /** Returns the number of exchanges per peer that node `self` starts within `ms`. */
+  /**
+   * Returns how many anti-entropy exchanges node `self` starts with each peer within `ms`
+   * milliseconds.
+   */
   function countExchanges(
     self: number,
     ms: number,
@@ -213,7 +222,8 @@ describe("the anti-entropy schedule", () => {
     const all = [4, 5, 6].flatMap((self) => [...countExchanges(self, 20_010)]);
     const local = all.filter(([peer]) => peer > 3).reduce((sum, [, count]) => sum + count, 0);
     const remote = all.filter(([peer]) => peer <= 3).reduce((sum, [, count]) => sum + count, 0);
-    // Per partition: 3 pairs in each of 20 local rounds, and 1 pair in each of 2 remote rounds.
+    // Expected exchanges per partition: 3 in each of 20 rounds within the data centre (one per pair
+    // of owners), and 1 in each of 2 rounds across data centres.
     expect(Math.abs(local - 3 * partitions * 20)).toBeLessThanOrEqual(3);
     expect(Math.abs(remote - partitions * 2)).toBeLessThanOrEqual(3);
   });
@@ -311,7 +321,8 @@ describe("a node with an empty disk", () => {
     for (const id of [4, 5]) cluster.stop(id);
     cluster.start(7);
     cluster.run(20_000);
-    // One live owner per data centre is not a majority of either.
+    // Node 7 cannot finish rebuilding: it needs a majority of the owners in one data centre, and
+    // each data centre has only one live owner.
     expect(cluster.services(7).replicaState.of(0)).toBe("rebuilding");
     cluster.start(2, 3);
     runUntilCurrent(cluster, 7);

@@ -1,4 +1,4 @@
-/** Replica-side handling of write, read and list requests. */
+/** Tests replica-side handling of write, read and list requests. */
 import { describe, expect, test } from "vitest";
 import type { ReplicaMessage } from "../../../src/core/messages.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";

@@ -1,4 +1,7 @@
-/** Reads and latency estimates for replicas that are connected but unresponsive, or rebuilding. */
+/**
+ * Tests reads and latency estimates for replicas that are connected but unresponsive, or
+ * rebuilding.
+ */
 import { describe, expect, test } from "vitest";
 import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
 import {

@@ -1,4 +1,4 @@
-/** A delayed ring message never moves a node back to an older epoch. */
+/** Tests that a delayed ring message never moves a node back to an older epoch. */
 import { expect, test } from "vitest";
 import { decodeRing } from "../../../src/core/protocol/ring.ts";
 import { ConsensusCluster } from "../../support/consensus-cluster.ts";

@@ -1,4 +1,7 @@
-/** A replica reports writes that predate its GC watermark, so that they do not count as stored. */
+/**
+ * Tests that a replica reports writes older than its tombstone GC watermark as stale, so that the
+ * sender does not count them as stored.
+ */
 
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -26,7 +29,10 @@ const state = {
   owners: Array.from({ length: 4 }, () => [1, 2]),
 };
 
-/** Returns node 1's replies to a write for which its store reports `stale` stale entries. */
+/**
+ * Sends a write to node 1 and returns its replies. `stale` is the number of entries that the store
+ * reports as older than the GC watermark.
+ */
 function answersTo(stale: number): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(state, 1);

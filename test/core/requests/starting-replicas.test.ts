@@ -1,4 +1,4 @@
-/** Reads retry replicas that are still starting. */
+/** Tests that reads retry replicas that are still starting. */
 import { expect, test } from "vitest";
 import {
   keyNamed,

@@ -1,4 +1,4 @@
-/** Expired values are hidden from reads but covered by the returned context. */
+/** Tests that expired values are hidden from reads but covered by the returned context. */
 import { expect, test } from "vitest";
 import { toFoundResult } from "../../../src/core/requests/visible.ts";
 import { coversDot, noVersions, type Versions } from "../../../src/core/versions/versions.ts";

@@ -1,4 +1,4 @@
-/** Selection of the planned moves that run concurrently. */
+/** Tests selection of the planned moves that run concurrently. */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { selectActiveMoves } from "../../../src/core/ring/active-moves.ts";

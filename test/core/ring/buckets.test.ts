@@ -1,4 +1,6 @@
-/** A bucket change either produces a valid ring in the next epoch or fails with an error. */
+/**
+ * Tests that a bucket change either produces a valid ring in the next epoch or fails with an error.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ttlMsMax } from "../../../src/core/base/limits.ts";

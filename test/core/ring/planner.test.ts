@@ -39,9 +39,9 @@ function movesLowerBound(before: Owners, after: Owners): number {
 }
 
 /**
- * Returns true if a cyclic swap of replicas would save transfers without changing any node's count
- * (Bellman-Ford negative cycle search). Every better plan differs by such cycles, so a plan without
- * one is optimal.
+ * Returns true if another plan with the same replica count per node needs fewer transfers. Any such
+ * plan differs from `after` by passing replicas around cycles of nodes, so a Bellman-Ford search
+ * for a negative cycle finds it.
  */
 function canImprove(before: Owners, after: Owners, members: readonly Member[]): boolean {
   const size = members.length;
@@ -72,7 +72,10 @@ function canImprove(before: Owners, after: Owners, members: readonly Member[]): 
   return true;
 }
 
-/** Computes weighted shares, capped at one replica per partition. The excess is redistributed. */
+/**
+ * Returns each member's ideal replica count, proportional to its weight. A member holds at most one
+ * replica per partition, and any excess goes to the other members.
+ */
 function fairShares(members: readonly Member[], partitions: number, n: number) {
   const fair = new Map<number, number>();
   let rest = partitions * Math.min(n, members.length);
@@ -135,7 +138,8 @@ describe("a random history of joins, leaves and weight changes", () => {
           const message = `seed ${seed}, step ${step}`;
           expectBalanced(members, n, next);
           expect(planOwners([...members].reverse(), n, owners), message).toEqual(next);
-          // The lower bound is nearly always reached. Otherwise the plan must still be optimal.
+          // Nearly every plan reaches the lower bound on moves. If a plan exceeds the bound, check
+          // that no better plan exists.
           const more = movedBetween(owners, next) - movesLowerBound(owners, next);
           if (more > 0) expect(canImprove(owners, next, members), message).toBe(false);
           excessMoves += more;
@@ -218,7 +222,10 @@ describe("racks", () => {
   });
 });
 
-/** Searches all assignments with the same per-node counts and no rack above its share. */
+/**
+ * Returns the fewest moves from `before` to any assignment that has the per-node replica counts of
+ * `after` and keeps each rack within its share. Uses exhaustive search.
+ */
 function bruteForceMinMoves(
   before: Owners,
   after: Owners,

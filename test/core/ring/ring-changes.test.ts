@@ -1,4 +1,4 @@
-/** Pure ring transitions: immediate effects, planned moves and validation. */
+/** Tests pure ring transitions: immediate effects, planned moves and validation. */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
@@ -80,7 +80,7 @@ describe("a joining node", () => {
     expect(both.owners).toEqual(founder.owners);
     const all = finishAllMoves(both);
     for (const row of all.owners) expect([...row].sort()).toEqual([1, 2, 3]);
-    // First-owner counts differ by at most one.
+    // Every node is first in the owner list of the same number of partitions, give or take one.
     const leads = [1, 2, 3].map((node) => all.owners.filter((row) => row[0] === node).length);
     expect(Math.max(...leads) - Math.min(...leads)).toBeLessThanOrEqual(1);
   });
@@ -121,7 +121,8 @@ describe("moves", () => {
       ({ partition, to }) =>
         to.includes(4) && one.moves.some((move) => move.partition === partition),
     );
-    // Six replicas were moving to node 4. Its share is now 24 / 5 replicas.
+    // Six replicas were moving to node 4. With five nodes, its share is 24 / 5 = 4.8 replicas, so
+    // at least four of those moves must remain.
     expect(keptBy4.length).toBeGreaterThanOrEqual(4);
     expect(stillMoving.length).toBeGreaterThan(0);
     expect(ownedBy(finishAllMoves(two), 4)).toBe(keptBy4.length);
@@ -201,7 +202,8 @@ describe("a removed node", () => {
 test("a change of weight moves the difference", () => {
   const state = finishAllMoves(unwrap(admitNode(threeNodeRing(), candidateOf(4))));
   const heavy = finishAllMoves(unwrap(setWeight(state, 1, 2)));
-  // Node 1's share of 2/5 of 24 replicas is capped at 8, one per partition.
+  // By weight, node 1 would get 2/5 of the 24 replicas. It gets 8, because a node holds at most one
+  // replica per partition.
   expect(ownedBy(heavy, 1)).toBe(8);
   expect(setWeight(state, 1, 1)).toBe(state);
   expect(setWeight(state, 1, 1000)).toMatchObject({ code: "INVALID_ARGUMENT" });

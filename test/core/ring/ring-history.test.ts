@@ -1,6 +1,6 @@
 /**
- * Random operator actions on one to three data centres. Every ring must be valid, plans must avoid
- * unnecessary moves, and data may be lost only when its last complete replica is removed.
+ * Tests random operator actions on one to three data centres. Every ring must be valid, plans must
+ * avoid unnecessary moves, and data may be lost only when its last complete replica is removed.
  */
 import { expect, test } from "vitest";
 import { buildPlan, targetOwners } from "../../../src/core/admin/plan.ts";
@@ -62,7 +62,10 @@ class History {
     return this.present[pick(this.random, this.present.length)]!;
   }
 
-  /** Completes a random subset of replicas, for partitions that have a complete owner. */
+  /**
+   * Simulates finished transfers: marks random replicas as complete, in partitions where an owner
+   * has all the data.
+   */
   completeSomeReplicas(): void {
     for (const [partition, complete] of this.complete.entries()) {
       const owners = this.state.owners[partition]!;
@@ -133,7 +136,8 @@ class History {
       const holders = [...owners, ...(targetOwners(next)[partition] ?? [])];
       for (const node of complete) if (!holders.includes(node)) complete.delete(node);
       if (owners.some((node) => complete.has(node))) continue;
-      // No complete owner remains, so this change must have removed all of them.
+      // No owner has the partition's full data any more. That is allowed only if this ring change
+      // removed every node that had the data.
       expect(
         before.filter((node) => !gone.has(node)),
         `${why}, partition ${partition}`,
@@ -144,7 +148,10 @@ class History {
     this.state = next;
   }
 
-  /** Every move must complete, because all nodes are live. */
+  /**
+   * Simulates transfers until no move is pending. Every move must finish, because all nodes are
+   * live.
+   */
   finishAllMoves(): void {
     for (let i = 0; i < 200 && this.state.moves.length > 0; i++) {
       this.completeSomeReplicas();
@@ -157,7 +164,10 @@ class History {
     if (next !== this.state) this.checkAndInstall(next);
   }
 
-  /** Also adds a node, which forces aborted moves to be planned again. */
+  /**
+   * Sets every member's weight to 1 and finishes the resulting moves. First adds a node, which
+   * forces aborted moves to be planned again.
+   */
   equalizeWeights(): void {
     const joined = admitNode(this.state, this.candidate());
     if (!("kind" in joined)) this.checkAndInstall(joined);
@@ -184,8 +194,9 @@ class History {
 }
 
 /**
- * With equal weights, a plan transfers the minimum that the new shares require. It may need up to 3
- * more transfers if a target already has a replica of the same partition.
+ * Asserts that, with equal weights, a plan transfers only as many replicas as rebalancing requires.
+ * Allows 3 extra transfers, because a target node may already hold the partition that it would
+ * receive.
  */
 function expectLeastMoves({ state, step }: History): void {
   const input = { replicaBytes: () => 1, isLive: () => true, rebuildingReplicas: 0, state };

@@ -1,4 +1,4 @@
-/** Staging, committing and aborting ring changes, and node replacement. */
+/** Tests staging, committing and aborting ring changes, and node replacement. */
 import { describe, expect, test } from "vitest";
 import { buildPlan, planIdOf } from "../../../src/core/admin/plan.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
@@ -165,7 +165,8 @@ describe("abort", () => {
   test("makes a new node leave only if it owns no partitions yet", () => {
     const joining = unwrap(admitNode(fourNodeRing(), candidateOf(9)));
     const aborted = unwrap(abortChanges(joining));
-    // The node may already store hints, so it must hand them off before it leaves.
+    // Aborting the join makes node 5 "leaving" rather than "left", because it may already store
+    // hints that it must hand off.
     expect(stateOf(aborted, 5)).toBe("leaving");
     expect(stateOf(unwrap(finishLeaves(aborted, [5])), 5)).toBe("left");
     expect(abortChanges(aborted)).toBe(aborted);
@@ -250,7 +251,7 @@ test("abort keeps the moves of under-replicated partitions", () => {
   const short = unwrap(remove(ringOf([1, 2, 3].map((id) => memberOf(id))), 3));
   const joining = unwrap(admitNode(short, candidateOf(9)));
   const begun = unwrap(finishMoves(joining, joining.moves.slice(0, 1)));
-  // The new node stays because it already owns a partition.
+  // The abort keeps the joining node in the ring, because that node already owns a partition.
   const after = unwrap(
     abortChanges(unwrap(applyChanges(begun, [{ kind: "weight", node: 1, weight: 2 }]))),
   );

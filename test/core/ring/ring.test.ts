@@ -1,4 +1,4 @@
-/** Partitions, preference lists and fallback nodes. */
+/** Tests partitions, preference lists and fallback nodes. */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { createInitialRing } from "../../../src/core/ring/membership-changes.ts";
@@ -125,7 +125,8 @@ describe("partitions as virtual nodes", () => {
       for (const node of ring.owners(p)) if (node !== 4) add(asOwner, node);
       add(asFallback, ring.preferenceList(p)[3]!);
     }
-    // Node 4 owns about 19 of 64 partitions, so 9 nodes share 38 co-owner and 19 fallback roles.
+    // Node 4 owns about 19 of 64 partitions, each with two other owners and one first fallback
+    // node. Those 38 owner and 19 fallback positions must be spread over the other 9 nodes.
     expect(asOwner.size).toBe(9);
     expect(Math.max(...asOwner.values())).toBeLessThanOrEqual(9);
     expect(asFallback.size).toBeGreaterThanOrEqual(6);

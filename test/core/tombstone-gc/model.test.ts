@@ -1,5 +1,6 @@
 /**
- * Runs the tombstone GC model under combined faults. The real rules pass and every mutant fails.
+ * Runs the tombstone GC model under combined faults. The real GC rules must pass, and each
+ * deliberately broken variant (mutant) must fail.
  */
 import { describe, expect, test } from "vitest";
 import { applyWatermark, isBelowWatermark } from "../../../src/core/versions/gc-watermark.ts";
@@ -50,7 +51,8 @@ test(`${runs} runs lose no writes, resurrect no values and leave no garbage`, ()
       acked: 0,
     });
   }
-  // Each run should complete GC rounds during the workload, plus one after it.
+  // Expect more than two GC rounds per run on average: some during the workload, and one after the
+  // workload ends.
   expect(rounds).toBeGreaterThan(2 * runs);
   expect(acked).toBeGreaterThan(20 * runs);
 });
@@ -66,7 +68,10 @@ test("a disk rollback between a round's cut and its seal loses no data", () => {
   expect(hasNoViolations(outcome), JSON.stringify(outcome)).toBe(true);
 });
 
-/** Strips entries below the watermark even if the key has other entries above it. */
+/**
+ * A broken GC rule that removes version vector entries below the watermark even if the key has
+ * other entries above the watermark.
+ */
 const entryStrip: Mutant = {
   rules: {
     applyWatermark: (versions, watermark) => {
@@ -89,7 +94,10 @@ interface Case {
   readonly moves?: boolean;
   readonly hasTwoDcs?: boolean;
   readonly expiry?: boolean;
-  /** The first seed known to kill the mutant. Model changes may invalidate it. */
+  /**
+   * The seed at which the search for a failing run starts. This seed is known to expose the mutant,
+   * unless the model has changed since.
+   */
   readonly startSeed: number;
 }
 

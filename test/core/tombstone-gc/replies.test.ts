@@ -1,4 +1,4 @@
-/** An owner's replies to the leader of a tombstone GC round. */
+/** Tests an owner's replies to the leader of a tombstone GC round. */
 
 import { describe, expect, test } from "vitest";
 import { seededRandom } from "../../../src/core/base/random.ts";
@@ -12,9 +12,15 @@ import { memberOf } from "../../support/replica-cluster.ts";
 interface Scenario {
   readonly moves?: readonly { readonly partition: number; readonly to: readonly number[] }[];
   readonly replicaState?: ReplicaStatus;
-  /** Whether the store refuses to promise the round. */
+  /**
+   * If true, the store refuses to record a promise for the GC round, as if it had already promised
+   * that round number.
+   */
   readonly isRefused?: boolean;
-  /** The attempt that received this node's cut before the scenario took effect. */
+  /**
+   * If set, the node first answers a `cut-ask` (a request for its newest counters) with this
+   * attempt ID. `moves` and `replicaState` apply only afterwards.
+   */
   readonly cutAttempt?: number;
 }
 
@@ -26,7 +32,10 @@ const cutAsk: GcMessage & { readonly kind: "cut-ask" } = {
   expiredBefore: 900,
 };
 
-/** Returns the reply to node 2 from node 1, which owns partition 0 in epoch 5. */
+/**
+ * Delivers `message` from node 2 to node 1 and returns the reply. Node 1 owns partition 0 in epoch
+ * 5.
+ */
 function answerOf(message: GcMessage, scenario: Scenario = {}): Message | undefined {
   const { moves = [], replicaState = "current", isRefused = false, cutAttempt } = scenario;
   const sent: Message[] = [];

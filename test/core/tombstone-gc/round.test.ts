@@ -1,4 +1,4 @@
-/** The leader's side of a GC round: the precondition of each phase, and failure cases. */
+/** Tests the leader's side of a GC round: the precondition of each phase, and failure cases. */
 
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
@@ -21,14 +21,16 @@ const tuning = {
 type Answer = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
 type ReplyBody<T> = T extends Answer ? Omit<T, "partition" | "attempt"> : never;
 
-/** Node 1 is the leader. Nodes 1 to 3 own the partition, and node 4 is a non-owner. */
+/**
+ * Drives one tombstone GC round led by node 1. Nodes 1 to 3 own the partition, and node 4 does not.
+ */
 class RoundHarness {
   readonly sent: { readonly to: NodeId; readonly kind: string }[] = [];
   readonly works: StoreWork["kind"][] = [];
   readonly results: GcRoundResult[] = [];
   readonly dead = new Set<NodeId>();
   pendingExchanges: ((succeeded: boolean) => void)[] = [];
-  /** The newest counter of the leader's actor in its store. */
+  /** The newest write counter that the fake store reports for the leader's actor ID. */
   counter = 7;
   now = 0;
   readonly attempt: GcRound;

@@ -1,4 +1,7 @@
-/** WatermarkSync stays consistent with the store when a node loses and regains partitions. */
+/**
+ * Tests that WatermarkSync stays consistent with the store when a node loses and regains
+ * partitions.
+ */
 
 import { describe, expect, test } from "vitest";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
@@ -115,7 +118,7 @@ describe("a partition that is dropped and regained", () => {
 });
 
 describe("a partition regained before its old data was dropped", () => {
-  /** Node 3 loses the partition in epoch 2 and regains it in epoch 3. */
+  /** Returns a harness in which node 3 lost the partition in epoch 2 and regained it in epoch 3. */
   function regained(): SyncHarness {
     const harness = new SyncHarness();
     harness.pollStore();

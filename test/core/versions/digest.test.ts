@@ -1,4 +1,4 @@
-/** Version digests depend only on causal history and are uniformly distributed. */
+/** Tests that version digests depend only on causal history and are uniformly distributed. */
 import { expect, test } from "vitest";
 import { digestOf, isSameHash } from "../../../src/core/versions/digest.ts";
 import { type Dot, noVersions, type Versions } from "../../../src/core/versions/versions.ts";

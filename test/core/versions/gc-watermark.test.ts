@@ -1,4 +1,4 @@
-/** A GC watermark removes either all of a key's causal history or none of it. */
+/** Tests that a GC watermark removes either all of a key's causal history or none of it. */
 import { describe, expect, test } from "vitest";
 import {
   advanceWatermark,

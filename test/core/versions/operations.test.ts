@@ -1,4 +1,4 @@
-/** A key's operation IDs form a bounded set that is independent of merge order. */
+/** Tests that a key's operation IDs form a bounded set that is independent of merge order. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { recentOperationsMax, retriedOperationsMax } from "../../../src/core/base/limits.ts";

@@ -95,7 +95,8 @@ describe("siblings match the model", () => {
 
   test("for any sequence of reads and writes", () => exact(false, 40));
 
-  // Stay within the number of stored operation IDs. A later retry would count as a new write.
+  // Limit histories to 30 steps, so that the key retains every operation ID. A retry of an evicted
+  // ID would be applied as a new write.
   test("also when operations are retried through other coordinators", () => exact(true, 30));
 });
 

@@ -1,4 +1,4 @@
-/** Textbook version vector examples, including versions D1 to D5 from the Dynamo paper. */
+/** Tests textbook version vector examples, including versions D1 to D5 from the Dynamo paper. */
 
 import { describe, expect, test } from "vitest";
 import type { Operation } from "../../../src/core/versions/operations.ts";
@@ -16,7 +16,10 @@ import { compareVectors } from "../../support/vector-order.ts";
 
 let writes = 0;
 
-/** Applies a write with the example's server name and counter. */
+/**
+ * Applies a write of `text` to the versions in `held`. `actor` and `counter` identify the write as
+ * in the textbook example, such as ["Sx", 1].
+ */
 function put(
   held: Versions,
   context: CausalContext,
@@ -45,7 +48,7 @@ function vectorOf(counters: Readonly<Record<string, number>>): Vector {
 describe("D1 to D5", () => {
   const d1 = put(noVersions, emptyContext, ["Sx", 1], "D1");
   const d2 = put(d1, contextOf(d1), ["Sx", 2], "D2");
-  // Sy and Sz update D2 concurrently.
+  // Servers Sy and Sz update version D2 concurrently.
   const d3 = put(d2, contextOf(d2), ["Sy", 1], "D3");
   const d4 = put(d2, contextOf(d2), ["Sz", 1], "D4");
   const both = merge(d3, d4);

@@ -1,10 +1,13 @@
-/** EverwriteLevel iterators, snapshots and encodings. */
+/** Tests EverwriteLevel iterators, snapshots and encodings. */
 import { describe, expect, test } from "vitest";
 import type { EverwriteIterator } from "../../../native-free-engine/abstract-level/resources.ts";
 import type { EverwriteLevel } from "../../../native-free-engine/level.ts";
 import { levelErrorCode, openLevel } from "./fixture.ts";
 
-/** Exposes the iterator's `cached` count. */
+/**
+ * The concrete iterator type, which gives tests access to `cached`, the number of prefetched
+ * entries.
+ */
 type InternalIterator = EverwriteIterator<EverwriteLevel, string, string>;
 
 async function openWithFourKeys(): Promise<EverwriteLevel> {
@@ -279,7 +282,8 @@ describe("reads", () => {
         const encodings = { keyEncoding: format, valueEncoding: format };
         const entries = await db.iterator<Uint8Array, Uint8Array>(encodings).all();
         expect(entries.length).toBe(8);
-        // Node's Buffers share a pool of 8 KiB while they are small.
+        // Allow backing buffers of up to 8 KiB, because Node allocates small Buffers from a shared
+        // pool of that size.
         for (const [key, value] of entries) {
           expect(key.buffer.byteLength).toBeLessThanOrEqual(8192);
           expect(value.buffer.byteLength).toBeLessThanOrEqual(8192);
@@ -336,7 +340,8 @@ describe("reads", () => {
 
   test("accept any ArrayBuffer view as a key", async () => {
     const db = await openLevel<Uint8Array, string>({ keyEncoding: "view" });
-    // The configured TypeScript library does not declare resizable buffers.
+    // Use Reflect.construct, because the configured TypeScript library does not declare resizable
+    // ArrayBuffers.
     const resizable = new Uint8Array(Reflect.construct(ArrayBuffer, [2, { maxByteLength: 16 }]));
     resizable.set([1, 2]);
     await db.put(resizable, "found");

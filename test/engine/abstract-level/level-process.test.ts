@@ -1,4 +1,4 @@
-/** Process exit, locking and memory growth of EverwriteLevel. Runs the built package. */
+/** Tests process exit, locking and memory growth of EverwriteLevel. Runs the built package. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";

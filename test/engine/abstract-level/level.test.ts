@@ -1,6 +1,6 @@
 /**
- * EverwriteLevel extensions, and classic-level behaviour that the abstract-level conformance suite
- * (run.mjs) does not cover.
+ * Tests EverwriteLevel extensions, and classic-level behaviour that the abstract-level conformance
+ * suite (run.mjs) does not cover.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

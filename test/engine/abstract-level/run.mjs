@@ -11,7 +11,10 @@ import suite from "abstract-level/test/index.js";
 import tape from "tape";
 import { EverwriteLevel } from "../../../dist/native-free-engine/level.js";
 
-/** Totals with every feature enabled. Lower totals mean that tests were skipped. */
+/**
+ * The suite's test and assertion counts with every feature enabled. Lower counts mean that tests
+ * were skipped.
+ */
 const testsMin = 1464;
 const assertionsMin = 5120;
 const timeoutMs = 180_000;
@@ -69,7 +72,7 @@ function finish() {
   const seconds = ((Date.now() - started) / 1000).toFixed(1);
   const megabytes = Math.round(process.memoryUsage.rss() / 2 ** 20);
   console.log(`${databases} databases in ${seconds} s, ${megabytes} MiB, node ${process.version}`);
-  // Most databases are still open.
+  // Exit explicitly, because the suite leaves most of its databases open.
   process.exit();
 }
 

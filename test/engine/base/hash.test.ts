@@ -1,4 +1,4 @@
-/** Checksums of long inputs are stable and do not grow WebAssembly memory. */
+/** Tests that checksums of long inputs are stable and do not grow WebAssembly memory. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { checksum, checksumChunkBytes, loadHash } from "../../../native-free-engine/base/hash.ts";
 
@@ -31,7 +31,10 @@ test("checksums do not grow WebAssembly memory, which would deoptimize compiled 
   expect(grow).not.toHaveBeenCalled();
 });
 
-/** Node's type declarations do not include WebAssembly. */
+/**
+ * Returns `WebAssembly.Memory.prototype`. The cast is needed because Node's type declarations omit
+ * WebAssembly.
+ */
 function wasmMemoryPrototype(): { grow(pages: number): number } {
   const { WebAssembly } = globalThis as unknown as {
     WebAssembly: { Memory: { prototype: { grow(pages: number): number } } };

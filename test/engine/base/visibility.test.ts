@@ -21,7 +21,10 @@ interface Version {
   readonly expiry: number;
 }
 
-/** Sources newest first, each with its versions newest first. */
+/**
+ * The key's versions, grouped by memtable or SSTable. The groups and the versions in each are
+ * ordered newest first.
+ */
 type Sources = readonly (readonly Version[])[];
 
 /** Reference read: the newest version at or below the read sequence, unless deleted or expired. */
@@ -97,7 +100,10 @@ const deeperSources: { readonly deeper: boolean; readonly below: readonly Versio
 
 describe("retention over all short histories and small snapshot sets", () => {
   const sets = snapshotSets();
-  /** Visits all 84 × 190 × 3 × 4 combinations. */
+  /**
+   * Calls `visit` for every combination of version history, snapshot set, current time and contents
+   * of deeper levels (84 × 190 × 3 × 4 cases).
+   */
   function forEachCase(
     visit: (
       versions: readonly Version[],
@@ -205,7 +211,10 @@ class SingleKeyModel {
     else this.#compact();
   }
 
-  /** Returns the read points at which the sources disagree with the reference history. */
+  /**
+   * Reads the key at each snapshot and at the current sequence number. Returns the read points
+   * where the result differs from the reference history.
+   */
   findMismatches(): unknown[] {
     const now = { sequence: this.#sequence, time: this.#now };
     return [...this.#snapshots, now].filter(
@@ -231,7 +240,9 @@ class SingleKeyModel {
     this.#rewriteSources(from, from + 1 + pick(this.#random, tables - from + 1));
   }
 
-  /** Rewrites sources [from, to) into one. */
+  /**
+   * Simulates a flush or compaction that merges `#sources` at indexes [from, to) into one table.
+   */
   #rewriteSources(from: number, to: number): void {
     const isFlush = from === 0;
     const deeper = isFlush || this.#sources.slice(to).some((source) => source.length > 0);

@@ -1,4 +1,4 @@
-/** Manual compaction: space reclamation and value compression. */
+/** Tests manual compaction: space reclamation and value compression. */
 import { expect, test } from "vitest";
 import type { EngineOptions } from "../../../native-free-engine/api.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
@@ -65,7 +65,8 @@ test("a multi-step compaction opens each table once, even above the open table l
   const before = disk.reads;
   await engine.compact();
   expect(engine.stats().compactions).toBeGreaterThan(9);
-  // Opening a table takes two reads.
+  // Opening a table takes two reads, so this bound fails if each compaction step reopens all
+  // tables.
   expect(disk.reads - before).toBeLessThan(3 * tables);
   await engine.close();
 });
@@ -82,7 +83,8 @@ test("values are packed once the database is larger than its cache", async () =>
     const engine = await open(new MemoryDisk(), new ModelClock(), tuning, { cacheBytes });
     for (let i = 0; i < 1000; i++) await engine.put(String(1000 + i), value(i));
     await engine.compact();
-    // The second compaction reads packed values, which the new keys shift into other blocks.
+    // Insert keys and compact, twice. The second pass reads individually compressed (packed)
+    // values, and the inserted keys shift those values into different blocks.
     for (const name of ["first", "second"]) {
       for (let i = 0; i < 1000; i += 50) await engine.put(`${1000 + i}/${name}`, name);
       await engine.compact();

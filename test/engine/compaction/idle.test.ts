@@ -1,4 +1,4 @@
-/** Idle compaction empties level 0, but only after writes stop. */
+/** Tests that idle compaction empties level 0, but only after writes stop. */
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
@@ -28,7 +28,8 @@ test("idle compaction starts after writes stop, not in the gap between two flush
   const clock = new ModelClock();
   const engine = await open(new MemoryDisk(), clock);
   const compactionCount = () => engine.stats().compactions + engine.stats().trivialMoves;
-  // Filling a memtable takes about 60 puts, or three times `idleMs`.
+  // Write steadily. Flushes are about 60 puts, or 3 × `idleMs`, apart, and the engine must not
+  // treat the time between them as idle.
   for (let i = 0; i < 200; i++) {
     await engine.put(`key-${i % 50}`, value);
     await clock.sleep(idleMs / 20);

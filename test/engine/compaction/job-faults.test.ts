@@ -1,6 +1,6 @@
 /**
- * A failed flush or compaction leaks no files or descriptors, names any corrupt file, and can be
- * retried.
+ * Tests that a failed flush or compaction leaks no files or descriptors, names any corrupt file,
+ * and can be retried.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
@@ -130,7 +130,8 @@ describe("inline workers", () => {
     let turns = 0;
     const clock = {
       now: () => 0,
-      // Each clock read advances 3 ms, so a time slice lasts two steps.
+      // Each clock read advances time by 3 ms, so the job uses up its time slice and yields after
+      // every two steps.
       elapsed: () => (elapsed += 3),
       sleep: async () => {
         turns += 1;

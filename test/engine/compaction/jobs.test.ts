@@ -1,6 +1,6 @@
 /**
- * Flush and compaction jobs preserve the result of every read and split their output only between
- * keys. See job-faults.test.ts for failures.
+ * Tests that flush and compaction jobs preserve the result of every read and split their output
+ * only between keys. See job-faults.test.ts for failures.
  */
 
 import { beforeAll, describe, expect, test } from "vitest";
@@ -45,7 +45,10 @@ beforeAll(async () => {
   await loadFilterPackage();
 });
 
-/** Scans the runs at a read point and checks that a reverse scan returns the same entries. */
+/**
+ * Returns the entries that are visible at `readPoint` in the sorted runs of tables. Also checks
+ * that a reverse scan returns the same entries.
+ */
 function scanRuns(
   readPoint: SnapshotMark,
   disk: MemoryDisk,
@@ -254,7 +257,8 @@ describe("a compaction", () => {
     const result = runJobSync(disk, compactionJob([flushed.tables], { snapshots, tableBytes }));
     expect(result.tables.length).toBeGreaterThan(5);
     for (const [i, table] of result.tables.entries()) {
-      // Allow 10%: four versions of a key take about 300 bytes, and metadata size is estimated.
+      // A table may miss its target size by 10%: the versions of one key (about 300 bytes) are
+      // never split, and the metadata size is an estimate.
       expect(table.bytes).toBeLessThan(tableBytes * 1.1);
       if (i === 0) continue;
       const before = result.tables[i - 1]!;
@@ -345,7 +349,8 @@ describe("a compaction", () => {
     disk.peakOpenFiles = 0;
     const half = tables.length >> 1;
     runJobSync(disk, compactionJob([tables.slice(0, half), tables.slice(half)], { numbers }));
-    // One table from each of the two runs, plus the output.
+    // At most three files are open at once: one table from each of the two input runs, and the
+    // output table.
     expect(disk.peakOpenFiles).toBe(3);
   });
 });

@@ -29,7 +29,10 @@ import { type Entry, entry, latestSequence, seededIntegers, text } from "../tabl
 
 type Random = (below: number) => number;
 
-/** Appends up to ten bytes from a three-letter alphabet to make shared prefixes common. */
+/**
+ * Returns `prefix` followed by up to ten random bytes. Only three byte values are used, so that
+ * keys often share prefixes.
+ */
 function randomKey(random: Random, prefix: string): Uint8Array {
   const letters = Array.from({ length: random(4) === 0 ? random(11) : random(3) }, () => random(3));
   return new Uint8Array([...text(prefix), ...letters.map((letter) => [0, 97, 255][letter]!)]);
@@ -51,7 +54,8 @@ function randomSources(random: Random, prefix: string): Entry[][] {
       sequence += 1 + random(5);
     }
     source.sort((a, b) => compare(a.key, b.key) || b.sequence - a.sequence);
-    // Tables written with no snapshot open store no sequence numbers.
+    // Sometimes strip the sequence numbers from the oldest source, as in a table written while no
+    // snapshot was open.
     sources.unshift(i === 0 && random(2) === 0 ? withoutSequences(source) : source);
   }
   return sources;

@@ -37,7 +37,7 @@ const entryBytes = 10;
 const tableDefaults = { bytes: 1, tombstones: 0, minSequence: 0, maxSequence: 0, firstExpiry: 0 };
 const unbounded = { low: undefined, high: undefined };
 
-/** `undefined` represents a tombstone. */
+/** The contents of a model table, by key. An `undefined` value is a tombstone. */
 type TableEntries = ReadonlyMap<string, number | undefined>;
 
 class ModelTree {
@@ -55,7 +55,10 @@ class ModelTree {
     this.#edit({ added: [{ level: 0, table }], removed: [] });
   }
 
-  /** Keeps the newest version of each key and drops tombstones that overlap no deeper level. */
+  /**
+   * Applies a compaction plan to the model. A merge keeps the newest version of each key and drops
+   * tombstones that overlap no deeper level.
+   */
   applyPlan(plan: CompactionPlan): void {
     if (plan.kind === "move") {
       const removed = [{ level: plan.from, number: plan.table.number }];

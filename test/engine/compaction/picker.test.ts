@@ -1,6 +1,6 @@
 /**
- * Compaction plans preserve level invariants and the order of versions. Also covers compaction
- * scores and write pressure.
+ * Tests that compaction plans preserve level invariants and the order of versions. Also covers
+ * compaction scores and write pressure.
  */
 
 import { describe, expect, test } from "vitest";
@@ -39,7 +39,7 @@ function inputsOf(plan: CompactionPlan): { level: number; number: number }[] {
 }
 
 describe("a plan on any tree", () => {
-  /** Generates a valid version with random level sizes and key ranges. */
+  /** Generates a valid LSM tree layout (`Version`) with random level sizes and key ranges. */
   function randomTree(random: () => number): Version {
     let number = 0;
     const levels: TableInfo[][] = [];
@@ -298,7 +298,8 @@ describe("deeper levels", () => {
     for (let i = 0; i < 20; i++)
       expect(pickCompaction(version, limits, newPickState())).toBeDefined();
     const { user, system } = process.cpuUsage(cpuBefore);
-    // Measured at 0.4 ms per pick. The limit only catches quadratic behaviour.
+    // Picking a compaction was measured at 0.4 ms. The loose 25 ms limit is meant to catch only
+    // quadratic behaviour.
     expect((user + system) / 20 / 1000).toBeLessThan(25);
   });
 });

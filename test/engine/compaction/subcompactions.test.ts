@@ -1,4 +1,4 @@
-/** Splitting, concurrency and atomicity of subcompactions. */
+/** Tests splitting, concurrency and atomicity of subcompactions. */
 import { expect, test } from "vitest";
 import type { CompactionJob, JobResult } from "../../../native-free-engine/compaction/job.ts";
 import {
@@ -17,7 +17,9 @@ function tableInfo(number: number, bytes: number): TableInfo {
   return { number, bytes, ...counts, smallest, largest, minSequence: 0, maxSequence: 1 };
 }
 
-/** Splits a compaction of `bytes` one-byte entries. */
+/**
+ * Returns the subcompactions of a job with `bytes` bytes of input, counted as one byte per entry.
+ */
 function createSubcompactions(bytes: number, partBytesMax?: number): readonly CompactionJob[] {
   const jobDefaults = {
     kind: "compaction",

@@ -1,6 +1,6 @@
 /**
- * Worker threads: job results, error serialization, the shared pool and process exit. The threads
- * run the built package.
+ * Tests worker threads: job results, error serialization, the shared pool and process exit. The
+ * threads run the built package.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -188,7 +188,8 @@ describe("a job in a thread", () => {
     const workers = open();
     await workers.run(flushInto(1));
     const running = workers.run(flushInto(2)).catch((error) => error);
-    // One microtask lets the job be posted, but no reply can arrive yet.
+    // Wait one microtask, so that the job has been posted to the thread but cannot have replied
+    // when the thread is terminated.
     await Promise.resolve();
     await threads.at(-1)!.terminate();
     const failure = await running;

@@ -1,4 +1,7 @@
-/** A directory sync failure is permanent, and jobs sync the directory entries of their outputs. */
+/**
+ * Tests that all directory syncs fail after the first failure, and that flush and compaction jobs
+ * sync the directory entries of their output files.
+ */
 import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import {

@@ -14,7 +14,7 @@ import { bestLoopDelay } from "../../support/loop-probe.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
-/** Maximum lateness of a 10 ms timer, in the best of `tries` runs. */
+/** Under load, a 10 ms timer must fire at most `ms` late in at least one of `tries` runs. */
 const latenessLimit = { ms: 30, tries: 6 };
 const loadMs = 150;
 const entries = 60_000;
@@ -36,7 +36,8 @@ beforeAll(async () => {
   await engine.flush();
   for (let i = 0; i < 8; i++) await engine.put(`large-${i}`, megabyte);
   await (await openEngine(emptyDbPath)).close();
-  // A large memtable prevents flushes from dropping the entries that the scans must skip.
+  // Use a 64 MiB memtable to avoid flushes, which would drop the deleted entries that the scans
+  // must skip.
   deletions = await openEngine(join(scratch, "deletions"), { memtableBytes: 64 << 20 });
   for (let from = 0; from < deleted; from += 1000) {
     const keys = Array.from({ length: 1000 }, (_, k) => keyOf(from + k));
@@ -163,7 +164,8 @@ describe("sorting a full memtable", () => {
   for (const [name, first] of Object.entries(firstReads)) {
     test(`for ${name} yields to the event loop repeatedly`, async () => {
       const { db, clock } = await openWithFullMemtable();
-      // Each clock read advances 2 ms, which quickly exhausts the event-loop budget.
+      // Each clock read advances time by 2 ms, so the engine soon exceeds its time budget and must
+      // yield to the event loop.
       clock.stepMs = 2;
       let turns = 0;
       let isDone = false;
@@ -194,8 +196,8 @@ test("concurrent low-priority scans sort the memtable serially and pause between
     for (const scan of scans) await scan.close();
     return clock.elapsed() - before;
   };
-  // Each slice of 1,024 keys adds a 2 ms pause. Four scans pausing in parallel would average 0.5
-  // ms.
+  // Sorting pauses for 2 ms after each slice of 1,024 keys. If the four scans sorted in parallel,
+  // their pauses would overlap and average 0.5 ms per slice, so require more than 1 ms per slice.
   expect(await measureScansMs()).toBeGreaterThan(entries / 1024);
   expect(await measureScansMs()).toBeLessThan(10);
   await db.close();

@@ -1,4 +1,7 @@
-/** The takeover rules and the encoding of a lock record. */
+/**
+ * Tests the encoding of the directory lock's owner record, and the rules for taking over a stale
+ * lock.
+ */
 import { expect, test } from "vitest";
 import {
   decodeLockRecord,

@@ -1,4 +1,7 @@
-/** One writer per directory, across threads, processes, containers, Node versions and releases. */
+/**
+ * Tests that the directory lock admits only one writer across threads, processes, containers, Node
+ * versions and releases.
+ */
 import { spawn, spawnSync } from "node:child_process";
 import cluster from "node:cluster";
 import { once } from "node:events";
@@ -232,7 +235,8 @@ describe("between processes and threads", () => {
 
   test("an unwritable directory is rejected with a remedy", async () => {
     const child = start();
-    // Load every module before giving up root.
+    // Open another directory first, so that the child loads every module before it drops root
+    // privileges.
     await child.send("open", join(scratch, "other"));
     if (isRoot) await child.send("setUser", "65534");
     fs.chmodSync(directory, 0o555);
@@ -268,7 +272,8 @@ describe.runIf(hasContainers)("between containers", () => {
     fs.unlinkSync(gate);
     await exited;
 
-    // fs.cpSync cannot copy the socket that is left behind.
+    // Skip the Unix socket that the previous lock holder left behind, because fs.cpSync cannot copy
+    // sockets.
     const copy = join(scratch, "copy");
     const filter = (path: string) => !fs.lstatSync(path).isSocket();
     fs.cpSync(directory, copy, { recursive: true, filter });
@@ -341,7 +346,10 @@ describe.runIf(hasContainers)("between containers", () => {
 });
 
 describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () => {
-  /** Starts each Node version on the host and, if possible, in a container. */
+  /**
+   * Starts a child process for each Node version on the host and, if containers are available,
+   * another in a container.
+   */
   function startAll(isReleased: boolean) {
     return versions.flatMap((version) => [
       start({ version, isReleased }),
@@ -355,7 +363,8 @@ describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () 
     const all = [...current, ...released];
     for (const holder of all) {
       expect(await holder.open(), holder.name).toBe("OK");
-      // 0.1.0 does not exclude itself across Node versions.
+      // Two processes of release 0.1.0 on different Node versions do not lock each other out, so
+      // test a 0.1.0 holder only against the current build.
       const contenders = released.includes(holder) ? current : all;
       for (const contender of contenders) {
         expect(await contender.open(), `${contender.name} against ${holder.name}`).toBe("LOCKED");
@@ -454,7 +463,10 @@ async function hold(): Promise<() => Promise<void>> {
   return () => lock.release();
 }
 
-/** Leaves a modified record of this process in the unlocked directory. */
+/**
+ * Creates a stale lock record: takes and releases the lock, then writes this process's record back
+ * with `change` applied.
+ */
 async function leaveRecord(change: Partial<LockRecord>): Promise<void> {
   const release = await hold();
   const record = readRecord();

@@ -1,4 +1,4 @@
-/** Fault injection in `MemoryDisk`: I/O errors, a full disk and slow reads. */
+/** Tests fault injection in `MemoryDisk`: I/O errors, a full disk and slow reads. */
 import { beforeEach, describe, expect, test } from "vitest";
 import { writeFullySync } from "../../../native-free-engine/env/disk.ts";
 import { type AdvanceableClock, DiskCrashed, MemoryDisk } from "../../support/memory-disk/disk.ts";

@@ -1,4 +1,4 @@
-/** The power-cut model of `MemoryDisk`, on which all simulated crash tests depend. */
+/** Tests the power-cut model of `MemoryDisk`, on which all simulated crash tests depend. */
 import { beforeEach, describe, expect, test } from "vitest";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { append, bytes, createDurableFile, readFileText, seededFloats } from "../disk-fixture.ts";
@@ -60,7 +60,8 @@ describe("file contents after a crash", () => {
       while (sectors.length < 8) sectors.push(0);
       seen.add(sectors.join(""));
     }
-    // All 256 patterns are equally likely. About 10% of seeds miss one in 2,000 trials.
+    // The 8 sectors have 256 equally likely survival patterns. Allow a few to be absent, because
+    // about 10% of seeds miss a pattern in 2,000 trials.
     expect(seen.size).toBeGreaterThan(250);
   });
 
@@ -134,7 +135,8 @@ describe("directory entries after a crash", () => {
     disk.removeSync("/db/b");
     disk.openSync("/db/c", "create").closeSync();
     const seen = crashOutcomes((crashedDisk) => crashedDisk.files().join(" "));
-    // c is independent. a exists if the rename is lost; b exists if only the removal is lost.
+    // /db/a exists if the crash loses the rename, and /db/b exists if it loses only the removal.
+    // /db/c may or may not exist in each case.
     const names = ["", "/db/a", "/db/a /db/c", "/db/b", "/db/b /db/c", "/db/c"];
     expect([...seen].sort()).toEqual(names);
   });
@@ -212,7 +214,8 @@ describe("copies", () => {
     const from = process.cpuUsage();
     for (let i = 0; i < 300; i++) disk.crash({ survival: 0.5, random });
     const { user, system } = process.cpuUsage(from);
-    // Measured at about 0.1 ms each. The limit only catches quadratic behaviour.
+    // A simulated crash was measured at about 0.1 ms. The loose 5 ms limit is meant to catch only
+    // quadratic behaviour.
     expect((user + system) / 1000 / 300).toBeLessThan(5);
   });
 });

@@ -1,4 +1,4 @@
-/** After a slow read, the engine reads asynchronously until the disk is fast again. */
+/** Tests that after a slow read, the engine reads asynchronously until the disk is fast again. */
 import { expect, test } from "vitest";
 import type { Clock } from "../../../native-free-engine/env/clock.ts";
 import { ReadLatencyMonitor } from "../../../native-free-engine/env/read-latency.ts";
@@ -69,7 +69,8 @@ test("time queued in the thread pool does not count as disk latency", async () =
   const reads = Array.from({ length: 12 }, () =>
     monitor.timeAsyncRead(() => new Promise<void>((resolve) => releases.push(resolve))),
   );
-  // The pool has four threads, so the next four reads may spend up to 1 ms in the queue.
+  // The thread pool runs four reads at once, so reads 4 to 7 queue behind reads 0 to 3. The monitor
+  // allows them 1 ms of queueing, so 1.5 ms in total still counts as fast.
   clock.advance(1.5);
   for (const release of releases.slice(4, 7)) release();
   await Promise.all(reads.slice(4, 7));

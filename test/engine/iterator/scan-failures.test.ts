@@ -1,4 +1,7 @@
-/** After a read error, a scan keeps failing until a seek, then resumes without missing entries. */
+/**
+ * Tests that after a read error, a scan keeps failing until a seek, then resumes without missing
+ * entries.
+ */
 import { expect, test } from "vitest";
 import type { Engine, Scan } from "../../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
@@ -20,7 +23,7 @@ function open(disk: MemoryDisk): Promise<Engine> {
   return openWithEnv(env, "/db", { cacheBytes: 0 }, context);
 }
 
-/** Four tables, each with blocks of a few entries. */
+/** Returns a disk with a database of four SSTables, each with a few entries per block. */
 async function filledDisk(): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   const engine = await open(disk);
@@ -51,7 +54,8 @@ test.each([
   for (let read = 1; read === failures + 1; read++) {
     const disk = filled.clone();
     const engine = await open(disk);
-    // One fast read makes later reads and table opens synchronous.
+    // Read once so that the engine measures the disk as fast. It then reads blocks and opens tables
+    // synchronously.
     await engine.scan({ lt: keyOf(9) }).nextMany(9);
     const scan = engine.scan({ reverse });
     disk.failReadAt(disk.reads + read, "EIO");

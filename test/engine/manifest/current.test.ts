@@ -1,4 +1,4 @@
-/** The CURRENT file is replaced atomically and parsed strictly. */
+/** Tests that the CURRENT file is replaced atomically and parsed strictly. */
 import { expect, test } from "vitest";
 import {
   encodeCurrent,

@@ -1,6 +1,6 @@
 /**
- * The manifest keeps acknowledged edits through a crash, distinguishes a torn tail from corruption,
- * and validates every payload.
+ * Tests that the manifest keeps acknowledged edits through a crash, distinguishes a torn tail from
+ * corruption, and validates every payload.
  */
 import { describe, expect, test } from "vitest";
 import { encodeState } from "../../../native-free-engine/manifest/json.ts";
@@ -137,7 +137,10 @@ describe("a crash", () => {
     expect(readTestManifest(disk)).toEqual({ kind: "ok", state: stateAfter(edits), tornBytes: 0 });
   });
 
-  /** Returns true if a crash interrupted the writes. */
+  /**
+   * Writes manifest edits and counts them in `progress`. Returns true if a simulated crash
+   * interrupted the writes.
+   */
   async function writeUntilCrash(
     disk: MemoryDisk,
     progress: { issued: number; acknowledged: number },
@@ -164,7 +167,10 @@ describe("a crash", () => {
 describe("corruption", () => {
   const last = stateAfter(edits);
 
-  /** Expects either a corruption report (returns true) or the correct state (returns false). */
+  /**
+   * Reads `bytes` as the manifest and asserts that the result is a corruption report or the correct
+   * state. Returns true if corruption was reported.
+   */
   function expectDetectedOrIntact(disk: MemoryDisk, bytes: Uint8Array, context: string): boolean {
     disk.replace(path, bytes);
     const found = readTestManifest(disk);

@@ -1,4 +1,4 @@
-/** A version edit either preserves all level invariants or is rejected with a reason. */
+/** Tests that a version edit either preserves all level invariants or is rejected with a reason. */
 import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { levelCount } from "../../../native-free-engine/base/limits.ts";

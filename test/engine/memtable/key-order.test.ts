@@ -1,6 +1,6 @@
 /**
- * Checks memtable cursors against a sorted list while puts continue. The tests write enough keys to
- * split the buckets in which cursors are positioned.
+ * Checks memtable cursors against a sorted list while puts continue. The memtable's sorted index
+ * groups keys into buckets, and the tests write enough keys to split a bucket under an open cursor.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { atEntry, kindValue } from "../../../native-free-engine/base/cursor.ts";
@@ -15,7 +15,10 @@ beforeAll(loadHash);
 type Random = () => number;
 type KeyMaker = (random: Random, i: number) => Uint8Array;
 
-/** Key distributions that stress bucket boundaries, common prefixes and ties in leading bytes. */
+/**
+ * Key generators that stress the memtable's sorted index: its bucket boundaries, common key
+ * prefixes and keys with equal leading bytes.
+ */
 const keyDistributions: Readonly<Record<string, KeyMaker>> = {
   "random bytes": (random) => randomBytes(random, pick(random, 9)),
   "ascending digits": (_, i) => Buffer.from(String(i).padStart(16, "0")),

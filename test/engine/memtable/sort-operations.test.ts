@@ -1,4 +1,7 @@
-/** Operations in an arena sort by key, then newest first, for any set of discriminating bits. */
+/**
+ * Tests that memtable operations sort by key, then newest first, regardless of the bit positions in
+ * which the keys differ.
+ */
 import { expect, test } from "vitest";
 import { sortOperations } from "../../../native-free-engine/memtable/sort-operations.ts";
 import { operationHeaderBytes } from "../../../native-free-engine/wal/operation.ts";

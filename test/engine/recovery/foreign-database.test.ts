@@ -1,4 +1,4 @@
-/** Open, verify, salvage and destroy reject a LevelDB directory without modifying it. */
+/** Tests that open, verify, salvage and destroy reject a LevelDB directory without modifying it. */
 import { expect, test } from "vitest";
 import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import { salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";

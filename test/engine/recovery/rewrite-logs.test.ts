@@ -1,4 +1,6 @@
-/** Recovery loads WAL contents into a memtable if they fit, and writes tables otherwise. */
+/**
+ * Tests that recovery loads WAL contents into a memtable if they fit, and writes tables otherwise.
+ */
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
@@ -81,7 +83,8 @@ test("corruption in a WAL rewritten by recovery is detected", async () => {
     const disk = await diskAfterKill(keys);
     await open(disk, 64 << 10, { run: hangForever });
     const crashedDisk = disk.crash({ survival: 0 });
-    // Deleted WAL files may reappear after the crash.
+    // Corrupt the newest WAL that holds data. Older, deleted WAL files may have reappeared after
+    // the crash.
     const log = crashedDisk
       .files()
       .findLast((path) => isLog(path) && crashedDisk.bytesOf(path).length > 1000);

@@ -1,4 +1,4 @@
-/** Recovery with missing tables and with files that the manifest does not list. */
+/** Tests recovery with missing tables and with files that the manifest does not list. */
 import { expect, test } from "vitest";
 import { tableName } from "../../../native-free-engine/base/file-names.ts";
 import { directory, openFrozen } from "../../support/frozen-env.ts";

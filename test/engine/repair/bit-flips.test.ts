@@ -15,7 +15,10 @@ import {
 import { sized } from "../../support/test-size.ts";
 
 interface Sweep extends SampleShape {
-  /** Open modes and bit masks to test, by file kind. */
+  /**
+   * For each file kind, the cases to test: whether to open the database read-only, and which bits
+   * of the byte to flip.
+   */
   readonly kinds: Readonly<Record<string, readonly FlipMode[]>>;
 }
 
@@ -24,14 +27,20 @@ interface FlipMode {
   readonly mask: (at: number) => number;
 }
 
-/** Distance between tested offsets. A prime, so that samples cover every alignment. */
+/**
+ * Every `stride`th byte is corrupted. Short runs use a prime, so that the tested offsets cover
+ * every alignment.
+ */
 const stride = sized({ short: 17, long: 1 });
 const oneBit = (at: number) => 1 << (at % 8);
 const allBits = () => 0xff;
 const readOnlyOneBit = { readOnly: true, mask: oneBit };
 const readOnlyAllBits = { readOnly: true, mask: allBits };
 const writableAllBits = { readOnly: false, mask: allBits };
-/** Alternates read-only and writable opens by offset. Parities 0 and 1 together cover both. */
+/**
+ * Returns modes that open the database read-only if the corrupted offset has the given parity, and
+ * writable otherwise. Running parities 0 and 1 tests each offset in both modes.
+ */
 const alternatingModes = (parity: number): Sweep["kinds"] => {
   const modes = [
     { readOnly: (at: number) => at % 2 === parity, mask: parity === 0 ? oneBit : allBits },
@@ -87,7 +96,7 @@ const sweeps: readonly Sweep[] = [
 const { stackTraceLimit } = Error;
 
 beforeAll(() => {
-  // Each detected flip throws, so avoid the cost of capturing stack traces.
+  // Disable stack traces for speed, because every detected bit flip throws an error.
   Error.stackTraceLimit = 0;
 });
 

@@ -1,4 +1,6 @@
-/** Inspection describes the contents of intact and corrupt files and locates corruption. */
+/**
+ * Tests that inspection describes the contents of intact and corrupt files and locates corruption.
+ */
 import { expect, test } from "vitest";
 import { describeFileOn, type FileDescription } from "../../../native-free-engine/inspect.ts";
 import { buildSample, filesOf } from "../../support/corruption-samples.ts";

@@ -1,6 +1,6 @@
 /**
- * Salvage makes a corrupt database openable. It recovers data outside the corrupt region, never
- * returns a value that was not written, and can be rerun after a crash.
+ * Tests that salvage makes a corrupt database openable. It recovers data outside the corrupt
+ * region, never returns a value that was not written, and can be rerun after a crash.
  */
 import { expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
@@ -202,7 +202,8 @@ function findWrongKeys(sample: Sample, contents: Contents): readonly string[] {
 }
 
 /**
- * Salvages and returns any violations. One flip or truncation may lose at most one file's entries.
+ * Salvages the database on `disk` and returns a description of each broken guarantee. For example,
+ * one bit flip or truncation may lose the entries of at most one file.
  */
 async function checkSalvage(sample: Sample, disk: MemoryDisk): Promise<readonly string[]> {
   const report = await salvage(disk);
@@ -213,7 +214,8 @@ async function checkSalvage(sample: Sample, disk: MemoryDisk): Promise<readonly 
       findings.push(`value was never written: ${key}`);
   }
   const wrong = findWrongKeys(sample, contents);
-  // Truncation of an unsealed WAL at a record boundary is undetectable.
+  // Allow unreported loss if the database was not closed cleanly, because truncation of its WAL at
+  // a record boundary is undetectable.
   const isTail = !sample.isClosed && report.logEntries > 0;
   if (wrong.length > 0 && report.lost.length === 0 && !isTail) {
     findings.push(`keys differ but no loss was reported: ${wrong}`);

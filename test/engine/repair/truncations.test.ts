@@ -13,12 +13,16 @@ import {
 } from "../../support/corruption-samples.ts";
 import { sized } from "../../support/test-size.ts";
 
-/** Distance between tested offsets. A prime, so that samples cover every alignment. */
+/**
+ * Files are truncated at every `stride`th byte. Short runs use a prime, so that the tested lengths
+ * cover every alignment.
+ */
 const stride = sized({ short: 17, long: 1 });
 const common = ["log", "manifest", "current"];
 const samples = [
   { name: "closed", closes: true, syncs: "never", logs: true, kinds: ["table", ...common] },
-  // Skip tables here: bit-flips.test.ts checks that they equal those of the closed sample.
+  // Skip the killed database's SSTables. They are identical to the closed database's SSTables, as
+  // bit-flips.test.ts checks.
   { name: "killed", closes: false, syncs: "often", logs: true, kinds: common },
   { name: "closed, with a sync", closes: true, syncs: "once", logs: true, kinds: ["log"] },
   { name: "killed, without syncs", closes: false, syncs: "never", logs: true, kinds: ["log"] },

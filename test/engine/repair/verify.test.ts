@@ -1,4 +1,4 @@
-/** Verification reports all corruption by file and offset, with no false positives. */
+/** Tests that verification reports all corruption by file and offset, with no false positives. */
 import { expect, test, vi } from "vitest";
 import { describeFileOn } from "../../../native-free-engine/inspect.ts";
 import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
@@ -104,7 +104,10 @@ test("verify and read-only open succeed while a writer repeatedly replaces the W
   await reader.close();
 });
 
-/** Returns a disk that advances to the next state on each WAL open, so that the open fails. */
+/**
+ * Returns a disk that simulates a concurrent writer. Just before each WAL open, it switches to the
+ * next disk image in `states`, in which that WAL no longer exists.
+ */
 function createRacingDisk(states: readonly MemoryDisk[]): MemoryDisk {
   let [current, ...later] = states;
   return new Proxy(current!, {

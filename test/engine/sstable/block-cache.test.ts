@@ -1,4 +1,4 @@
-/** Block cache capacity, eviction and admission. */
+/** Tests block cache capacity, eviction and admission. */
 import { describe, expect, test } from "vitest";
 import { BlockCache } from "../../../native-free-engine/sstable/block-cache.ts";
 import { seededIntegers } from "../table-fixture.ts";
@@ -99,7 +99,8 @@ test("a full cache admits a block on its second recent miss", () => {
   expect([miss(50), miss(51), miss(50)]).toEqual([false, false, true]);
   put(cache, slots, 50, 4096);
   expect(slots[50]).toBeGreaterThan(0);
-  // A recorded miss expires after twice as many misses as the cache holds blocks.
+  // The cache forgets that a block was missed after twice its capacity (in blocks) of other misses,
+  // so block 51 is not admitted on its next miss.
   for (let block = 60; block < 76; block++) expect(miss(block)).toBe(false);
   expect(miss(51)).toBe(false);
 });

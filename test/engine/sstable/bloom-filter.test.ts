@@ -1,4 +1,4 @@
-/** The inlined Bloom filter is bit-identical to the library implementation. */
+/** Tests that the inlined Bloom filter is bit-identical to the library implementation. */
 import { beforeAll, expect, test } from "vitest";
 import { hash32 } from "../../../native-free-engine/base/hash.ts";
 import {

@@ -1,6 +1,6 @@
 /**
- * Per-value compression (packing) round-trips for whole blocks, single values and values copied by
- * compaction. Corrupt input must not cause out-of-bounds access.
+ * Tests that per-value compression (packing) round-trips for whole blocks, single values and values
+ * copied by compaction. Corrupt input must not cause out-of-bounds access.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { writeU32 } from "../../../native-free-engine/base/bytes.ts";
@@ -139,7 +139,8 @@ describe("a packed body", () => {
       return { key, value, kind: columns.kind[i]!, sequence: 0, expiry: 0 };
     });
     expect(merged.filter(({ kind }) => kind === (kindValue | packedBit)).length).toBe(19);
-    // Start the block with a packed value, which must not be used as the compression reference.
+    // Start the new block with an already compressed (packed) value. The encoder must not use that
+    // value as the reference against which it compresses the other values.
     const body = encodeBody([...merged.slice(1), ...second]);
     const packedAgain = packBody(body, 0, body.length);
     const out = packedAgain?.bytes.slice() ?? text("");

@@ -69,7 +69,10 @@ describe("random moves agree with a sorted array", () => {
   }
 });
 
-/** Makes a random move and returns the expected index, which is out of bounds at either end. */
+/**
+ * Moves the cursor at random from index `at` and returns its expected index in `entries`. The index
+ * is out of bounds if the cursor moved past either end.
+ */
 function moveRandomly(
   cursor: Cursor,
   entries: readonly Entry[],
@@ -135,7 +138,8 @@ describe("readahead", () => {
       else for (cursor.last(); cursor.state === atEntry; cursor.previous()) seen++;
       cursor.close();
       expect(seen).toBe(8000);
-      // The table has 220 blocks of 4 KiB. Reads fetch 1, 2, 4, 8, 16, then about 31 blocks each.
+      // The table has 220 blocks of 4 KiB. Readahead fetches 1, 2, 4, 8, 16 and then about 31
+      // blocks per read, so fewer than 15 reads are needed.
       expect(disk.reads - before).toBeLessThan(15);
     }
     table.release();
@@ -186,7 +190,7 @@ test("a cursor closed during a load releases its table when the load completes",
   const loading = cursor.load();
   cursor.close();
   table.release();
-  // retain() would throw if the table were already closed.
+  // Check that the pending load keeps the table open: retain() throws on a closed table.
   table.retain();
   table.release();
   await loading;

@@ -1,4 +1,4 @@
-/** SSTable lookups, size limits and corruption detection. */
+/** Tests SSTable lookups, size limits and corruption detection. */
 import { beforeAll, describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";

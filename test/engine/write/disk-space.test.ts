@@ -1,4 +1,4 @@
-/** Free-space monitoring and use of the disk reserve. */
+/** Tests free-space monitoring and use of the disk reserve. */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
@@ -9,7 +9,8 @@ test("a disk filled by another process is detected during a write stall", async 
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   disk.capacityBytes = 16 << 20;
-  // One level 0 table causes the maximum write stall but triggers no compaction.
+  // With these limits, a single level 0 table causes the maximum write stall but triggers no
+  // compaction.
   const limits = {
     l0Trigger: 100,
     l0SlowAt: 0,
@@ -129,7 +130,8 @@ test("opening and useReservedSpace writes succeed while half of the reserve is f
   await engine.put("key", "deleted", { frees: true });
   await engine.batch([{ type: "put", key: "key", value: "gone" }], { frees: true });
   setFreeBytes(500 << 10);
-  // Without writes, stats() triggers the free-space check.
+  // Call stats() to make the engine measure free space again, because no write is running to
+  // trigger the check.
   for (let i = 0; i < 3; i++) {
     await clock.sleep(200);
     engine.stats();
@@ -138,7 +140,8 @@ test("opening and useReservedSpace writes succeed while half of the reserve is f
   await engine.close();
 
   setFreeBytes(10);
-  // Opening needs half of the reserve plus the size of the WAL.
+  // Opening the database needs free space of half the disk reserve plus the size of the WAL, 0.6
+  // MiB here.
   const expectedMessage = expect.stringMatching(
     /^cannot open \/db: the disk is full; 0\.6 MiB must be f/,
   );

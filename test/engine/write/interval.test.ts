@@ -1,4 +1,4 @@
-/** With durability "interval", a power cut loses at most the last 100 ms of writes. */
+/** Tests that with durability "interval", a power cut loses at most the last 100 ms of writes. */
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";

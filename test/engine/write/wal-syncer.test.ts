@@ -1,4 +1,4 @@
-/** Acknowledgement of synced writes when the WAL grows or rotates during a sync. */
+/** Tests acknowledgement of synced writes when the WAL grows or rotates during a sync. */
 import { expect, test } from "vitest";
 import { EngineError } from "../../../native-free-engine/errors.ts";
 import type { Segment } from "../../../native-free-engine/memtable/memtable.ts";
@@ -8,7 +8,10 @@ import {
   WalSyncer,
 } from "../../../native-free-engine/write/wal-syncer.ts";
 
-/** Returns a segment with WAL syncs that the test completes manually. */
+/**
+ * Returns a fake segment (a memtable and its WAL). Each WAL sync stays pending until the test
+ * resolves its entry in `running`.
+ */
 function manualSegment(firstSequence: number) {
   const running: Deferred[] = [];
   const log = {

@@ -1,4 +1,6 @@
-/** Stalled writes always settle, even if the flush or WAL write that they wait for fails. */
+/**
+ * Tests that stalled writes always settle, even if the flush or WAL write that they wait for fails.
+ */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";

@@ -46,7 +46,10 @@ afterAll(() => cluster.close());
 const buckets = ["", "carts", "other"] as const;
 const keys = ["user/ada", "user/bob", "user", "admin/x"] as const;
 
-/** The model: a scope matches on bucket and key prefix. */
+/**
+ * Reference model of prefix authorization. Returns true if `prefixes` is undefined, or if an entry
+ * matches the bucket and the start of the key.
+ */
 function isInScope(prefixes: readonly string[] | undefined, bucket: string, key: string): boolean {
   if (prefixes === undefined) return true;
   return prefixes.some((scope) => {

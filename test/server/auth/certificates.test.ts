@@ -1,4 +1,4 @@
-/** Extraction of identities and roles from certificates. */
+/** Tests extraction of identities and roles from certificates. */
 import { X509Certificate } from "node:crypto";
 import { expect, test } from "vitest";
 import {
@@ -16,7 +16,7 @@ function issueAndParse(holder: Parameters<typeof issueCertificate>[1]) {
   );
 }
 
-/** Has only the fields that the parser reads. */
+/** Returns a fake X.509 certificate with only the fields that identity parsing reads. */
 function stubCertificate(overrides: Partial<X509Certificate>): X509Certificate {
   return { subject: "CN=x", validTo: "Jan 1 2040 GMT", ...overrides } as X509Certificate;
 }

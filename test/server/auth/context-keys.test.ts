@@ -1,4 +1,4 @@
-/** Rotation, persistence and propagation of context signing keys. */
+/** Tests rotation, persistence and propagation of context signing keys. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Status } from "../../../src/core/admin/status.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -96,7 +96,8 @@ describe("between nodes", () => {
     await expect.poll(() => offline.contextKeys.keys.map(({ number }) => number)).toEqual([3, 2]);
     expect(offline.contextKeys.keys).toEqual(online.contextKeys.keys);
     expect(online.contextKeys.keys.map(({ number }) => number)).toEqual([3, 2]);
-    // The node rebroadcasts, to reach peers that the sender cannot.
+    // A node that learns new signing keys rebroadcasts them once, for peers that the original
+    // sender cannot reach.
     expect(offline.broadcasts).toHaveLength(1);
     offline.contextKeys.merge(online.contextKeys.keys);
     await Promise.resolve();
@@ -113,7 +114,8 @@ describe("between nodes", () => {
     b.contextKeys.merge(ofA);
     c.contextKeys.merge(ofA);
     c.contextKeys.merge(ofB);
-    // Updates are asynchronous because they are saved first.
+    // Poll until all nodes agree, because a node saves merged keys asynchronously before it uses
+    // them.
     const distinct = (): number =>
       new Set(nodes.map(({ contextKeys }) => formatKeys(contextKeys.keys))).size;
     await expect.poll(distinct).toBe(1);
@@ -139,7 +141,8 @@ describe("between nodes", () => {
       await third.close();
       expect(await client.admin("rotate-context-key")).toEqual({ number: 2 });
       const restarted = await cluster.start("c", { peerSecretFile });
-      // The new key starts signing after 5 s.
+      // Poll for the new key number, because a node starts signing with a rotated key only after 5
+      // s.
       const signingKeyNumber = async (): Promise<number | undefined> =>
         keyNumberOf(Buffer.from(String((await client.get("key")).context), "base64url"));
       await expect.poll(signingKeyNumber, { timeout: 120_000 }).toBe(2);

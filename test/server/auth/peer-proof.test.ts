@@ -1,4 +1,7 @@
-/** Peer secret proofs: replay, tampering, wrong secrets and rotation. */
+/**
+ * Tests the handshake in which nodes prove that they know the peer secret: replay, tampering, wrong
+ * secrets and rotation.
+ */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -41,7 +44,7 @@ test("both sides prove that they know the secret without sending it", () => {
   const answer = result.kind === "proved" ? result.headers : {};
   expect(proof.verifyResponse(answer)).toBe(true);
   expect(proof.verifyResponse({})).toBe(false);
-  // Reflecting the request's proof must fail.
+  // A response that echoes the request's own proof (a reflection attack) must not verify.
   expect(proof.verifyResponse(proof.headers)).toBe(false);
   expect(prove(claims, secrets, now).verifyResponse(answer)).toBe(false);
   expect(JSON.stringify([proof.headers, answer])).not.toContain("a secret");

@@ -1,4 +1,6 @@
-/** Reloading credential files on a running node. Invalid files leave the old ones in effect. */
+/**
+ * Tests reloading credential files on a running node. Invalid files leave the old ones in effect.
+ */
 import { createHash } from "node:crypto";
 import { rmSync, utimesSync } from "node:fs";
 import { connect as connectTls, type TLSSocket } from "node:tls";
@@ -18,7 +20,10 @@ beforeEach(() => {
 
 afterEach(() => cluster.close());
 
-/** Gives each change a distinct mtime, regardless of the file system's time resolution. */
+/**
+ * Number of `touch` calls. Each call sets the mtime one more second ahead, so that changes are
+ * visible at any timestamp resolution.
+ */
 let ticks = 0;
 function touch(...paths: readonly string[]): void {
   ticks += 1;
@@ -102,7 +107,8 @@ test("a new certificate is served without a restart, and an invalid one is ignor
   node.reload();
   const after = await serverFingerprint(node);
   expect(after).not.toBe(before);
-  // This certificate does not match the private key.
+  // Install a certificate that does not match the private key. The node must keep its previous
+  // certificate.
   const [cert] = [cluster.path("node.crt")];
   cluster.write("node.crt", cluster.clientTls("x", "read").cert);
   touch(cert);

@@ -1,4 +1,4 @@
-/** Peer and client authentication on real nodes. */
+/** Tests peer and client authentication on real nodes. */
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { createAuthority, validFor } from "../../../bin/lib/certificates/authority.ts";
@@ -102,7 +102,7 @@ describe("peer authentication", () => {
         await expectRejection(cluster.start("b", { ...joining(first), ...wrong })),
       ).toMatchObject({
         code: "PEER_AUTH_FAILED",
-        // The seed's address must not be repeated.
+        // The error message must not start with the seed node's address twice.
         message: expect.not.stringMatching(/^(\S+:) \1/),
       });
     }

@@ -1,4 +1,4 @@
-/** Parsing and validation of the token file. */
+/** Tests parsing and validation of the token file. */
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";

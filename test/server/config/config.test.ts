@@ -1,4 +1,4 @@
-/** Precedence and validation of node settings, the bind policy and file permissions. */
+/** Tests precedence and validation of node settings, the bind policy and file permissions. */
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** Client connections: request IDs, context signing, limits and protocol violations. */
+/** Tests client connections: request IDs, context signing, limits and protocol violations. */
 import { afterEach, describe, expect, test } from "vitest";
 import { WebSocket } from "ws";
 import { failed } from "../../../src/core/base/failure.ts";

@@ -1,4 +1,4 @@
-/** Peer connections: admission, message loss and reconnection. */
+/** Tests peer connections: admission, message loss and reconnection. */
 import { afterEach, describe, expect, test } from "vitest";
 import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
@@ -90,12 +90,12 @@ test("a starting peer receives queued messages and is not reported down", async 
   first.peers.send(2, ping(1));
   first.peers.send(2, bulkMessage(2));
   await network.ports[2]?.listener.close();
-  // Wait for at least one NOT_READY refusal.
+  // Wait until node 1 has tried to connect and has been refused with NOT_READY at least once.
   await new Promise((resolve) => setTimeout(resolve, 100));
   const second = startPeer(network, 2);
   await until(() => second.received.length === 2);
   expect(first.links).not.toContain("2 down");
-  // Nothing listens at the third address, so its messages are not queued.
+  // Nothing listens at node 3's address, so messages to node 3 are dropped instead of queued.
   first.peers.send(3, ping(3));
   expect(first.links).toContain("3 down");
   expect(first.peers.droppedCount).toBe(1);
@@ -153,7 +153,7 @@ test("revalidation closes only connections with an invalid credential", async ()
   const second = startPeer(network, 2);
   await until(() => second.links.includes("1 up"));
   first.peers.revalidate();
-  // Delivery shows that the connection is still open.
+  // Send a ping to check that revalidation left the connection open.
   second.peers.send(1, ping(1));
   await until(() => first.received.length === 1);
   expect(second.links).toEqual(["1 up"]);
@@ -242,7 +242,8 @@ test("a node ID is pinned to its first certificate name", async () => {
     const refused = await tryPeerUpgrade(address);
     expect([refused.status, JSON.parse(refused.body).code]).toEqual([403, "PEER_AUTH_FAILED"]);
   }
-  // Several nodes may share a certificate.
+  // Several nodes may share a certificate, so node 9 may present the same certificate name as node
+  // 2.
   presented.name = "two";
   expect((await tryPeerUpgrade(address)).status).toBe(101);
   expect((await tryPeerUpgrade(address, { node: 9, epoch: 2 })).status).toBe(101);
@@ -360,7 +361,8 @@ test("a blocked data lane uses bounded memory and does not block pings", async (
   };
   for (let request = 0; request < 128; request++)
     first.peers.send(2, { kind: "forward", request, started: 1, receiver: 1, command });
-  // The lane buffers 32 MiB, and the OS socket buffers take some more.
+  // The number of dropped messages is approximate: the connection queues 32 MiB, and the OS socket
+  // buffers hold a variable amount more.
   expect(first.peers.droppedCount).toBeGreaterThan(80);
   expect(first.peers.droppedCount).toBeLessThan(100);
   first.peers.send(2, ping(1));

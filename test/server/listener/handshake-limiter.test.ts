@@ -1,4 +1,4 @@
-/** Rate and fairness of the handshake token bucket. */
+/** Tests rate and fairness of the handshake token bucket. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { HandshakeLimiter } from "../../../src/server/listener/handshake-limiter.ts";
 

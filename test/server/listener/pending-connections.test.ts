@@ -1,4 +1,4 @@
-/** Limits on unauthenticated connections, and backoff after failed authentication. */
+/** Tests limits on unauthenticated connections, and backoff after failed authentication. */
 import { connect as connectTcp, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { AuthBackoff } from "../../../src/server/auth/authenticator.ts";
@@ -88,7 +88,7 @@ describe("a node with unauthenticated connections", () => {
       const socket = connectTcp({ port, host: "127.0.0.1" }, () => resolve());
       socket.on("error", () => resolve());
       socket.write(write);
-      // A socket emits close only if it is being read.
+      // Read and discard incoming data, because a paused socket does not emit "close".
       socket.resume();
       sockets.push(socket);
     });
@@ -109,7 +109,8 @@ describe("a node with unauthenticated connections", () => {
         await open(node, transport === "over TLS" ? hello : request);
       }
       await early.put("key", "1");
-      // Connect from the same address. Retry, because no slot can be evicted in the first 500 ms.
+      // Connect a real client from the same address as the stalled handshakes. Retry, because the
+      // node evicts a pending connection only once it is 500 ms old.
       const late = await vi.waitFor(() => cluster.connect(node, { token, tls }), {
         timeout: 120_000,
         interval: 100,

@@ -1,4 +1,4 @@
-/** Staged joins, replacement, leaving and loss of the voter quorum, on real nodes. */
+/** Tests staged joins, replacement, leaving and loss of the voter quorum, on real nodes. */
 import { cpSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Client } from "../../../src/client/api.ts";
@@ -133,7 +133,8 @@ describe("a node with a staged join", () => {
     await write(client, "kept");
     const second = await start("n2", { join: [first.address], stage: true });
     expect([second.id, second.state]).toEqual([2, "joining"]);
-    // Joining through the staged node reports its NOT_READY rather than SEED_UNREACHABLE.
+    // One seed is unreachable and the other has not finished joining. The join must fail with the
+    // second seed's NOT_READY, not with SEED_UNREACHABLE.
     const joinAttempt = start("n3", { join: [unreachable, second.address], joinMsMax: 0 });
     const message = expect.stringContaining("node 2 is waiting to join");
     await expect(joinAttempt).rejects.toMatchObject({ code: "NOT_READY", message });
@@ -175,7 +176,8 @@ test("a cluster of one grows to two, and then three, without a failed write", as
   const callers = Array.from({ length: sized({ short: 2, long: 8 }) }, (_, caller) =>
     write(caller),
   );
-  // Writes need two acknowledgements as soon as the second node's epoch is agreed.
+  // Add two nodes while the writes continue. Writes need two acknowledgements as soon as the ring
+  // includes the second node.
   for (const name of ["n2", "n3"]) {
     await start(name, { join: [first.address] });
     await waitForStatus(client, ({ transfers, rebuilding }) => transfers + rebuilding === 0);

@@ -1,4 +1,4 @@
-/** Checkpoints of running nodes, and restoring one node or a whole cluster. */
+/** Tests checkpoints of running nodes, and restoring one node or a whole cluster. */
 import {
   appendFileSync,
   existsSync,
@@ -227,7 +227,8 @@ test("a restored node catches up on writes and deletes since its checkpoint", as
   await withClient(first, async (client) => {
     for (let i = 0; i < 10; i++) expect(await readFromAll(client, `key ${i}`)).toBeUndefined();
     for (let i = 10; i < 20; i++) expect(await readFromAll(client, `key ${i}`)).toBe("new");
-    // Ring changes still work after the restored node's vote recovery.
+    // Creating a bucket needs consensus, so it shows that ring changes still work after the
+    // restored node has recovered its Paxos votes.
     await client.createBucket("last");
   });
 });
@@ -311,7 +312,10 @@ describe("a restore is refused", () => {
   });
 
   test("from a missing, non-node or damaged checkpoint", async () => {
-    expect(await restoreError(join(base, "nowhere"))).toMatchObject({ code: "CHECKPOINT_INVALID" });
+    expect(await restoreError(join(base, "nowhere"))).toMatchObject({
+      code: "CHECKPOINT_INVALID",
+      message: expect.stringMatching(/the path does not exist; pass .*node-ID/),
+    });
     const other = await openEngine(join(base, "embedded"));
     await other.put("key", "value");
     await other.close();
@@ -325,6 +329,14 @@ describe("a restore is refused", () => {
     bytes[middle] = (bytes[middle] ?? 0) ^ 0x40;
     writeFileSync(join(path, log), bytes);
     expect(await restoreError(path)).toMatchObject({ code: "CHECKPOINT_INVALID" });
+  });
+
+  test("from a checkpoint's parent directory, naming the directory to pass", async () => {
+    const path = await checkpointOfOne();
+    expect(await restoreError(join(path, ".."))).toMatchObject({
+      code: "CHECKPOINT_INVALID",
+      message: expect.stringContaining(`pass the directory of the node to restore: ${path}`),
+    });
   });
 
   test("from a checkpoint that contains a symbolic link", async () => {

@@ -1,4 +1,4 @@
-/** Logging and forced compaction on a full disk. */
+/** Tests logging and forced compaction on a full disk. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { EngineStats } from "../../../native-free-engine/index.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
