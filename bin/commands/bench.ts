@@ -10,7 +10,7 @@ import { usageError } from "../lib/exit.ts";
 
 export const benchCommand: CommandSpec = {
   name: "bench",
-  summary: "benchmark the engine or a cluster (-e); see kvctl bench -h",
+  summary: 'benchmark the engine or a cluster (-e); see "kvctl bench -h"',
   arguments: [["[arguments...]", "benchmark name and options"]],
   examples: [
     "kvctl bench engine --n 100000 --rounds 3",
@@ -38,7 +38,7 @@ async function bench(invocation: Invocation): Promise<number> {
   if (db !== undefined) {
     throw usageError(
       "bench does not accept --db; it creates temporary databases",
-      "use kvctl bench … --dir DIR to choose their location",
+      'use "kvctl bench … --dir DIR" to choose their location',
     );
   }
   const endpointArgs = endpoints === undefined ? [] : ["-e", endpoints];

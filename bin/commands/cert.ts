@@ -71,7 +71,10 @@ async function createNodeCertificate(invocation: Invocation): Promise<void> {
   refuseOptions(invocation, ["role"]);
   const [, list] = invocation.args;
   if (list === undefined) {
-    throw usageError("missing host names", "kvctl cert create-node node1.example.com,10.0.0.1");
+    throw usageError(
+      "missing host names",
+      "example: kvctl cert create-node node1.example.com,10.0.0.1",
+    );
   }
   const { validateCertificateName, parseHosts } = await import("../lib/certificates/authority.ts");
   const hosts = parseHosts(list);
@@ -81,7 +84,7 @@ async function createNodeCertificate(invocation: Invocation): Promise<void> {
   const { files, pair } = await issueAndWrite(invocation, name, { kind: "node", name, hosts });
   const tls = tlsFlags(directory, files);
   return printCreated(invocation, { files, pair }, [
-    "next: create a client certificate, then start the nodes",
+    "next: create a client certificate, then start the nodes; for two nodes on this host:",
     `  kvctl cert create-client NAME --role admin --dir ${directory}`,
     `  kvctl serve --data n1 --listen ${hosts[0]}:7400 ${tls}`,
     `  kvctl serve --data n2 --listen ${hosts[0]}:7401 --join ${hosts[0]}:7400 ${tls}`,
@@ -92,7 +95,7 @@ async function createClientCertificate(invocation: Invocation): Promise<void> {
   refuseOptions(invocation, ["name"]);
   const [, given] = invocation.args;
   if (given === undefined)
-    throw usageError("missing client name", "kvctl cert create-client NAME --role read");
+    throw usageError("missing client name", "example: kvctl cert create-client NAME --role read");
   const { validateCertificateName } = await import("../lib/certificates/authority.ts");
   const name = validateCertificateName(given);
   const role = parseRole(invocation);
@@ -117,7 +120,7 @@ async function issueAndWrite(invocation: Invocation, stem: string, identity: Cer
   const authority = pairPaths(directory, "ca");
   if (!exists(authority.certificate) || !exists(authority.key)) {
     throw new CommandError("FILE", `no CA in ${directory}: ca.crt or ca.key is missing`, {
-      hint: `create one with kvctl cert create-ca --dir ${directory}`,
+      hint: `create one with "kvctl cert create-ca --dir ${directory}"`,
     });
   }
   rejectExistingFiles(files);

@@ -13,11 +13,11 @@ export const checkpointCommand: CommandSpec = {
   summary: "create a consistent backup of a database, or of each node, using hard links",
   arguments: [
     [
-      "<directory>",
+      "<directory-or-name>",
       "with --db: a new directory on the same file system; with -e: a checkpoint name",
     ],
   ],
-  options: [["--node <id>", "-e: checkpoint only this node"], flags.timeout],
+  options: [["--node <id>", "cluster only: checkpoint only this node"], flags.timeout],
   examples: [
     "kvctl --db data checkpoint backup",
     "kvctl -e localhost:7400 checkpoint monday",

@@ -16,21 +16,28 @@ export const cleanupCommand: CommandSpec = {
 interface CleanupReply {
   readonly nodes: readonly {
     readonly node: number;
+    /** Number of keys that GC can shrink: tombstones, and live keys with version metadata. */
     readonly reapable: number;
     readonly tombstones: number;
+    /** Number of GC rounds that the node has completed as coordinator since it started. */
     readonly rounds: number;
+    /** Number of GC rounds that the node is coordinating now. */
     readonly running: number;
     readonly lastFailure: string;
   }[];
 }
 
 function cleanupText(reply: CleanupReply): string {
-  return formatTable(reply.nodes, {
+  const table = formatTable(reply.nodes, {
     node: (row) => row.node,
-    "keys with GC metadata": (row) => count(row.reapable),
+    "keys to clean": (row) => count(row.reapable),
     tombstones: (row) => count(row.tombstones),
-    "GC rounds coordinated": (row) => count(row.rounds),
-    running: (row) => count(row.running),
+    "rounds completed": (row) => count(row.rounds),
+    "rounds running": (row) => count(row.running),
     "last failure": (row) => row.lastFailure || "-",
   });
+  return (
+    `${table}keys to clean: tombstones, plus live keys that will lose only version metadata\n` +
+    "rounds: garbage collection rounds that the node has coordinated since it started\n"
+  );
 }

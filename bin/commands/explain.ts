@@ -39,7 +39,7 @@ async function explain({ args, output }: Invocation): Promise<void> {
   if (found === undefined) {
     throw usageError(
       `unknown error code ${JSON.stringify(given)}`,
-      "run kvctl explain to list all codes",
+      'run "kvctl explain" to list all codes',
     );
   }
   await output.result(found, explanationText(found));

@@ -128,7 +128,7 @@ async function quorumHint(
   client: Client,
   exported: readonly BucketRecord[],
 ): Promise<string> {
-  const restart = "start the nodes that kvctl status shows as down";
+  const restart = 'start the nodes that "kvctl status" shows as down';
   // If the status request fails, assume a default read quorum of 1, so that the hint lists every
   // bucket with a larger quorum.
   const status = sendAdminRequest<Status>(invocation, client, "status");
@@ -138,7 +138,7 @@ async function quorumHint(
   const list = stricter.map(({ name, r }) => `bucket ${quote(name)} has r=${r}`).join(", ");
   return (
     `${list}, and export uses the largest r; ${restart}, or lower r during the export with ` +
-    `kvctl bucket set NAME --r ${cluster.r} (a lower r can miss recent writes)`
+    `"kvctl bucket set NAME --r ${cluster.r}" (a lower r can miss recent writes)`
   );
 }
 

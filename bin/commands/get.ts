@@ -21,8 +21,8 @@ export const getCommand: CommandSpec = {
   summary: "print the raw value of a key; exit 3 if the key does not exist",
   arguments: [["<key>", "the key"]],
   options: [
-    ["--siblings", "-e: print all siblings (concurrently written values)"],
-    ["--resolve <how>", "-e: merge siblings with a resolver: lww, union or counter"],
+    ["--siblings", "cluster only: print all siblings (concurrently written values)"],
+    ["--resolve <how>", "cluster only: merge siblings with a resolver: lww, union or counter"],
     flags.bucket,
     flags.readQuorum,
     flags.strict,

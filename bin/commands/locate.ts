@@ -24,7 +24,9 @@ interface LocateReply {
   readonly partition: number;
   readonly partitions: number;
   readonly owners: readonly NodeInfo[];
+  /** Fallback nodes, which store hints while an owner is down. */
   readonly standIns: readonly NodeInfo[];
+  /** The owners after a pending partition move, or null if no move is pending. */
   readonly future: readonly NodeInfo[] | null;
 }
 

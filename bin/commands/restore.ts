@@ -6,7 +6,7 @@ import { usageError } from "../lib/exit.ts";
 export const restoreCommand: CommandSpec = {
   name: "restore",
   summary: "restore a node's data directory from a checkpoint",
-  arguments: [["<checkpoint>", "a node-ID directory created by kvctl checkpoint"]],
+  arguments: [["<checkpoint>", 'a node-ID directory created by "kvctl checkpoint"']],
   options: [
     ["--data <dir>", "destination directory; must be empty or not exist"],
     [
@@ -39,9 +39,13 @@ async function restore(invocation: Invocation): Promise<void> {
   const checkpoint = args[0] ?? "";
   const restored = await restoreNode({ checkpoint, data, whole: whole as string, addresses });
   const { id, clusterId, address } = restored;
+  const cluster = whole === undefined ? "cluster" : "new cluster";
+  const newIdNote = "the cluster ID has changed: restore every node, then restart all clients\n";
   const text =
-    `restored node ${id} of cluster ${clusterId.slice(0, 8)} to ${data}\n` +
-    `start it with kvctl serve --data ${data} --listen ${address}\n`;
+    `restored node ${id} of ${cluster} ${clusterId.slice(0, 8)} to ${data}\n` +
+    (whole === undefined ? "" : newIdNote) +
+    "start the node with this command, adding its original --config or TLS and credential flags:" +
+    `\n  kvctl serve --data ${data} --listen ${address}\n`;
   await output.result(restored, text);
 }
 

@@ -12,10 +12,10 @@ import { size } from "../lib/units.ts";
 export const ringCommand: CommandSpec = {
   name: "ring",
   summary: "show partition ownership; ring force recovers from a lost voter quorum",
-  arguments: [["[verb]", "force: use when kvctl status reports no voter quorum"]],
+  arguments: [["[verb]", 'force: use when "kvctl status" reports no voter quorum']],
   options: [
-    ["--lost <nodes>", "force: comma-separated IDs of permanently lost nodes, if any"],
-    ["--yes", "force: apply the change instead of only printing the plan"],
+    ["--lost <nodes>", "with force: comma-separated IDs of permanently lost nodes, if any"],
+    ["--yes", "with force: apply the change instead of only printing the plan"],
     flags.timeout,
   ],
   examples: ["kvctl -e localhost:7400 ring", "kvctl -e localhost:7400 ring force --lost 2,3 --yes"],
@@ -43,18 +43,19 @@ function ringText(state: RingState, sizes: ReadonlyMap<number, string>): string 
   const present = state.members.filter((member) => member.state !== "left");
   const picture = renderRing(state).map((line) => `${line.trimEnd()}\n`);
   const table = formatTable(present, {
-    mark: (member) => memberSymbol(state.members.indexOf(member)),
+    symbol: (member) => memberSymbol(state.members.indexOf(member)),
     id: ({ id }) => id,
     address: ({ address }) => address,
     dc: ({ dc }) => dc,
     weight: ({ weight }) => weight,
     partitions: ({ id }) => state.owners.filter((owners) => owners.includes(id)).length,
-    "partitions as first replica": ({ id }) =>
-      state.owners.filter((owners) => owners[0] === id).length,
+    "as first replica": ({ id }) => state.owners.filter((owners) => owners[0] === id).length,
     bytes: ({ id }) => sizes.get(id) ?? "-",
   });
   const title = `${state.owners.length} partitions, ${state.n} replicas, epoch ${state.epoch}\n`;
-  return `${title}${picture.join("")}${table}${balanceText(state)}`;
+  const caption =
+    "partitions run clockwise from the top; each symbol is the node with the first replica\n";
+  return `${title}${caption}${picture.join("")}${table}${balanceText(state)}`;
 }
 
 /** For each data centre, the lowest and highest ownership relative to a node's weighted share. */
@@ -85,7 +86,7 @@ const dataLossWarning = [
 ] as const;
 const voteResetWarning = [
   "ring force will restart membership voting without removing any node",
-  "if kvctl status reports no voter quorum, repeat the command with --yes",
+  'if "kvctl status" reports no voter quorum, repeat the command with --yes',
 ] as const;
 
 /** Runs `ring force`. Requires --yes even in scripts, because the command can lose data. */

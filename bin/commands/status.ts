@@ -86,7 +86,8 @@ export function statusText(cluster: Status): string {
     dc: (node) => node.dc,
     rack: (node) => node.rack,
     weight: (node) => node.weight,
-    owns: (node) => (owned === 0 ? "-" : `${((100 * node.partitions) / owned).toFixed(1)}%`),
+    "share of replicas": (node) =>
+      owned === 0 ? "-" : `${((100 * node.partitions) / owned).toFixed(1)}%`,
     "pending hints": (node) => count(node.hints),
     // Nodes running release 0.1.0 do not report a software version.
     version: (node) => node.version ?? "-",
@@ -125,11 +126,13 @@ function healthLines(cluster: Status): string[] {
     );
     lines.push(`  ${membershipLock}`);
   }
-  if (staged > 0) lines.push(`  ${plural(staged, "change")} staged; see kvctl plan`);
+  if (staged > 0) lines.push(`  ${plural(staged, "change")} staged; see "kvctl plan"`);
   if (rebuilding > 0) {
     const left = timeLeftMs === null ? "" : `, about ${duration(timeLeftMs)} left`;
     lines.push(`! ${plural(rebuilding, "replica")} rebuilding${left}`);
   }
-  lines.push(rootsAgree ? "  all replicas agree" : "  replicas have not converged yet");
+  if (rootsAgree) lines.push("  all replicas agree");
+  else if (nodes.every(({ live }) => live)) lines.push("  replicas have not converged yet");
+  else lines.push("  cannot compare all replicas while a node is down");
   return lines;
 }

@@ -71,7 +71,7 @@ async function createToken(invocation: Invocation): Promise<void> {
   const secretText = randomBytes(secretBytes).toString("base64url");
   const { name = `${role}-${randomBytes(3).toString("hex")}`, prefix: prefixes, out } = options;
   if (records.some((record) => record.name === name)) {
-    const hint = "use a different --name, or remove the token with kvctl token revoke";
+    const hint = 'use a different --name, or remove the token with "kvctl token revoke"';
     throw usageError(`${path} already has a token named ${String(name)}`, hint);
   }
   const expires = parseExpiry(options["expires"]);
@@ -116,13 +116,13 @@ async function listTokens(invocation: Invocation): Promise<void> {
 }
 
 async function revokeToken(invocation: Invocation, name: string | undefined): Promise<void> {
-  if (name === undefined) throw usageError("missing token name", "see kvctl token list");
+  if (name === undefined) throw usageError("missing token name", 'see "kvctl token list"');
   const path = requireFile(tokenFilePath(invocation));
   const records = await readTokenFile(path);
   const rest = records.filter((record) => record.name !== name);
   if (rest.length === records.length) {
     throw new CommandError("NOT_FOUND", `${path} has no token ${JSON.stringify(name)}`, {
-      hint: "see kvctl token list",
+      hint: 'see "kvctl token list"',
     });
   }
   await writeTokenFile(path, rest);
@@ -130,7 +130,8 @@ async function revokeToken(invocation: Invocation, name: string | undefined): Pr
 }
 
 async function createPeerSecret({ output }: Invocation, path: string | undefined): Promise<void> {
-  if (path === undefined) throw usageError("missing output file", "kvctl token secret peer.secret");
+  if (path === undefined)
+    throw usageError("missing output file", "example: kvctl token secret peer.secret");
   const { randomBytes } = await import("node:crypto");
   const content = `${randomBytes(secretBytes).toString("base64url")}\n`;
   await writeNewFile(path, content, 0o600);
@@ -141,7 +142,7 @@ async function createPeerSecret({ output }: Invocation, path: string | undefined
 function tokenFilePath({ options }: Invocation): string {
   const { tokenFile } = options;
   if (typeof tokenFile === "string" && tokenFile !== "") return tokenFile;
-  throw usageError("missing --token-file", "use the same file as kvctl serve --token-file");
+  throw usageError("missing --token-file", 'use the same file as "kvctl serve --token-file"');
 }
 
 function parseExpiry(given: unknown): string | undefined {
@@ -176,6 +177,6 @@ async function parseTokenFile(path: string, text: string): Promise<readonly Toke
 function requireFile(path: string): string {
   if (exists(path)) return path;
   throw new CommandError("FILE", `${path} does not exist`, {
-    hint: "kvctl token create creates the file",
+    hint: 'create the file with "kvctl token create"',
   });
 }

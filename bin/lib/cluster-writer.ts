@@ -82,7 +82,7 @@ export class ClusterWriter {
       const subject = `cannot create bucket ${quote(bucket)}`;
       if (!isClusterError(error) || !invalidSettingsCodes.includes(error.code))
         throw prefixError(subject, error);
-      const remedy = error.code === "BUCKET_EXISTS" ? "; change it with kvctl bucket set" : "";
+      const remedy = error.code === "BUCKET_EXISTS" ? '; change it with "kvctl bucket set"' : "";
       return { problem: `${subject}: ${error.message}${remedy}` };
     }
     this.#buckets = undefined;

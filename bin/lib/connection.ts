@@ -159,7 +159,7 @@ async function readToken(path: string): Promise<string> {
   const token = /\s/.test(text) ? secretLines(text).join("\n") : text;
   if (/^[\x21-\x7e]{1,512}$/.test(token) && !token.startsWith("{")) return token;
   throw new CommandError("FILE", `${path} must contain exactly one token`, {
-    hint: "use the token printed by kvctl token create, not the server's file of token hashes",
+    hint: `use the token printed by "kvctl token create", not the server's file of token hashes`,
   });
 }
 

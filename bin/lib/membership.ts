@@ -11,7 +11,9 @@ import { plural, size } from "./units.ts";
 export interface ChangeReply {
   readonly epoch: number;
   readonly generation: number;
+  /** Number of pending partition moves. */
   readonly moves: number;
+  /** Number of staged membership changes. */
   readonly staged: number;
 }
 
@@ -76,12 +78,12 @@ async function confirm({ options, output }: Invocation, question: string): Promi
 export function appliedChangeText(verb: string, { epoch }: ChangeReply, copies: number): string {
   if (copies === 0) return `${verb} in epoch ${epoch}; no data moves\n`;
   const count = plural(copies, "replica");
-  return `${verb} in epoch ${epoch}; transferring ${count}, see kvctl transfers\n`;
+  return `${verb} in epoch ${epoch}; transferring ${count}, see "kvctl transfers"\n`;
 }
 
 function stagedText({ staged }: ChangeReply): string {
   const others = staged < 2 ? "" : ` with ${plural(staged - 1, "other change")}`;
-  return `staged${others}; review with kvctl plan, then run kvctl commit\n`;
+  return `staged${others}; review with "kvctl plan", then run "kvctl commit"\n`;
 }
 
 /** Formats a plan: the changes, the required transfers and the resulting ownership. */

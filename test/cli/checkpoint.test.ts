@@ -46,6 +46,7 @@ test("a node that lost its disk is restored from a checkpoint, and catches up", 
   rmSync(data, { recursive: true });
   const restored = await kvctlInProcess(["restore", path, "--data", data]);
   expect(restored).toMatchObject({ code: 0, stderr: "" });
+  expect(restored.stdout).toContain("original --config or TLS and credential flags");
   expect(restored.stdout).toContain(`kvctl serve --data ${data} --listen ${third?.address}`);
   const restarted = await serve(["--data", data]);
   expect(restarted).toMatchObject({ id: third?.id, address: third?.address });

@@ -234,7 +234,9 @@ describe("admin commands", () => {
     const text = (await run("ring")).stdout;
     expect(text).toMatch(/^256 partitions, 3 replicas, epoch \d+\n/);
     expect(text).toMatch(/^ *1 +1 +127\.0\.0\.1:\d+ +dc1 +1 +256 +8\d +[\d.]+ \w+\n/m);
-    expect(text).toContain("dc1: nodes own 100.0% to 100.0% of their target share");
+    expect(text).toContain(
+      "dc1: each node stores 100.0% to 100.0% of the replicas expected for its weight",
+    );
   });
 
   test("locate, versions and trace show a key's owners, versions and request steps", async () => {

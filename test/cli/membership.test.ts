@@ -38,7 +38,7 @@ test("a staged join appears in plan and is committed by plan ID", async () => {
   const node = await startStagedNode("n3");
   expect(node.id).toBe(3);
   await expect.poll(() => node.stderr()).toContain("the join is staged");
-  expect(node.stderr()).toContain("plan, then run kvctl commit");
+  expect(node.stderr()).toContain('plan", then run "kvctl commit"');
   const shown = await run("plan");
   expect(shown.code).toBe(0);
   expect(shown.stdout).toContain(`node 3 (${node.address}) joins`);
@@ -54,7 +54,9 @@ test("a staged join appears in plan and is committed by plan ID", async () => {
   await expect.poll(async () => (await status()).transfers, { timeout: 120_000 }).toBe(0);
   expect((await run("transfers")).stdout).toBe("no transfers in progress\n");
   const ring = await run("ring");
-  expect(ring.stdout).toContain("dc1: nodes own 100.0% to 100.0% of their target share");
+  expect(ring.stdout).toContain(
+    "dc1: each node stores 100.0% to 100.0% of the replicas expected for its weight",
+  );
   expect((await run("commit")).code).toBe(4);
 });
 

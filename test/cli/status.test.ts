@@ -55,3 +55,10 @@ test("differing partitions carry over to the next poll only if all replicas are 
     expect(nextPollArgs({ ...found, ...incomplete })).toEqual({});
   }
 });
+
+test("status distinguishes a down node from replicas that differ", () => {
+  const differing = { ...healthy, rootsAgree: false };
+  expect(statusText(differing)).toContain("replicas have not converged yet");
+  const nodes = [node(1), node(2), { ...node(3), live: false }];
+  expect(statusText({ ...differing, nodes })).toContain("cannot compare all replicas");
+});

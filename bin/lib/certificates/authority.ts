@@ -33,7 +33,7 @@ export interface Validity {
   readonly until: Date;
 }
 
-const renewalHint = "run kvctl cert create-ca --dir NEW; the --tls-ca file can contain both CAs";
+const renewalHint = 'run "kvctl cert create-ca --dir NEW"; the --tls-ca file can contain both CAs';
 const dayMs = 86_400_000;
 /** Certificates become valid this long before creation, to allow for machines with slow clocks. */
 const backdateMs = 300_000;
@@ -61,7 +61,7 @@ export function issueCertificate(
   if (signer === undefined) {
     throw usageError(
       "ca.crt and ca.key are not a matching P-256 CA certificate and key",
-      "create both with kvctl cert create-ca in an empty directory",
+      'create both with "kvctl cert create-ca" in an empty directory',
     );
   }
   const { end } = signer;
