@@ -15,6 +15,7 @@ export interface CallRequest {
   readonly command: Command;
   /** The ring position that selects the owners. Undefined if any node can serve the request. */
   readonly position: Pick<Key, "high"> | undefined;
+  /** The signed causal context of a write. */
   readonly token: Uint8Array | undefined;
   /** The preferred coordinator, or 0 for none. */
   readonly preferred: NodeId;

@@ -78,7 +78,7 @@ class ClusterClient extends ClusterBucket implements Client {
       timeoutMs,
       ring: () => pool.ring,
       updateQueue: new UpdateQueue(),
-      increments: new Incrementer(),
+      incrementer: new Incrementer(),
     };
     super("", deps);
     this.#pool = pool;

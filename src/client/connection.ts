@@ -19,6 +19,7 @@ import { RequestWindow } from "./request-window.ts";
 
 export interface NodeReply {
   readonly result: Result;
+  /** The signed causal context of the result. */
   readonly token: Uint8Array | undefined;
 }
 

@@ -50,6 +50,7 @@ interface EndpointState {
 
 export interface ConnectionPoolOptions {
   readonly endpoints: readonly string[];
+  /** True to send each request directly to an owner of its key. */
   readonly isAware: boolean;
   readonly headers: Readonly<Record<string, string>>;
   /** TLS settings for all connections, or undefined for plaintext. */

@@ -7,6 +7,7 @@ import { AbortWatch } from "./abort-watch.ts";
 import { abortedError } from "./call.ts";
 
 interface QueuedUpdate {
+  /** Identifies the bucket and key to update. */
   readonly name: string;
   /** The longest wait for earlier updates of the key. */
   readonly waitMs: number;

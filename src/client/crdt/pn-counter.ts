@@ -11,7 +11,9 @@ import { type Crdt, decodeTaggedObject, encodeJson } from "./crdt.ts";
 type Counts = ReadonlyMap<string, number>;
 
 export interface PnCounter {
+  /** The total of the increments of each writer. */
   readonly up: Counts;
+  /** The total of the decrements of each writer. */
   readonly down: Counts;
 }
 

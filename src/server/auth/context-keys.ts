@@ -46,10 +46,12 @@ export class ContextKeys {
     return this.#keys;
   }
 
+  /** Signs a causal context for `key`, so that a client cannot alter it. */
   seal(seen: ContextPayload, key: Key): Uint8Array {
     return signContext(seen, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);
   }
 
+  /** Verifies and decodes a signed causal context that a client sent for `key`. */
   open(token: Uint8Array, key: Key): ContextVerification {
     return verifyContext(token, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);
   }

@@ -37,6 +37,7 @@ export type PeerAuthenticator = OutboundAuth &
 
 export interface PeersDeps {
   readonly self: NodeId;
+  /** The start time of this node's process, in Unix milliseconds. */
   readonly started: number;
   readonly ring: RingState;
   readonly flusher: OutboxFlusher;

@@ -14,6 +14,7 @@ import type { Log } from "../logging/log.ts";
 /** A connection attempt by a node of another cluster that considers this node its peer. */
 export interface ForeignClaim {
   readonly clusterId: string;
+  /** The ID of the connecting node in its own cluster. */
   readonly by: NodeId;
   /** The advertised address of the claiming node, if it sent one. */
   readonly address: string | undefined;
