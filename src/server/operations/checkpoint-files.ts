@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 
 /** What exists at a path. Files and symbolic links, which are not followed, count as `other`. */
-export type PathKind = "nothing" | "empty directory" | "directory" | "other";
+export type PathKind = "missing" | "empty directory" | "directory" | "other";
 
 export function pathKind(path: string): PathKind {
   try {
@@ -12,7 +12,7 @@ export function pathKind(path: string): PathKind {
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     // ENOTDIR: the path is below a regular file.
-    if (code === "ENOENT" || code === "ENOTDIR") return "nothing";
+    if (code === "ENOENT" || code === "ENOTDIR") return "missing";
     throw error;
   }
   return fs.readdirSync(path).length === 0 ? "empty directory" : "directory";
@@ -44,6 +44,14 @@ export function removeDirectory(path: string): void {
 function dataEntries(directory: string): fs.Dirent[] {
   const entries = fs.readdirSync(directory, { withFileTypes: true });
   return entries.filter((entry) => !(entry.isSocket() && entry.name.startsWith("LOCK-")));
+}
+
+/** Returns the paths of the `node-ID` subdirectories of `directory`, sorted by name. */
+export function findNodeCheckpoints(directory: string): string[] {
+  return dataEntries(directory)
+    .filter((entry) => entry.isDirectory() && /^node-\d+$/.test(entry.name))
+    .map(({ name }) => join(directory, name))
+    .sort();
 }
 
 export function findNonRegularFile(directory: string): string | undefined {

@@ -39,7 +39,7 @@ async function makeCheckpoint(engine: Engine, parent: string, id: NodeId) {
   const partial = join(parent, `.node-${id}.partial`);
   try {
     makeCheckpointDirectory(parent);
-    if (pathKind(path) !== "nothing") {
+    if (pathKind(path) !== "missing") {
       const message = `${path} already exists; choose another checkpoint name`;
       throw new ClusterError("CHECKPOINT_EXISTS", message);
     }

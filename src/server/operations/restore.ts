@@ -33,6 +33,7 @@ import { encodeIdentity, type Identity, identityRecordName } from "../membership
 import type { Membership } from "../membership/startup.ts";
 import {
   copyFiles,
+  findNodeCheckpoints,
   findNonRegularFile,
   pathKind,
   removeDirectory,
@@ -88,18 +89,30 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
 }
 
 function requireEmpty(path: string): void {
-  if (["nothing", "empty directory"].includes(pathKind(path))) return;
+  if (["missing", "empty directory"].includes(pathKind(path))) return;
   const message = `${path} already exists and is not an empty directory`;
   throw new ClusterError("DATA_DIR_NOT_EMPTY", message);
 }
 
+const pathProblems = {
+  missing: "the path does not exist",
+  "empty directory": "the directory is empty",
+  other: "the path is a file or symbolic link, not a directory",
+};
+const pathAdvice = "pass one node's checkpoint directory, such as DATA-checkpoints/NAME/node-ID";
+
 /** Verifies every byte, so that damage is found before a node depends on the data. */
 async function verifyCheckpoint(path: string): Promise<void> {
   const kind = pathKind(path);
-  if (kind !== "directory") throw invalidCheckpoint(path, kind === "other" ? "a file" : kind);
+  if (kind !== "directory") throw invalidCheckpoint(path, `${pathProblems[kind]}; ${pathAdvice}`);
+  const nodeCheckpoints = findNodeCheckpoints(path);
+  if (nodeCheckpoints.length > 0) {
+    const advice = `pass the directory of the node to restore: ${nodeCheckpoints.join(" or ")}`;
+    throw invalidCheckpoint(path, `each node's checkpoint is in a subdirectory; ${advice}`);
+  }
   const nonRegular = findNonRegularFile(path);
   if (nonRegular !== undefined)
-    throw invalidCheckpoint(path, `${join(path, nonRegular)} is not a regular file`);
+    throw invalidCheckpoint(path, `${join(path, nonRegular)} is not a regular file; ${pathAdvice}`);
   const report = await verifyEngine(path).catch((error: unknown) => {
     throw invalidCheckpoint(path, messageOf(error));
   });
