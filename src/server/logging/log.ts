@@ -4,6 +4,7 @@
  */
 
 import { isatty } from "node:tty";
+import { eventMessages } from "./event-messages.ts";
 import { logSink } from "./log-sink.ts";
 
 export type LogLevel = "silent" | "error" | "warn" | "info" | "debug";
@@ -45,12 +46,17 @@ export async function openLog(level: LogLevel): Promise<Log> {
   );
   sink.onRecovered = (dropped) => logger.error({ lines: dropped }, "log.dropped");
   return {
-    debug: (event, fields) => logger.debug({ ...fields }, event),
-    info: (event, fields) => logger.info({ ...fields }, event),
-    warn: (event, fields) => logger.warn({ ...fields }, event),
-    error: (event, fields) => logger.error({ ...fields }, event),
-    audit: (event, fields) => logger.audit({ audit: true, ...fields }, event),
+    debug: (event, fields) => logger.debug(withMessage(event, fields), event),
+    info: (event, fields) => logger.info(withMessage(event, fields), event),
+    warn: (event, fields) => logger.warn(withMessage(event, fields), event),
+    error: (event, fields) => logger.error(withMessage(event, fields), event),
+    audit: (event, fields) => logger.audit({ audit: true, ...withMessage(event, fields) }, event),
   };
+}
+
+/** Adds the event's `message` field. pino omits the field if the event has no message. */
+function withMessage(event: string, fields: object | undefined): object {
+  return { ...fields, message: eventMessages[event] };
 }
 
 /** Calls `emit` at most once per `intervalMs`, with the number of calls suppressed in between. */

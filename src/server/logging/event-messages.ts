@@ -1,0 +1,31 @@
+/**
+ * The `message` field of log events whose names do not explain themselves. Event names never
+ * change, because alerts match on them. Messages are for people and may change.
+ */
+export const eventMessages: Readonly<Record<string, string>> = {
+  "auth.ended": "closed a client connection because its token or certificate is no longer valid",
+  "client.closed": "closed a client connection that violated the protocol or read too slowly",
+  "cluster.founded": "created a new cluster",
+  "context-key.not-kept": "could not save a context signing key; check the disk",
+  "core.failed": "an internal error interrupted one request or message; report it as a bug",
+  "core.refused": "an internal operation or a peer's message failed or was rejected",
+  "disk.has-room": "the disk has free space again, and the node accepts writes",
+  "disk.not-merged": "compaction failed on a full disk; remove other files to free space",
+  "join.tried": "no seed node has accepted the join request yet",
+  "node.cleaned": "a tombstone GC round completed",
+  "node.damage": "found corrupt or unreadable data; check the disk",
+  "node.epoch": "the ring changed to a new epoch",
+  "node.exchanged": "an anti-entropy exchange completed",
+  "node.forgotten": "the data directory was rolled back to an older copy; rebuilding from peers",
+  "node.hint-kept": "stored a hint for an unreachable owner",
+  "node.insecure": "listening on a non-loopback address with TLS or authentication missing",
+  "node.moves-stuck": 'partition moves are not progressing; check "kvctl transfers"',
+  "node.rival": "stopping: this node created a new cluster at another cluster's member address",
+  "node.standing": "the replica state of a partition changed",
+  "node.streamed": "an inbound partition transfer completed",
+  "peer.dropped": "dropped messages to peers: a send buffer was full or a message was too large",
+  "peer.refused": "this node rejected a connection from a peer",
+  "peer.refuses-us": "a peer rejected a connection from this node",
+  "protection.kept": "could not apply a credential file change; previous credentials stay in use",
+  "protection.reloaded": "reloaded changed credential files",
+};
