@@ -58,8 +58,7 @@ async function runPhase(name, work) {
   console.log(`${name}: ${formatCount(keys / seconds)} keys/s in ${seconds.toFixed(1)} s${detail}`);
   console.log(`  memory peak ${mebibytes(peak)}, loop delay ${formatDelay(total)}`);
   console.log(
-    `  excluding ${(waitedMs / 1000).toFixed(1)} s of waiting for a CPU: ${formatDelay(own)}` +
-      formatDelay(own),
+    `  excluding ${(waitedMs / 1000).toFixed(1)} s of waiting for a CPU: ${formatDelay(own)}`,
   );
   if (peak >= memoryBytesMax) failures.push(`memory during ${name}`);
   // If the process waited for a CPU for more than 2 % of the run (20 ms per second), the machine is

@@ -75,7 +75,7 @@ export class ConsensusCluster {
   readonly violations: string[] = [];
   messages = 0;
   loss: number;
-  shouldFailSave: (addNode: number, name: string) => boolean = () => false;
+  shouldFailSave: (node: number, name: string) => boolean = () => false;
   isCut: (from: number, to: number) => boolean = () => false;
   readonly #options: Required<ConsensusClusterOptions>;
   readonly #events: { at: number; run: () => void }[] = [];
@@ -109,29 +109,29 @@ export class ConsensusCluster {
   }
 
   start(id: number): void {
-    const addNode = this.#node(id);
-    const saved = addNode.meta.get("ring");
+    const node = this.#node(id);
+    const saved = node.meta.get("ring");
     const state = saved === undefined ? undefined : decodeRing(saved);
     if (state === undefined) throw new Error(`node ${id} has no stored ring`);
-    addNode.state = state;
-    addNode.incarnation += 1;
-    addNode.savedUntil = this.now;
-    addNode.epochs = new Epochs({
+    node.state = state;
+    node.incarnation += 1;
+    node.savedUntil = this.now;
+    node.epochs = new Epochs({
       ...stubContext(),
       isRollbackChecked: () => true,
       self: id,
-      effects: this.#effectSinkFor(addNode),
-      random: seededRandom(this.#options.seed * 1_000 + id * 10 + addNode.incarnation),
-      ring: () => new Ring(addNode.state, id),
-      onDecided: (next) => this.#onDecided(addNode, next),
+      effects: this.#effectSinkFor(node),
+      random: seededRandom(this.#options.seed * 1_000 + id * 10 + node.incarnation),
+      ring: () => new Ring(node.state, id),
+      onDecided: (next) => this.#onDecided(node, next),
     });
-    addNode.epochs.start();
+    node.epochs.start();
   }
 
   crash(id: number): void {
-    const addNode = this.#node(id);
-    addNode.epochs = undefined;
-    addNode.incarnation += 1;
+    const node = this.#node(id);
+    node.epochs = undefined;
+    node.incarnation += 1;
   }
 
   /**
@@ -176,15 +176,15 @@ export class ConsensusCluster {
     }
   }
 
-  #effectSinkFor(addNode: ConsensusNode): EffectSink {
-    const { incarnation } = addNode;
+  #effectSinkFor(node: ConsensusNode): EffectSink {
+    const { incarnation } = node;
     return {
       send: (to, message) => {
-        if (addNode.incarnation !== incarnation) return;
-        this.#checkOutgoing(addNode, message as EpochMessage);
-        this.#send(addNode.id, to, message);
+        if (node.incarnation !== incarnation) return;
+        this.#checkOutgoing(node, message as EpochMessage);
+        this.#send(node.id, to, message);
       },
-      store: (work, then) => this.#store(addNode, work, then),
+      store: (work, then) => this.#store(node, work, then),
       notice: (notice) => {
         if (notice.kind === "refused") this.notices.push(`${notice.what}: ${notice.why}`);
       },
@@ -195,22 +195,22 @@ export class ConsensusCluster {
    * Checks that no ballot is reused after a restart and that votes are durable before they are
    * sent.
    */
-  #checkOutgoing(addNode: ConsensusNode, message: EpochMessage): void {
+  #checkOutgoing(node: ConsensusNode, message: EpochMessage): void {
     if (message.kind === "prepare") {
       const { epoch, ballot } = message;
       const name = `${epoch}/${ballot.round}.${ballot.node}`;
-      const incarnation = this.#ballots.get(name) ?? addNode.incarnation;
-      if (incarnation !== addNode.incarnation)
+      const incarnation = this.#ballots.get(name) ?? node.incarnation;
+      if (incarnation !== node.incarnation)
         this.violations.push(`ballot ${name} was reused after a crash`);
       this.#ballots.set(name, incarnation);
     } else if (message.kind === "promise" || message.kind === "accepted") {
-      const bytes = addNode.meta.get("vote");
+      const bytes = node.meta.get("vote");
       const vote = bytes === undefined ? undefined : decodeVote(bytes);
       const ballot = message.kind === "promise" ? vote?.promised : vote?.accepted?.ballot;
       const isLater = vote !== undefined && vote.epoch > message.epoch;
       const isBehind = ballot === undefined || compareBallots(ballot, message.ballot) < 0;
       if (!isLater && isBehind)
-        this.violations.push(`node ${addNode.id} sent a vote before it was durable`);
+        this.violations.push(`node ${node.id} sent a vote before it was durable`);
     }
   }
 
@@ -227,38 +227,38 @@ export class ConsensusCluster {
   }
 
   #store(
-    addNode: ConsensusNode,
+    node: ConsensusNode,
     work: StoreWork,
     then: (outcome: StoreOutcome, now: number) => void,
   ): void {
-    const { incarnation } = addNode;
+    const { incarnation } = node;
     const answer = (outcome: StoreOutcome): void => {
-      if (addNode.incarnation === incarnation) then(outcome, this.now);
+      if (node.incarnation === incarnation) then(outcome, this.now);
     };
     if (work.kind === "load-meta") {
-      const bytes = addNode.meta.get(work.name);
+      const bytes = node.meta.get(work.name);
       this.#schedule(1, () => answer({ kind: "meta", bytes }));
     } else if (work.kind === "save-meta") {
       const durationMs = this.random.below(this.#options.saveMsMax + 1);
-      addNode.savedUntil = Math.max(addNode.savedUntil, this.now) + durationMs;
-      this.#schedule(addNode.savedUntil - this.now, () => {
-        if (addNode.incarnation !== incarnation) return;
-        if (this.shouldFailSave(addNode.id, work.name)) {
+      node.savedUntil = Math.max(node.savedUntil, this.now) + durationMs;
+      this.#schedule(node.savedUntil - this.now, () => {
+        if (node.incarnation !== incarnation) return;
+        if (this.shouldFailSave(node.id, work.name)) {
           answer({ kind: "failed", code: "IO", message: "no disk", applied: "no" });
           return;
         }
-        addNode.meta.set(work.name, work.bytes);
-        if (work.name === "vote") this.#onVoteSaved(addNode, work.bytes);
+        node.meta.set(work.name, work.bytes);
+        if (work.name === "vote") this.#onVoteSaved(node, work.bytes);
         answer({ kind: "durable" });
       });
     }
   }
 
-  #onDecided(addNode: ConsensusNode, state: RingState): void {
-    addNode.state = state;
-    this.#checkAgreement(state, `node ${addNode.id}`);
+  #onDecided(node: ConsensusNode, state: RingState): void {
+    node.state = state;
+    this.#checkAgreement(state, `node ${node.id}`);
     for (const fault of checkRing(state)) this.violations.push(`epoch ${state.epoch}: ${fault}`);
-    const saved = addNode.meta.get("ring");
+    const saved = node.meta.get("ring");
     const savedEpoch = saved === undefined ? 0 : (decodeRing(saved)?.epoch ?? 0);
     if (savedEpoch < state.epoch) this.violations.push(`epoch ${state.epoch} is not durable`);
     if (!this.#options.startsNewMembers) return;
@@ -269,7 +269,7 @@ export class ConsensusCluster {
    * Counts a durable vote and checks agreement. A ring is decided once a majority durably accepts
    * it under one ballot, even if no node has learned the result.
    */
-  #onVoteSaved(addNode: ConsensusNode, bytes: Uint8Array): void {
+  #onVoteSaved(node: ConsensusNode, bytes: Uint8Array): void {
     const vote = decodeVote(bytes);
     if (vote?.accepted === undefined) return;
     const { ballot, state } = vote.accepted;
@@ -280,7 +280,7 @@ export class ConsensusCluster {
     this.#accepted.set(key, byState);
     const text = JSON.stringify(state);
     const voters = byState.get(text) ?? new Set();
-    byState.set(text, voters.add(addNode.id));
+    byState.set(text, voters.add(node.id));
     if (byState.size > 1)
       this.violations.push(`two different rings were accepted under ballot ${key}`);
     if (voters.size > votersOf(before).length / 2)
@@ -304,9 +304,9 @@ export class ConsensusCluster {
   }
 
   #node(id: number): ConsensusNode {
-    const addNode = this.nodes.get(id);
-    if (addNode === undefined) throw new Error(`unknown node ${id}`);
-    return addNode;
+    const node = this.nodes.get(id);
+    if (node === undefined) throw new Error(`unknown node ${id}`);
+    return node;
   }
 }
 

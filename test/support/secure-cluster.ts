@@ -106,13 +106,13 @@ export class SecureCluster {
 
   /** Connects with the token called `name`. */
   async connect(node: RunningNode, name: string, overrides: ConnectOptions = {}): Promise<Client> {
-    const clientCertificate = await connect(node.address, {
+    const client = await connect(node.address, {
       token: this.token(name),
       tls: this.tls,
       ...overrides,
     });
-    this.#closers.push(() => clientCertificate.close());
-    return clientCertificate;
+    this.#closers.push(() => client.close());
+    return client;
   }
 
   async close(): Promise<void> {
