@@ -167,6 +167,7 @@ export interface PartitionGcState {
   readonly promised: number;
   /** Number of keys that GC would shrink: tombstones and keys with causal metadata. */
   readonly reapable: number;
+  /** Number of deleted keys that still have a tombstone. */
   readonly tombstones: number;
   /** Earliest time at which GC could remove an expired sibling, or 0 for never. */
   readonly expiresFrom: Millis;

@@ -199,6 +199,7 @@ export interface Heartbeat {
   readonly node: NodeId;
   /** Process start time. Increases with each restart. */
   readonly started: Millis;
+  /** A counter that the member increments in each gossip round. */
   readonly heartbeat: number;
   readonly epoch: number;
   /** The member's number of stored hints, and of rebuilding partitions. */
@@ -309,6 +310,7 @@ type GcRoundBody =
 
 /** One run of a node's process. `heartbeat` is the last value observed, or an upper bound. */
 export interface Incarnation {
+  /** Process start time, which identifies the run. */
   readonly started: Millis;
   readonly heartbeat: number;
 }

@@ -219,7 +219,7 @@ describe("a cluster without a voter quorum", () => {
       const refused = await cluster
         .admin(1, "bucket-create", { name: "never" }, 5_000)
         .catch(String);
-      expect(refused).toMatch(/nodes in vote recovery: 2, 3; run kvctl ring force/);
+      expect(refused).toMatch(/nodes in vote recovery: 2, 3; run "kvctl ring force"/);
       await cluster.admin(at, "ring-force", { lost: [] });
       await cluster.run(5_000);
       // All three nodes vote again, so any two form a majority.

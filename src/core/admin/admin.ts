@@ -69,6 +69,7 @@ const broadcastTimeoutMs = 1_000;
 const diagnosisTimeFraction = 0.2;
 
 export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | "force"> {
+  /** The node's default read quorum `r` and write quorum `w`. */
   readonly r: number;
   readonly w: number;
   /**

@@ -50,6 +50,7 @@ export interface Plan {
   readonly copiesMin: number;
   /** Estimated bytes to transfer; null if no owner of a moving partition reported its size. */
   readonly bytes: number | null;
+  /** Each node's number of partitions before and after the change. */
   readonly balance: readonly NodeShare[];
   readonly warnings: readonly string[];
 }

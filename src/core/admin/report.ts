@@ -30,6 +30,7 @@ export interface StateReport {
   readonly hints: readonly { readonly target: NodeId; readonly keys: number }[];
   /** Number of partitions with data that the node has lost or has not yet received. */
   readonly rebuilding: number;
+  /** Number of replicas that may still be waiting for hints after a restart. */
   readonly catchingUp: number;
   /** Estimated size of the node's data on disk. */
   readonly bytes: number;
@@ -42,6 +43,7 @@ export interface StateReport {
 }
 
 export interface VersionsReport {
+  /** The state of the node's replica of the key's partition. */
   readonly standing: ReplicaStatus;
   readonly versions: DescribedVersions;
 }

@@ -75,6 +75,7 @@ export interface StatusInput {
   readonly r: number;
   readonly w: number;
   readonly reports: ReadonlyMap<NodeId, StateReport>;
+  /** The previous status result, if the caller is polling until the replicas agree. */
   readonly earlier?: PreviousStatus | undefined;
   isLive(node: NodeId): boolean;
 }

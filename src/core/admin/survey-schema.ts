@@ -25,8 +25,11 @@ export type SurveyQuestion =
 
 /** Totals of the exchanges that a node ran for the `repair` command. */
 export interface RepairReport {
+  /** Number of successful exchanges. A partition counts once per peer. */
   readonly partitions: number;
+  /** Number of keys sent to peers. */
   readonly sent: number;
+  /** Number of received keys that changed local data. */
   readonly received: number;
 }
 

@@ -54,7 +54,9 @@ export interface ExchangeDeps extends ResponderDeps {
 export interface RepairTotals {
   /** Number of successful exchanges. A partition counts once per peer. */
   readonly partitions: number;
+  /** Number of keys sent to peers. */
   readonly sent: number;
+  /** Number of received keys that changed local data. */
   readonly received: number;
   /** Number of failed exchanges. */
   readonly failed: number;
@@ -66,6 +68,7 @@ interface RunningExchange extends QueuedExchange {
 }
 
 interface ExchangeOptions {
+  /** Sync every differing Merkle leaf, including leaves that are still changing. */
   readonly isExhaustive: boolean;
   /** The exchange is part of a rebuild, and is throttled by `rebuildShareMax`. */
   readonly isRebuild?: boolean;

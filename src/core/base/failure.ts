@@ -14,6 +14,7 @@ export interface Failed {
   readonly kind: "failed";
   readonly code: string;
   readonly message: string;
+  /** Whether the operation took effect despite the error. */
   readonly applied: "no" | "maybe" | "yes";
   /** Suggested delay before a retry, or 0 for no suggestion. */
   readonly retryAfterMs: number;

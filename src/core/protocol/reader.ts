@@ -37,6 +37,7 @@ const cachedActorIds: string[] = new Array(actorCacheSize).fill("0".repeat(16));
 
 export class WireReader {
   bytes: Uint8Array;
+  /** Offset in `bytes` of the next byte to read. */
   at: number;
   /** End offset of the current message, exclusive. */
   end: number;

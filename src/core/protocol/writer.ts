@@ -26,6 +26,7 @@ for (let digit = 0; digit < 16; digit++)
 
 export class WireWriter {
   bytes: Uint8Array;
+  /** Offset in `bytes` of the next byte to write. */
   at = 0;
 
   constructor(capacity = 256) {

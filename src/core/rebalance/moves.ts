@@ -21,14 +21,14 @@ import type { Move, RingState } from "../ring/ring-state.ts";
 import { groupByNode } from "./peer-completeness.ts";
 
 const tuning = {
-  checkMs: 250,
+  checkIntervalMs: 250,
   /** Minimum interval between epochs that complete moves, unless all active moves are ready. */
-  batchMs: 3_000,
-  proposeMsMax: 10_000,
+  batchIntervalMs: 3_000,
+  proposalTimeoutMs: 10_000,
   /** Downtime after which a move's target is replaced. Long enough to allow for a restart. */
   redirectAfterMs: 60_000,
   /** Logs `moves-stuck` after this time without progress. */
-  stuckMs: 30 * 60_000,
+  stuckWarningMs: 30 * 60_000,
 } as const;
 
 export interface MoveCoordinatorDeps extends NodeContext, CompletenessView {
@@ -53,7 +53,7 @@ export class MoveCoordinator {
 
   tick(now: Millis): void {
     if (now < this.#nextCheckAt) return;
-    this.#nextCheckAt = now + tuning.checkMs;
+    this.#nextCheckAt = now + tuning.checkIntervalMs;
     if (!this.#isLowestLiveVoter()) return;
     this.#pollCompleteness();
     this.#completeReadyMoves(now);
@@ -85,7 +85,7 @@ export class MoveCoordinator {
     const drained = idleLeavingNodes(state).filter((node) => this.#isDrained(now, node));
     if (ready.length === 0 && drained.length === 0) return;
     const areAllReady = ready.length === activeMoves.length;
-    if (!areAllReady && now - this.#lastCompletionAt < tuning.batchMs) return;
+    if (!areAllReady && now - this.#lastCompletionAt < tuning.batchIntervalMs) return;
     this.#lastCompletionAt = now;
     this.#proposeChange(now, (current) => {
       // Change nothing if the epoch has advanced: the pending owners may have changed, or may be
@@ -100,7 +100,7 @@ export class MoveCoordinator {
     const done = (): void => {
       this.#isProposing = false;
     };
-    this.#deps.propose(now, change, done, tuning.proposeMsMax);
+    this.#deps.propose(now, change, done, tuning.proposalTimeoutMs);
   }
 
   #redirectBlockedMoves(now: Millis): void {
@@ -155,7 +155,7 @@ export class MoveCoordinator {
     const { moves } = state;
     if (moves.length === 0 || moves.length !== this.#progress.moves) {
       this.#progress = { moves: moves.length, since: now };
-    } else if (now - this.#progress.since >= tuning.stuckMs) {
+    } else if (now - this.#progress.since >= tuning.stuckWarningMs) {
       this.#progress = { moves: moves.length, since: now };
       const nodes = [...new Set(activeMoves.flatMap((move) => this.#blockingNodes(now, move)))];
       this.#deps.effects.notice({ kind: "moves-stuck", moves: moves.length, nodes });

@@ -96,7 +96,14 @@ export class OutboundTransfers {
       this.#sendClose(from, request, "refused");
     else if (isFull && !this.#leases.has(leaseKey)) this.#sendClose(from, request, "busy");
     else {
-      const task = { to: from, request, after, index: 0, notBefore: now, isReading: false };
+      const task = {
+        to: from,
+        request,
+        after,
+        nextChunkIndex: 0,
+        notBefore: now,
+        isReading: false,
+      };
       this.#leases.set(leaseKey, { at: now, task });
       this.#readChunk(now, leaseKey, task);
     }

@@ -49,6 +49,7 @@ export interface TransferReport {
   readonly source: NodeId | undefined;
   readonly target: NodeId;
   readonly phase: "waiting" | "streaming" | "verifying";
+  /** Number of keys received so far. */
   readonly keysDone: number;
   /**
    * Estimated total keys, from the token range covered so far. Undefined before the first chunk.

@@ -4,9 +4,13 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 export type QuorumStatus = "pending" | "met" | "impossible";
 
 export interface QuorumTally {
+  /** Number of acknowledgements that the quorum requires. */
   readonly need: number;
+  /** Number of replicas that were sent the request. */
   readonly asked: number;
+  /** Number of replicas that acknowledged the request. */
   readonly acked: number;
+  /** Number of replicas that failed or rejected the request. */
   readonly failed: number;
 }
 

@@ -45,12 +45,15 @@ export function voteOf({ isOwner, isRemote, replicaState, digest }: ReplicaRead)
 }
 
 export interface VoteCount {
+  /** Number of replies that always count towards the read quorum. */
   readonly strong: number;
+  /** Number of replies that may be stale and count only as a last resort. */
   readonly weak: number;
   /**
    * Outstanding replies that may still count fully. Unlike `waiting`, excludes overdue replicas.
    */
   readonly expected: number;
+  /** Number of queried replicas that may still reply. */
   readonly waiting: number;
 }
 

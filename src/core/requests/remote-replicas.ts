@@ -33,7 +33,12 @@ export class RemoteReplicas {
     this.#deps = deps;
     this.#options = options;
     const { groups } = options;
-    this.#remoteDcs = groups.map((replicas) => ({ replicas, tried: [], sentAt: 0, isDone: false }));
+    this.#remoteDcs = groups.map((replicas) => ({
+      replicas,
+      triedRelays: [],
+      sentAt: 0,
+      isDone: false,
+    }));
   }
 
   send(now: Millis, written: WritePayload): void {

@@ -9,6 +9,7 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 /** Partitions, nodes and racks are identified by index. */
 export interface PlacementProblem {
   readonly partitions: number;
+  /** Number of replicas of each partition. */
   readonly replicas: number;
   /** Target replica count of each node. The sum is partitions × replicas. */
   readonly shares: readonly number[];

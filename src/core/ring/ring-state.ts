@@ -25,6 +25,7 @@ export interface Member {
 /** A planned change of owners. It completes when the new owners have all the data. */
 export interface Move {
   readonly partition: Partition;
+  /** The partition's owners after the move. */
   readonly to: readonly NodeId[];
 }
 

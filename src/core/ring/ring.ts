@@ -26,6 +26,7 @@ export type RingView = Readonly<Ring>;
 export class Ring {
   readonly state: RingState;
   readonly self: NodeId;
+  /** Number of partitions in the ring. */
   readonly partitions: number;
   /** This node's membership state; undefined if it has never been a member. */
   readonly selfState: Member["state"] | undefined;

@@ -58,9 +58,12 @@ export interface TombstoneGcDeps extends WatermarkSyncDeps {
 
 /** Counts of this node's keys that await GC, and of the GC rounds it has led since it started. */
 export interface GcReport {
+  /** Number of keys with a tombstone or version metadata that GC could remove. */
   readonly reapable: number;
   readonly tombstones: number;
+  /** Number of completed GC rounds. */
   readonly rounds: number;
+  /** Number of GC rounds in progress. */
   readonly running: number;
   /** Why the last round led by this node failed; empty if it succeeded. */
   readonly lastFailure: string;

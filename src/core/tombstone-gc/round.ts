@@ -29,7 +29,9 @@ export interface GcRoundTuning {
   readonly answerMs: Millis;
   /** Poll interval while members have hints or data to hand over. `looseMsMax` is the timeout. */
   readonly looseAgainMs: Millis;
+  /** Timeout for all members to deliver their hints and hand over former replicas. */
   readonly looseMsMax: Millis;
+  /** Timeout for one pass of anti-entropy with all owners. */
   readonly compareMsMax: Millis;
 }
 

@@ -23,6 +23,7 @@ import {
 export interface GcWatermark {
   /** The GC round that produced this watermark, or 0 before the first round. */
   readonly round: number;
+  /** Per actor, the highest write counter that the watermark covers. */
   readonly events: ReadonlyMap<Actor, number>;
   /**
    * Expiry cutoff. GC removes a sibling below the watermark if that sibling and all older siblings
