@@ -12,10 +12,10 @@ import { isTombstone, type Versions } from "../core/versions/versions.ts";
 
 class PartitionGcStats {
   readonly newestCounters = new Map<Actor, number>();
-  keys = 0;
+  keyCount = 0;
   /** Number of keys with causal metadata that GC could remove. Includes tombstones. */
-  reapable = 0;
-  tombstones = 0;
+  collectableKeyCount = 0;
+  tombstoneCount = 0;
   /** The earliest time at which GC can remove an expired sibling, or 0 for never. */
   earliestExpiryAt: Millis = 0;
   /** One flag per Merkle leaf, set if a key in it may have causal metadata or an expiry. */
@@ -93,9 +93,9 @@ export class GcStatistics {
 }
 
 function adjustCounts(stats: PartitionGcStats, versions: Versions, delta: 1 | -1): void {
-  stats.keys += delta;
-  if (hasCausalMetadata(versions)) stats.reapable += delta;
-  if (isTombstone(versions)) stats.tombstones += delta;
+  stats.keyCount += delta;
+  if (hasCausalMetadata(versions)) stats.collectableKeyCount += delta;
+  if (isTombstone(versions)) stats.tombstoneCount += delta;
 }
 
 function recordCounter({ newestCounters }: PartitionGcStats, actor: Actor, counter: number): void {

@@ -57,19 +57,19 @@ export class GcWatermarks {
     return pending ?? watermark;
   }
 
-  promised(partition: Partition): number {
+  promisedRound(partition: Partition): number {
     return this.#stateOf(partition).promised;
   }
 
   setPending(partition: Partition, pending: GcWatermark): void {
-    const { watermark, promised } = this.#stateOf(partition);
-    this.#states.set(partition, { watermark, promised, pending });
+    const { watermark, promised: promisedRound } = this.#stateOf(partition);
+    this.#states.set(partition, { watermark, promised: promisedRound, pending });
   }
 
   /** Sets the watermark immediately. Resolves when it and all earlier writes are durable. */
   install(partition: Partition, watermark: GcWatermark): Promise<void> {
-    const { promised } = this.#stateOf(partition);
-    return this.#save(partition, { watermark, promised, pending: undefined });
+    const { promised: promisedRound } = this.#stateOf(partition);
+    return this.#save(partition, { watermark, promised: promisedRound, pending: undefined });
   }
 
   promiseRound(partition: Partition, round: number): Promise<void> {

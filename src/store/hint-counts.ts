@@ -7,7 +7,7 @@ import { partitionOf } from "../core/base/key.ts";
 import { decodeRecordKey } from "./keyspace.ts";
 
 interface TargetCounts {
-  keys: number;
+  keyCount: number;
   bytes: number;
   /** Hint writes in flight, which a scan may miss. */
   pendingWrites: number;
@@ -32,7 +32,7 @@ export class HintCounts {
     const count = this.#countsFor(target);
     const keyBytes = engineKey.length;
     const keysAdded = Number(after > 0) - Number(before > 0);
-    count.keys += keysAdded;
+    count.keyCount += keysAdded;
     count.bytes += (after > 0 ? keyBytes + after : 0) - (before > 0 ? keyBytes + before : 0);
     const key = keysAdded === 0 ? undefined : decodeRecordKey(engineKey);
     if (key) this.#byPartition[partitionOf(key, this.#byPartition.length)]! += keysAdded;
@@ -54,8 +54,8 @@ export class HintCounts {
 
   list(): { readonly target: NodeId; readonly keys: number }[] {
     return [...this.#countsByTarget]
-      .filter(([, { keys }]) => keys > 0)
-      .map(([target, { keys }]) => ({ target, keys }))
+      .filter(([, { keyCount }]) => keyCount > 0)
+      .map(([target, { keyCount }]) => ({ target, keys: keyCount }))
       .sort((a, b) => a.target - b.target);
   }
 
@@ -85,7 +85,7 @@ export class HintCounts {
   #countsFor(target: NodeId): TargetCounts {
     let count = this.#countsByTarget.get(target);
     if (count === undefined) {
-      count = { keys: 0, bytes: 0, pendingWrites: 0, totalWrites: 0, lowerBound: undefined };
+      count = { keyCount: 0, bytes: 0, pendingWrites: 0, totalWrites: 0, lowerBound: undefined };
       this.#countsByTarget.set(target, count);
     }
     return count;

@@ -261,7 +261,7 @@ export class Store {
     const checkpoint = await this.#checkpoint(name);
     let keys = 0;
     for (let partition = 0; partition < this.#context.partitions; partition++) {
-      keys += this.#context.gcStats.get(partition).keys;
+      keys += this.#context.gcStats.get(partition).keyCount;
     }
     return { kind: "checkpointed", ...checkpoint, keys };
   }

@@ -45,11 +45,12 @@ export class StoreGc {
     const { partitions, watermarks, gcStats } = this.#deps;
     for (let partition = 0; partition < partitions; partition++) {
       const { round, expiredBefore } = watermarks.get(partition);
-      const { reapable, earliestExpiryAt } = gcStats.get(partition);
+      const { collectableKeyCount, earliestExpiryAt } = gcStats.get(partition);
       // Also resume a sweep that has only expired values to remove. Other replicas have removed
       // those values, so the Merkle trees would otherwise differ.
       const hasExpiredValues = earliestExpiryAt > 0 && earliestExpiryAt <= expiredBefore;
-      if (round > 0 && (reapable > 0 || hasExpiredValues)) this.#scheduleSweep(partition);
+      if (round > 0 && (collectableKeyCount > 0 || hasExpiredValues))
+        this.#scheduleSweep(partition);
     }
   }
 
@@ -63,16 +64,16 @@ export class StoreGc {
     const rounds: PartitionGcState[] = [];
     for (let partition = 0; partition < partitions; partition++) {
       const { round } = watermarks.get(partition);
-      const { reapable, tombstones, earliestExpiryAt } = gcStats.get(partition);
-      if (round === 0 && reapable === 0 && earliestExpiryAt === 0) continue;
-      const promised = watermarks.promised(partition);
+      const { collectableKeyCount, tombstoneCount, earliestExpiryAt } = gcStats.get(partition);
+      if (round === 0 && collectableKeyCount === 0 && earliestExpiryAt === 0) continue;
+      const promised = watermarks.promisedRound(partition);
       const isSweeping = trees.isRewriting(partition);
       rounds.push({
         partition,
         round,
         promised,
-        reapable,
-        tombstones,
+        reapable: collectableKeyCount,
+        tombstones: tombstoneCount,
         expiresFrom: earliestExpiryAt,
         isSweeping,
       });
@@ -91,7 +92,7 @@ export class StoreGc {
       if ((events.get(actor) ?? 0) < counter) events.set(actor, counter);
     }
     const { round } = watermarks.get(partition);
-    const promised = watermarks.promised(partition);
+    const promised = watermarks.promisedRound(partition);
     const ready = trees.isReady(partition);
     // Save the promised round again only to sync the WAL, which makes all earlier writes durable.
     if (ready) await watermarks.promiseRound(partition, promised);
@@ -105,14 +106,14 @@ export class StoreGc {
     const { hints, hintsCounted, gcStats, trees } = this.#deps;
     await hintsCounted;
     const hasNoStrayData =
-      hintsOnly || (trees.isComplete(partition) && gcStats.get(partition).keys === 0);
+      hintsOnly || (trees.isComplete(partition) && gcStats.get(partition).keyCount === 0);
     return { kind: "stray-data", hasNoStrays: hasNoStrayData && !hints.hasHintsIn(partition) };
   }
 
   /** Durably accepts a GC round at most once, so that only one leader can complete that round. */
   async promiseRound({ partition, round }: StoreWorkOf<"promise-round">): Promise<StoreOutcome> {
     const { watermarks } = this.#deps;
-    if (round <= watermarks.promised(partition)) {
+    if (round <= watermarks.promisedRound(partition)) {
       const message = `GC round ${round} or a later one is already promised for partition ${partition}`;
       return { kind: "failed", code: "CONFLICT", message, applied: "no" };
     }
@@ -122,7 +123,7 @@ export class StoreGc {
 
   readWatermark({ partition }: StoreWorkOf<"read-watermark">): StoreOutcome {
     const { watermarks } = this.#deps;
-    const promised = watermarks.promised(partition);
+    const promised = watermarks.promisedRound(partition);
     return { kind: "watermark", watermark: toWatermarkUpdate(watermarks.get(partition)), promised };
   }
 
@@ -140,10 +141,10 @@ export class StoreGc {
     const watermark = advanceWatermark(before, update);
     watermarks.setPending(partition, watermark);
     // The key count is reliable only after the startup scan.
-    const isEmpty = trees.isComplete(partition) && gcStats.get(partition).keys === 0;
+    const isEmpty = trees.isComplete(partition) && gcStats.get(partition).keyCount === 0;
     trees.adjustRewriteCount(partition, 1);
     try {
-      const wasPromised = watermarks.promised(partition) >= watermark.round;
+      const wasPromised = watermarks.promisedRound(partition) >= watermark.round;
       if (!wasPromised && !isEmpty) await this.#dropUntrustedValues(partition, watermark);
       await watermarks.install(partition, watermark);
       this.#scheduleSweep(partition);

@@ -9,9 +9,9 @@ const retryMs = 50;
 
 export class LogSink {
   /** Lines dropped since the process started. */
-  dropped = 0;
+  droppedLineCount = 0;
   /** Called with the number of newly dropped lines once the destination accepts writes again. */
-  onRecovered: ((dropped: number) => void) | undefined;
+  onRecovered: ((droppedLineCount: number) => void) | undefined;
   readonly #write: (bytes: Uint8Array) => number;
   readonly #buffer: Uint8Array[] = [];
   #bufferBytes = 0;
@@ -25,7 +25,7 @@ export class LogSink {
 
   write(line: string | Uint8Array): void {
     const bytes = Buffer.from(line);
-    if (this.#bufferBytes + bytes.length > bufferBytesMax) this.dropped += 1;
+    if (this.#bufferBytes + bytes.length > bufferBytesMax) this.droppedLineCount += 1;
     else {
       this.#buffer.push(bytes);
       this.#bufferBytes += bytes.length;
@@ -48,8 +48,8 @@ export class LogSink {
       }
       this.#buffer.shift();
     }
-    const unreported = this.dropped - this.#reportedDropCount;
-    this.#reportedDropCount = this.dropped;
+    const unreported = this.droppedLineCount - this.#reportedDropCount;
+    this.#reportedDropCount = this.droppedLineCount;
     if (unreported > 0) this.onRecovered?.(unreported);
   }
 
@@ -77,7 +77,7 @@ export function logSink(descriptor: number): LogSink {
 }
 
 export function droppedLogLines(): number {
-  return [...sinks.values()].reduce((sum, sink) => sum + sink.dropped, 0);
+  return [...sinks.values()].reduce((sum, sink) => sum + sink.droppedLineCount, 0);
 }
 
 /**
