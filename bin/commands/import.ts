@@ -256,8 +256,9 @@ async function printSummary(progress: ImportProgress, ms: number, output: Output
   const { interrupted, lines, imported, skipped, expired, redirectedEntryCount, bytes } = progress;
   if (redirectedEntryCount > 0) {
     const message =
-      `ignored the bucket name of ${plural(redirectedEntryCount, "entry", "entries")}, so equal keys ` +
-      "overwrote each other; import with -e and without --bucket to keep buckets apart";
+      `ignored the bucket name of ${plural(redirectedEntryCount, "entry", "entries")}, ` +
+      "so equal keys overwrote each other; " +
+      "import with -e and without --bucket to keep buckets apart";
     warn(output, { code: "BUCKET_NAMES_OMITTED", message });
   }
   if (output.json) {

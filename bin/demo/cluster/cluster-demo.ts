@@ -127,7 +127,7 @@ class ClusterDemo {
       pass:
         `${plural(stats.writes, "record")} through node 1 in ${duration(ms)}, ` +
         rate(stats.writes, ms),
-      fail: `only ${count(stats.writes)} of ${count(cities.length)} records were written; ${errors}`,
+      fail: `only ${count(stats.writes)} of ${count(cities.length)} records imported; ${errors}`,
     });
   }
 
