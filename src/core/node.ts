@@ -96,7 +96,7 @@ export class Node implements EffectSink {
     this.#replicaState = replicaState;
     this.#gossip = new Gossip({
       report: () => ({
-        hints: this.#handoff.pending(),
+        hints: this.#handoff.pendingHintCount(),
         rebuilding: replicaState.rebuildingCount(),
       }),
       heartbeatMax: () => this.#incarnations.heartbeatMax,
@@ -146,7 +146,7 @@ export class Node implements EffectSink {
       propose,
       force: (lost, done) => this.#epochs.force(lost, done),
       hasForgottenVotes: () => this.#epochs.hasForgottenVotes,
-      expectForced: (generation) => this.#epochs.expectForced(generation),
+      expectForcedGeneration: (generation) => this.#epochs.expectForcedGeneration(generation),
       transfers: () => this.#rebalancer.transfers.report(),
       gcReport: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
@@ -265,7 +265,7 @@ export class Node implements EffectSink {
       case "write-reply":
         // If the sender has a newer ring, a strict request defers the reply while that ring is
         // fetched.
-        if (this.#coordinator.defer({ from, epoch, message }))
+        if (this.#coordinator.deferIfNewerEpoch({ from, epoch, message }))
           this.#epochs.onPeerEpoch(now, from, epoch);
         else this.#coordinator.receive(now, from, message);
         return;

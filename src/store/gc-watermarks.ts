@@ -8,7 +8,7 @@
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
-import { emptyWatermark, type GcWatermark, sortedEvents } from "../core/versions/gc-watermark.ts";
+import { emptyWatermark, type GcWatermark, toSortedDots } from "../core/versions/gc-watermark.ts";
 import type { ActorTable } from "./actor-table.ts";
 import { metaKey } from "./keyspace.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
@@ -104,7 +104,7 @@ function watermarkKey(partition: Partition): Uint8Array {
 }
 
 function encodeState({ watermark, promised }: WatermarkState, actors: ActorTable): Uint8Array {
-  const events = sortedEvents(watermark.events);
+  const events = toSortedDots(watermark.events);
   writer.reset(40 + 16 * events.length);
   writer.byte(formatVersion);
   writer.varint(watermark.round);

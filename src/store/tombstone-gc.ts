@@ -10,7 +10,7 @@ import {
   applyWatermark,
   dropBelowWatermark,
   type GcWatermark,
-  sortedEvents,
+  toSortedDots,
   toWatermarkUpdate,
 } from "../core/versions/gc-watermark.ts";
 import type { Versions } from "../core/versions/versions.ts";
@@ -96,7 +96,7 @@ export class StoreGc {
     const ready = trees.isReady(partition);
     // Save the promised round again only to sync the WAL, which makes all earlier writes durable.
     if (ready) await watermarks.promiseRound(partition, promised);
-    return { kind: "actor-counters", ready, round, promised, events: sortedEvents(events) };
+    return { kind: "actor-counters", ready, round, promised, events: toSortedDots(events) };
   }
 
   async checkForStrayData({

@@ -13,7 +13,7 @@ import {
   emptyWatermark,
   type GcWatermark,
   hasCausalMetadata,
-  sortedEvents,
+  toSortedDots,
   toWatermarkUpdate,
   type WatermarkUpdate,
 } from "../../src/core/versions/gc-watermark.ts";
@@ -217,7 +217,7 @@ export class ModelNode {
           if ((events.get(actor) ?? 0) < counter) events.set(actor, counter);
         }
         const about = { round: this.watermark.round, promised: this.promised };
-        return { kind: "actor-counters", ready: true, ...about, events: sortedEvents(events) };
+        return { kind: "actor-counters", ready: true, ...about, events: toSortedDots(events) };
       }
       case "stray-data": {
         const isClear = work.hintsOnly || hintsOnly || this.data.size === 0;
@@ -248,7 +248,7 @@ export class ModelNode {
   #raiseWatermark(update: WatermarkUpdate): void {
     if (update.round <= this.watermark.round) return;
     const late = this.behaviour.lateCut?.();
-    const events = late === undefined ? update.events : sortedEvents(late);
+    const events = late === undefined ? update.events : toSortedDots(late);
     const watermark = advanceWatermark(this.watermark, { ...update, events });
     const isProven = this.behaviour.trustsOldDisk || this.promised >= watermark.round;
     if (!isProven && this.data.size > 0) {

@@ -76,7 +76,7 @@ export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | 
    * Records that `ring force` is about to create `generation`. No votes can have been lost in a new
    * generation, so this node may vote in it without vote recovery.
    */
-  expectForced(generation: number): void;
+  expectForcedGeneration(generation: number): void;
   gcReport(): GcReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
   /** Runs anti-entropy on every local partition with all live replicas. */
@@ -304,7 +304,7 @@ export class Admin {
     else if (question.ask === "checkpoint") answerCheckpoint(this.#deps, question, reply);
     else if (question.ask === "epoch") this.#epochWaiters.waitFor(question.epoch, reply);
     else if (question.ask === "force") {
-      this.#deps.expectForced(question.generation);
+      this.#deps.expectForcedGeneration(question.generation);
       reply({ generation: question.generation });
     } else reportVersions(this.#deps, keyFromHex(question.bucket, question.key), reply);
   }

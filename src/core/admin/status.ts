@@ -103,7 +103,7 @@ export function buildStatus(input: StatusInput): Status {
       weight,
       state: role === "member" && isJoining(state, id, owned) ? "joining" : role,
       live: isLive(id),
-      ...reportedVersions(reports.get(id)),
+      ...releaseAndProtocolOf(reports.get(id)),
       hasForgottenVotes: reports.get(id)?.hasForgottenVotes === true,
       diskFull: reports.get(id)?.diskFull === true,
       partitions: owned.get(id) ?? 0,
@@ -124,7 +124,7 @@ export function buildStatus(input: StatusInput): Status {
   };
 }
 
-function reportedVersions(report?: StateReport): Pick<NodeStatus, "version" | "protocol"> {
+function releaseAndProtocolOf(report?: StateReport): Pick<NodeStatus, "version" | "protocol"> {
   if (report === undefined) return { version: null, protocol: null };
   const { version = firstRelease.version, protocol = firstRelease.protocol } = report;
   return { version, protocol };

@@ -74,7 +74,7 @@ export class KeySync {
         this.#leavesPerListing = Math.min(leavesPerListingMax, nextSize);
         const { pull, shared, push } = differingKeys(local, remote);
         const { isPushOnly } = this.#deps;
-        const existsLocally = (token: Hash): boolean => shared.has(tokenName(token));
+        const existsLocally = (token: Hash): boolean => shared.has(tokenMapKey(token));
         this.#tokensToPull = isPushOnly ? [] : pull;
         this.#tokensOnBothSides = shared;
         this.#tokensToPush = isPushOnly ? [...pull.filter(existsLocally), ...push] : push;
@@ -112,7 +112,7 @@ export class KeySync {
     this.#channel.store(work, "merged", ({ changed }, now) => {
       this.#receivedKeyCount += changed;
       // If the key also existed locally, the merged result may have versions that the peer lacks.
-      const shared = entries.filter(({ key }) => this.#tokensOnBothSides.has(tokenName(key)));
+      const shared = entries.filter(({ key }) => this.#tokensOnBothSides.has(tokenMapKey(key)));
       for (const { key, versions } of shared)
         this.#peerDigests.set(toMapKey(key), digestOf(versions));
       this.#tokensToPush = [
@@ -161,8 +161,8 @@ function remainingTokens(
   requestedCount: number,
   page: readonly Entry[],
 ): readonly Hash[] {
-  const returned = new Set(page.map(({ key }) => tokenName(key)));
-  const left = tokens.filter((token) => !returned.has(tokenName(token)));
+  const returned = new Set(page.map(({ key }) => tokenMapKey(key)));
+  const left = tokens.filter((token) => !returned.has(tokenMapKey(token)));
   return left.length < tokens.length ? left : tokens.slice(requestedCount);
 }
 
@@ -198,7 +198,7 @@ export function differingKeys(
   return { pull, shared, push };
 }
 
-export function tokenName({ high, low }: Hash): string {
+export function tokenMapKey({ high, low }: Hash): string {
   return `${high}/${low}`;
 }
 
@@ -209,7 +209,7 @@ export function tokenName({ high, low }: Hash): string {
 function digestsByToken(digests: readonly KeyDigest[]): Map<string, KeyDigest> {
   const byToken = new Map<string, KeyDigest>();
   for (const each of digests) {
-    const name = tokenName(each.token);
+    const name = tokenMapKey(each.token);
     const collision = byToken.get(name);
     byToken.set(
       name,

@@ -6,7 +6,7 @@
 
 const slabBytes = 16 << 10;
 /** Size of the largest array that is placed in a slab. Larger arrays get their own allocation. */
-export const sharedBytesMax = 2 << 10;
+export const slabAllocationBytesMax = 2 << 10;
 
 /** The current slab. `reserveInSlab` replaces it when it is full. */
 export let slab = new Uint8Array(slabBytes);
@@ -16,7 +16,7 @@ let usedBytes = 0;
 export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array {
   // Avoid `slice`, which returns a view when `bytes` is a Buffer.
   const source = new Uint8Array(bytes.buffer, bytes.byteOffset, length);
-  if (length > sharedBytesMax) return new Uint8Array(source);
+  if (length > slabAllocationBytesMax) return new Uint8Array(source);
   const copy = allocate(length);
   copy.set(source);
   return copy;
@@ -28,7 +28,7 @@ export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array
  */
 export function tryEncodeAscii(text: string): Uint8Array | undefined {
   const { length } = text;
-  if (length > sharedBytesMax) return undefined;
+  if (length > slabAllocationBytesMax) return undefined;
   const copy = allocate(length);
   for (let i = 0; i < length; i++) {
     const code = text.charCodeAt(i);

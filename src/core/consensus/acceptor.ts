@@ -8,7 +8,7 @@ import type { Ballot } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import {
-  type Accepted,
+  type AcceptedProposal,
   compareBallots,
   decodeVote,
   encodeVote,
@@ -24,7 +24,7 @@ export interface AcceptorDeps extends NodeContext {
 
 /** A rejection carries the higher ballot that the acceptor has promised. */
 export type AcceptorReply =
-  | { readonly kind: "granted"; readonly accepted: Accepted | undefined }
+  | { readonly kind: "granted"; readonly accepted: AcceptedProposal | undefined }
   | { readonly kind: "rejected"; readonly by: Ballot };
 type ReplyCallback = (answer: AcceptorReply, now: Millis) => void;
 
@@ -69,7 +69,11 @@ export class Acceptor {
   }
 
   /** Saves the vote that was recovered from the other voters (vote-recovery.ts). */
-  restore(ballot: Ballot, accepted: Accepted | undefined, done: (isSaved: boolean) => void): void {
+  restore(
+    ballot: Ballot,
+    accepted: AcceptedProposal | undefined,
+    done: (isSaved: boolean) => void,
+  ): void {
     const { generation, epoch } = this.#deps.ring().state;
     const known = latestAccepted([accepted, this.#currentVote().accepted]);
     const vote = { generation, epoch: epoch + 1, promised: ballot, accepted: known };

@@ -86,7 +86,7 @@ export class Epochs {
    * Records that `ring force` is about to create `generation`. No votes can have been lost in a new
    * generation, so this node may vote in it without vote recovery.
    */
-  expectForced(generation: number): void {
+  expectForcedGeneration(generation: number): void {
     this.#recovery.expectGeneration(generation);
   }
 

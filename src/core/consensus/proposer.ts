@@ -14,7 +14,7 @@ import { encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { Acceptor } from "./acceptor.ts";
-import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
+import { type AcceptedProposal, compareBallots, latestAccepted } from "./vote.ts";
 
 export type ProposerMessage = Extract<EpochMessage, { kind: "promise" | "accepted" | "rejected" }>;
 
@@ -37,7 +37,7 @@ interface Proposal {
 interface BallotAttempt {
   readonly epoch: number;
   readonly ballot: Ballot;
-  readonly promises: Map<NodeId, Accepted | undefined>;
+  readonly promises: Map<NodeId, AcceptedProposal | undefined>;
   readonly acceptedBy: Set<NodeId>;
   phase: "reserving" | "promising" | "accepting" | "deciding";
   /** The ring for phase 2: this node's proposal, or a ring accepted under an earlier ballot. */
@@ -170,7 +170,7 @@ export class Proposer {
     });
   }
 
-  #onPromise(now: Millis, from: NodeId, accepted: Accepted | undefined): void {
+  #onPromise(now: Millis, from: NodeId, accepted: AcceptedProposal | undefined): void {
     const attempt = this.#attempt;
     if (attempt?.phase !== "promising") return;
     attempt.promises.set(from, accepted);

@@ -20,12 +20,12 @@ import { tryDecode, type WireReader } from "../protocol/reader.ts";
 import { WireWriter } from "../protocol/writer.ts";
 import type { Acceptor } from "./acceptor.ts";
 import { votersOf } from "./proposer.ts";
-import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
+import { type AcceptedProposal, compareBallots, latestAccepted } from "./vote.ts";
 
 interface RecoveryRound {
   readonly epoch: number;
   readonly ballot: Ballot;
-  readonly promises: Map<NodeId, Accepted | undefined>;
+  readonly promises: Map<NodeId, AcceptedProposal | undefined>;
 }
 
 export const voteRecoveryRecordName = "recall";

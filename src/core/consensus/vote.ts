@@ -13,7 +13,7 @@ import { decodeRing, encodeRing } from "../protocol/ring.ts";
 import { WireWriter } from "../protocol/writer.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
-export interface Accepted {
+export interface AcceptedProposal {
   readonly ballot: Ballot;
   readonly state: RingState;
 }
@@ -22,7 +22,7 @@ export interface Vote {
   readonly generation: number;
   readonly epoch: number;
   readonly promised: Ballot;
-  readonly accepted: Accepted | undefined;
+  readonly accepted: AcceptedProposal | undefined;
 }
 
 export const noBallot: Ballot = { round: 0, node: 0 };
@@ -34,7 +34,9 @@ export function compareBallots(a: Ballot, b: Ballot): number {
 }
 
 /** Returns the accepted value with the highest ballot, the only one that may have been chosen. */
-export function latestAccepted(accepted: readonly (Accepted | undefined)[]): Accepted | undefined {
+export function latestAccepted(
+  accepted: readonly (AcceptedProposal | undefined)[],
+): AcceptedProposal | undefined {
   const values = accepted.filter((one) => one !== undefined);
   return values.sort((a, b) => compareBallots(b.ballot, a.ballot))[0];
 }

@@ -53,7 +53,7 @@ export interface HintedHandoffDeps extends NodeContext {
 }
 
 class TargetState {
-  keys = 0;
+  hintCount = 0;
   isLive = false;
   processStartedAt: Millis | undefined;
   /** When the target last became reachable or restarted. */
@@ -92,13 +92,13 @@ export class HintedHandoff {
 
   /** True if the latest count of stored hints was zero, and the ring has not changed since. */
   get hasNoHints(): boolean {
-    return this.#ringAtLastCount === this.#deps.ring() && this.pending() === 0;
+    return this.#ringAtLastCount === this.#deps.ring() && this.pendingHintCount() === 0;
   }
 
   /** Returns the number of hints for all targets, as of the last count. */
-  pending(): number {
+  pendingHintCount(): number {
     let keys = 0;
-    for (const target of this.#targets.values()) keys += target.keys;
+    for (const target of this.#targets.values()) keys += target.hintCount;
     return keys;
   }
 
@@ -121,7 +121,7 @@ export class HintedHandoff {
         if (isLate) this.#deps.liveness.recordTimeout(batchInFlight.to, now);
         if (isLate || !this.#deps.liveness.isLive(batchInFlight.to)) this.#backOff(now, target);
       }
-      const isReady = target.keys > 0 && !target.isBusy && now >= target.nextSendAt;
+      const isReady = target.hintCount > 0 && !target.isBusy && now >= target.nextSendAt;
       if (isReady && this.#isReachable(node)) this.#readBatch(now, node, target);
     }
   }
@@ -164,8 +164,8 @@ export class HintedHandoff {
       const keys = new Map(outcome.hints.map((count) => [count.target, count.keys]));
       for (const node of keys.keys()) this.#getOrAddTarget(node);
       for (const [node, target] of this.#targets) {
-        target.keys = keys.get(node) ?? 0;
-        if (target.keys > 0) target.noHintsSendCount = 0;
+        target.hintCount = keys.get(node) ?? 0;
+        if (target.hintCount > 0) target.noHintsSendCount = 0;
         else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
         // Send `no-hints` only if the count began after the target came up. An earlier count may
         // have missed hints.
@@ -192,7 +192,7 @@ export class HintedHandoff {
       if (outcome.kind !== "hints") {
         this.#backOff(at, target);
       } else if (outcome.entries.length === 0) {
-        target.keys = 0;
+        target.hintCount = 0;
         target.isBusy = false;
       } else {
         const ring = this.#deps.ring();
@@ -288,7 +288,7 @@ export class HintedHandoff {
       target.isBusy = false;
       target.failureCount = 0;
       target.nextSendAt = now + Math.min(pause, pauseMsMax);
-      target.keys = Math.max(1, target.keys - entries.length);
+      target.hintCount = Math.max(1, target.hintCount - entries.length);
       this.#nextHintCountAt = Math.min(this.#nextHintCountAt, now);
     });
   }

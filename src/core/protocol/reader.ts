@@ -8,7 +8,7 @@
  */
 import { readU32 } from "../../../native-free-engine/base/bytes.ts";
 import { hexOf, wordToHex } from "../base/ids.ts";
-import { reserveInSlab, sharedBytesMax, slab } from "../base/slab.ts";
+import { reserveInSlab, slab, slabAllocationBytesMax } from "../base/slab.ts";
 import { listLengthMax } from "./writer.ts";
 
 export class MalformedError extends Error {
@@ -205,7 +205,7 @@ export class WireReader {
     const start = this.at;
     const { buffer, byteOffset } = this.bytes;
     const rest = new Uint8Array(buffer, byteOffset + start, this.end - start);
-    if (rest.length > sharedBytesMax) {
+    if (rest.length > slabAllocationBytesMax) {
       this.bytes = new Uint8Array(rest);
       this.at = 0;
     } else {

@@ -72,9 +72,9 @@ export class InboundTransfer {
   source: NodeId | undefined;
   startedAt: Millis | undefined;
   /** The resume position: all keys up to and including this key are durable locally. */
-  after: Key | undefined;
+  resumeAfterKey: Key | undefined;
   /** Number of received keys that changed local data. `bytes` also includes unchanged keys. */
-  keys = 0;
+  changedKeyCount = 0;
   unchangedKeyCount = 0;
   bytes = 0;
   #localMerkleRoot: Hash = { high: 0, low: 0 };
@@ -167,7 +167,7 @@ export class InboundTransfer {
   }
 
   #sendRequest(now: Millis): void {
-    const { source, partition, after } = this;
+    const { source, partition, resumeAfterKey } = this;
     if (source === undefined) return;
     const { effects, tuning } = this.#deps;
     const requestId = this.#deps.nextRequestId();
@@ -187,7 +187,7 @@ export class InboundTransfer {
       root,
       skip,
       chunks,
-      after,
+      after: resumeAfterKey,
     });
   }
 
@@ -206,7 +206,7 @@ export class InboundTransfer {
     this.#deps.effects.store({ kind: "merge", entries, round }, (outcome, later) => {
       this.#isMerging = false;
       if (outcome.kind === "merged") {
-        this.keys += outcome.changed;
+        this.changedKeyCount += outcome.changed;
         this.unchangedKeyCount += entries.length - outcome.changed;
         this.bytes += bytesOf(entries);
       }
@@ -226,7 +226,7 @@ export class InboundTransfer {
       this.#end(now, "streamed");
       return;
     }
-    this.after = next;
+    this.resumeAfterKey = next;
     const pause = this.pauseMs(now);
     // Pause after every chunk, so that client requests wait for at most one merge.
     if (pause >= 1) this.#resumeAt = now + pause;

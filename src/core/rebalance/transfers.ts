@@ -217,7 +217,7 @@ export class Transfers {
 
   #onEnd(now: Millis, task: TransferTask, end: InboundResult): void {
     const { inbound } = task;
-    const { partition, source, keys, bytes } = inbound;
+    const { partition, source, changedKeyCount, bytes } = inbound;
     inbound.stop();
     if (source === undefined) return;
     if (task.needsStream) this.#cooldownEndTimes.push(now + inbound.pauseMs(now));
@@ -228,7 +228,13 @@ export class Transfers {
       case "streamed":
       case "skipped":
         task.isStreamed = true;
-        this.#deps.effects.notice({ kind: "streamed", partition, source, keys, bytes });
+        this.#deps.effects.notice({
+          kind: "streamed",
+          partition,
+          source,
+          keys: changedKeyCount,
+          bytes,
+        });
         break;
       case "differs":
         task.needsStream = true;
@@ -253,13 +259,23 @@ export class Transfers {
   }
 
   #reportProgress({ inbound, needsStream, isStreamed }: TransferTask): TransferReport {
-    const { partition, source, startedAt, keys, unchangedKeyCount, bytes, after } = inbound;
-    const covered = after ? fractionBefore(after, partition, this.#deps.ring().partitions) : 0;
+    const {
+      partition,
+      source,
+      startedAt,
+      changedKeyCount,
+      unchangedKeyCount,
+      bytes,
+      resumeAfterKey,
+    } = inbound;
+    const covered = resumeAfterKey
+      ? fractionBefore(resumeAfterKey, partition, this.#deps.ring().partitions)
+      : 0;
     const fraction = isStreamed ? 1 : covered;
-    const keysDone = keys + unchangedKeyCount;
+    const keysDone = changedKeyCount + unchangedKeyCount;
     const tookMs = startedAt === undefined ? 0 : this.#now - startedAt;
     const isStreaming = needsStream && source !== undefined;
-    const hasEstimate = isStreamed || (after !== undefined && fraction > 0);
+    const hasEstimate = isStreamed || (resumeAfterKey !== undefined && fraction > 0);
     return {
       partition,
       source: isStreaming ? source : undefined,

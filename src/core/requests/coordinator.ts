@@ -103,7 +103,7 @@ export class Coordinator {
    * intersect a quorum of its current owners. The coordinator makes this check because replica
    * requests carry no strict flag, and non-strict requests must succeed with an outdated ring.
    */
-  defer(reply: ReplicaReply): boolean {
+  deferIfNewerEpoch(reply: ReplicaReply): boolean {
     if (reply.epoch <= this.#deps.ring().state.epoch) return false;
     const pending = this.#pendingRequests.get(reply.message.request);
     if (pending?.isStrict !== true || pending.isAnswered) return false;
@@ -117,7 +117,7 @@ export class Coordinator {
     const replies = this.#deferredReplies;
     this.#deferredReplies = [];
     for (const reply of replies) {
-      if (!this.defer(reply)) this.receive(now, reply.from, reply.message);
+      if (!this.deferIfNewerEpoch(reply)) this.receive(now, reply.from, reply.message);
     }
   }
 
@@ -128,7 +128,7 @@ export class Coordinator {
   }
 
   /** Number of client requests waiting for a result. */
-  get unanswered(): number {
+  get unansweredCount(): number {
     return this.#unansweredCount;
   }
 

@@ -145,7 +145,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     if (outcome.kind === "written") {
       const action = outcome.isDuplicate ? "duplicate operation: resends" : "sends";
       this.#trace?.add(now, this.deps.self, `${action} the version`);
-      if (replicas.written !== undefined) return;
+      if (replicas.payload !== undefined) return;
       this.#context = outcome.context;
       replicas.send(now, outcome);
       this.#remoteReplicas?.send(now, outcome);
@@ -158,9 +158,9 @@ export class PendingPut extends PendingCommand<PutCommand> {
       return;
     } else if (outcome.kind === "failed") {
       const { code, message, applied } = outcome;
-      if (replicas.written !== undefined) {
+      if (replicas.payload !== undefined) {
         this.#replicaErrors += `, node ${this.deps.self} refused ${code}`;
-        replicas.markFailed(replicas.local);
+        replicas.markFailed(replicas.localWrite);
       } else {
         this.#fail(failed(code, message, { applied }));
         return;
@@ -185,7 +185,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
   }
 
   #succeed(now: Millis, replicas: WriteReplicas): void {
-    const acks = replicas.acks();
+    const acks = replicas.ackCount();
     this.#trace?.add(now, this.deps.self, `answers after ${acks} acks`);
     const trace = this.#trace?.text();
     this.reply({ kind: "stored", context: this.#context, fastest: this.deps.self, acks, trace });
@@ -220,7 +220,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
   }
 
   protected override reply(result: Result): void {
-    this.#replicas?.close();
+    this.#replicas?.stopUsingFallbacks();
     super.reply(result);
   }
 }

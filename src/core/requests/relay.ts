@@ -80,7 +80,7 @@ export class PendingRelay extends PendingRequest {
   }
 
   #onStoreOutcome(outcome: StoreOutcome): void {
-    const local = this.#replicas?.local;
+    const local = this.#replicas?.localWrite;
     if (local === undefined || this.isDone) return;
     if (outcome.kind === "merged" && outcome.stale === 0) local.state = "acked";
     else {
@@ -95,9 +95,13 @@ export class PendingRelay extends PendingRequest {
   #finishIfDone(): void {
     const replicas = this.#replicas;
     if (this.isDone || replicas === undefined) return;
-    if (replicas.local.state === "waiting" || replicas.hasPendingAcks() || replicas.hasPendingHints)
+    if (
+      replicas.localWrite.state === "waiting" ||
+      replicas.hasPendingAcks() ||
+      replicas.hasPendingHints
+    )
       return;
-    if (replicas.local.state === "acked") this.#reply("stored", undefined);
+    if (replicas.localWrite.state === "acked") this.#reply("stored", undefined);
     this.end();
   }
 

@@ -48,18 +48,18 @@ export class WriteReplicas {
   readonly #deps: RequestDeps;
   readonly #options: WriteReplicasOptions;
   /** The coordinator's own write. */
-  readonly local: ReplicaWrite;
-  written: WritePayload | undefined;
+  readonly localWrite: ReplicaWrite;
+  payload: WritePayload | undefined;
   #sentAt: Millis = 0;
   #pendingHintCount = 0;
   /** Once closed, failed writes become local hints instead of going to fallback nodes. */
-  #isClosed = false;
+  #areFallbacksStopped = false;
   /** The ring that the placement's owner sets come from. */
   #ring: RingView;
 
-  constructor(deps: RequestDeps, local: ReplicaWrite, options: WriteReplicasOptions) {
+  constructor(deps: RequestDeps, localWrite: ReplicaWrite, options: WriteReplicasOptions) {
     this.#deps = deps;
-    this.local = local;
+    this.localWrite = localWrite;
     this.#options = options;
     this.#ring = options.placement.options.ring;
   }
@@ -75,10 +75,10 @@ export class WriteReplicas {
    */
   reroute(): void {
     const ring = this.#deps.ring();
-    if (ring === this.#ring || this.written === undefined) return;
+    if (ring === this.#ring || this.payload === undefined) return;
     this.#ring = ring;
     for (const write of updateOwners(this.#options.placement, ring))
-      this.#send(write, this.written);
+      this.#send(write, this.payload);
   }
 
   /** Describes the owner set that lacks a quorum, for example "1 of 2 acks". */
@@ -91,23 +91,23 @@ export class WriteReplicas {
   }
 
   /** Returns the number of nodes on which the write is durable. */
-  acks(): number {
-    let acks = 0;
-    for (const { state } of this.#options.placement.writes) if (state === "acked") acks += 1;
-    return acks;
+  ackCount(): number {
+    let ackCount = 0;
+    for (const { state } of this.#options.placement.writes) if (state === "acked") ackCount += 1;
+    return ackCount;
   }
 
   /** Sends the write to the other replicas without waiting for local durability. */
-  send(now: Millis, written: WritePayload): void {
+  send(now: Millis, payload: WritePayload): void {
     const { writes, localHintTargets } = this.#options.placement;
-    this.written = written;
+    this.payload = payload;
     this.#sentAt = now;
     // Share one message object between owners, so that it is encoded once.
-    const plain = this.#messageFor(noHints, written);
+    const plain = this.#messageFor(noHints, payload);
     for (const write of writes) {
-      if (write === this.local) continue;
+      if (write === this.localWrite) continue;
       if (write.hintFor.length === 0) this.#deps.effects.send(write.node, plain);
-      else this.#send(write, written);
+      else this.#send(write, payload);
     }
     if (localHintTargets.length > 0)
       this.#storeHints(localHintTargets, this.#options.placement.localHintSets);
@@ -123,15 +123,15 @@ export class WriteReplicas {
 
   /** Replaces replicas that are down or slow. A slow replica's late ack still counts. */
   checkTimeouts(now: Millis, slowAfterMs: Millis): void {
-    if (this.written === undefined) return;
+    if (this.payload === undefined) return;
     const { liveness } = this.#deps;
     const isSlow = now - this.#sentAt >= slowAfterMs;
     for (const write of [...this.#options.placement.writes]) {
-      if (write.state !== "waiting" || write === this.local) continue;
+      if (write.state !== "waiting" || write === this.localWrite) continue;
       if (!liveness.isLive(write.node)) {
         this.#options.trace?.add(now, write.node, "is down");
         this.markFailed(write);
-      } else if (isSlow && !write.isReplaced && !this.#isClosed) {
+      } else if (isSlow && !write.isReplaced && !this.#areFallbacksStopped) {
         liveness.recordTimeout(write.node, now);
         const targets = targetsOf(write);
         write.isReplaced =
@@ -151,13 +151,13 @@ export class WriteReplicas {
   }
 
   /** Stops assigning fallback nodes. */
-  close(): void {
-    this.#isClosed = true;
+  stopUsingFallbacks(): void {
+    this.#areFallbacksStopped = true;
   }
 
   hasPendingAcks(): boolean {
     return this.#options.placement.writes.some(
-      (write) => write.state === "waiting" && write !== this.local,
+      (write) => write.state === "waiting" && write !== this.localWrite,
     );
   }
 
@@ -167,21 +167,21 @@ export class WriteReplicas {
 
   /** Returns the time since the write was sent, or 0 if it has not been sent. */
   waitedMs(now: Millis): Millis {
-    return this.written === undefined ? 0 : now - this.#sentAt;
+    return this.payload === undefined ? 0 : now - this.#sentAt;
   }
 
   convertPendingToHints(now: Millis): void {
-    this.close();
-    if (this.written === undefined) return;
+    this.stopUsingFallbacks();
+    if (this.payload === undefined) return;
     for (const write of this.#options.placement.writes) {
-      if (write.state !== "waiting" || write === this.local) continue;
+      if (write.state !== "waiting" || write === this.localWrite) continue;
       this.#deps.liveness.recordTimeout(write.node, now);
       this.markFailed(write);
     }
   }
 
-  #send({ node, hintFor }: ReplicaWrite, written: WritePayload): void {
-    this.#deps.effects.send(node, this.#messageFor(hintFor, written));
+  #send({ node, hintFor }: ReplicaWrite, payload: WritePayload): void {
+    this.#deps.effects.send(node, this.#messageFor(hintFor, payload));
   }
 
   #messageFor(hintFor: readonly NodeId[], { versions, round }: WritePayload): ReplicaMessage {
@@ -200,9 +200,9 @@ export class WriteReplicas {
   }
 
   #sendToFallback(owner: NodeId): boolean {
-    if (this.written === undefined || this.#isClosed) return false;
+    if (this.payload === undefined || this.#areFallbacksStopped) return false;
     const write = assignFallback(this.#options.placement, owner);
-    if (write !== undefined) this.#send(write, this.written);
+    if (write !== undefined) this.#send(write, this.payload);
     return write !== undefined;
   }
 
@@ -211,16 +211,16 @@ export class WriteReplicas {
    * the quorums in the bit flags `sets` (current or pending owners).
    */
   #storeHints(targets: readonly NodeId[], sets: number): void {
-    if (this.written === undefined || targets.length === 0) return;
+    if (this.payload === undefined || targets.length === 0) return;
     const { placement, key, trace } = this.#options;
-    const entry = { key, versions: this.written.versions };
+    const entry = { key, versions: this.payload.versions };
     this.#pendingHintCount += 1;
     this.#deps.effects.store({ kind: "store-hints", targets, entry }, (outcome, now) => {
       this.#pendingHintCount -= 1;
       if (outcome.kind === "durable") {
         for (const target of targets) this.#deps.effects.notice({ kind: "hint-kept", target });
         trace?.add(now, this.#deps.self, `stores a hint for ${targets.join(", ")}`);
-        this.local.ownerSets |= sets;
+        this.localWrite.ownerSets |= sets;
       } else if (outcome.kind === "failed") {
         trace?.add(now, this.#deps.self, `failed to store a hint: ${outcome.code}`);
       }

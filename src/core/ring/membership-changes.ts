@@ -10,11 +10,11 @@ import { epochsPerGeneration, membersMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import { checkMemberFields, highestNodeId, isSameSet } from "./check-ring.ts";
 import {
-  asLeft,
   idleLeavingNodes,
   normalizeRing,
   reassignOwners,
   replaceOwner,
+  withLeftState,
 } from "./reassign.ts";
 import type { JoinCandidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
@@ -85,7 +85,7 @@ export function finishMoves(state: RingState, finished: readonly Move[]): RingSt
 export function finishLeaves(state: RingState, nodes: readonly NodeId[]): RingState {
   const gone = idleLeavingNodes(state).filter((node) => nodes.includes(node));
   if (gone.length === 0) return state;
-  const members = state.members.map((one) => (gone.includes(one.id) ? asLeft(one) : one));
+  const members = state.members.map((one) => (gone.includes(one.id) ? withLeftState(one) : one));
   return normalizeRing({ ...state, members, epoch: state.epoch + 1 });
 }
 
@@ -150,12 +150,12 @@ function applyChange(state: RingState, change: StagedChange): RingState | Failed
     const { address, dc, rack } = joiner;
     const replacement: Member = { ...replaced, id: node, address, dc, rack, state: "member" };
     const next = replaceOwner(withMember(state, replacement), replaced.id, node);
-    return withMember(next, asLeft(replaced));
+    return withMember(next, withLeftState(replaced));
   }
-  if (joiner !== undefined && kind !== "weight") return withMember(state, asLeft(joiner));
+  if (joiner !== undefined && kind !== "weight") return withMember(state, withLeftState(joiner));
   const member = owningMember(state, node);
   if ("kind" in member) return member;
-  if (kind === "remove") return withMember(state, asLeft(member));
+  if (kind === "remove") return withMember(state, withLeftState(member));
   if (kind === "leave") {
     return member.state === "leaving" ? state : withMember(state, { ...member, state: "leaving" });
   }

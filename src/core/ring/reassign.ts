@@ -92,7 +92,7 @@ export function idleLeavingNodes({ members, owners, moves }: RingState): readonl
     .map(({ id }) => id);
 }
 
-export function asLeft(member: Member): Member {
+export function withLeftState(member: Member): Member {
   return { ...member, state: "left" };
 }
 

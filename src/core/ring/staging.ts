@@ -8,7 +8,7 @@ import type { NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
 import { highestNodeId, isSameSet } from "./check-ring.ts";
 import { applyChanges, withCandidate } from "./membership-changes.ts";
-import { asLeft, normalizeRing, replicaRestoringMoves } from "./reassign.ts";
+import { normalizeRing, replicaRestoringMoves, withLeftState } from "./reassign.ts";
 import type { JoinCandidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 export function stageJoin(
@@ -62,7 +62,7 @@ export function abortChanges(state: RingState): RingState {
   const moveTargets = new Set(state.moves.flatMap(({ to }) => to));
   const members = state.members.map((present): Member => {
     const member = restoreWeight(present);
-    if (member.state === "joining") return asLeft(member);
+    if (member.state === "joining") return withLeftState(member);
     if (member.state === "leaving" && owning.has(member.id)) return { ...member, state: "member" };
     const isNew = member.state === "member" && moveTargets.has(member.id) && !owning.has(member.id);
     return isNew ? { ...member, state: "leaving" } : member;

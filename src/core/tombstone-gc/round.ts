@@ -20,7 +20,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
-import { sortedEvents, type WatermarkUpdate } from "../versions/gc-watermark.ts";
+import { toSortedDots, type WatermarkUpdate } from "../versions/gc-watermark.ts";
 
 export interface GcRoundTuning {
   /** Time to wait after choosing the new watermark, so that client retries can finish. */
@@ -262,7 +262,7 @@ export class GcRound {
   #succeed(now: Millis): void {
     this.#step = "done";
     const { expiredBefore } = this.#deps;
-    const events = sortedEvents(this.#maxCounters);
+    const events = toSortedDots(this.#maxCounters);
     const watermark = { round: this.#roundNumber, events, expiredBefore };
     this.#deps.onEnd(now, { kind: "proven", watermark });
   }

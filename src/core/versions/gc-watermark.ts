@@ -58,10 +58,10 @@ export function advanceWatermark(
 }
 
 export function toWatermarkUpdate({ round, events, expiredBefore }: GcWatermark): WatermarkUpdate {
-  return { round, events: sortedEvents(events), expiredBefore };
+  return { round, events: toSortedDots(events), expiredBefore };
 }
 
-export function sortedEvents(events: ReadonlyMap<Actor, number>): readonly Dot[] {
+export function toSortedDots(events: ReadonlyMap<Actor, number>): readonly Dot[] {
   return [...events]
     .map(([actor, counter]) => ({ actor, counter }))
     .sort((a, b) => (a.actor < b.actor ? -1 : 1));

@@ -57,13 +57,13 @@ describe("hints", () => {
     const entries = storeHints(cluster, 300);
     cluster.run(10_000);
     expect(batches(cluster, 4, 2)).toEqual([]);
-    expect(cluster.services(4).handoff.pending()).toBe(300);
+    expect(cluster.services(4).handoff.pendingHintCount()).toBe(300);
     cluster.start(2);
     cluster.run(2_600, () => hasEntries(cluster, 2, entries));
     expect(hasEntries(cluster, 2, entries)).toBe(true);
     cluster.run(1_000);
     expect(hintCount(cluster, 4, 2)).toBe(0);
-    expect(cluster.services(4).handoff.pending()).toBe(0);
+    expect(cluster.services(4).handoff.pendingHintCount()).toBe(0);
   });
 
   test("kept before a restart are delivered by the next process", () => {

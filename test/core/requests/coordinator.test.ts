@@ -235,7 +235,7 @@ describe("limits", () => {
     expect(first?.kind === "failed" && first.retryAfterMs).toBeGreaterThanOrEqual(20);
     cluster.wait(6_000);
     expect(cluster.results).toHaveLength(6);
-    expect(cluster.node(1).coordinator.unanswered).toBe(0);
+    expect(cluster.node(1).coordinator.unansweredCount).toBe(0);
   });
 
   test("the oldest background write becomes a hint beyond backgroundRequestsMax", () => {
@@ -413,7 +413,7 @@ describe("replies", () => {
     cluster.wait(3_000);
     expect(cluster.results, `seed ${seed}`).toHaveLength(asked);
     for (const id of [1, 2, 3, 4, 5]) {
-      expect(cluster.node(id).coordinator.unanswered).toBe(0);
+      expect(cluster.node(id).coordinator.unansweredCount).toBe(0);
       expect(cluster.node(id).coordinator.inFlight).toBe(0);
     }
   });
