@@ -52,15 +52,18 @@ export const engineCodes = {
 export type EngineCode = keyof typeof engineCodes;
 
 /** The file, and the byte offset in it, that an error refers to. */
-export interface Place {
+export interface FileLocation {
   readonly file: string;
   readonly offset?: number;
 }
 
+/** Alias of `FileLocation`. */
+export type Place = FileLocation;
+
 export interface EngineErrorOptions {
   readonly cause?: unknown;
   readonly applied?: Applied;
-  readonly place?: Place;
+  readonly place?: FileLocation;
 }
 
 /** An engine failure with a stable code. Arguments of the wrong type cause a `TypeError`. */
@@ -71,7 +74,7 @@ export class EngineError extends Error {
   /** Whether the failed operation took effect. */
   readonly applied: Applied;
   /** The affected file and byte offset, if known. */
-  readonly place: Place | undefined;
+  readonly place: FileLocation | undefined;
 
   constructor(code: EngineCode, message: string, options: EngineErrorOptions = {}) {
     super(message, "cause" in options ? { cause: options.cause } : undefined);
@@ -81,7 +84,7 @@ export class EngineError extends Error {
   }
 }
 
-export function corruptionError(place: Place, problem: string): EngineError {
+export function corruptionError(place: FileLocation, problem: string): EngineError {
   const at = place.offset === undefined ? "" : ` at byte ${place.offset}`;
   return new EngineError("CORRUPTION", `${place.file}${at}: ${problem}`, { place });
 }
@@ -115,7 +118,7 @@ export function undefinedIfCorrupt<T>(read: () => T): T | undefined {
 }
 
 /** Wraps a failed file operation. `operation` is a verb such as "read" or "write". */
-export function ioError(place: Place, operation: string, cause: unknown): EngineError {
+export function ioError(place: FileLocation, operation: string, cause: unknown): EngineError {
   const applied = operation === "read" ? "no" : "maybe";
   const message = `${operation} of ${place.file} failed: ${errorMessage(cause)}`;
   return new EngineError("IO", message, { cause, applied, place });

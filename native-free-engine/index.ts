@@ -41,6 +41,7 @@ export {
   type EngineCode,
   EngineError,
   engineCodes,
+  type FileLocation,
   isEngineError,
   type Place,
 } from "./errors.ts";

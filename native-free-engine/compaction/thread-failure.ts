@@ -2,7 +2,13 @@
  * Serializes errors thrown in worker threads. Structured cloning drops an error's code and file
  * location, which the engine needs to distinguish a full disk (retried) from corruption (fatal).
  */
-import { type Applied, type EngineCode, EngineError, engineCodes, type Place } from "../errors.ts";
+import {
+  type Applied,
+  type EngineCode,
+  EngineError,
+  engineCodes,
+  type FileLocation,
+} from "../errors.ts";
 
 export interface SerializedError {
   readonly message: string;
@@ -10,7 +16,7 @@ export interface SerializedError {
   /** An engine or operating system error code. */
   readonly code?: string;
   readonly applied?: Applied;
-  readonly place?: Place | undefined;
+  readonly place?: FileLocation | undefined;
   readonly cause?: SerializedError;
 }
 

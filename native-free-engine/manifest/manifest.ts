@@ -21,9 +21,9 @@ import { type Disk, type DiskFile, readWholeFile, tryRemove, writeFullySync } fr
 import {
   corruptionError,
   type EngineError,
+  type FileLocation,
   ioError,
   isResourceShortage,
-  type Place,
   undefinedIfCorrupt,
 } from "../errors.ts";
 import { describeTable } from "../sstable/metadata.ts";
@@ -51,7 +51,7 @@ import { type ManifestState, tryApplyEdit, type VersionEdit } from "./version.ts
 export type ManifestReadResult =
   | { readonly kind: "ok"; readonly state: ManifestState; readonly tornBytes: number }
   | { readonly kind: "missing" }
-  | { readonly kind: "damaged"; readonly place: Place; readonly what: string }
+  | { readonly kind: "damaged"; readonly place: FileLocation; readonly what: string }
   | { readonly kind: "tooNew"; readonly what: string };
 
 /** The smallest unit of data that a disk can lose. */

@@ -76,7 +76,7 @@ export function encodeMetadata(
   writeFilter(encoded, filterAt, filter);
   encoded.set(properties, propertiesAt);
   const section = (from: number, to: number) => ({
-    at: metadataAt + from,
+    offset: metadataAt + from,
     bytes: to - from,
     checksum: checksum(encoded, from, to - from, locationSeed(number, metadataAt + from)),
   });

@@ -281,7 +281,7 @@ describe("a payload with a valid checksum", () => {
     ["nextFile is not a non-negative integer", { ...good, nextFile: 1.5 }],
     ["lastSequence is not a non-negative integer", { ...good, lastSequence: 2 ** 53 }],
     ["logNumber is missing", { ...good, logNumber: undefined }],
-    ["must: not a list", { ...good, must: "colour" }],
+    ['the "must" field is not a list', { ...good, must: "colour" }],
     ["not JSON", '{"added":['],
     ["not a JSON object", "[]"],
     ["not a JSON object", "7"],
