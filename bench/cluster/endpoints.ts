@@ -108,9 +108,10 @@ async function runYcsbWorkloads({
   const head = ["", "operations", "ops/s", "p50", "p99", "p99.9", "max", "failed"];
   output.print(alignColumns([head, ...lines]).trimEnd());
   if (costs.length > 0) output.print(`server cost per operation: ${costs.join("; ")}`);
-  if (records.siblings > 0) output.print(`reads that found siblings: ${records.siblings}`);
+  if (records.siblingReadCount > 0)
+    output.print(`reads that found siblings: ${records.siblingReadCount}`);
   if (!options.keepRecords) {
-    await forEachRecord(records.end, options, (index) => records.remove(index));
+    await forEachRecord(records.recordCount, options, (index) => records.remove(index));
     output.note("removed the records");
   }
   return failed;

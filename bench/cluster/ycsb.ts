@@ -27,13 +27,13 @@ export class YcsbRecords {
   readonly #contexts: (Context | undefined)[];
   #valueVersion = 0;
   /** Number of reads that returned siblings. */
-  siblings = 0;
-  end: number;
+  siblingReadCount = 0;
+  recordCount: number;
 
   constructor(request: YcsbRecordsOptions) {
     this.#options = request;
     this.#contexts = new Array(request.n).fill(undefined);
-    this.end = request.n;
+    this.recordCount = request.n;
   }
 
   get n(): number {
@@ -43,7 +43,7 @@ export class YcsbRecords {
   async read(index: number): Promise<Found> {
     const { bucket, r } = this.#options;
     const found = await bucket.get(this.#key(index), { r });
-    if (found.values.length > 1) this.siblings += 1;
+    if (found.values.length > 1) this.siblingReadCount += 1;
     this.#contexts[index] = found.context;
     return found;
   }
@@ -101,14 +101,16 @@ export function createOperationGenerator(
   const zipf = new Zipf(records.n, random);
   // Hashing the rank spreads popular keys over the key space.
   const pick = (): number =>
-    mix.latest ? Math.max(0, records.end - 1 - zipf.rank()) : hashToRange(zipf.rank(), records.n);
+    mix.latest
+      ? Math.max(0, records.recordCount - 1 - zipf.rank())
+      : hashToRange(zipf.rank(), records.n);
   const { read, update, insert, scan } = mix;
   return () => {
     const draw = random.below(100);
     if (draw < read) return { kind: "read", done: records.read(pick()) };
     if (draw < read + update) return { kind: "update", done: records.update(pick()) };
     if (draw < read + update + insert) {
-      return { kind: "insert", done: records.insert(records.end++) };
+      return { kind: "insert", done: records.insert(records.recordCount++) };
     }
     if (draw < read + update + insert + scan) {
       return { kind: "scan", done: records.scan(1 + random.below(scanEntriesMax)) };

@@ -83,7 +83,7 @@ export async function measureWorkload(
   const seconds = (ended - before.sampledAt) / 1000;
   const counted =
     workload.operation === "scan"
-      ? counters.entries
+      ? counters.scannedEntryCount
       : loadResult.operations * workload.entriesPerOperation;
   const writtenBytes =
     after.writtenBytes === undefined || before.writtenBytes === undefined
@@ -200,7 +200,7 @@ function scanOperation(
     return {
       operate: () => target.scan({ ...all, reverse: workload.reverse }),
       onResult: (entries) => {
-        counters.entries += Number(entries);
+        counters.scannedEntryCount += Number(entries);
       },
     };
   }
@@ -278,8 +278,8 @@ function verifyCounts(
   operations: number,
 ): void {
   const { operation } = workload;
-  if (operation === "scan" && counters.entries !== n) {
-    throw new Error(`scan found ${counters.entries} entries, expected ${n}`);
+  if (operation === "scan" && counters.scannedEntryCount !== n) {
+    throw new Error(`scan found ${counters.scannedEntryCount} entries, expected ${n}`);
   }
   if (operation === "scan") return;
   // Skip the hit count check for workloads with inserts: a get may miss an unfinished insert.

@@ -62,11 +62,11 @@ export interface WorkloadCounters {
   lookupCount: number;
   hitCount: number;
   /** Entries returned by scans. */
-  entries: number;
+  scannedEntryCount: number;
   /** Key and value bytes passed to writes. */
   userBytes: number;
 }
 
 export function emptyWorkloadCounters(): WorkloadCounters {
-  return { lookupCount: 0, hitCount: 0, entries: 0, userBytes: 0 };
+  return { lookupCount: 0, hitCount: 0, scannedEntryCount: 0, userBytes: 0 };
 }

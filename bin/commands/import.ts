@@ -54,14 +54,14 @@ export const importCommand: CommandSpec = {
 const reportedBadLinesMax = 10;
 
 class ImportProgress {
-  lines = 0;
+  lineCount = 0;
   imported = 0;
-  skipped = 0;
+  skippedLineCount = 0;
   /** Number of imported entries whose values had all expired. Such keys read as absent. */
   expired = 0;
   /** Number of entries written to a different bucket than their input line names. */
   redirectedEntryCount = 0;
-  bytes = 0;
+  bytesRead = 0;
   interrupted = false;
 }
 
@@ -94,7 +94,7 @@ async function importEntries(invocation: Invocation): Promise<number> {
   }
   await printSummary(progress, performance.now() - started, output);
   if (progress.interrupted) return exitCodes.interrupted;
-  return progress.skipped > 0 ? exitCodes.partial : exitCodes.ok;
+  return progress.skippedLineCount > 0 ? exitCodes.partial : exitCodes.ok;
 }
 
 /** The import destination: batched writes to a database, or individual puts to a cluster. */
@@ -202,17 +202,19 @@ async function importLines(
     const text = transcodeToUtf8(countBytes(job.input, progress));
     for await (const lines of readLineBatches(text, lineBytesMax)) {
       for (const line of lines) {
-        progress.lines += 1;
+        progress.lineCount += 1;
         const entry = typeof line === "string" ? job.parse(line) : line;
         if (entry === undefined) continue;
         let bad = "problem" in entry ? entry : checkTargetBucket(entry, writer, progress);
         if (bad === undefined && "settings" in entry) bad = await writer.createBucket?.(entry);
         if (bad !== undefined) {
           if (job.skipsBadLines) reportSkippedLine(progress, bad.problem, output);
-          else throw new CommandError("BAD_LINE", `line ${progress.lines}: ${bad.problem}`);
+          else throw new CommandError("BAD_LINE", `line ${progress.lineCount}: ${bad.problem}`);
         } else if ("key" in entry && writer.add(entry)) await writer.waitForCapacity();
       }
-      indicator.update(() => progressLine(progress, job.input.bytes, performance.now() - started));
+      indicator.update(() =>
+        progressLine(progress, job.input.totalBytes, performance.now() - started),
+      );
       if (progress.interrupted) break;
     }
   } catch (error) {
@@ -225,35 +227,44 @@ async function importLines(
 }
 
 function reportSkippedLine(progress: ImportProgress, problem: string, output: Output): void {
-  progress.skipped += 1;
-  if (progress.skipped > reportedBadLinesMax) return;
-  const { lines: line } = progress;
+  progress.skippedLineCount += 1;
+  if (progress.skippedLineCount > reportedBadLinesMax) return;
+  const { lineCount: line } = progress;
   if (output.json) {
     output.note(JSON.stringify({ skipped: { line, problem } }));
     return;
   }
   output.redraw("");
   output.note(`line ${line} skipped: ${problem}`);
-  if (progress.skipped === reportedBadLinesMax) output.note("further skipped lines are not listed");
+  if (progress.skippedLineCount === reportedBadLinesMax)
+    output.note("further skipped lines are not listed");
 }
 
 async function* countBytes(input: Input, progress: ImportProgress): AsyncIterable<Uint8Array> {
   for await (const chunk of input.chunks) {
-    progress.bytes += chunk.length;
+    progress.bytesRead += chunk.length;
     yield chunk;
   }
 }
 
 function progressLine(progress: ImportProgress, bytes: number | undefined, ms: number): string {
   const { imported } = progress;
-  const done = `${count(imported)} entries, ${size(progress.bytes)}, ${rate(imported, ms)}`;
+  const done = `${count(imported)} entries, ${size(progress.bytesRead)}, ${rate(imported, ms)}`;
   if (bytes === undefined || bytes === 0) return done;
-  const fraction = progress.bytes / bytes;
+  const fraction = progress.bytesRead / bytes;
   return `${progressBar(fraction, 24)} ${Math.floor(fraction * 100)} %  ${done}`;
 }
 
 async function printSummary(progress: ImportProgress, ms: number, output: Output): Promise<void> {
-  const { interrupted, lines, imported, skipped, expired, redirectedEntryCount, bytes } = progress;
+  const {
+    interrupted,
+    lineCount,
+    imported,
+    skippedLineCount,
+    expired,
+    redirectedEntryCount,
+    bytesRead,
+  } = progress;
   if (redirectedEntryCount > 0) {
     const message =
       `ignored the bucket name of ${plural(redirectedEntryCount, "entry", "entries")}, ` +
@@ -262,10 +273,17 @@ async function printSummary(progress: ImportProgress, ms: number, output: Output
     warn(output, { code: "BUCKET_NAMES_OMITTED", message });
   }
   if (output.json) {
-    const result = { imported, skipped, lines, bytes, ms: Math.round(ms), interrupted };
+    const result = {
+      imported,
+      skipped: skippedLineCount,
+      lines: lineCount,
+      bytes: bytesRead,
+      ms: Math.round(ms),
+      interrupted,
+    };
     return output.result(expired === 0 ? result : { ...result, expired }, "");
   }
-  const skips = skipped === 0 ? "" : `, skipped ${plural(skipped, "line")}`;
+  const skips = skippedLineCount === 0 ? "" : `, skipped ${plural(skippedLineCount, "line")}`;
   const expiries = expired === 0 ? "" : ` (${count(expired)} already expired)`;
   const what = `${plural(imported, "entry", "entries")}${expiries}${skips}`;
   const pace = `${duration(ms)}, ${rate(imported, ms)}`;

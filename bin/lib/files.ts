@@ -14,7 +14,7 @@ const secretBytesMax = 64 << 10;
 export interface Input {
   readonly chunks: AsyncIterable<Uint8Array>;
   /** Total size, if known in advance. */
-  readonly bytes: number | undefined;
+  readonly totalBytes: number | undefined;
   /** Stops reading; otherwise a pipe that is still open would keep the process alive. */
   stop(): void;
 }
@@ -24,7 +24,7 @@ export async function openInput(path: string): Promise<Input> {
   if (path === "-") {
     const { stdin } = process;
     const chunks = wrapReadErrors("standard input", stdin);
-    return { chunks, bytes: undefined, stop: () => stdin.destroy() };
+    return { chunks, totalBytes: undefined, stop: () => stdin.destroy() };
   }
   const file = await open(path).catch((error: unknown) => {
     throw readError(path, error);
@@ -35,8 +35,8 @@ export async function openInput(path: string): Promise<Input> {
     throw new CommandError("FILE", `cannot read ${path}: it is a directory`);
   }
   const stream = file.createReadStream({ highWaterMark: chunkBytes });
-  const bytes = stat.isFile() ? stat.size : undefined;
-  return { chunks: wrapReadErrors(path, stream), bytes, stop: () => stream.destroy() };
+  const totalBytes = stat.isFile() ? stat.size : undefined;
+  return { chunks: wrapReadErrors(path, stream), totalBytes, stop: () => stream.destroy() };
 }
 
 /** Reads a whole file or standard input. Throws VALUE_TOO_LARGE after `bytesMax` bytes. */

@@ -90,7 +90,7 @@ export async function measureCompaction(request: FaultOptions): Promise<BenchMet
       await client.close();
       const window = recording.statsBetween(from, to);
       p99.push(window.latency.p99Ms);
-      failed += window.failed;
+      failed += window.failureCount;
     } finally {
       await stopAll(nodes.map(({ server }) => server));
     }
@@ -130,14 +130,14 @@ async function measureDuringChange(
     });
     await client.close();
     const [last] = await fetchNodeStats(nodes.slice(-1).map(({ address }) => address));
-    const { failed } = recording.statsBetween(quietFrom, to);
+    const { failureCount } = recording.statsBetween(quietFrom, to);
     const baseline = recording.statsBetween(quietFrom, baselineTo).latency.p99Ms;
     const during = recording.statsBetween(from, to).latency.p99Ms;
     const { streamed = 0, exchanged = 0 } = last?.notices ?? {};
     const partitionsReceived = streamed + exchanged;
     const seconds = (to - from) / 1000;
     return [
-      ...latencyMetrics(name, { baseline, during, failed }),
+      ...latencyMetrics(name, { baseline, during, failed: failureCount }),
       { engine: everwriteName, name: `${name}: took`, unit: "s", value: seconds },
       {
         engine: everwriteName,

@@ -46,7 +46,7 @@ export async function measureFrozenNode(request: FaultOptions): Promise<BenchMet
     await client.close();
     const baseline = recording.statsBetween(quietFrom, frozenFrom).latency;
     const stopped = recording.statsBetween(frozenFrom, resumedFrom);
-    const { failed } = recording.statsBetween(quietFrom, end);
+    const { failureCount } = recording.statsBetween(quietFrom, end);
     const { p50Ms, p99Ms, p999Ms, maxMs } = stopped.latency;
     return [
       latencyMetric("one of three frozen: p99 before", baseline.p99Ms),
@@ -58,7 +58,7 @@ export async function measureFrozenNode(request: FaultOptions): Promise<BenchMet
       ),
       latencyMetric("one of three frozen: p99.9", p999Ms),
       latencyMetric("one of three frozen: slowest", maxMs),
-      { ...metric("one of three frozen: failed", "requests", failed), goal: { most: 0 } },
+      { ...metric("one of three frozen: failed", "requests", failureCount), goal: { most: 0 } },
     ];
   } finally {
     await stopAll(nodes.map(({ server }) => server));
@@ -88,7 +88,7 @@ export async function measureKilledNode(request: FaultOptions): Promise<BenchMet
     const baseline = recording.statsBetween(quietFrom, killedFrom).latency;
     const after = recording.statsBetween(killedFrom, end);
     const all = recording.statsBetween(quietFrom, end);
-    const failed = (1e6 * all.failed) / all.requestCount;
+    const failed = (1e6 * all.failureCount) / all.requestCount;
     return [
       latencyMetric("one of five killed: p99.9 before", baseline.p999Ms),
       latencyMetric("one of five killed: p99", after.latency.p99Ms),

@@ -22,7 +22,7 @@ export interface FaultOptions extends FaultDataset {
 
 export interface WindowStats {
   readonly requestCount: number;
-  readonly failed: number;
+  readonly failureCount: number;
   readonly latency: Percentiles;
 }
 
@@ -121,7 +121,7 @@ function summarizeWindow(requests: readonly RequestSample[]): WindowStats {
     latencies[Math.max(0, Math.ceil(share * latencies.length) - 1)] ?? Number.NaN;
   return {
     requestCount: requests.length,
-    failed: requests.filter(({ succeeded }) => !succeeded).length,
+    failureCount: requests.filter(({ succeeded }) => !succeeded).length,
     latency: {
       p50Ms: at(0.5),
       p99Ms: at(0.99),
