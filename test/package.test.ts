@@ -19,6 +19,7 @@ import { join, resolve } from "node:path";
 import { build } from "rolldown";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { readSources, root } from "./support/sources.ts";
+import { isLongRun } from "./support/test-size.ts";
 
 interface Manifest {
   readonly bin: Readonly<Record<string, string>>;
@@ -91,9 +92,7 @@ describe("the tarball", () => {
   });
 
   test("declares exactly the dependencies that the source imports", () => {
-    const shipped = readSources().filter(({ path }) =>
-      /^(bin|src|native-free-engine)\//.test(path),
-    );
+    const shipped = readSources(["bin", "src", "native-free-engine"]);
     const imported = shipped.flatMap(({ packages }) => packages);
     const external = imported.filter((name) => !name.startsWith("node:"));
     expect([...new Set(external)].sort()).toEqual(Object.keys(manifest.dependencies).sort());
@@ -126,11 +125,11 @@ describe("the build", () => {
     const output = join(directory, "dist");
     mkdirSync(join(directory, "src"));
     writeFileSync(join(directory, "src", "index.ts"), "export const one = 1;\n");
-    run(process.execPath, [compiler], directory);
+    run(process.execPath, [compiler, "--noCheck"], directory);
     // Delete the build output but keep dot files, as `rm -r dist/*` does.
     const visible = readdirSync(output).filter((name) => !name.startsWith("."));
     for (const name of visible) rmSync(join(output, name), { recursive: true });
-    run(process.execPath, [compiler], directory);
+    run(process.execPath, [compiler, "--noCheck"], directory);
     expect(readdirSync(join(output, "src"))).toEqual(["index.d.ts"]);
   });
 });
@@ -143,7 +142,7 @@ describe("the packaged benchmarks", () => {
 
   test("pin their imports to the versions used in development", () => {
     const { dependencies: pins } = readJson<Pins>("bench/package.json");
-    const benches = readSources().filter(({ path }) => path.startsWith("bench/"));
+    const benches = readSources(["bench"]);
     const imported = new Set(
       benches.flatMap(({ packages }) => packages).filter((name) => !name.startsWith("node:")),
     );
@@ -284,7 +283,10 @@ describe("an installation without optional dependencies", () => {
     const language = ["--target", "es2023", "--lib", "es2023,esnext.disposable"];
     const strict = ["--strict", "--exactOptionalPropertyTypes", "--noEmit", "--types", "node"];
     const roots = ["--typeRoots", join(root, "node_modules", "@types")];
-    const args = [compiler, ...modules, ...language, ...strict, ...roots, "consumer.ts"];
+    // The declarations are the same in both modes, so `npm test` checks their contents once.
+    const skip =
+      resolution === "bundler" && !isLongRun ? "--skipLibCheck" : "--skipDefaultLibCheck";
+    const args = [compiler, skip, ...modules, ...language, ...strict, ...roots, "consumer.ts"];
     expect(run(process.execPath, args, scratch)).toBe("");
   });
 });

@@ -4,7 +4,7 @@
  */
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
-import { defineConfig } from "vitest/config";
+import { defineConfig, type Plugin } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 /**
@@ -12,8 +12,9 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
  * mock modules. All other files share worker processes, which compile the sources only once.
  */
 const isolated = [
-  "test/*.test.ts",
-  "test/{bench,crash,fuzz,mutants,nemesis}/**/*.test.ts",
+  "test/package.test.ts",
+  "test/{bench,crash,fuzz,mutants}/**/*.test.ts",
+  "test/nemesis/nemesis.test.ts",
   "test/**/{commit,data-directory,hash,mixed-versions,determinism-guard}.test.ts",
   "test/**/{adversary-f*,fairness,level-process,lock,threads}.test.ts",
 ];
@@ -22,7 +23,7 @@ const isolated = [
  * Matches test files that spend most of their time waiting for real clusters. They start early, so
  * that other tests run during the waits.
  */
-const slow = /\/test\/(cli|compat|nemesis|package|server)\b/;
+const slow = /\/test\/(cli|compat|nemesis|package|process-state|server)\b/;
 
 class SlowFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
@@ -39,8 +40,30 @@ function rankOf({ moduleId, project }: TestSpecification): number {
   return (project.config.isolate ? 0 : 2) + (slow.test(moduleId) ? 0 : 1);
 }
 
+/**
+ * Vitest compiles every use of an import to a getter call, which is slow in hot loops. This plugin
+ * replaces a module's getters with values after it has run. It skips modules with `export let`, and
+ * re-exports that are still undefined because of an import cycle.
+ */
+const plainExports: Plugin = {
+  name: "plain-exports",
+  enforce: "post",
+  transform(code, id) {
+    if (!id.endsWith(".ts") || /^export let /m.test(code)) return undefined;
+    const footer = `
+      for (const [name, value] of Object.entries(__vite_ssr_exports__)) {
+        if (value === undefined) continue;
+        Object.defineProperty(__vite_ssr_exports__, name, { value, writable: true });
+      }
+      // V8 moves an object out of dictionary mode when it is used as a prototype.
+      for (const _ in Object.create(__vite_ssr_exports__)) break;`;
+    return { code: code + footer, map: null };
+  },
+};
+
 export default defineConfig({
   root: fileURLToPath(new URL("..", import.meta.url)),
+  plugins: [plainExports],
   test: {
     globalSetup: ["test/support/build-first.ts"],
     pool: "forks",
@@ -52,7 +75,10 @@ export default defineConfig({
     dangerouslyIgnoreUnhandledErrors: false,
     sequence: { sequencer: SlowFirst },
     projects: [
-      { extends: true, test: { name: "alone", include: isolated } },
+      {
+        extends: true,
+        test: { name: "alone", include: isolated, setupFiles: "test/support/skip-ca-bundle.ts" },
+      },
       {
         extends: true,
         test: {
@@ -60,8 +86,7 @@ export default defineConfig({
           include: ["test/**/*.test.ts"],
           exclude: isolated,
           isolate: false,
-          // Clear the extra CA bundle, which Node 20 would parse at every process start. Tests that
-          // run npm need the bundle and belong to the "alone" project.
+          // See support/skip-ca-bundle.ts.
           env: { NODE_EXTRA_CA_CERTS: "" },
         },
       },

@@ -33,7 +33,7 @@ describe("kvctl -e … bench", () => {
     const { rows } = JSON.parse(readFileSync(json, "utf8")) as { rows: { workload: string }[] };
     expect(rows.map(({ workload }) => workload)).toEqual(["ycsb-a", "ycsb-d", "ycsb-f"]);
     expect((await kvctl(["bench", "compare", json, json])).code).toBe(0);
-    expect((await run("scan", "--limit", "5")).stdout).toBe("");
+    expect((await cluster.run("scan", "--limit", "5")).stdout).toBe("");
   });
 
   test("reuses kept records in a bucket with --no-load and --rate", async () => {
@@ -42,7 +42,7 @@ describe("kvctl -e … bench", () => {
     const again = await run("bench", "b", ...small, ...place, "--no-load", "--rate", "50");
     expect(again).toMatchObject({ code: 0, stderr: expect.not.stringContaining("loaded") });
     expect(again.stdout).toMatch(/^B +(4\d|5\d) .* 0$/m);
-    const kept = await run("scan", "--bucket", "load", "--prefix", "y/");
+    const kept = await cluster.run("scan", "--bucket", "load", "--prefix", "y/");
     expect(kept.stdout.trim().split("\n").length).toBe(200);
   });
 

@@ -229,11 +229,11 @@ describe("admin commands", () => {
   test("ring shows partition ownership", async () => {
     const { run } = cluster;
     const state = JSON.parse((await run("ring", "--json")).stdout);
-    expect(state.owners.length).toBe(256);
+    expect(state.owners.length).toBe(16);
     for (const owners of state.owners) expect([...owners].sort()).toEqual([1, 2, 3]);
     const text = (await run("ring")).stdout;
-    expect(text).toMatch(/^256 partitions, 3 replicas, epoch \d+\n/);
-    expect(text).toMatch(/^ *1 +1 +127\.0\.0\.1:\d+ +dc1 +1 +256 +8\d +[\d.]+ \w+\n/m);
+    expect(text).toMatch(/^16 partitions, 3 replicas, epoch \d+\n/);
+    expect(text).toMatch(/^ *1 +1 +127\.0\.0\.1:\d+ +dc1 +1 +16 +[56] +[\d.]+ \w+\n/m);
     expect(text).toContain(
       "dc1: each node stores 100.0% to 100.0% of the replicas expected for its weight",
     );
@@ -245,7 +245,7 @@ describe("admin commands", () => {
     const located = JSON.parse((await run("locate", "one", "--json")).stdout);
     expect(located.owners.map(({ id }: { id: number }) => id).sort()).toEqual([1, 2, 3]);
     expect(located.token).toMatch(/^[0-9a-f]{16}$/);
-    expect((await run("locate", "one")).stdout).toMatch(/^token .* partition \d+ of 256\n/);
+    expect((await run("locate", "one")).stdout).toMatch(/^token .* partition \d+ of 16\n/);
     const versions = JSON.parse((await run("versions", "one", "--json")).stdout);
     const [first] = versions.replicas;
     expect(versions.replicas.length).toBe(3);
@@ -341,7 +341,7 @@ describe("with nodes down", () => {
     expect(performance.now() - startedAt).toBeGreaterThan(2_000);
     const text = (await run("status")).stdout;
     expect(text).toMatch(/ DOWN /);
-    expect(text).toContain("! 256 partitions with fewer than 3 live owners");
+    expect(text).toContain("! 16 partitions with fewer than 3 live owners");
     const { hints } = JSON.parse((await run("hints", "--json")).stdout);
     expect(hints).toMatchObject([{ target: 3, keys: expect.any(Number) }]);
     expect((await run("hints")).stdout).toMatch(/^held by +for node +keys\n +\d +3 +\d+\n/);

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { globalOptions } from "../../bin/lib/command.ts";
 import { commands } from "../../bin/program.ts";
+import { sized } from "../support/test-size.ts";
 import { kvctl, kvctlInProcess, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 import { startCluster } from "./serve-process.ts";
 
@@ -13,6 +14,10 @@ const optionLike = [...globalOptions, ...putOptions]
   .flatMap(([flags]) => flags.split(/,? /).filter((word) => word.startsWith("-")))
   .flatMap((name) => [name, `${name}=`])
   .concat("--help", "-h", "-Vh", "--x=y", "--dc=eu", "--file=-", "--ttl=1h", "---", "- item");
+const trailingArguments = sized({
+  short: [[], ["--ttl", "1h"]],
+  long: [[], ["--json"], ["--ttl", "1h"], ["--ttl=1h"]],
+});
 const refused = { code: 2, stdout: "", stderr: expect.stringContaining(" -- ") };
 
 async function newCluster() {
@@ -31,7 +36,7 @@ test.each([
   expect(await feed("", "put", "k", "-")).toMatchObject(refused);
   expect(await run("put", "k", "--")).toMatchObject(refused);
   for (const value of optionLike) {
-    for (const rest of [[], ["--json"], ["--ttl", "1h"], ["--ttl=1h"]]) {
+    for (const rest of trailingArguments) {
       expect(await run("put", "k", value, ...rest), `${value} ${rest}`).toMatchObject(refused);
     }
     expect(await run("trace", "put", "k", value), value).toMatchObject(refused);

@@ -13,6 +13,7 @@ import { Admin } from "../../src/core/admin/admin.ts";
 import { failed } from "../../src/core/base/failure.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { AuthFixture } from "../server/auth-fixture.ts";
+import { sized } from "../support/test-size.ts";
 import { type KvctlResult, kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
 
 interface Target {
@@ -121,7 +122,7 @@ test("--all-buckets round-trips settings, keys, siblings and expiry times", asyn
     }
     await Promise.all([source.node.close(), target.node.close()]);
   });
-  await fc.assert(property, { numRuns: 8 });
+  await fc.assert(property, { numRuns: sized({ short: 3, long: 8 }) });
 });
 
 test("expiry times survive a copy from an embedded database to a cluster and back", async () => {
@@ -159,7 +160,7 @@ test("expiry times survive a copy from an embedded database to a cluster and bac
       );
     },
   );
-  await fc.assert(property, { numRuns: 10 });
+  await fc.assert(property, { numRuns: sized({ short: 4, long: 10 }) });
 });
 
 test("sibling sets over the limits of a put round-trip, and errors name the key", async () => {

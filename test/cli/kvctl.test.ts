@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { commands } from "../../bin/program.ts";
 import { openEngine } from "../../native-free-engine/index.ts";
+import { sized } from "../support/test-size.ts";
 import { kvctlInProcess, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 
 describe("put, get and del", () => {
@@ -139,7 +140,7 @@ describe("scan", () => {
   test("exits 0 without a message when the output pipe closes", async () => {
     const { path, feed } = newDatabase();
     const lines = Array.from(
-      { length: 50_000 },
+      { length: sized({ short: 10_000, long: 50_000 }) },
       (_, i) => `{"key":"k${i}","value":"${"v".repeat(50)}"}`,
     );
     await feed(lines.join("\n"), "import", "-");

@@ -42,7 +42,7 @@ test("a staged join appears in plan and is committed by plan ID", async () => {
   const shown = await run("plan");
   expect(shown.code).toBe(0);
   expect(shown.stdout).toContain(`node 3 (${node.address}) joins`);
-  expect(shown.stdout).toContain("256 replicas of 256 partitions to transfer");
+  expect(shown.stdout).toContain("16 replicas of 16 partitions to transfer");
   const { id, changes } = JSON.parse((await run("plan", "--json")).stdout);
   expect(changes).toEqual([{ kind: "join", node: 3 }]);
   const wrong = await run("commit", "--plan", "00000000");
@@ -50,7 +50,7 @@ test("a staged join appears in plan and is committed by plan ID", async () => {
   expect(wrong.stderr).toContain("PLAN_CHANGED");
   const done = await run("commit", "--plan", id);
   expect(done).toMatchObject({ code: 0 });
-  expect(done.stdout).toMatch(/^committed in epoch \d+; transferring 256 replicas/);
+  expect(done.stdout).toMatch(/^committed in epoch \d+; transferring 16 replicas/);
   await expect.poll(async () => (await status()).transfers, { timeout: 120_000 }).toBe(0);
   expect((await run("transfers")).stdout).toBe("no transfers in progress\n");
   const ring = await run("ring");

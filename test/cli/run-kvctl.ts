@@ -6,10 +6,11 @@ import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Writable } from "node:stream";
-import { onTestFinished } from "vitest";
+import { Readable, Writable } from "node:stream";
+import { onTestFinished, vi } from "vitest";
 import { runProgram } from "../../bin/program.ts";
-import { root } from "../support/sources.ts";
+import { root } from "../support/root.ts";
+import { isLongRun } from "../support/test-size.ts";
 
 export interface KvctlResult {
   readonly code: number | null;
@@ -74,6 +75,20 @@ export async function kvctlInProcess(
   return { code, stdout: bytes.toString("utf8"), stderr: stderr.bytes.toString("utf8"), bytes };
 }
 
+/**
+ * Runs kvctl with `input` on stdin. `npm test` runs imports in this process, so calls must not
+ * overlap. Other commands are spawned, because `put` inspects file descriptor 0.
+ */
+export function feedKvctl(
+  args: readonly string[],
+  input: string | Uint8Array,
+): Promise<KvctlResult> {
+  if (isLongRun || !args.includes("import")) return kvctl(args, { input });
+  const stdin = Readable.from([Buffer.from(input)], { objectMode: false });
+  const spy = vi.spyOn(process, "stdin", "get").mockReturnValue(stdin as typeof process.stdin);
+  return kvctlInProcess(args).finally(() => spy.mockRestore());
+}
+
 class CapturedStream extends Writable {
   readonly #chunks: Buffer[] = [];
 
@@ -104,6 +119,6 @@ export function newDatabase(): {
   return {
     path,
     run: (...args) => kvctlInProcess(["--db", path, ...args]),
-    feed: (input, ...args) => kvctl(["--db", path, ...args], { input }),
+    feed: (input, ...args) => feedKvctl(["--db", path, ...args], input),
   };
 }

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type KvctlResult, kvctl, kvctlInProcess, kvctlPath } from "./run-kvctl.ts";
+import { feedKvctl, type KvctlResult, kvctlInProcess, kvctlPath } from "./run-kvctl.ts";
 
 export interface ServeProcess {
   readonly address: string;
@@ -18,8 +18,9 @@ export interface ServeProcess {
  * Spawns `kvctl serve` and resolves when the node prints its first line to stdout. Rejects with the
  * node's stderr if the process exits first.
  */
-export function serve(args: readonly string[]): Promise<ServeProcess> {
+export function serve(args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<ServeProcess> {
   const child = spawn(process.execPath, [kvctlPath, "serve", "--json", ...args], {
+    env: { ...process.env, ...env },
     stdio: ["ignore", "pipe", "pipe"],
   });
   let stderr = "";
@@ -49,12 +50,12 @@ export interface TestCluster {
   readonly directories: readonly string[];
   /** Runs kvctl in this process against the first node. */
   run(...args: string[]): Promise<KvctlResult>;
-  /** Spawns kvctl with `input` on stdin. */
+  /** Runs kvctl with `input` on stdin. */
   feed(input: string | Uint8Array, ...args: string[]): Promise<KvctlResult>;
   close(): Promise<void>;
 }
 
-/** Starts `size` nodes and waits until all have joined and transfers have finished. */
+/** Starts `size` nodes with 16 partitions and waits for all joins and transfers. */
 export async function startCluster(size: number, ...args: string[]): Promise<TestCluster> {
   const path = mkdtempSync(join(tmpdir(), "everwrite-cluster-"));
   const directories = Array.from({ length: size }, (_, i) => join(path, `n${i + 1}`));
@@ -78,7 +79,9 @@ export async function startCluster(size: number, ...args: string[]): Promise<Tes
   try {
     for (const directory of directories) {
       const join = nodes.length === 0 ? [] : ["--join", endpoints()];
-      nodes.push(await serve(["--data", directory, ...commonArgs, ...join]));
+      nodes.push(
+        await serve(["--data", directory, ...commonArgs, ...join], { EVERWRITE_PARTITIONS: "16" }),
+      );
     }
     await waitForCluster(run, size);
   } catch (error) {
@@ -89,7 +92,7 @@ export async function startCluster(size: number, ...args: string[]): Promise<Tes
     nodes,
     directories,
     run,
-    feed: (input, ...more) => kvctl(["-e", endpoints(), ...more], { input }),
+    feed: (input, ...more) => feedKvctl(["-e", endpoints(), ...more], input),
     close,
   };
 }

@@ -4,6 +4,7 @@ import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
 import { closedAddress } from "../support/closed-address.ts";
+import { sized } from "../support/test-size.ts";
 import { kvctl, kvctlInProcess, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 import { type ServeProcess, serve } from "./serve-process.ts";
 
@@ -50,13 +51,14 @@ describe("serve", () => {
   test("acknowledged writes survive kill -9", async () => {
     const data = join(scratch(), "n1");
     const first = await start("--data", data, "--n", "1");
-    const lines = Array.from({ length: 3000 }, (_, i) => `{"key":"k${i}","value":"${i}"}`);
+    const keys = sized({ short: 500, long: 3000 });
+    const lines = Array.from({ length: keys }, (_, i) => `{"key":"k${i}","value":"${i}"}`);
     const result = await kvctl(["-e", first.address, "import", "-"], { input: lines.join("\n") });
     expect(result.code).toBe(0);
     await first.end("SIGKILL");
     const second = await start("--data", data);
     const count = await kvctlInProcess(["-e", second.address, "scan", "--count"]);
-    expect(count.stdout).toBe("3000\n");
+    expect(count.stdout).toBe(`${keys}\n`);
   });
 
   test("flags override the environment, which overrides the config file", async () => {

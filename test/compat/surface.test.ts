@@ -4,15 +4,43 @@
  * file.
  */
 import { readFileSync } from "node:fs";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { kvctlInProcess } from "../cli/run-kvctl.ts";
+import { sized } from "../support/test-size.ts";
 import { Build } from "./build.mjs";
 import { collectSurface, sections } from "./surface.mjs";
 
 const snapshot = readFileSync(new URL("surface.txt", import.meta.url), "utf8").split("\n");
 
+/** Runs help, `status` and embedded commands in this process, which is cheaper than spawning. */
+class InProcessBuild extends Build {
+  override async kvctl(
+    args: string[],
+    options: { cwd?: string; env?: Record<string, string> } = {},
+  ) {
+    const { cwd = ".", env = {} } = options;
+    const needsBundle = args[0] === "bench" || args[0] === "--version";
+    const runsInProcess = args.includes("--help") || args[0] === "status" || "KVCTL_DB" in env;
+    if (needsBundle || !runsInProcess) return super.kvctl(args, options);
+    for (const name of Object.keys(process.env)) {
+      if (/^(KVCTL|EVERWRITE)_/.test(name)) vi.stubEnv(name, undefined);
+    }
+    const previousCwd = process.cwd();
+    process.chdir(cwd);
+    try {
+      return await kvctlInProcess(args, { env });
+    } finally {
+      process.chdir(previousCwd);
+      vi.unstubAllEnvs();
+    }
+  }
+}
+
+const build = sized<Build>({ short: new InProcessBuild(), long: new Build() });
+
 test.each(sections)("every released name is still present: %s", async (section) => {
   const released = snapshot.filter((line) => line.startsWith(`${section} `)).flatMap(splitNames);
-  const current = new Set((await collectSurface(new Build(), section)).flatMap(splitNames));
+  const current = new Set((await collectSurface(build, section)).flatMap(splitNames));
   expect(released).not.toEqual([]);
   expect(released.filter((name) => !current.has(name))).toEqual([]);
 });

@@ -3,7 +3,7 @@ import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { root } from "../support/sources.ts";
+import { root } from "../support/root.ts";
 import { sized } from "../support/test-size.ts";
 import { runNemesis } from "./nemesis.ts";
 

@@ -8,8 +8,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { nextSourceAddress, rawUpgrade } from "../support/raw-websocket.ts";
+import { root } from "../support/root.ts";
 import { SecureCluster } from "../support/secure-cluster.ts";
-import { root } from "../support/sources.ts";
 import { sized } from "../support/test-size.ts";
 
 const cluster = new SecureCluster();

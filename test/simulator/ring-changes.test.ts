@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
+import { sized } from "../support/test-size.ts";
 import { SimCluster } from "./cluster.ts";
 import { checkHistory } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
@@ -39,24 +40,29 @@ function movedKeys(before: RingState, after: RingState, names: readonly string[]
 
 describe("under load", () => {
   test("a join and a leave fail no request and keep the ring balanced", async () => {
+    const loadMs = sized({ short: 30_000, long: 60_000 });
     const cluster = new SimCluster({ seed: 41, nodes: 4, partitions: 32, tickMs: 10 });
     await cluster.start();
-    const { client, history } = startClient(cluster, { keys, seed: 1, ms: 60_000 });
+    const { client, history } = startClient(cluster, { keys, seed: 1, ms: loadMs });
     await cluster.run(5_000);
     const id = await cluster.join(1);
     expect(await cluster.runUntil(() => cluster.isStable)).toBe(true);
     expect(spreadOf(cluster.ring)).toBeLessThanOrEqual(1);
     await cluster.admin(id, "leave", { node: 2 });
     expect(await cluster.runUntil(() => stateOf(cluster, 2) === "left")).toBe(true);
+    const requestsAtLeave = history.length;
     // Let the node finish its pending requests.
     await cluster.run(1_000);
     cluster.crash(2);
-    await cluster.run(60_000);
+    await cluster.run(loadMs);
+    expect(history.length, "the load must outlast the leave").toBeGreaterThan(requestsAtLeave);
     expect(spreadOf(cluster.ring)).toBeLessThanOrEqual(1);
     expect(client.failures).toEqual([]);
     expect(checkHistory(history, await readReplicas(cluster, keys))).toEqual([]);
     expect([...cluster.monitor.violations, ...client.violations]).toEqual([]);
-    expect(history.filter(({ outcome }) => outcome === "acked").length).toBeGreaterThan(1_000);
+    expect(history.filter(({ outcome }) => outcome === "acked").length).toBeGreaterThan(
+      sized({ short: 500, long: 1_000 }),
+    );
   });
 
   test("a join transfers at most 5 % more keys than necessary", async () => {

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
+import { sized } from "../support/test-size.ts";
 import { SimCluster } from "./cluster.ts";
 import { checkHistory, type ObservedWrite } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
@@ -65,8 +66,9 @@ test("cutting and restoring links in random order loses no write", async () => {
   const cluster = new SimCluster({ seed: 453, nodes: 5, tickMs: 25 });
   await cluster.start();
   const random = seededRandom(453);
-  const load = startClients(cluster, 40_000);
-  for (let round = 0; round < 2; round++) {
+  const rounds = sized({ short: 1, long: 2 });
+  const load = startClients(cluster, rounds * 20_000);
+  for (let round = 0; round < rounds; round++) {
     const links = linksOf(cluster.ids).filter(() => random.below(2) === 0);
     const cutLinks = new Set<readonly [NodeId, NodeId]>();
     const apply = async (): Promise<void> => {

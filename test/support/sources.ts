@@ -2,10 +2,10 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, normalize } from "node:path/posix";
-import { fileURLToPath } from "node:url";
 import ts from "typescript";
+import { root } from "./root.ts";
 
-export const root = fileURLToPath(new URL("../..", import.meta.url));
+export { root };
 
 export interface Source {
   /** File path relative to the repository root, with forward slashes. */

@@ -11,6 +11,7 @@ import type { GossipMessage, Message } from "../../../src/core/messages.ts";
 import type { RingView } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { stubContext } from "../../support/node-context.ts";
+import { sized } from "../../support/test-size.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
@@ -267,7 +268,7 @@ describe("gossip", () => {
 
   test("an update reaches 160 nodes within 12 seconds despite the message size limit", () => {
     const cluster = new GossipCluster(160);
-    cluster.run(20_000);
+    cluster.run(sized({ short: 10_000, long: 20_000 }));
     expect(cluster.heartbeatsPerMessageMax).toBe(gossipDefaults.heartbeatsMax);
     cluster.hints[0] = 1;
     cluster.run(12_000);

@@ -11,14 +11,14 @@ import { kinds } from "../../../src/core/protocol/kinds.ts";
 import { hex } from "../../support/format-page.ts";
 import { mutate } from "../../support/fuzz.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
-import { isLongRun } from "../../support/test-size.ts";
+import { isLongRun, sized } from "../../support/test-size.ts";
 import { anyMessageOf, everyKind } from "../any-message.ts";
 
 const headerBytes = 10;
 
 /** A long and a short message of each kind. */
 const samples = everyKind.flatMap((kind) => {
-  const drawn = fc.sample(anyMessageOf(kind), { seed, numRuns: 40 });
+  const drawn = fc.sample(anyMessageOf(kind), { seed, numRuns: sized({ short: 10, long: 40 }) });
   const frames = drawn.map((message) => frameOf(message)).filter(({ length }) => length < 1500);
   frames.sort((a, b) => a.length - b.length);
   return [frames.at(0), frames.at(-1)].flatMap((frame) => (frame ? [{ kind, frame }] : []));

@@ -27,6 +27,7 @@ import {
   type Versions,
 } from "../../../src/core/versions/versions.ts";
 import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
+import { sized } from "../../support/test-size.ts";
 
 const resolver = "siblings" as const;
 const seed = Number(process.env["SEED"] ?? 1);
@@ -59,7 +60,7 @@ function placementInput(spec: {
 describe("placement", () => {
   test("every replica gets a write or a hint, and no node is contacted twice", () => {
     const random = seededRandom(seed);
-    for (let round = 0; round < 1_500; round++) {
+    for (let round = 0; round < sized({ short: 300, long: 1_500 }); round++) {
       const nodes = 1 + random.below(8);
       const order = shuffled(nodes, random.below);
       const owners = order.slice(0, Math.min(3, nodes));

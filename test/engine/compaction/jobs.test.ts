@@ -25,6 +25,7 @@ import type { Table } from "../../../native-free-engine/sstable/table.ts";
 import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { pick, randomBytes, randomFrom, seed } from "../../support/random.ts";
+import { sized } from "../../support/test-size.ts";
 import { keyAt, valueAt } from "../array-cursor.ts";
 import {
   buildArena,
@@ -191,7 +192,7 @@ function flushRandomRuns(random: () => number, disk: MemoryDisk) {
 
 describe("a compaction", () => {
   test("preserves the result of every read and counts every entry", () => {
-    for (let start = seed; start < seed + 30; start++) {
+    for (let start = seed; start < seed + sized({ short: 10, long: 30 }); start++) {
       const random = randomFrom(start);
       const disk = newCountingDisk();
       const { runs, snapshots } = flushRandomRuns(random, disk);
@@ -224,7 +225,7 @@ describe("a compaction", () => {
   });
 
   test("writes the same entries with and without subcompactions", () => {
-    for (let start = seed; start < seed + 30; start++) {
+    for (let start = seed; start < seed + sized({ short: 10, long: 30 }); start++) {
       const random = randomFrom(start);
       const disk = newCountingDisk();
       const { runs, snapshots } = flushRandomRuns(random, disk);

@@ -11,6 +11,7 @@ import {
 } from "../../../native-free-engine/manifest/manifest.ts";
 import { DiskCrashed, type MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { randomFrom, seed } from "../../support/random.ts";
+import { sized } from "../../support/test-size.ts";
 import {
   createTestManifest,
   directory,
@@ -188,7 +189,7 @@ describe("corruption", () => {
     const intact = disk.bytesOf(path);
     const lastSeal = intact.length - 24;
     for (let at = 0; at < intact.length; at++) {
-      for (const flip of [0x01, 0x80, 0xff]) {
+      for (const flip of sized({ short: [1 << (at % 8)], long: [0x01, 0x80, 0xff] })) {
         const bytes = intact.slice();
         bytes[at]! ^= flip;
         expect(expectDetectedOrIntact(disk, bytes, `byte ${at} ^ ${flip}`)).toBe(at < lastSeal);

@@ -39,7 +39,11 @@ for (const shape of shapes) {
     const sample = await buildSample(shape);
     const findings: string[] = [];
     for (const { file, kind, bytes } of filesOf(sample.disk)) {
-      for (let at = 0; at < bytes.length; at += kind === "manifest" ? 97 : 23) {
+      for (
+        let at = 0;
+        at < bytes.length;
+        at += kind === "manifest" ? 97 : sized({ short: 71, long: 23 })
+      ) {
         const disk = sample.disk.clone();
         const flipped = bytes.slice();
         flipped[at] = (flipped[at] ?? 0) ^ 0x55;

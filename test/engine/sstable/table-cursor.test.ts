@@ -7,6 +7,7 @@ import { atEnd, atEntry, blocked, type Cursor } from "../../../native-free-engin
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
 import { newLookupResult } from "../../../native-free-engine/base/lookup-result.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
+import { sized } from "../../support/test-size.ts";
 import {
   buildTable,
   dataBytesOf,
@@ -55,7 +56,7 @@ describe("random moves agree with a sorted array", () => {
         mayRead: () => syncReadMode === 0 || (syncReadMode === 1 && random(2) > 0),
       });
       let at = -1;
-      for (let step = 0; step < 600; step++) {
+      for (let step = 0; step < sized({ short: 200, long: 600 }); step++) {
         at = moveRandomly(cursor, entries, at, random);
         while ((cursor.state as number) === blocked) await cursor.load();
         const expected = entries[at];

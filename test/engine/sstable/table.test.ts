@@ -15,6 +15,7 @@ import { footerBytes, writeFooter } from "../../../native-free-engine/sstable/fo
 import { describeTable, readMetadata } from "../../../native-free-engine/sstable/metadata.ts";
 import { Table } from "../../../native-free-engine/sstable/table.ts";
 import { TableWriter } from "../../../native-free-engine/sstable/writer.ts";
+import { sized } from "../../support/test-size.ts";
 import {
   buildTable,
   dataBytesOf,
@@ -237,7 +238,8 @@ describe("corruption", () => {
       const entries = randomEntries(seededIntegers(9), { count: 14, versions: true });
       const built = buildTable(disk, entries, { compression, blockBytes: 300 });
       const good = disk.bytesOf(path).slice();
-      for (let at = 0; at < good.length; at++) {
+      const stride = compression === "deflate" ? 1 : sized({ short: 5, long: 1 });
+      for (let at = 0; at < good.length; at += stride) {
         const bad = good.slice();
         bad[at] = (bad[at] ?? 0) ^ (1 << (at % 8));
         disk.replace(path, bad);
