@@ -66,6 +66,7 @@ export default defineConfig({
   plugins: [plainExports],
   test: {
     globalSetup: ["test/support/build-first.ts"],
+    setupFiles: ["test/support/setup.ts"],
     pool: "forks",
     // Use up to two workers per core, because many tests mostly wait for child processes.
     maxWorkers: Math.min(4, availableParallelism() * 2),
@@ -77,7 +78,7 @@ export default defineConfig({
     projects: [
       {
         extends: true,
-        test: { name: "alone", include: isolated, setupFiles: "test/support/skip-ca-bundle.ts" },
+        test: { name: "alone", include: isolated },
       },
       {
         extends: true,
@@ -86,8 +87,6 @@ export default defineConfig({
           include: ["test/**/*.test.ts"],
           exclude: isolated,
           isolate: false,
-          // See support/skip-ca-bundle.ts.
-          env: { NODE_EXTRA_CA_CERTS: "" },
         },
       },
     ],
