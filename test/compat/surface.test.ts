@@ -14,10 +14,7 @@ const snapshot = readFileSync(new URL("surface.txt", import.meta.url), "utf8").s
 
 /** Runs help, `status` and embedded commands in this process, which is cheaper than spawning. */
 class InProcessBuild extends Build {
-  override async kvctl(
-    args: string[],
-    options: { cwd?: string; env?: Record<string, string> } = {},
-  ) {
+  async kvctl(args: string[], options: { cwd?: string; env?: Record<string, string> } = {}) {
     const { cwd = ".", env = {} } = options;
     const needsBundle = args[0] === "bench" || args[0] === "--version";
     const runsInProcess = args.includes("--help") || args[0] === "status" || "KVCTL_DB" in env;
