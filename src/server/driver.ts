@@ -67,8 +67,8 @@ export class Driver {
     this.#ticker.stop();
   }
 
-  onMessage(from: NodeId, onMessage: Message, epoch?: number): void {
-    this.#dispatch({ kind: "message", now: this.#now(), from, epoch, message: onMessage });
+  onMessage(from: NodeId, message: Message, epoch?: number): void {
+    this.#dispatch({ kind: "message", now: this.#now(), from, epoch, message });
   }
 
   onRequest(id: RequestId, command: Command, by: string): void {
@@ -159,10 +159,10 @@ export class Driver {
     }
   }
 
-  #send(to: NodeId, onMessage: Message): void {
-    this.#deps.counters.sent.increment(onMessage.kind);
-    if (!backgroundMessageKinds.has(onMessage.kind)) this.#ticker.markActive();
-    this.#deps.send(to, onMessage);
+  #send(to: NodeId, message: Message): void {
+    this.#deps.counters.sent.increment(message.kind);
+    if (!backgroundMessageKinds.has(message.kind)) this.#ticker.markActive();
+    this.#deps.send(to, message);
   }
 
   #runStoreWork(ticket: number, work: StoreWork): void {
@@ -175,8 +175,8 @@ export class Driver {
     const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
     this.#deps.log.error("core.failed", { event: event.kind, what });
     if (event.kind !== "request") return;
-    const onMessage = "internal error; see the node's log for details";
-    this.#deps.reply(event.id, failed("INTERNAL", onMessage, { applied: "maybe" }));
+    const message = "internal error; see the node's log for details";
+    this.#deps.reply(event.id, failed("INTERNAL", message, { applied: "maybe" }));
   }
 
   #logNotice(notice: Notice): void {

@@ -62,14 +62,14 @@ export class GcWatermarks {
   }
 
   setPending(partition: Partition, pending: GcWatermark): void {
-    const { watermark, promised: promisedRound } = this.#stateOf(partition);
-    this.#states.set(partition, { watermark, promised: promisedRound, pending });
+    const { watermark, promised } = this.#stateOf(partition);
+    this.#states.set(partition, { watermark, promised, pending });
   }
 
   /** Sets the watermark immediately. Resolves when it and all earlier writes are durable. */
   install(partition: Partition, watermark: GcWatermark): Promise<void> {
-    const { promised: promisedRound } = this.#stateOf(partition);
-    return this.#save(partition, { watermark, promised: promisedRound, pending: undefined });
+    const { promised } = this.#stateOf(partition);
+    return this.#save(partition, { watermark, promised, pending: undefined });
   }
 
   promiseRound(partition: Partition, round: number): Promise<void> {

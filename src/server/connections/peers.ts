@@ -71,7 +71,7 @@ export class Peers {
   readonly #credentials = new Map<Socket, PeerCredential>();
   /** The certificate name that each node ID first connected with. */
   readonly #certificateNames = new Map<NodeId, string>();
-  readonly #logDropped: (droppedCount: { readonly messages: number }) => void;
+  readonly #logDropped: (fields: { readonly messages: number }) => void;
   #ring: RingState;
   #clusterTag: number;
   #isClosed = false;
@@ -81,7 +81,7 @@ export class Peers {
     this.#ring = deps.ring;
     this.#clusterTag = clusterTagOf(deps.ring);
     this.#inboundPeers = new InboundPeers(deps.keepAlive);
-    this.#logDropped = throttleLog((droppedCount) => deps.log.warn("peer.dropped", droppedCount));
+    this.#logDropped = throttleLog((fields) => deps.log.warn("peer.dropped", fields));
     this.setRing(deps.ring);
   }
 
