@@ -296,8 +296,8 @@ describe("corruption", () => {
     const file = disk.bytesOf(path).slice();
     const at = file.length - footerBytes;
     // Write a version 2 footer with the same layout and a valid checksum.
-    const section = { at: 0, bytes: 0, checksum: 0 };
-    const footer = { number, hashSeed: 1, blocks: 1, index: section, filter: section };
+    const section = { offset: 0, bytes: 0, checksum: 0 };
+    const footer = { number, hashSeed: 1, blockCount: 1, index: section, filter: section };
     writeFooter(file, at, { ...footer, properties: section }, at, 2);
     disk.replace(path, file);
     expect(() => open(disk, built)).toThrow(expect.objectContaining({ code: "FORMAT_TOO_NEW" }));
