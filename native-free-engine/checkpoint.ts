@@ -33,7 +33,7 @@ export async function createCheckpoint(
   // Do not await until the first file exists, or two checkpoints could both pass this check.
   const existed = disk.existsSync(directory);
   if (existed && !disk.isEmptySync(directory)) throw notEmptyError(directory);
-  if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
+  if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
   const view = tree.acquireView();
   const reservedPaths: string[] = [];
   // Returns the path for a new file and records it for cleanup.
@@ -45,7 +45,7 @@ export async function createCheckpoint(
   };
   try {
     disk.makeDirectorySync(directory);
-    await writeCheckpointFiles(components, directory, view.set.version, reservePath);
+    await writeCheckpointFiles(components, directory, view.tableSet.version, reservePath);
   } catch (error) {
     removePartialCheckpoint(disk, reservedPaths, existed ? undefined : directory);
     throw error;
@@ -61,8 +61,8 @@ async function writeCheckpointFiles(
   reservePath: (name: string) => string,
 ): Promise<void> {
   const { disk, tree, identity, allocateFileNumber } = components;
-  const sealed = [...tree.sealed].reverse().map((segment) => segment.memtable);
-  const oldestMemtable = sealed[0] ?? tree.active.memtable;
+  const sealed = [...tree.sealedSegments].reverse().map((segment) => segment.memtable);
+  const oldestMemtable = sealed[0] ?? tree.activeSegment.memtable;
   for (const table of version.levels.flat()) {
     const name = tableName(table.number);
     disk.linkSync(pathIn(components.directory, name), reservePath(name));

@@ -48,12 +48,12 @@ interface SharedState extends EngineEnv {
   readonly budget: EventLoopBudget;
   readonly cache: BlockCache;
   readonly readLatency: ReadLatencyMonitor;
-  readonly files: TableCache;
-  readonly descriptors: DescriptorCache;
+  readonly tableCache: TableCache;
+  readonly descriptorCache: DescriptorCache;
   readonly tree: LsmTree;
   readonly snapshots: SnapshotList;
-  readonly spare: SpareBuffers;
-  readonly space: DiskSpaceMonitor;
+  readonly spareBuffers: SpareBuffers;
+  readonly diskSpace: DiskSpaceMonitor;
   /** Open scans, which are closed together with the engine. */
   readonly scans: Set<EngineScan>;
   readonly allocateFileNumber: () => number;
@@ -101,7 +101,8 @@ export function createComponents(
   };
   if (!settings.readOnly) {
     // Flush a large recovered WAL in the background, so that later opens need not replay it.
-    if (4 * tree.active.memtable.end > settings.memtableBytes) components.segments.sealActive(0);
+    if (4 * tree.activeSegment.memtable.end > settings.memtableBytes)
+      components.segments.sealActive(0);
     components.scheduler.scheduleCompaction();
   }
   return components;
@@ -111,15 +112,19 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
   const { clock, directory, settings } = env;
   const budget = new EventLoopBudget(clock);
   const { hashSeed } = recovered.identity;
-  const descriptors = new DescriptorCache(env.disk, clock, settings.maxOpenFiles - reservedFiles);
+  const descriptorCache = new DescriptorCache(
+    env.disk,
+    clock,
+    settings.maxOpenFiles - reservedFiles,
+  );
   const disk: Disk = {
     ...forwardingDisk(env.disk),
-    openSync: (path, mode) => descriptors.openSync(path, mode),
+    openSync: (path, mode) => descriptorCache.openSync(path, mode),
   };
   const cache = new BlockCache(settings.cacheBytes);
   const readLatency = new ReadLatencyMonitor(clock, { startsSlow: true });
-  const files = new TableCache({ disk, directory, hashSeed, cache, readLatency });
-  const set = new TableSet(files, recovered.version, recovered.metadataByTable);
+  const tableCache = new TableCache({ disk, directory, hashSeed, cache, readLatency });
+  const set = new TableSet(tableCache, recovered.version, recovered.metadataByTable);
   const { reserveBytes } = settings.tuning;
   let nextFile = recovered.nextFile;
   return {
@@ -129,15 +134,15 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     budget,
     cache,
     readLatency,
-    files,
+    tableCache,
     tree: new LsmTree(recovered.active, recovered.sealed, set, recovered.sequence),
     snapshots: new SnapshotList(),
-    spare: new SpareBuffers(),
-    space: new DiskSpaceMonitor({ disk, directory, clock, budget, reserveBytes }),
+    spareBuffers: new SpareBuffers(),
+    diskSpace: new DiskSpaceMonitor({ disk, directory, clock, budget, reserveBytes }),
     scans: new Set(),
     allocateFileNumber: () => nextFile++,
     nextFile: () => nextFile,
-    descriptors,
+    descriptorCache,
     ...env,
     disk,
   };
@@ -148,19 +153,19 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
  * receive each other through accessor functions.
  */
 function createWritePath(state: SharedState, manifest: RollingManifest | undefined): WritePath {
-  const { clock, budget, workers, space, snapshots } = state;
+  const { clock, budget, workers, diskSpace, snapshots } = state;
   const { hashSeed } = state.identity;
   const segments: SegmentManager = new SegmentManager({
     hashSeed,
     scheduler: () => scheduler,
     commit: () => commit,
     onWritten: () => {
-      space.onWritten();
+      diskSpace.onWritten();
       scheduler.onWritten();
       scheduleSync?.();
     },
     prepareFlush: () => workers.prepare(),
-    onSealed: () => void space.refresh(),
+    onSealed: () => void diskSpace.refresh(),
     ...state,
   });
   const commit: GroupCommit = new GroupCommit({ host: segments, clock, budget });
@@ -178,10 +183,10 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
 }
 
 function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): ManifestState {
-  const oldest = (tree.sealed.at(-1) ?? tree.active).memtable;
+  const oldest = (tree.sealedSegments.at(-1) ?? tree.activeSegment).memtable;
   return {
     ...identity,
-    version: tree.set.version,
+    version: tree.tableSet.version,
     nextFile: nextFile(),
     lastSequence: oldest.firstSequence,
     logNumber: oldest.logNumber,
@@ -219,7 +224,7 @@ async function shutDown(
   manifest: RollingManifest | undefined,
   lock: DiskLock | undefined,
 ): Promise<void> {
-  const { commit, scheduler, files, tree, workers, scans } = components;
+  const { commit, scheduler, tableCache, tree, workers, scans } = components;
   try {
     scheduler.drain();
     for (const scan of [...scans]) await scan.close();
@@ -240,14 +245,14 @@ async function shutDown(
     }
   } finally {
     await scheduler.stop();
-    files.deletesObsoleteFiles = false;
-    await files.waitForRemovals();
+    tableCache.deletesObsoleteFiles = false;
+    await tableCache.waitForRemovals();
     // Drop the reference to the tables, so that each closes after its last read. If they were
     // closed directly, a running read could reopen one and leak its file descriptor.
-    tree.set.release();
+    tree.tableSet.release();
     // Wait for running WAL syncs, which would otherwise keep files open after close() resolves.
     await commit.waitUntilIdle();
-    for (const { log } of [tree.active, ...tree.sealed]) log.close();
+    for (const { log } of [tree.activeSegment, ...tree.sealedSegments]) log.close();
     manifest?.close();
     await workers.close();
     await lock?.release();
@@ -263,9 +268,9 @@ function stalledWriteError(cause: unknown): EngineError {
 /** Syncs the unflushed WALs and records their lengths in the manifest. */
 async function sealLogs(components: EngineComponents): Promise<void> {
   const { tree, commit, scheduler } = components;
-  if (tree.active.memtable.end > fileHeaderBytes) commit.seal(tree.active);
+  if (tree.activeSegment.memtable.end > fileHeaderBytes) commit.seal(tree.activeSegment);
   if (commit.failure !== undefined) throw commit.failure;
-  const unflushed = [tree.active, ...tree.sealed].filter(
+  const unflushed = [tree.activeSegment, ...tree.sealedSegments].filter(
     ({ memtable }) => memtable.end > fileHeaderBytes,
   );
   if (unflushed.length === 0) return;

@@ -89,7 +89,7 @@ export class LsmEngine implements Engine {
     try {
       this.#checkWritable();
       const usesReserve = (options.useReservedSpace ?? options.frees) === true;
-      this.#components.space.checkWriteAllowed(usesReserve ? "reserved" : "normal");
+      this.#components.diskSpace.checkWriteAllowed(usesReserve ? "reserved" : "normal");
       if (options !== noOptions) rejectUnknownOptions(options, putOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
       const { ttlMs } = options;
@@ -104,7 +104,7 @@ export class LsmEngine implements Engine {
   delete(key: BytesInput, options: WriteOptions = noOptions): Promise<void> {
     try {
       this.#checkWritable();
-      this.#components.space.checkWriteAllowed("reserved");
+      this.#components.diskSpace.checkWriteAllowed("reserved");
       if (options !== noOptions) rejectUnknownOptions(options, writeOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
       return this.#components.commit.write(kindTombstone, key, emptyValue, 0, sync);
@@ -123,7 +123,7 @@ export class LsmEngine implements Engine {
         options.useReservedSpace ??
         options.frees ??
         operations.every((operation) => operation?.type === "del");
-      this.#components.space.checkWriteAllowed(usesReserve ? "reserved" : "normal");
+      this.#components.diskSpace.checkWriteAllowed(usesReserve ? "reserved" : "normal");
       if (options !== noOptions) rejectUnknownOptions(options, writeOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
       return this.#components.commit.writeBatch(operations, this.#components.clock.now(), sync);
@@ -181,11 +181,11 @@ export class LsmEngine implements Engine {
 
   async #flush(): Promise<void> {
     this.#checkWritable();
-    this.#components.space.checkWriteAllowed("reserved");
+    this.#components.diskSpace.checkWriteAllowed("reserved");
     const { commit, tree, segments, scheduler } = this.#components;
     while (!commit.flushGroup()) await commit.waitForWrites();
     if (commit.failure !== undefined) throw commit.failure;
-    if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
+    if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
     await scheduler.waitForFlushes();
   }
 
@@ -200,16 +200,16 @@ export class LsmEngine implements Engine {
       // A full compaction can take minutes, so let close() stop it between steps.
       this.#checkOpen();
       const hasShadowedVersions = ({ number }: TableInfo) =>
-        snapshots.count === 0 && tree.set.handle(number)?.hasShadowedVersions === true;
+        snapshots.count === 0 && tree.tableSet.handle(number)?.hasShadowedVersions === true;
       const state = { before, now: clock.now(), hasShadowedVersions };
-      return pickRangeCompaction(tree.set.version, bounds, state);
+      return pickRangeCompaction(tree.tableSet.version, bounds, state);
     });
     if (scheduler.failure !== undefined) throw scheduler.failure;
   }
 
   /** Loads table properties asynchronously, so the picker does not block on opening tables. */
   async #preloadTableProperties(bounds: KeyBounds): Promise<void> {
-    const set = this.#components.tree.set.retain();
+    const set = this.#components.tree.tableSet.retain();
     try {
       for (const handle of set.handles) {
         this.#checkOpen();
@@ -225,7 +225,7 @@ export class LsmEngine implements Engine {
       throw new TypeError(`directory must be a path, got ${describeType(directory)}`);
     }
     this.#checkWritable();
-    this.#components.space.checkWriteAllowed("normal");
+    this.#components.diskSpace.checkWriteAllowed("normal");
     try {
       await createCheckpoint(this.#components, absolutePath(directory));
     } catch (error) {
@@ -254,16 +254,19 @@ export class LsmEngine implements Engine {
 }
 
 function collectEngineStats(components: EngineComponents): EngineStats {
-  const { tree, segments, scheduler, cache, commit, settings, snapshots, scans, space } =
+  const { tree, segments, scheduler, cache, commit, settings, snapshots, scans, diskSpace } =
     components;
   const { counters } = scheduler;
   const userBytes = commit.userBytes;
   const written = segments.logBytes + counters.flushBytesWritten + counters.compactionBytesWritten;
   return {
-    levels: tree.set.version.levels.map(levelStats),
-    memtableBytes: tree.active.memtable.end,
+    levels: tree.tableSet.version.levels.map(levelStats),
+    memtableBytes: tree.activeSegment.memtable.end,
     flushQueueBytes: tree.sealedBytes,
-    logBytes: [tree.active, ...tree.sealed].reduce((sum, { log }) => sum + log.writtenBytes, 0),
+    logBytes: [tree.activeSegment, ...tree.sealedSegments].reduce(
+      (sum, { log }) => sum + log.writtenBytes,
+      0,
+    ),
     userBytes,
     logBytesWritten: segments.logBytes,
     flushBytesWritten: counters.flushBytesWritten,
@@ -283,7 +286,7 @@ function collectEngineStats(components: EngineComponents): EngineStats {
     openScans: scans.size,
     openSnapshots: snapshots.count,
     readOnly: settings.readOnly,
-    diskFull: !settings.readOnly && space.isFull,
+    diskFull: !settings.readOnly && diskSpace.isFull,
     backgroundError: scheduler.failure ?? commit.failure,
     recovery: components.recoveryReport,
   };

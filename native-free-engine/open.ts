@@ -68,7 +68,7 @@ async function openReadWrite(baseEnv: RecoveryDeps): Promise<LsmEngine> {
     const recovered = await recover(env);
     const components = createComponents(env, recovered, lock);
     // Measure free space now, so that even the first write is rejected on a full disk.
-    await components.space.refresh();
+    await components.diskSpace.refresh();
     return new LsmEngine(components);
   } catch (error) {
     await lock.release();
@@ -103,9 +103,9 @@ async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
       const components = createComponents(env, recovered, undefined);
       try {
         // Open every table now: an open file stays readable after the writer unlinks it.
-        for (const handle of components.tree.set.handles) handle.table();
+        for (const handle of components.tree.tableSet.handles) handle.table();
       } catch (error) {
-        components.files.closeAll();
+        components.tableCache.closeAll();
         throw error;
       }
       return new LsmEngine(components);

@@ -88,8 +88,8 @@ function* mergeAll(
       }
       // The writer references values in the input buffers until it writes their block. After each
       // written block, the consumed input buffers can therefore be reused.
-      if (outputs.blocks !== blocks) {
-        blocks = outputs.blocks;
+      if (outputs.blockCount !== blocks) {
+        blocks = outputs.blockCount;
         buffers.recycleRetired();
       }
     }
@@ -142,8 +142,8 @@ class CompactionOutputs {
   }
 
   /** Blocks written so far. */
-  get blocks(): number {
-    return this.#finishedBlockCount + (this.#writer?.blocks ?? 0);
+  get blockCount(): number {
+    return this.#finishedBlockCount + (this.#writer?.blockCount ?? 0);
   }
 
   finish(): readonly BuiltTable[] {
@@ -164,7 +164,11 @@ class CompactionOutputs {
    * the job has used all its file numbers, the last table grows past the target size.
    */
   writerFor(isNewKey: boolean): TableWriter {
-    if (isNewKey && this.#writer !== undefined && this.#writer.bytes >= this.#targetTableBytes) {
+    if (
+      isNewKey &&
+      this.#writer !== undefined &&
+      this.#writer.estimatedBytes >= this.#targetTableBytes
+    ) {
       if (this.#tablesStarted < this.#job.numbers.length) this.#finishTable();
     }
     if (this.#writer === undefined) {
@@ -180,7 +184,7 @@ class CompactionOutputs {
   #finishTable(): void {
     if (this.#writer !== undefined) {
       this.#finishedTables.push(this.#writer.finish(this.#sequenceRange));
-      this.#finishedBlockCount += this.#writer.blocks;
+      this.#finishedBlockCount += this.#writer.blockCount;
     }
     this.#writer = undefined;
   }

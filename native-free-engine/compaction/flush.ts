@@ -36,11 +36,11 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
   const writer = new TableWriter({ disk, path, number: job.number, format: job.format });
   try {
     yield* writeEntries(writer, job, offsets);
-    if (writer.entries === 0) {
+    if (writer.entryCount === 0) {
       writer.abandon();
       return { ...toJobOutputs([]), entriesIn, entriesOut: 0, bytesRead: 0, bytesWritten: 0 };
     }
-    const entriesOut = writer.entries;
+    const entriesOut = writer.entryCount;
     const built = writer.finish({ min: job.firstSequence, max: job.firstSequence + job.end });
     const bytesWritten = built.info.bytes;
     return { ...toJobOutputs([built]), entriesIn, entriesOut, bytesRead: 0, bytesWritten };

@@ -36,8 +36,8 @@ export class CompactionInputs {
       open: (info) => this.#openTable(info),
       buffers: this.buffers,
       skip,
-      span: this.#keyRange(),
-      keepsPacked: this.#canCopyCompressedValues(),
+      keyRange: this.#keyRange(),
+      keepsValuesCompressed: this.#canCopyCompressedValues(),
     };
     this.#runs = runs.map((run) => new InputRun(run, options));
     return new LoserTreeMerge(this.#runs, skip);
@@ -109,7 +109,7 @@ class InputRun implements MergeSource {
   #blockStream: BlockStream | undefined;
 
   constructor(tables: readonly TableInfo[], options: RunOptions) {
-    const { low, high } = options.span;
+    const { low, high } = options.keyRange;
     this.#tables = tables.filter((table) => overlaps(table, { smallest: low, largest: high }));
     this.#options = options;
   }
@@ -182,7 +182,7 @@ export class LoserTreeMerge {
     let winner = this.#winningSource;
     if (entryIndex < this.columns.to) {
       this.#entryIndexes[winner] = entryIndex;
-      this.#keyHeads[winner] = this.columns.head[entryIndex]!;
+      this.#keyHeads[winner] = this.columns.keyHeads[entryIndex]!;
     } else {
       this.#loadNextBlock(winner);
     }
@@ -201,7 +201,7 @@ export class LoserTreeMerge {
     const hasBlock = from.nextBlock();
     const entryIndex = from.columns.from;
     this.#entryIndexes[source] = entryIndex;
-    this.#keyHeads[source] = hasBlock ? from.columns.head[entryIndex]! : exhaustedHead;
+    this.#keyHeads[source] = hasBlock ? from.columns.keyHeads[entryIndex]! : exhaustedHead;
   }
 
   #setWinner(winner: number): void {

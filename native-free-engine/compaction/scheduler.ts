@@ -62,17 +62,17 @@ export interface JobSchedulerDeps {
   readonly clock: Clock;
   readonly workers: Workers;
   readonly tree: LsmTree;
-  readonly space: DiskSpaceMonitor;
+  readonly diskSpace: DiskSpaceMonitor;
   readonly commit: () => GroupCommit;
-  readonly files: TableCache;
-  readonly descriptors: DescriptorCache;
+  readonly tableCache: TableCache;
+  readonly descriptorCache: DescriptorCache;
   /** Undefined in read-only mode, where no background jobs run. */
   readonly manifest: RollingManifest | undefined;
   readonly allocateFileNumber: () => number;
   readonly snapshots: () => SnapshotMark[];
   /** Called once a memtable has been flushed and its table is recorded in the manifest. */
   readonly onFlushed: (segment: Segment) => void;
-  readonly spare: SpareBuffers;
+  readonly spareBuffers: SpareBuffers;
   readonly nextFile: () => number;
 }
 
@@ -119,7 +119,7 @@ export class JobScheduler {
       compaction: new ShortageRetries(deps.clock),
     };
     this.#idleDetector = new IdleDetector(deps);
-    this.#compactionSpace = new CompactionSpaceLimiter(deps.space);
+    this.#compactionSpace = new CompactionSpaceLimiter(deps.diskSpace);
   }
 
   get isStopping(): boolean {
@@ -132,7 +132,7 @@ export class JobScheduler {
 
   /** Number of pending or running flushes, plus 1 if a compaction is running. */
   get pendingJobCount(): number {
-    return this.#deps.tree.sealed.length + (this.#runningCompaction === undefined ? 0 : 1);
+    return this.#deps.tree.sealedSegments.length + (this.#runningCompaction === undefined ? 0 : 1);
   }
 
   /**
@@ -142,10 +142,10 @@ export class JobScheduler {
   get stallMsPerByte(): number {
     const { tree, settings } = this.#deps;
     const compacting = (2 * this.#writePressure) / this.#compactionBytesPerMs;
-    if (tree.sealed.length < settings.tuning.sealedMax) return compacting;
+    if (tree.sealedSegments.length < settings.tuning.sealedMax) return compacting;
     // The flush queue is full, so writes will block when the active memtable fills. Slow them
     // gradually before that happens.
-    const fillRatio = Math.min(1, tree.active.memtable.end / settings.memtableBytes);
+    const fillRatio = Math.min(1, tree.activeSegment.memtable.end / settings.memtableBytes);
     return Math.max(compacting, (2 * fillRatio) / this.#flushBytesPerMs);
   }
 
@@ -171,7 +171,7 @@ export class JobScheduler {
         return;
       }
       // A segment may have been sealed after the flush loop exited.
-      if (this.#deps.tree.sealed.length > 0) this.scheduleFlush();
+      if (this.#deps.tree.sealedSegments.length > 0) this.scheduleFlush();
     });
   }
 
@@ -213,7 +213,7 @@ export class JobScheduler {
 
   /** Resolves when all immutable memtables are flushed. Rejects if flushing fails or pauses. */
   async waitForFlushes(): Promise<void> {
-    while (this.#deps.tree.sealed.length > 0) {
+    while (this.#deps.tree.sealedSegments.length > 0) {
       if (this.#failure !== undefined) throw this.#failure;
       if (this.#diskFullFailure !== undefined) throw this.#diskFullFailure.error;
       this.scheduleFlush();
@@ -239,12 +239,16 @@ export class JobScheduler {
   /** Appends an edit to the manifest, then installs the resulting version. */
   installEdit(edit: VersionEdit, metadataByTable?: MetadataByTable): Promise<void> {
     const done = this.#editQueue.then(async () => {
-      const { tree, files, manifest, nextFile, settings } = this.#deps;
+      const { tree, tableCache, manifest, nextFile, settings } = this.#deps;
       assert(manifest !== undefined, "cannot edit the manifest of a read-only database");
-      const version = applyEdit(tree.set.version, edit);
+      const version = applyEdit(tree.tableSet.version, edit);
       await manifest.append({ nextFile: nextFile(), ...edit });
-      tree.replaceTableSet(new TableSet(files, version, metadataByTable, tree.set));
-      this.#writePressure = writePressure(version, settings.tuning.limits, tree.sealed.length);
+      tree.replaceTableSet(new TableSet(tableCache, version, metadataByTable, tree.tableSet));
+      this.#writePressure = writePressure(
+        version,
+        settings.tuning.limits,
+        tree.sealedSegments.length,
+      );
     });
     this.#editQueue = done.catch(() => {});
     return done;
@@ -252,8 +256,8 @@ export class JobScheduler {
 
   async #flushAll(): Promise<void> {
     const { tree } = this.#deps;
-    for (let attempts = 1; tree.sealed.length > 0 && !this.#stopping; ) {
-      const segment = tree.sealed.at(-1)!;
+    for (let attempts = 1; tree.sealedSegments.length > 0 && !this.#stopping; ) {
+      const segment = tree.sealedSegments.at(-1)!;
       try {
         await this.#flushSegment(segment);
         attempts = 1;
@@ -268,7 +272,8 @@ export class JobScheduler {
   async #flushSegment(segment: Segment): Promise<void> {
     const { tree, commit, onFlushed } = this.#deps;
     const { memtable } = segment;
-    const newer = tree.sealed[tree.sealed.indexOf(segment) - 1] ?? tree.active;
+    const newer =
+      tree.sealedSegments[tree.sealedSegments.indexOf(segment) - 1] ?? tree.activeSegment;
     const startMs = this.#deps.clock.elapsed();
     const result = await this.#runJobWithRetries({
       kind: "flush",
@@ -289,7 +294,7 @@ export class JobScheduler {
     );
     this.counters.flushes += 1;
     this.counters.flushBytesWritten += result.bytesWritten;
-    tree.sealed = tree.sealed.filter((other) => other !== segment);
+    tree.sealedSegments = tree.sealedSegments.filter((other) => other !== segment);
     onFlushed(segment);
     commit().onSegmentFlushed(segment);
     commit().resumeStalledWrites();
@@ -301,7 +306,7 @@ export class JobScheduler {
       const plan = this.#nextPlan();
       if (plan === undefined) {
         // When idle, release the spare memtable buffers to the garbage collector.
-        if (this.#idleDetector.isIdle) this.#deps.spare.take();
+        if (this.#idleDetector.isIdle) this.#deps.spareBuffers.take();
         return;
       }
       try {
@@ -317,7 +322,7 @@ export class JobScheduler {
 
   #nextPlan(): CompactionPlan | undefined {
     const { tree, settings } = this.#deps;
-    const version = tree.set.version;
+    const version = tree.tableSet.version;
     const plan = pickCompaction(version, settings.tuning.limits, this.#pickState);
     if (plan !== undefined) return plan;
     return this.#idleDetector.isIdle ? pickIdleCompaction(version) : undefined;
@@ -331,12 +336,12 @@ export class JobScheduler {
       this.counters.trivialMoves += 1;
       return;
     }
-    const { settings, files, allocateFileNumber, clock, workers, tree } = this.#deps;
+    const { settings, tableCache, allocateFileNumber, clock, workers, tree } = this.#deps;
     const { tableBytes } = settings.tuning.limits;
     const { runs, deeper } = plan;
     const bytes = totalTableBytes(runs.flat());
     const isManual = this.#manualCompactionCount > 0;
-    const budget = await this.#compactionSpace.admit(bytes, tree.set.version, isManual);
+    const budget = await this.#compactionSpace.admit(bytes, tree.tableSet.version, isManual);
     const job = {
       kind: "compaction" as const,
       ...this.#commonJobFields(plan.to),
@@ -345,7 +350,7 @@ export class JobScheduler {
       deeper,
     };
     const startMs = clock.elapsed();
-    const subcompactions = splitCompaction(job, allocateFileNumber, budget.partBytesMax);
+    const subcompactions = splitCompaction(job, allocateFileNumber, budget.subcompactionBytesMax);
     const result = await runSubcompactions(subcompactions, {
       run: async (part) => {
         await budget.check(subcompactions.length);
@@ -358,7 +363,7 @@ export class JobScheduler {
         workers.isParallel && (this.#writePressure > 0 || this.#idleDetector.isIdle),
       pause: () => clock.sleep(settings.tuning.idleMs),
       discard: ({ tables }) => {
-        for (const { number } of tables) files.removeInBackground(tableName(number));
+        for (const { number } of tables) tableCache.removeInBackground(tableName(number));
       },
     });
     if (result === undefined) return;
@@ -391,7 +396,7 @@ export class JobScheduler {
       } catch (error) {
         if (!isResourceShortage(error)) throw wrapSystemError(error, job.kind);
         // A failed job removes its outputs, so it can run again with the same file numbers.
-        this.#deps.descriptors.shrink();
+        this.#deps.descriptorCache.shrink();
         if (this.#stopping || !(await retries.wait())) throw wrapSystemError(error, job.kind);
       }
     }
@@ -406,7 +411,11 @@ export class JobScheduler {
 
   #commonJobFields(level: number) {
     const { directory, settings, hashSeed, clock, snapshots, tree } = this.#deps;
-    const compression = codecForLevel(settings, level, estimateUncompressedBytes(tree.set.version));
+    const compression = codecForLevel(
+      settings,
+      level,
+      estimateUncompressedBytes(tree.tableSet.version),
+    );
     return {
       directory,
       format: { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level },
@@ -448,8 +457,8 @@ export class JobScheduler {
   /** Schedules a check that runs idle compactions and frees spare buffers once writes stop. */
   #scheduleIdleCheck(): void {
     if (this.#isIdleCheckScheduled || this.#draining || this.#failure !== undefined) return;
-    const { tree, spare } = this.#deps;
-    if (spare.isEmpty && pickIdleCompaction(tree.set.version) === undefined) return;
+    const { tree, spareBuffers } = this.#deps;
+    if (spareBuffers.isEmpty && pickIdleCompaction(tree.tableSet.version) === undefined) return;
     this.#isIdleCheckScheduled = true;
     void this.#deps.clock.sleep(this.#deps.settings.tuning.idleMs).then(() => {
       this.#isIdleCheckScheduled = false;
@@ -485,7 +494,7 @@ class IdleDetector {
     const { tree, settings, clock } = this.#deps;
     const now = clock.elapsed();
     const written = tree.sequence - this.#periodStartSequence;
-    if (tree.sealed.length > 0 || written > settings.memtableBytes * idleWriteFraction) {
+    if (tree.sealedSegments.length > 0 || written > settings.memtableBytes * idleWriteFraction) {
       this.#periodStartSequence = tree.sequence;
       this.#periodStartMs = now;
     }
@@ -497,7 +506,7 @@ class IdleDetector {
 const lowSpaceSubcompactionsMax = 256;
 
 export interface SpaceBudget {
-  readonly partBytesMax: number;
+  readonly subcompactionBytesMax: number;
   /**
    * Throws DISK_FULL if the output of the next subcompaction may not fit on the disk. `count` is
    * the total number of subcompactions.
@@ -533,14 +542,14 @@ class CompactionSpaceLimiter {
       const left = await this.#diskSpace.compactionBytesAvailable(isManual);
       if (left < bytes / count) throw diskFullError(bytes, left);
     };
-    if (bytes <= freeBytes) return { partBytesMax: Number.POSITIVE_INFINITY, check };
+    if (bytes <= freeBytes) return { subcompactionBytesMax: Number.POSITIVE_INFINITY, check };
     // Give each subcompaction half of the free space, because two may run concurrently.
-    const partBytesMax = freeBytes / 2;
+    const subcompactionBytesMax = freeBytes / 2;
     const wasTried = !isManual && version === this.#lastAttemptVersion;
-    if (wasTried || bytes > lowSpaceSubcompactionsMax * partBytesMax)
+    if (wasTried || bytes > lowSpaceSubcompactionsMax * subcompactionBytesMax)
       throw diskFullError(bytes, freeBytes);
     this.#lastAttemptVersion = version;
-    return { partBytesMax, check };
+    return { subcompactionBytesMax, check };
   }
 }
 

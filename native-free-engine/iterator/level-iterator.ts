@@ -173,7 +173,7 @@ export class LevelIterator implements Cursor {
     if (isCurrent) return true;
     // Reset the position first. Otherwise, if opening throws, the next seek would skip this table.
     this.close();
-    const mayOpen = table.isOpen || this.#options.mayRead();
+    const mayOpen = table.isOpen || this.#options.allowsSyncRead();
     this.#tableCursor = mayOpen ? table.table().cursor(this.#options) : blockedCursor;
     this.#tableIndex = target;
     return mayOpen;

@@ -117,7 +117,7 @@ interface ReverseSource {
   readonly cursor: Cursor;
   readonly entry: CursorEntry;
   /** The cursor has passed every version of the key, so `entry` is final. */
-  ready: boolean;
+  isEntryFinal: boolean;
 }
 
 /**
@@ -165,7 +165,7 @@ export class ReverseMergingIterator implements MergingIterator {
   /** Discards this key's buffered entry in every source. */
   #skipKey(entry: CursorEntry): void {
     for (const source of this.#sources) {
-      if (source.entry !== entry && source.ready && isSameKey(source.entry, entry))
+      if (source.entry !== entry && source.isEntryFinal && isSameKey(source.entry, entry))
         clearEntry(source);
     }
     for (const source of this.#sources) if (source.entry === entry) clearEntry(source);
@@ -175,7 +175,7 @@ export class ReverseMergingIterator implements MergingIterator {
     for (let skipped = 0; ; skipped++) {
       let best: CursorEntry | undefined;
       for (const source of this.#sources) {
-        if (!source.ready && !this.#bufferNextKey(source)) {
+        if (!source.isEntryFinal && !this.#bufferNextKey(source)) {
           if (source.cursor.state !== atEnd) {
             this.state = blocked;
             return;
@@ -210,19 +210,19 @@ export class ReverseMergingIterator implements MergingIterator {
       if (skipped > skipsBeforeYield) return false;
       const sameKey = entry.state === atEntry && isSameKey(cursor, entry);
       if (entry.state === atEntry && !sameKey) {
-        source.ready = true;
+        source.isEntryFinal = true;
         return true;
       }
       if (cursor.sequence <= this.#readPoint.sequence) copyEntry(cursor, entry);
       cursor.previous();
     }
-    source.ready = cursor.state === atEnd && entry.state === atEntry;
-    return source.ready;
+    source.isEntryFinal = cursor.state === atEnd && entry.state === atEntry;
+    return source.isEntryFinal;
   }
 }
 
 function clearEntry(source: ReverseSource): void {
-  source.ready = false;
+  source.isEntryFinal = false;
   source.entry.state = atEnd;
 }
 

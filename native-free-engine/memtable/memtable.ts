@@ -50,7 +50,7 @@ export interface MemtableOptions {
   /** Maximum size of the arena. */
   readonly bytesMax: number;
   /** Allocates the full size up front. Set once the workload has filled a memtable. */
-  readonly full: boolean;
+  readonly allocatesFullSize: boolean;
   /** Recycled buffers from an unreferenced memtable of the same size. */
   readonly buffers?: MemtableBuffers | undefined;
 }
@@ -89,7 +89,8 @@ export class Memtable {
     this.previous = options.previous;
     this.#hashSeed = options.hashSeed;
     this.#bytesMax = options.bytesMax;
-    const { arena, index, keys } = options.buffers ?? allocateBuffers(this.#bytesMax, options.full);
+    const { arena, index, keys } =
+      options.buffers ?? allocateBuffers(this.#bytesMax, options.allocatesFullSize);
     this.#arena = new Uint8Array(arena);
     this.#arenaWords = new Int32Array(arena);
     this.#nodeBuffer = Buffer.from(arena);
@@ -115,7 +116,7 @@ export class Memtable {
       ...options,
       previous: { number: 0, end: 0 },
       bytesMax: fileHeaderBytes,
-      full: false,
+      allocatesFullSize: false,
       buffers: { arena: new SharedArrayBuffer(arenaBytesFor(0)), ...allocateIndexForLog(log.end) },
     });
     memtable.#useArena(log.arena.buffer as SharedArrayBuffer);

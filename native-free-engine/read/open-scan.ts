@@ -71,7 +71,7 @@ export function approximateBytes(deps: OpenScanDeps, range: Range): number {
   const { low, high } = toScanBounds(range);
   const { tree } = deps;
   let bytes = 0;
-  for (const handle of tree.set.handles) {
+  for (const handle of tree.tableSet.handles) {
     const { info } = handle;
     if (!overlaps(info, { smallest: low, largest: high })) continue;
     const table = handle.table();
@@ -80,7 +80,7 @@ export function approximateBytes(deps: OpenScanDeps, range: Range): number {
     const to = endsInTable ? table.approximateOffsetOf(high, 0, high.length) : info.bytes;
     bytes += Math.max(0, to - from);
   }
-  for (const { memtable } of [tree.active, ...tree.sealed]) {
+  for (const { memtable } of [tree.activeSegment, ...tree.sealedSegments]) {
     if (memtable.keyCount === 0) continue;
     const cursor = new MemtableCursor(memtable, { limit: memtable.end, skip: 0 });
     bytes += Math.round(memtable.end * cursor.fractionInRange(low, high));
@@ -119,8 +119,8 @@ function createCursors(
   const keyRange = { smallest: bounds.low, largest: bounds.high };
   const inRange = (handle: TableHandle) =>
     handle.info.minSequence <= sequence && overlaps(handle.info, keyRange);
-  const level0 = view.set.level0.filter(inRange);
-  const runs = view.set.runs
+  const level0 = view.tableSet.level0.filter(inRange);
+  const runs = view.tableSet.runs
     .map(({ infos, tables }) => tables.slice(...overlapIndexRange(infos, keyRange)))
     .filter((tables) => tables.length > 0);
   const orderOf = (memtable: Memtable) => memtable.order(visibleEndOffset(memtable, sequence));
@@ -133,9 +133,9 @@ function createCursors(
   // A prefix shared by a level's first and last keys is shared by all keys between them.
   for (const run of runs) keys.push(run[0]!.info.smallest, run.at(-1)!.info.largest);
   const skip = commonPrefixLength(keys);
-  const mayRead = () => deps.readLatency.allowsSyncReads();
+  const allowsSyncRead = () => deps.readLatency.allowsSyncReads();
   const levelCursor = (tables: readonly TableHandle[]) =>
-    new LevelIterator(tables, { skip, mayRead });
+    new LevelIterator(tables, { commonPrefixLength: skip, allowsSyncRead });
   return [
     ...memtables.map(
       (memtable) =>

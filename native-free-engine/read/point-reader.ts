@@ -109,17 +109,17 @@ export class PointReader {
     const hash = hash32(keyBuffer, 0, length, this.#hashSeed);
     const tree = this.#tree;
     const end = mark === undefined ? tree.sequence : mark.sequence + 1;
-    const active = tree.active.memtable;
+    const active = tree.activeSegment.memtable;
     if (active.find(keyBuffer, length, hash, end - active.firstSequence, sharedResult))
       return present;
-    const sealed = tree.sealed;
+    const sealed = tree.sealedSegments;
     for (let i = 0; i < sealed.length; i++) {
       const memtable = sealed[i]!.memtable;
       if (memtable.find(keyBuffer, length, hash, end - memtable.firstSequence, sharedResult)) {
         return present;
       }
     }
-    return findInTables(tree.set, length, hash, end - 1, readLatency);
+    return findInTables(tree.tableSet, length, hash, end - 1, readLatency);
   }
 
   #copyValue(result: LookupResult, mark: SnapshotMark | undefined): Value {
@@ -152,7 +152,7 @@ export class PointReader {
         );
         const value = inMemory
           ? this.#copyValue(result, mark)
-          : await this.#findInTablesAsync(view.set, key, hash, mark, result);
+          : await this.#findInTablesAsync(view.tableSet, key, hash, mark, result);
         values.push(value);
         const units = 1 + ((value?.length ?? 0) >>> bytesPerUnitShift);
         if (this.#eventLoopBudget.shouldYield(units))

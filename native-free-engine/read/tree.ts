@@ -7,48 +7,56 @@ import type { Memtable, Segment } from "../memtable/memtable.ts";
 export interface ReadView {
   /** The active and immutable memtables, newest first. */
   readonly memtables: readonly Memtable[];
-  readonly set: TableSet;
+  readonly tableSet: TableSet;
   /** Operations below this sequence are visible. */
   readonly sequence: number;
   release(): void;
 }
 
 export class LsmTree {
-  active: Segment;
+  activeSegment: Segment;
   /** Immutable memtables, with their WAL files, that are waiting to be flushed. Newest first. */
-  sealed: readonly Segment[];
-  set: TableSet;
+  sealedSegments: readonly Segment[];
+  tableSet: TableSet;
   /** Operations below this sequence number are in the WAL and visible to reads. */
   sequence: number;
 
-  constructor(active: Segment, sealed: readonly Segment[], set: TableSet, sequence: number) {
-    this.active = active;
-    this.sealed = sealed;
-    this.set = set;
+  constructor(
+    activeSegment: Segment,
+    sealedSegments: readonly Segment[],
+    tableSet: TableSet,
+    sequence: number,
+  ) {
+    this.activeSegment = activeSegment;
+    this.sealedSegments = sealedSegments;
+    this.tableSet = tableSet;
     this.sequence = sequence;
   }
 
   acquireView(): ReadView {
-    const set = this.set.retain();
-    const memtables = [this.active.memtable, ...this.sealed.map((segment) => segment.memtable)];
+    const tableSet = this.tableSet.retain();
+    const memtables = [
+      this.activeSegment.memtable,
+      ...this.sealedSegments.map((segment) => segment.memtable),
+    ];
     for (const memtable of memtables) memtable.retain();
     let isPinned = true;
     const release = (): void => {
       if (!isPinned) return;
       isPinned = false;
-      set.release();
+      tableSet.release();
       for (const memtable of memtables) memtable.release();
     };
-    return { memtables, set, sequence: this.sequence, release };
+    return { memtables, tableSet, sequence: this.sequence, release };
   }
 
-  replaceTableSet(set: TableSet): void {
-    const previous = this.set;
-    this.set = set;
+  replaceTableSet(tableSet: TableSet): void {
+    const previous = this.tableSet;
+    this.tableSet = tableSet;
     previous.release();
   }
 
   get sealedBytes(): number {
-    return this.sealed.reduce((sum, segment) => sum + segment.memtable.end, 0);
+    return this.sealedSegments.reduce((sum, segment) => sum + segment.memtable.end, 0);
   }
 }

@@ -153,7 +153,7 @@ export function newSegment(
     previous: { number: 0, end: 0 },
     hashSeed,
     bytesMax: settings.memtableBytes,
-    full: 4 * bytes > settings.memtableBytes,
+    allocatesFullSize: 4 * bytes > settings.memtableBytes,
   });
   return { memtable, log: new WalWriter(disk, directory, logName(logNumber)) };
 }

@@ -69,12 +69,12 @@ export function describeTableFile(
       continue;
     }
     blockCount += 1;
-    entryCount += columns.n;
+    entryCount += columns.entryCount;
     const codec = codecName(bytes[to - trailerBytes]!);
     if (blocks.length < limit) {
-      blocks.push({ offset: from, bytes: to - from, codec, entryCount: columns.n });
+      blocks.push({ offset: from, bytes: to - from, codec, entryCount: columns.entryCount });
     }
-    for (let i = 0; i < columns.n && entries.length < limit; i++)
+    for (let i = 0; i < columns.entryCount && entries.length < limit; i++)
       entries.push(describeBlockEntry(columns, i));
   }
   return {

@@ -30,10 +30,10 @@ export interface SalvageInventory {
   readonly state: ManifestState | undefined;
   readonly identity: DatabaseIdentity;
   /** Tables that the latest manifest lists but that do not exist. */
-  readonly missing: readonly TableInfo[];
+  readonly missingTables: readonly TableInfo[];
   /** File numbers, in ascending order. */
-  readonly tables: readonly number[];
-  readonly logs: readonly number[];
+  readonly tableNumbers: readonly number[];
+  readonly logNumbers: readonly number[];
   /** Names of corrupt CURRENT and manifest files. */
   readonly damagedFiles: readonly string[];
   /** Greater than every file number used so far. */
@@ -46,11 +46,14 @@ export function takeInventory(
   newIdentity: () => DatabaseIdentity,
 ): SalvageInventory {
   const names = disk.listSync(directory);
-  const tables = fileNumbers(names, "table");
-  const logs = fileNumbers(names, "log");
+  const tableNumbers = fileNumbers(names, "table");
+  const logNumbers = fileNumbers(names, "log");
   const manifests = fileNumbers(names, "manifest").reverse();
   const current = readCurrent(disk, directory);
-  if (current.kind === "missing" && tables.length + logs.length + manifests.length === 0) {
+  if (
+    current.kind === "missing" &&
+    tableNumbers.length + logNumbers.length + manifests.length === 0
+  ) {
     throw new EngineError("DATABASE_MISSING", `${directory} holds no database`);
   }
   const damagedFiles = current.kind === "damaged" ? [currentFileName] : [];
@@ -64,21 +67,21 @@ export function takeInventory(
     if (found !== undefined) checkManifestNotTruncated(disk, directory, names, found);
     return found;
   });
-  const existingTables = new Set(tables);
+  const existingTables = new Set(tableNumbers);
   const listed = complete?.version.levels.flat() ?? [];
-  const missing = listed.filter(({ number }) => !existingTables.has(number));
+  const missingTables = listed.filter(({ number }) => !existingTables.has(number));
   const identity =
     found ??
     identityFromManifests(disk, directory, [...named, ...manifests]) ??
-    identityFromTables(disk, directory, tables, newIdentity);
+    identityFromTables(disk, directory, tableNumbers, newIdentity);
   const allNames = [...names, ...listLostDirectory(disk, directory)];
   const usedNumbers = allNames.map((name) => parseFileName(name).number);
   return {
-    state: missing.length === 0 ? complete : undefined,
-    missing,
+    state: missingTables.length === 0 ? complete : undefined,
+    missingTables,
     identity: { databaseId: identity.databaseId, hashSeed: identity.hashSeed },
-    tables,
-    logs,
+    tableNumbers,
+    logNumbers,
     damagedFiles,
     nextFile: 1 + Math.max(found?.nextFile ?? 0, ...usedNumbers),
   };

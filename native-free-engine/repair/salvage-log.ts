@@ -19,9 +19,9 @@ export interface SalvagedLog {
   readonly firstSequence: number;
   /** Sequence number at the end of the last record, even if that record is corrupt. */
   readonly endSequence: number;
-  readonly operations: number;
+  readonly operationCount: number;
   /** Unreadable regions. Each held at least one record. */
-  readonly lost: readonly LostRegion[];
+  readonly lostRegions: readonly LostRegion[];
   /** Builds a memtable with all salvaged operations in a single record. */
   readonly buildMemtable: (hashSeed: number) => Memtable;
 }
@@ -46,13 +46,15 @@ export function salvageLog(
   }
   const hasValidHeader = header.kind === "header";
   const firstSequence = hasValidHeader ? header.header.firstSequence : log.nextSequence;
-  const lost: LostRegion[] = hasValidHeader ? [] : [{ file, offset: 0, bytes: fileHeaderBytes }];
+  const lostRegions: LostRegion[] = hasValidHeader
+    ? []
+    : [{ file, offset: 0, bytes: fileHeaderBytes }];
   const offsets: number[] = [];
   let at = fileHeaderBytes;
   let gapStart = at;
   const endGap = (to: number): void => {
     const end = trimTrailingZeros(arena, gapStart, to);
-    if (end > gapStart) lost.push({ file, offset: gapStart, bytes: end - gapStart });
+    if (end > gapStart) lostRegions.push({ file, offset: gapStart, bytes: end - gapStart });
   };
   while (at < bytes) {
     const found = tryReadOperations(arena, at, bytes, number);
@@ -66,13 +68,13 @@ export function salvageLog(
     gapStart = at;
   }
   endGap(bytes);
-  if (log.end > bytes) lost.push({ file, offset: bytes, bytes: log.end - bytes });
+  if (log.end > bytes) lostRegions.push({ file, offset: bytes, bytes: log.end - bytes });
   return {
     number,
     firstSequence,
     endSequence: firstSequence + Math.max(gapStart, trimTrailingZeros(arena, gapStart, bytes)),
-    operations: offsets.length,
-    lost,
+    operationCount: offsets.length,
+    lostRegions,
     buildMemtable: (hashSeed) =>
       copyToMemtable(arena, offsets, { number, firstSequence, hashSeed }),
   };
@@ -114,7 +116,7 @@ function copyToMemtable(
     previous: { number: 0, end: 0 },
     hashSeed: log.hashSeed,
     bytesMax: arena.length + 4096,
-    full: false,
+    allocatesFullSize: false,
   });
   memtable.ensureCapacity(arena.length);
   const at = memtable.beginRecord();

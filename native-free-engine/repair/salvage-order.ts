@@ -23,7 +23,7 @@ export interface AgeOrder {
   /** Sorted runs of disjoint tables, newest run first. */
   readonly runs: readonly (readonly TableInfo[])[];
   /** Whether the order of any two tables was guessed from their levels and file numbers. */
-  readonly inferred: boolean;
+  readonly isOrderInferred: boolean;
 }
 
 export function orderByAge(tables: readonly TableAge[]): AgeOrder {
@@ -31,14 +31,14 @@ export function orderByAge(tables: readonly TableAge[]): AgeOrder {
   const sorted = [...tables].sort(compareByLevelAndNumber);
   const newerCounts = new Int32Array(count);
   const older: number[][] = sorted.map(() => []);
-  let inferred = false;
+  let isOrderInferred = false;
   for (let i = 0; i < count; i++) {
     for (let j = i + 1; j < count; j++) {
       const a = sorted[i]!;
       const b = sorted[j]!;
       if (!overlaps(a.info, b.info)) continue;
       const sequenceOrder = compareBySequence(a, b);
-      if (sequenceOrder === 0) inferred = true;
+      if (sequenceOrder === 0) isOrderInferred = true;
       const [first, second] = sequenceOrder < 0 ? [j, i] : [i, j];
       older[first]!.push(second);
       newerCounts[second]! += 1;
@@ -54,7 +54,7 @@ export function orderByAge(tables: readonly TableAge[]): AgeOrder {
     order.push(sorted[next]!);
     for (const i of older[next]!) newerCounts[i]! -= 1;
   }
-  return { runs: groupIntoRuns(order.map(({ info }) => info)), inferred };
+  return { runs: groupIntoRuns(order.map(({ info }) => info)), isOrderInferred };
 }
 
 /** Groups consecutive disjoint tables into runs, because fewer runs merge faster. */

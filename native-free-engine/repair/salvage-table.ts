@@ -26,7 +26,7 @@ export interface LostRegion {
 export interface CopiedTable {
   /** The new table, or undefined if no block was readable. */
   readonly newTable: TableInfo | undefined;
-  readonly lost: readonly LostRegion[];
+  readonly lostRegions: readonly LostRegion[];
 }
 
 /** A byte range that holds either one block with its trailer, or unrecognized data. */
@@ -55,26 +55,26 @@ export function copyIntactBlocks(
   };
   const path = tablePath(directory, target);
   const writer = new TableWriter({ disk, path, number: target, format });
-  const lost: LostRegion[] = [];
+  const lostRegions: LostRegion[] = [];
   try {
     const copier = new BlockCopier(writer, bytes);
     for (const { from, to, isBlock } of tableRegions(bytes, number, metadata)) {
       const seed = locationSeed(number, from);
       const isIntact = isBlock && validateBlock(bytes, from, to - from, seed) === undefined;
       if (isIntact && copier.copyBlock(from, to)) continue;
-      lost.push({ file: tableName(number), offset: from, bytes: to - from });
+      lostRegions.push({ file: tableName(number), offset: from, bytes: to - from });
     }
     if (metadata === undefined && job.bytes > bytes.length) {
       const offset = bytes.length;
-      lost.push({ file: tableName(number), offset, bytes: job.bytes - offset });
+      lostRegions.push({ file: tableName(number), offset, bytes: job.bytes - offset });
     }
-    if (writer.entries > 0) return { newTable: writer.finish(sequences).info, lost };
+    if (writer.entryCount > 0) return { newTable: writer.finish(sequences).info, lostRegions };
   } catch (error) {
     writer.abandon();
     throw error;
   }
   writer.abandon();
-  return { newTable: undefined, lost };
+  return { newTable: undefined, lostRegions };
 }
 
 /** Lists the blocks from the index without verifying them, or scans if there is no index. */
@@ -128,7 +128,7 @@ class BlockCopier {
     const body = decompress(this.#bytes, from, to - trailerBytes);
     const columns = this.#columns;
     if (body === undefined || columns.decode(body, 0, body.length, 0) !== undefined) return false;
-    const keys = Array.from({ length: columns.n }, (_, i) => columns.key(i));
+    const keys = Array.from({ length: columns.entryCount }, (_, i) => columns.key(i));
     if (!this.#isInOrder(keys)) return false;
     for (const [i, key] of keys.entries()) {
       const { valueAt, valueLength, kind, sequence, expiry } = columns;

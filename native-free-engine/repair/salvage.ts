@@ -106,7 +106,7 @@ class Salvage {
     this.#directory = directory;
     this.#inventory = inventory;
     this.#workers = withDirectorySyncs(disk, inlineWorkers(disk, clock));
-    this.#lostRegions = inventory.missing.map(({ number, bytes }) => {
+    this.#lostRegions = inventory.missingTables.map(({ number, bytes }) => {
       return { file: tableName(number), offset: 0, bytes };
     });
     this.#damagedFiles = new Set(inventory.damagedFiles);
@@ -124,7 +124,7 @@ class Salvage {
     return {
       tablesKept: this.#tablesKept,
       tablesRewritten: this.#tablesRewritten,
-      tablesLost: this.#tablesLost + this.#inventory.missing.length,
+      tablesLost: this.#tablesLost + this.#inventory.missingTables.length,
       logEntries: this.#logEntryCount,
       recordsSkipped: this.#recordsSkipped,
       bytesLost: this.#lostRegions.reduce((sum, { bytes }) => sum + bytes, 0),
@@ -151,11 +151,11 @@ class Salvage {
       }
     }
     for (const { number, end } of sealedLogs) {
-      if (number < logNumber || this.#inventory.logs.includes(number)) continue;
+      if (number < logNumber || this.#inventory.logNumbers.includes(number)) continue;
       this.#lostRegions.push({ file: logName(number), offset: 0, bytes: end });
       this.#recordsSkipped += 1;
     }
-    for (const number of this.#inventory.logs) {
+    for (const number of this.#inventory.logNumbers) {
       if (number < logNumber) this.#replacedFiles.add(logName(number));
       else {
         const end = sealedLogs.find((log) => log.number === number)?.end;
@@ -168,21 +168,21 @@ class Salvage {
   /** Merges all readable tables and WAL records into the last level. */
   async #rebuildWithoutManifest(): Promise<void> {
     const sources: TableAge[] = [];
-    for (const number of this.#inventory.tables) {
+    for (const number of this.#inventory.tableNumbers) {
       const age = this.#readTableAge(number);
       if (age.hasMetadata && this.#isTableIntact(age.info)) sources.push(age);
       else sources.push(...this.#copyTable(age, true).map((info) => ({ ...age, info })));
     }
     const newest = Math.max(0, ...sources.map(({ info }) => info.maxSequence));
-    for (const number of this.#inventory.logs) {
+    for (const number of this.#inventory.logNumbers) {
       const log = this.#readLog(number);
       // Flushes happen in order, so a table with later sequences proves this WAL was flushed.
       if (log.endSequence <= newest) this.#replacedFiles.add(logName(number));
       else sources.push(...(await this.#flushLog(log)).map((info) => flushedTableAge(info)));
     }
     if (sources.length === 0) return;
-    const { runs, inferred } = orderByAge(sources);
-    this.#orderInferred = inferred;
+    const { runs, isOrderInferred } = orderByAge(sources);
+    this.#orderInferred = isOrderInferred;
     const inputs = sources.map(({ info }) => info);
     const outputsMax = 2 * Math.ceil(totalTableBytes(inputs) / tableBytes) + inputs.length + 2;
     const built = await this.#runJob({
@@ -198,7 +198,7 @@ class Salvage {
       deeper: [],
     });
     for (const { number } of inputs) this.#replacedFiles.add(tableName(number));
-    this.#tablesRewritten = this.#inventory.tables.length - this.#tablesLost;
+    this.#tablesRewritten = this.#inventory.tableNumbers.length - this.#tablesLost;
     for (const table of built) this.#tables.push({ level: levelCount - 1, table });
   }
 
@@ -220,7 +220,7 @@ class Salvage {
     });
     // If only the table metadata was corrupt, no entries were lost.
     if (!hasMetadata || copied.newTable?.entries !== info.entries)
-      this.#lostRegions.push(...copied.lost);
+      this.#lostRegions.push(...copied.lostRegions);
     (isDamaged ? this.#damagedFiles : this.#replacedFiles).add(tableName(number));
     this.#highestSequence = Math.max(this.#highestSequence, max);
     if (copied.newTable === undefined) {
@@ -261,11 +261,13 @@ class Salvage {
   }
 
   async #flushLog(log: SalvagedLog): Promise<readonly TableInfo[]> {
-    this.#lostRegions.push(...log.lost);
-    this.#recordsSkipped += log.lost.length;
-    this.#logEntryCount += log.operations;
-    (log.lost.length > 0 ? this.#damagedFiles : this.#replacedFiles).add(logName(log.number));
-    if (log.operations === 0) return [];
+    this.#lostRegions.push(...log.lostRegions);
+    this.#recordsSkipped += log.lostRegions.length;
+    this.#logEntryCount += log.operationCount;
+    (log.lostRegions.length > 0 ? this.#damagedFiles : this.#replacedFiles).add(
+      logName(log.number),
+    );
+    if (log.operationCount === 0) return [];
     const memtable = log.buildMemtable(this.#inventory.identity.hashSeed);
     return this.#runJob({
       kind: "flush",

@@ -26,7 +26,7 @@ import { rawBytesMax } from "./format.ts";
 const copyLoopBytesMax = 24;
 
 export class BlockBuilder {
-  n = 0;
+  entryCount = 0;
   readonly #bytesMax: number;
   #keyBuffer = new Uint8Array(16 << 10);
   #keyBufferEnd = 0;
@@ -72,11 +72,13 @@ export class BlockBuilder {
     kind: number,
     sequence: number,
   ): boolean {
-    if (this.n === 0) return true;
+    if (this.entryCount === 0) return true;
     const entryBytes = this.#entryBytes + entrySizeBound(length, valueLength, kind);
     const sequences = this.#hasSequences || sequence > 0;
     const prefixLength = Math.min(this.#prefixLength, shared);
-    return bodySizeBound(this.n + 1, prefixLength, entryBytes, sequences) <= this.#bytesMax;
+    return (
+      bodySizeBound(this.entryCount + 1, prefixLength, entryBytes, sequences) <= this.#bytesMax
+    );
   }
 
   /**
@@ -98,7 +100,7 @@ export class BlockBuilder {
     expiry: number,
     tag: number,
   ): void {
-    const entryCount = this.n;
+    const entryCount = this.entryCount;
     if (entryCount === this.#hashTags.length) this.#growColumns();
     const at = this.#keyBufferEnd;
     this.#keyBufferEnd = at + keyLength;
@@ -118,12 +120,12 @@ export class BlockBuilder {
     this.#entryBytes += entrySizeBound(keyLength, valueLength, kind);
     this.#lastKeyAt = at;
     this.#lastKeyLength = keyLength;
-    this.n = entryCount + 1;
+    this.entryCount = entryCount + 1;
   }
 
   /** Upper bound on the number of bytes that `encode` writes. */
   get sizeBound(): number {
-    return bodySizeBound(this.n, this.#prefixLength, this.#entryBytes, this.#hasSequences);
+    return bodySizeBound(this.entryCount, this.#prefixLength, this.#entryBytes, this.#hasSequences);
   }
 
   firstKey(): Uint8Array {
@@ -139,7 +141,7 @@ export class BlockBuilder {
    * the builder and returns the end offset.
    */
   encode(target: Uint8Array, at: number): number {
-    const entryCount = this.n;
+    const entryCount = this.entryCount;
     const sizeBound = this.sizeBound;
     assert(sizeBound <= rawBytesMax, "the versions of one key exceed the maximum block size");
     const wide = sizeBound > 0xffff;
@@ -200,7 +202,7 @@ export class BlockBuilder {
   }
 
   #reset(): void {
-    this.n = 0;
+    this.entryCount = 0;
     this.#keyBufferEnd = 0;
     this.#valueSources.length = 0;
     this.#entryBytes = 0;

@@ -30,8 +30,8 @@ interface Chunk {
    * For the block that starts at each unit: its table's array of cache positions, which eviction
    * must update. Undefined for free space.
    */
-  readonly owners: (Int32Array | undefined)[];
-  readonly blocks: Int32Array;
+  readonly ownerSlotArrays: (Int32Array | undefined)[];
+  readonly blockIndexes: Int32Array;
 }
 
 export class BlockCache {
@@ -110,8 +110,8 @@ export class BlockCache {
     const view = new Uint8Array(source.buffer, source.byteOffset + at, length);
     chunk.bytes.set(view, unit << unitShift);
     chunk.extentStates[unit] = length << 1;
-    chunk.owners[unit] = slots;
-    chunk.blocks[unit] = block;
+    chunk.ownerSlotArrays[unit] = slots;
+    chunk.blockIndexes[unit] = block;
     slots[block] = ((this.#clockHandChunk << chunkShift) | unit) + 1;
     this.#usedBytes += units * unitBytes;
   }
@@ -137,7 +137,7 @@ export class BlockCache {
       while (to < chunk.unitCount && to - from < need) {
         const state = chunk.extentStates[to]!;
         const next = to + bytesToUnits(state >>> 1);
-        if ((state & 1) !== 0 && chunk.owners[to] !== undefined) {
+        if ((state & 1) !== 0 && chunk.ownerSlotArrays[to] !== undefined) {
           chunk.extentStates[to] = state & ~1;
           from = next;
         }
@@ -158,14 +158,14 @@ export class BlockCache {
   #evictRange(chunk: Chunk, from: number, to: number): void {
     for (let unit = from; unit < to; ) {
       const next = unit + bytesToUnits(chunk.extentStates[unit]! >>> 1);
-      if (chunk.owners[unit] !== undefined) this.#evict(chunk, unit);
+      if (chunk.ownerSlotArrays[unit] !== undefined) this.#evict(chunk, unit);
       unit = next;
     }
   }
 
   #evict(chunk: Chunk, unit: number): void {
-    chunk.owners[unit]![chunk.blocks[unit]!] = 0;
-    chunk.owners[unit] = undefined;
+    chunk.ownerSlotArrays[unit]![chunk.blockIndexes[unit]!] = 0;
+    chunk.ownerSlotArrays[unit] = undefined;
     this.#usedBytes -= bytesToUnits(chunk.extentStates[unit]! >>> 1) * unitBytes;
   }
 
@@ -175,8 +175,8 @@ export class BlockCache {
       unitCount,
       bytes: new Uint8Array(unitCount * unitBytes),
       extentStates: new Int32Array(unitCount),
-      owners: new Array<Int32Array | undefined>(unitCount).fill(undefined),
-      blocks: new Int32Array(unitCount),
+      ownerSlotArrays: new Array<Int32Array | undefined>(unitCount).fill(undefined),
+      blockIndexes: new Int32Array(unitCount),
     };
     markFree(chunk, 0, unitCount);
     this.#chunks.push(chunk);
@@ -195,7 +195,7 @@ function planChunks(units: number): number[] {
 
 function markFree(chunk: Chunk, from: number, to: number): void {
   chunk.extentStates[from] = ((to - from) << unitShift) << 1;
-  chunk.owners[from] = undefined;
+  chunk.ownerSlotArrays[from] = undefined;
 }
 
 function bytesToUnits(length: number): number {

@@ -30,7 +30,7 @@ export interface KeySpan {
 }
 
 export class BlockColumns {
-  n = 0;
+  entryCount = 0;
   /** The index range [from, to) of the entries that have been decoded. */
   from = 0;
   to = 0;
@@ -46,12 +46,12 @@ export class BlockColumns {
   kind = new Uint8Array(64);
   sequence = new Float64Array(64);
   expiry = new Float64Array(64);
-  head = new Float64Array(64);
+  keyHeads = new Float64Array(64);
   #bodyOffset = 0;
   #commonPrefixLength = 0;
 
   clear(): void {
-    this.n = 0;
+    this.entryCount = 0;
     this.from = 0;
     this.to = 0;
     this.bytes = noBytes;
@@ -64,7 +64,7 @@ export class BlockColumns {
 
   /** Decodes the body `bytes[at, end)`. Returns an error message if it is malformed. */
   decode(bytes: Uint8Array, at: number, end: number, skip: number): string | undefined {
-    const problem = this.open(bytes, at, end, skip) ?? this.#decode(0, this.n);
+    const problem = this.open(bytes, at, end, skip) ?? this.#decode(0, this.entryCount);
     if (problem !== undefined) this.clear();
     return problem;
   }
@@ -74,14 +74,14 @@ export class BlockColumns {
     this.clear();
     const first = firstEntryOffset(bytes, at, end);
     if (first === malformed) return "invalid block header";
-    this.n = readU32(bytes, at);
+    this.entryCount = readU32(bytes, at);
     this.bytes = bytes;
     this.prefixLength = readU16(bytes, at + 4);
     this.prefixAt = first - this.prefixLength;
     this.#bodyOffset = at;
     this.end = end;
     this.#commonPrefixLength = skip;
-    this.#ensureCapacity(this.n);
+    this.#ensureCapacity(this.entryCount);
     return undefined;
   }
 
@@ -91,13 +91,16 @@ export class BlockColumns {
    */
   decodeFrom(i: number, isSeek: boolean): string | undefined {
     const isNew = this.from === this.to;
-    if (isNew && isSeek) return this.#decode(i, Math.min(this.n, i + entriesDecodedPerSeek));
-    return isNew || i < this.from ? this.#decode(0, this.n) : this.#decode(this.to, this.n);
+    if (isNew && isSeek)
+      return this.#decode(i, Math.min(this.entryCount, i + entriesDecodedPerSeek));
+    return isNew || i < this.from
+      ? this.#decode(0, this.entryCount)
+      : this.#decode(this.to, this.entryCount);
   }
 
   /** Decodes entries [from, to). Extends the decoded range if adjacent, or else replaces it. */
   #decode(from: number, to: number): string | undefined {
-    const { bytes, n: entryCount, prefixLength } = this;
+    const { bytes, entryCount, prefixLength } = this;
     const at = this.#bodyOffset;
     const end = this.end;
     const skip = this.#commonPrefixLength;
@@ -126,7 +129,7 @@ export class BlockColumns {
       this.sequence[i] = scratchEntry.sequence;
       this.expiry[i] = scratchEntry.expiry;
       const keyHeads = keyHead(bytes, suffixAt + suffixSkip, suffixLength - suffixSkip);
-      this.head[i] = headStartsInPrefix ? base + Math.floor(keyHeads / scale) : keyHeads;
+      this.keyHeads[i] = headStartsInPrefix ? base + Math.floor(keyHeads / scale) : keyHeads;
     }
     if (to === entryCount && next !== end)
       return "unexpected bytes after the last entry of a block";
@@ -186,16 +189,16 @@ export class BlockColumns {
     const { bytes, prefixAt, prefixLength } = this;
     const shared = length < prefixLength ? length : prefixLength;
     const prefixOrder = compareBytes(bytes, prefixAt, shared, key, at, shared);
-    if (prefixOrder !== 0) return prefixOrder < 0 ? this.n : 0;
+    if (prefixOrder !== 0) return prefixOrder < 0 ? this.entryCount : 0;
     if (length < prefixLength) return 0;
     const flags = bytes[this.#bodyOffset + 6]!;
     const rest = at + prefixLength;
     const restLength = length - prefixLength;
     let low = 0;
-    let high = this.n;
+    let high = this.entryCount;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const offset = entryAt(bytes, this.#bodyOffset, this.n, middle);
+      const offset = entryAt(bytes, this.#bodyOffset, this.entryCount, middle);
       if (offset >= this.end || readEntry(bytes, offset, flags, scratchEntry) > this.end)
         return malformed;
       const { suffixAt, suffixLength } = scratchEntry;
@@ -218,7 +221,7 @@ export class BlockColumns {
     this.kind = new Uint8Array(size);
     this.sequence = new Float64Array(size);
     this.expiry = new Float64Array(size);
-    this.head = new Float64Array(size);
+    this.keyHeads = new Float64Array(size);
   }
 }
 

@@ -45,8 +45,8 @@ export interface BlockReaderOptions {
 }
 
 export class BlockReader {
-  readonly count: number;
-  readonly offsets: Uint32Array;
+  readonly blockCount: number;
+  readonly blockOffsets: Uint32Array;
   /** The body from the last `fetchSync` is `bytes[at, end)`. */
   bytes: Uint8Array = sharedReadBuffer;
   at = 0;
@@ -58,13 +58,13 @@ export class BlockReader {
   #refCount = 1;
 
   /** If `file` is undefined, the first read opens it. */
-  constructor(options: BlockReaderOptions, offsets: Uint32Array, file: DiskFile | undefined) {
+  constructor(options: BlockReaderOptions, blockOffsets: Uint32Array, file: DiskFile | undefined) {
     this.#options = options;
     this.#cache = options.cache;
     this.#file = file;
-    this.offsets = offsets;
-    this.count = offsets.length - 1;
-    this.#cacheSlots = new Int32Array(this.count);
+    this.blockOffsets = blockOffsets;
+    this.blockCount = blockOffsets.length - 1;
+    this.#cacheSlots = new Int32Array(this.blockCount);
   }
 
   isCached(block: number): boolean {
@@ -108,16 +108,16 @@ export class BlockReader {
 
   /** Reads blocks [first, end) into a private buffer, bypassing the cache. */
   readRange(first: number, end: number, buffers?: ReadBufferPool): BlockRange {
-    const at = this.offsets[first]!;
-    const length = this.offsets[end]! - at;
+    const at = this.blockOffsets[first]!;
+    const length = this.blockOffsets[end]! - at;
     const bytes = buffers?.take(length) ?? allocateUninitialized(length);
     this.#readSync(bytes, length, at);
     return { bytes, first, end };
   }
 
   async readRangeAsync(first: number, end: number): Promise<BlockRange> {
-    const at = this.offsets[first]!;
-    const length = this.offsets[end]! - at;
+    const at = this.blockOffsets[first]!;
+    const length = this.blockOffsets[end]! - at;
     const bytes = allocateUninitialized(length);
     this.retain();
     try {
@@ -139,9 +139,9 @@ export class BlockReader {
    */
   decodeBody(range: BlockRange, block: number): BlockBody {
     const { bytes } = range;
-    const at = this.offsets[block]! - this.offsets[range.first]!;
-    const length = this.offsets[block + 1]! - this.offsets[block]!;
-    const seed = locationSeed(this.#options.number, this.offsets[block]!);
+    const at = this.blockOffsets[block]! - this.blockOffsets[range.first]!;
+    const length = this.blockOffsets[block + 1]! - this.blockOffsets[block]!;
+    const seed = locationSeed(this.#options.number, this.blockOffsets[block]!);
     const problem = validateBlock(bytes, at, length, seed);
     if (problem !== undefined) throw this.corruptionError(block, problem);
     const end = at + length - trailerBytes;
@@ -171,12 +171,14 @@ export class BlockReader {
   }
 
   codecOf(range: BlockRange, block: number): number {
-    return range.bytes[this.offsets[block + 1]! - this.offsets[range.first]! - trailerBytes]!;
+    return range.bytes[
+      this.blockOffsets[block + 1]! - this.blockOffsets[range.first]! - trailerBytes
+    ]!;
   }
 
   corruptionError(block: number, problem: string): EngineError {
     const file = tableName(this.#options.number);
-    return corruptionError({ file, offset: this.offsets[block]! }, problem);
+    return corruptionError({ file, offset: this.blockOffsets[block]! }, problem);
   }
 
   retain(): void {
@@ -195,17 +197,19 @@ export class BlockReader {
 
   #readIntoCache(wanted: number): BlockBody {
     const end = this.#cache.hasRoom ? this.#prefetchEnd(wanted) : wanted + 1;
-    const at = this.offsets[wanted]!;
-    const length = this.offsets[end]! - at;
+    const at = this.blockOffsets[wanted]!;
+    const length = this.blockOffsets[end]! - at;
     if (length > sharedReadBuffer.length)
       return this.#decodeAndCache(this.readRange(wanted, end), wanted);
     this.#readSync(sharedReadBuffer, length, at);
     const range = { bytes: sharedReadBuffer, first: wanted, end };
     for (let block = wanted + 1; block < end; block++) {
       // Corruption in a prefetched block is reported only when that block is requested.
-      const seed = locationSeed(this.#options.number, this.offsets[block]!);
-      const bytes = this.offsets[block + 1]! - this.offsets[block]!;
-      if (validateBlock(sharedReadBuffer, this.offsets[block]! - at, bytes, seed) !== undefined)
+      const seed = locationSeed(this.#options.number, this.blockOffsets[block]!);
+      const bytes = this.blockOffsets[block + 1]! - this.blockOffsets[block]!;
+      if (
+        validateBlock(sharedReadBuffer, this.blockOffsets[block]! - at, bytes, seed) !== undefined
+      )
         break;
       this.#decodeAndCache(range, block);
     }
@@ -226,9 +230,10 @@ export class BlockReader {
 
   /** Returns the exclusive end of the block range to prefetch, starting at `block`. */
   #prefetchEnd(block: number): number {
-    const limit = this.offsets[block]! + prefetchBytes;
+    const limit = this.blockOffsets[block]! + prefetchBytes;
     let end = block + 1;
-    while (end < this.count && this.offsets[end + 1]! <= limit && !this.isCached(end)) end++;
+    while (end < this.blockCount && this.blockOffsets[end + 1]! <= limit && !this.isCached(end))
+      end++;
     return end;
   }
 

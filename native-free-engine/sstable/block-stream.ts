@@ -7,10 +7,10 @@ import type { KeyIndex } from "./key-index.ts";
 import { hasCompressedValues, unpackBody } from "./packed-block.ts";
 
 export interface BlockStreamOptions {
-  readonly span: KeySpan;
+  readonly keyRange: KeySpan;
   readonly buffers: ReadBufferPool;
   /** Whether compressed values may be returned without decompression (packed-block.ts). */
-  readonly keepsPacked: boolean;
+  readonly keepsValuesCompressed: boolean;
 }
 
 export class BlockStream {
@@ -29,14 +29,14 @@ export class BlockStream {
 
   /** Keeps the table open until `close` is called. */
   constructor(reader: BlockReader, index: KeyIndex, options: BlockStreamOptions) {
-    const { span } = options;
-    const { low, high } = span;
+    const { keyRange } = options;
+    const { low, high } = keyRange;
     this.#reader = reader;
     this.#buffers = options.buffers;
-    this.#keyRange = span;
-    this.#keepsValuesCompressed = options.keepsPacked;
+    this.#keyRange = keyRange;
+    this.#keepsValuesCompressed = options.keepsValuesCompressed;
     this.#firstBlock = low === undefined ? 0 : Math.max(0, index.floor(low, 0, low.length));
-    this.#endBlock = high === undefined ? reader.count : index.floor(high, 0, high.length) + 1;
+    this.#endBlock = high === undefined ? reader.blockCount : index.floor(high, 0, high.length) + 1;
     this.#nextBlock = this.#firstBlock;
     reader.retain();
   }
@@ -71,10 +71,10 @@ export class BlockStream {
   #rangeContaining(first: number): BlockRange {
     if (this.#bufferedBlocks !== undefined && first < this.#bufferedBlocks.end)
       return this.#bufferedBlocks;
-    const { offsets } = this.#reader;
-    const to = offsets[first]! + compactionReadBytes;
+    const { blockOffsets } = this.#reader;
+    const to = blockOffsets[first]! + compactionReadBytes;
     let end = first + 1;
-    while (end < this.#endBlock && offsets[end + 1]! <= to) end++;
+    while (end < this.#endBlock && blockOffsets[end + 1]! <= to) end++;
     this.#releaseReadBuffer();
     this.#bufferedBlocks = this.#reader.readRange(first, end, this.#buffers);
     return this.#bufferedBlocks;

@@ -40,7 +40,7 @@ export interface MetadataSection {
 export interface Footer {
   readonly number: number;
   readonly hashSeed: number;
-  readonly blocks: number;
+  readonly blockCount: number;
   readonly index: MetadataSection;
   readonly filter: MetadataSection;
   readonly properties: MetadataSection;
@@ -94,7 +94,7 @@ export function writeFooter(
 ): void {
   writeU64(bytes, at, footer.number);
   writeU32(bytes, at + 8, footer.hashSeed);
-  writeU32(bytes, at + 12, footer.blocks);
+  writeU32(bytes, at + 12, footer.blockCount);
   writeSection(bytes, at + 16, footer.index);
   writeSection(bytes, at + 32, footer.filter);
   writeSection(bytes, at + 48, footer.properties);
@@ -126,7 +126,7 @@ export function readFooter(bytes: Uint8Array, at: number, number: number, offset
   const footer: Footer = {
     number: readU64(bytes, at),
     hashSeed: readU32(bytes, at + 8),
-    blocks: readU32(bytes, at + 12),
+    blockCount: readU32(bytes, at + 12),
     index: readSection(bytes, at + 16),
     filter: readSection(bytes, at + 32),
     properties: readSection(bytes, at + 48),

@@ -28,7 +28,7 @@ export interface TableMetadata {
   readonly properties: TableProperties;
   readonly hashSeed: number;
   /** File offset of the footer. */
-  readonly footerAt: number;
+  readonly footerOffset: number;
   /** Size of the file. */
   readonly bytes: number;
 }
@@ -83,7 +83,7 @@ export function encodeMetadata(
   const footer: Footer = {
     number,
     hashSeed,
-    blocks: offsets.length,
+    blockCount: offsets.length,
     index: section(0, filterAt),
     filter: section(filterAt, propertiesAt),
     properties: section(propertiesAt, footerAt),
@@ -117,7 +117,7 @@ export function decodeMetadata(
   const keysAt = 4 * offsets.length;
   const index = KeyIndex.read(encoded, keysAt, footer.index.bytes - keysAt);
   if (typeof index === "string") throw corruptAt(metadataAt, index);
-  if (index.count !== footer.blocks)
+  if (index.count !== footer.blockCount)
     throw corruptAt(metadataAt, "the index and the footer have different block counts");
   const filter = readFilter(encoded, filterAt, footer.filter.bytes);
   if (typeof filter === "string") throw corruptAt(footer.filter.offset, filter);
@@ -125,7 +125,15 @@ export function decodeMetadata(
   if (typeof properties === "string") throw corruptAt(footer.properties.offset, properties);
   const bytes = metadataAt + encoded.length;
   const { hashSeed } = footer;
-  return { index, offsets, filter, properties, hashSeed, footerAt: metadataAt + footerAt, bytes };
+  return {
+    index,
+    offsets,
+    filter,
+    properties,
+    hashSeed,
+    footerOffset: metadataAt + footerAt,
+    bytes,
+  };
 }
 
 /** Reads and verifies a table's metadata. Throws CORRUPTION or the disk's error. */
@@ -218,14 +226,14 @@ export function tableReadError(number: number, offset: number, cause: unknown): 
 }
 
 function readOffsets(encoded: Uint8Array, footer: Footer): Uint32Array | string {
-  const { blocks, index } = footer;
-  if (blocks === 0) return "the table has no blocks";
-  if (4 * (blocks + 1) > index.bytes) return `the index is too short for ${blocks} blocks`;
-  const offsets = new Uint32Array(blocks + 1);
-  for (let i = 0; i <= blocks; i++) offsets[i] = readU32(encoded, 4 * i);
-  if (offsets[0] !== 0 || offsets[blocks] !== index.offset)
+  const { blockCount, index } = footer;
+  if (blockCount === 0) return "the table has no blocks";
+  if (4 * (blockCount + 1) > index.bytes) return `the index is too short for ${blockCount} blocks`;
+  const offsets = new Uint32Array(blockCount + 1);
+  for (let i = 0; i <= blockCount; i++) offsets[i] = readU32(encoded, 4 * i);
+  if (offsets[0] !== 0 || offsets[blockCount] !== index.offset)
     return "block offsets do not cover the data section";
-  for (let i = 0; i < blocks; i++) {
+  for (let i = 0; i < blockCount; i++) {
     if (offsets[i + 1]! <= offsets[i]! + trailerBytes) return `block ${i} is too short`;
   }
   return offsets;

@@ -32,9 +32,9 @@ type SeekTarget = "first" | "last" | "seek" | "below" | "belowOrEqual";
 
 export interface TableCursorOptions {
   /** All keys that will be compared share this many leading bytes. */
-  readonly skip: number;
+  readonly commonPrefixLength: number;
   /** Whether a read may block the event loop now. */
-  readonly mayRead: () => boolean;
+  readonly allowsSyncRead: () => boolean;
 }
 
 export class TableCursor implements Cursor {
@@ -73,8 +73,8 @@ export class TableCursor implements Cursor {
   constructor(reader: BlockReader, index: KeyIndex, options: TableCursorOptions) {
     this.#reader = reader;
     this.#index = index;
-    this.#commonPrefixLength = options.skip;
-    this.#allowsSyncRead = options.mayRead;
+    this.#commonPrefixLength = options.commonPrefixLength;
+    this.#allowsSyncRead = options.allowsSyncRead;
     reader.retain();
   }
 
@@ -83,7 +83,7 @@ export class TableCursor implements Cursor {
   }
 
   last(): void {
-    this.#seekToBlock(this.#reader.count - 1, "last");
+    this.#seekToBlock(this.#reader.blockCount - 1, "last");
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
@@ -99,7 +99,7 @@ export class TableCursor implements Cursor {
   next(): void {
     if (this.state !== atEntry) return;
     const i = this.#entryIndex + 1;
-    if (i < this.#columns.n) {
+    if (i < this.#columns.entryCount) {
       if (this.#compressedBodyOffset >= 0) this.#decompressCurrentBlock();
       this.#setCurrentEntry(i);
     } else {
@@ -158,7 +158,7 @@ export class TableCursor implements Cursor {
   #moveTo(from: number, to: SeekTarget): void {
     let block = from;
     let target = to;
-    while (!this.#closed && block >= 0 && block < this.#reader.count) {
+    while (!this.#closed && block >= 0 && block < this.#reader.blockCount) {
       this.#targetBlock = block;
       this.#seekTarget = target;
       if (!this.#tryLoadBlock(block)) {
@@ -166,7 +166,7 @@ export class TableCursor implements Cursor {
         return;
       }
       const i = this.#findEntryIndex(target);
-      if (i >= 0 && i < this.#columns.n) {
+      if (i >= 0 && i < this.#columns.entryCount) {
         this.#setCurrentEntry(i);
         if (this.kind >= packedBit) this.#decompressCurrentValue(i);
         return;
@@ -189,7 +189,7 @@ export class TableCursor implements Cursor {
   #findEntryIndex(target: SeekTarget): number {
     const columns = this.#columns;
     if (target === "first") return 0;
-    if (target === "last") return columns.n - 1;
+    if (target === "last") return columns.entryCount - 1;
     const order = target === "belowOrEqual" ? 1 : 0;
     const bound = columns.lowerBound(
       this.#seekKey,
@@ -306,18 +306,22 @@ export class TableCursor implements Cursor {
   /** Returns the block range to read ahead from `block`, in the direction of iteration. */
   #readAheadRange(block: number): { readonly first: number; readonly end: number } {
     const reader = this.#reader;
-    const { offsets } = reader;
+    const { blockOffsets } = reader;
     let first = block;
     let end = block + 1;
     if (this.#seekTarget === "last") {
-      const from = offsets[end]! - readAheadBytes;
-      while (end - first < this.#readAheadBlocks && first > 0 && offsets[first - 1]! >= from) {
+      const from = blockOffsets[end]! - readAheadBytes;
+      while (end - first < this.#readAheadBlocks && first > 0 && blockOffsets[first - 1]! >= from) {
         if (reader.isCached(first - 1)) break;
         first--;
       }
     } else {
-      const to = offsets[first]! + readAheadBytes;
-      while (end - first < this.#readAheadBlocks && end < reader.count && offsets[end + 1]! <= to) {
+      const to = blockOffsets[first]! + readAheadBytes;
+      while (
+        end - first < this.#readAheadBlocks &&
+        end < reader.blockCount &&
+        blockOffsets[end + 1]! <= to
+      ) {
         if (reader.isCached(end)) break;
         end++;
       }
@@ -339,7 +343,7 @@ export class TableCursor implements Cursor {
     this.kind = columns.kind[i]!;
     this.sequence = columns.sequence[i]!;
     this.expiry = columns.expiry[i]!;
-    this.head = columns.head[i]!;
+    this.head = columns.keyHeads[i]!;
     this.state = atEntry;
   }
 }

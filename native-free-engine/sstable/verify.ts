@@ -17,9 +17,9 @@ const readChunkBytes = 256 << 10;
 export function verifyTable(metadata: TableMetadata, reader: BlockReader, number: number) {
   const { offsets, properties } = metadata;
   const verifier = new BlockVerifier(metadata, reader);
-  for (let first = 0; first < reader.count; ) {
+  for (let first = 0; first < reader.blockCount; ) {
     let end = first + 1;
-    while (end < reader.count && offsets[end + 1]! - offsets[first]! <= readChunkBytes) end++;
+    while (end < reader.blockCount && offsets[end + 1]! - offsets[first]! <= readChunkBytes) end++;
     const range = reader.readRange(first, end);
     for (let block = first; block < end; block++) verifier.verifyBlock(range, block);
     first = end;
@@ -65,7 +65,7 @@ class BlockVerifier {
     counts.blocks++;
     counts.rawBytes += body.end - body.at;
     if (this.#reader.codecOf(range, block) === codecDeflate) counts.deflatedBlocks++;
-    for (let i = 0; i < columns.n; i++) {
+    for (let i = 0; i < columns.entryCount; i++) {
       const key = columns.key(i);
       if (i === 0 && compare(key, this.#metadata.index.key(block)) !== 0) {
         throw this.#reader.corruptionError(block, "the block's first key does not match the index");

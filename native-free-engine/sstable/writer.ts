@@ -72,16 +72,16 @@ export class TableWriter {
   }
 
   /** Estimated file size if the table were finished now. */
-  get bytes(): number {
+  get estimatedBytes(): number {
     const data = this.#writtenBytes + this.#bufferEnd + this.#builder.sizeBound;
     return data + metadataBytesPerKey * this.#counts.keys + footerBytes;
   }
 
-  get blocks(): number {
+  get blockCount(): number {
     return this.#blockOffsets.length;
   }
 
-  get entries(): number {
+  get entryCount(): number {
     return this.#counts.entries;
   }
 

@@ -37,7 +37,7 @@ const delayMsMax = 100;
 
 /** The engine operations that group commit depends on. */
 export interface GroupCommitHost extends WalSyncerHost {
-  active(): Segment;
+  activeSegment(): Segment;
   /** Starts a new memtable and WAL with space for `bytes`. Returns false if writes must stall. */
   rotate(bytes: number): boolean;
   /** Closes cached table files when the process has run out of file descriptors. */
@@ -61,7 +61,7 @@ interface StalledWrite {
 interface WriteGroup {
   readonly segment: Segment;
   readonly recordOffset: number;
-  operations: number;
+  operationCount: number;
   /** `writeAck` resolves when the record is written, and `syncAck` when it is durable. */
   writeAck: Deferred | undefined;
   syncAck: Deferred | undefined;
@@ -135,7 +135,7 @@ export class GroupCommit {
     const group = this.#openGroup();
     const memtable = group.segment.memtable;
     memtable.index(memtable.encode(kind, key, value, expiry));
-    group.operations += 1;
+    group.operationCount += 1;
     return ackPromise(group, sync);
   }
 
@@ -262,7 +262,7 @@ export class GroupCommit {
     const first = memtable.end;
     for (const { kind, key, value, expiry } of writes) memtable.encode(kind, key, value, expiry);
     for (let at = first; at < memtable.end; ) at = memtable.index(at);
-    group.operations += writes.length;
+    group.operationCount += writes.length;
     return ackPromise(group, sync);
   }
 
@@ -276,7 +276,9 @@ export class GroupCommit {
   }
 
   #makeRoom(bytes: number): boolean {
-    return this.#ensureCapacity(bytes) && (this.#host.active().log.exists || this.#createLog());
+    return (
+      this.#ensureCapacity(bytes) && (this.#host.activeSegment().log.exists || this.#createLog())
+    );
   }
 
   /**
@@ -285,7 +287,7 @@ export class GroupCommit {
    */
   #createLog(): boolean {
     try {
-      this.#host.active().log.create();
+      this.#host.activeSegment().log.create();
       this.#retries.reset();
       return true;
     } catch (shortage) {
@@ -300,20 +302,20 @@ export class GroupCommit {
   }
 
   #ensureCapacity(bytes: number): boolean {
-    if (this.#host.active().memtable.ensureCapacity(bytes)) return true;
+    if (this.#host.activeSegment().memtable.ensureCapacity(bytes)) return true;
     if (!this.flushGroup() || this.#failure !== undefined) return false;
     // A new memtable may start small, so grow it to fit.
-    return this.#host.rotate(bytes) && this.#host.active().memtable.ensureCapacity(bytes);
+    return this.#host.rotate(bytes) && this.#host.activeSegment().memtable.ensureCapacity(bytes);
   }
 
   #openGroup(): WriteGroup {
     if (this.#currentGroup === undefined) {
-      const segment = this.#host.active();
+      const segment = this.#host.activeSegment();
       const recordOffset = segment.memtable.beginRecord();
       this.#currentGroup = {
         segment,
         recordOffset,
-        operations: 0,
+        operationCount: 0,
         writeAck: undefined,
         syncAck: undefined,
       };
@@ -335,9 +337,14 @@ export class GroupCommit {
     if (group === undefined) return;
     this.#currentGroup = undefined;
     const { memtable, log } = group.segment;
-    const { recordOffset, operations } = group;
+    const { recordOffset, operationCount } = group;
     const durable = this.#host.durableSequence();
-    const payloadBytes = memtable.finishRecord(recordOffset, recordTypeGroup, operations, durable);
+    const payloadBytes = memtable.finishRecord(
+      recordOffset,
+      recordTypeGroup,
+      operationCount,
+      durable,
+    );
     const end = memtable.end;
     if (payloadBytes > blockingWriteBytesMax) {
       this.#pendingWalWrite = log.write(memtable.arena, end).then(
@@ -365,7 +372,7 @@ export class GroupCommit {
       this.#syncer.requestSync(sequence, group.syncAck);
     }
     if (group.writeAck !== undefined)
-      this.#acknowledge(group.writeAck, end - group.recordOffset, group.operations);
+      this.#acknowledge(group.writeAck, end - group.recordOffset, group.operationCount);
     if (this.#currentGroup !== undefined) this.#openGroup();
     this.resumeStalledWrites();
   }

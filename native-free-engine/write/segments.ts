@@ -13,14 +13,14 @@ import { WalWriter } from "../wal/writer.ts";
 import type { GroupCommit, GroupCommitHost } from "./group-commit.ts";
 
 export interface SegmentManagerDeps {
-  readonly spare: SpareBuffers;
+  readonly spareBuffers: SpareBuffers;
   readonly disk: Disk;
   readonly directory: string;
   readonly settings: EngineSettings;
   readonly hashSeed: number;
   readonly tree: LsmTree;
-  readonly files: TableCache;
-  readonly descriptors: DescriptorCache;
+  readonly tableCache: TableCache;
+  readonly descriptorCache: DescriptorCache;
   readonly allocateFileNumber: () => number;
   readonly scheduler: () => { scheduleFlush(): void; readonly stallMsPerByte: number };
   readonly commit: () => GroupCommit;
@@ -41,27 +41,27 @@ export class SegmentManager implements GroupCommitHost {
   constructor(deps: SegmentManagerDeps) {
     this.#deps = deps;
     this.#durableSequence =
-      deps.tree.active.memtable.firstSequence + deps.tree.active.log.syncedBytes;
+      deps.tree.activeSegment.memtable.firstSequence + deps.tree.activeSegment.log.syncedBytes;
   }
 
   /** Bytes written to logs since opening. */
   get logBytes(): number {
     const { tree } = this.#deps;
-    return this.#sealedLogBytes + tree.active.log.writtenBytes;
+    return this.#sealedLogBytes + tree.activeSegment.log.writtenBytes;
   }
 
-  active(): Segment {
-    return this.#deps.tree.active;
+  activeSegment(): Segment {
+    return this.#deps.tree.activeSegment;
   }
 
   rotate(bytes: number): boolean {
     const { tree, settings } = this.#deps;
-    const full = tree.active;
+    const full = tree.activeSegment;
     if (full.memtable.end === fileHeaderBytes) {
-      tree.active = this.#createSegment(full, bytes);
+      tree.activeSegment = this.#createSegment(full, bytes);
       return true;
     }
-    if (tree.sealed.length < settings.tuning.sealedMax) return this.sealActive(bytes);
+    if (tree.sealedSegments.length < settings.tuning.sealedMax) return this.sealActive(bytes);
     // Restart flushing, in case it paused for lack of file descriptors or threads.
     this.#deps.scheduler().scheduleFlush();
     return false;
@@ -73,27 +73,27 @@ export class SegmentManager implements GroupCommitHost {
    */
   sealActive(bytes: number): boolean {
     const { tree, commit, scheduler } = this.#deps;
-    const full = tree.active;
+    const full = tree.activeSegment;
     commit().seal(full);
     if (commit().failure !== undefined) return false;
     this.#sealedLogBytes += full.log.writtenBytes;
-    tree.active = this.#createSegment(full, bytes);
-    tree.sealed = [full, ...tree.sealed];
-    tree.sequence = tree.active.memtable.firstSequence + fileHeaderBytes;
+    tree.activeSegment = this.#createSegment(full, bytes);
+    tree.sealedSegments = [full, ...tree.sealedSegments];
+    tree.sequence = tree.activeSegment.memtable.firstSequence + fileHeaderBytes;
     scheduler().scheduleFlush();
     this.#deps.onSealed();
     return true;
   }
 
   releaseDescriptors(): void {
-    this.#deps.descriptors.shrink();
+    this.#deps.descriptorCache.shrink();
   }
 
   publish(sequence: number): void {
     const { tree, settings, prepareFlush, onWritten } = this.#deps;
     tree.sequence = sequence;
     onWritten();
-    if (this.#flushPrepared || 4 * tree.active.memtable.end < settings.memtableBytes) return;
+    if (this.#flushPrepared || 4 * tree.activeSegment.memtable.end < settings.memtableBytes) return;
     this.#flushPrepared = true;
     prepareFlush();
   }
@@ -116,36 +116,36 @@ export class SegmentManager implements GroupCommitHost {
 
   /** Releases the oldest sealed segment and deletes its WAL, once its table is in the manifest. */
   onFlushed(segment: Segment): void {
-    const { files, tree } = this.#deps;
-    const newer = tree.sealed.at(-1) ?? tree.active;
+    const { tableCache, tree } = this.#deps;
+    const newer = tree.sealedSegments.at(-1) ?? tree.activeSegment;
     this.markDurable(newer.memtable.firstSequence);
     segment.log.close();
     this.#recycleBuffers(segment.memtable);
-    files.removeInBackground(segment.log.name);
+    tableCache.removeInBackground(segment.log.name);
   }
 
   #recycleBuffers(memtable: Memtable): void {
-    const { settings, spare } = this.#deps;
+    const { settings, spareBuffers } = this.#deps;
     const isStandardSize = memtable.arena.length === arenaBytesFor(settings.memtableBytes);
-    if (!isStandardSize || !spare.isEmpty) return;
+    if (!isStandardSize || !spareBuffers.isEmpty) return;
     const buffers = memtable.takeBuffers();
-    if (buffers !== undefined) spare.keep(buffers);
+    if (buffers !== undefined) spareBuffers.keep(buffers);
   }
 
   #createSegment(previous: Segment, bytes: number): Segment {
-    const { disk, directory, settings, hashSeed, spare, allocateFileNumber } = this.#deps;
+    const { disk, directory, settings, hashSeed, spareBuffers, allocateFileNumber } = this.#deps;
     const { memtable } = previous;
     const isEmpty = memtable.end === fileHeaderBytes;
     const logNumber = isEmpty ? memtable.logNumber : allocateFileNumber();
-    const full = !isEmpty && bytes + memtableOverheadBytes <= settings.memtableBytes;
+    const allocatesFullSize = !isEmpty && bytes + memtableOverheadBytes <= settings.memtableBytes;
     const next = new Memtable({
       logNumber,
       firstSequence: isEmpty ? memtable.firstSequence : memtable.firstSequence + memtable.end,
       previous: isEmpty ? memtable.previous : { number: memtable.logNumber, end: memtable.end },
       hashSeed,
       bytesMax: Math.max(settings.memtableBytes, bytes + memtableOverheadBytes),
-      full,
-      buffers: full ? spare.take() : undefined,
+      allocatesFullSize,
+      buffers: allocatesFullSize ? spareBuffers.take() : undefined,
     });
     return { memtable: next, log: new WalWriter(disk, directory, logName(logNumber)) };
   }

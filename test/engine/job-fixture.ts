@@ -44,7 +44,7 @@ export function buildArena(
       bytesMax,
       operations.reduce((sum, { key, value }) => sum + key.length + value.length + 64, 4096),
     ),
-    full: true,
+    allocatesFullSize: true,
   });
   const offsets: number[] = [];
   for (let next = 0; next < operations.length; ) {
@@ -149,7 +149,7 @@ export function del(key: string): Operation {
 /** Returns every entry of a table, including old versions and tombstones. */
 export function readTableEntries(disk: MemoryDisk, info: TableInfo): Entry[] {
   const table = openTable(disk, info);
-  const cursor = table.cursor({ skip: 0, mayRead: () => true });
+  const cursor = table.cursor({ commonPrefixLength: 0, allowsSyncRead: () => true });
   const entries: Entry[] = [];
   for (cursor.first(); cursor.state === atEntry; cursor.next()) {
     const { kind, sequence, expiry } = cursor;

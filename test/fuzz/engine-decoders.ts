@@ -120,7 +120,7 @@ function checkLog(bytes: Uint8Array, { number }: SampleFile): void {
     }
   } finally {
     const salvaged = salvageLog(disk, directory, { number, nextSequence: 64, end: 0 });
-    if (salvaged.operations > 0) salvaged.buildMemtable(hashSeed);
+    if (salvaged.operationCount > 0) salvaged.buildMemtable(hashSeed);
     describeRecords(bytes, { kind: "log", name: "000001.log", number }, 100);
   }
 }

@@ -65,7 +65,7 @@ function scanRuns(
       const table = () => openOne(info);
       return { info, isOpen: true, table, tableAsync: async () => table() };
     });
-    return new LevelIterator(run, { skip: 0, mayRead: () => true });
+    return new LevelIterator(run, { commonPrefixLength: 0, allowsSyncRead: () => true });
   });
   const read = (iterator: ForwardMergingIterator | ReverseMergingIterator): string[] => {
     const entries: string[] = [];

@@ -134,7 +134,8 @@ function createBlockSource(
     if (block.length === 0) return false;
     const builder = new BlockBuilder(1 << 16);
     for (const { key, value, kind, sequence, expiry } of block) {
-      const shared = builder.n === 0 ? 0 : builder.prefixSharedWithLastKey(key, 0, key.length);
+      const shared =
+        builder.entryCount === 0 ? 0 : builder.prefixSharedWithLastKey(key, 0, key.length);
       const tag = 0;
       builder.add(
         ...([key, 0, key.length, shared, value, 0, value.length] as const),

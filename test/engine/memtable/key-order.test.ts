@@ -37,7 +37,7 @@ class TrackedMemtable {
     previous: { number: 0, end: 0 },
     hashSeed: 7,
     bytesMax: 64 << 20,
-    full: false,
+    allocatesFullSize: false,
   });
   readonly #newest = new Map<string, number>();
 

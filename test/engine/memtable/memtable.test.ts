@@ -26,7 +26,7 @@ function createMemtable(bytesMax: number): Memtable {
     previous: { number: 0, end: 0 },
     hashSeed,
     bytesMax,
-    full: false,
+    allocatesFullSize: false,
   });
 }
 

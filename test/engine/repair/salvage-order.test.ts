@@ -46,9 +46,9 @@ test("if sequence ranges overlap, the table from the shallower level is newer", 
 test("tables with disjoint key ranges form one run", () => {
   const first = tableAge({ number: 3, level: 2, sequences: [0, 50], keys: ["a", "c"] });
   const second = tableAge({ number: 4, level: 0, sequences: [50, 60], keys: ["d", "f"] });
-  const { runs, inferred } = orderByAge([second, first]);
+  const { runs, isOrderInferred } = orderByAge([second, first]);
   expect(runs.map((run) => run.map(({ number }) => number))).toEqual([[3, 4]]);
-  expect(inferred).toBe(false);
+  expect(isOrderInferred).toBe(false);
 });
 
 /** Writes contiguous key ranges, so that disjoint tables and trivial moves are common. */
@@ -113,6 +113,6 @@ function tableAge(fields: {
 }
 
 function orderOf(tables: readonly TableAge[]) {
-  const { runs, inferred } = orderByAge(tables);
-  return { numbers: runs.flat().map(({ number }) => number), inferred };
+  const { runs, isOrderInferred } = orderByAge(tables);
+  return { numbers: runs.flat().map(({ number }) => number), inferred: isOrderInferred };
 }

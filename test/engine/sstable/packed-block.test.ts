@@ -42,7 +42,8 @@ beforeAll(loadHash);
 function encodeBody(entries: readonly Entry[]): Uint8Array {
   const builder = new BlockBuilder(64 << 10);
   for (const { key, value, kind, sequence, expiry } of entries) {
-    const shared = builder.n === 0 ? 0 : builder.prefixSharedWithLastKey(key, 0, key.length);
+    const shared =
+      builder.entryCount === 0 ? 0 : builder.prefixSharedWithLastKey(key, 0, key.length);
     const tag = hash32(key, 0, key.length, hashSeed) >>> 24;
     const { length } = value;
     builder.add(key, 0, key.length, shared, value, 0, length, kind, sequence, expiry, tag);
@@ -200,8 +201,9 @@ describe("a packed body", () => {
       if (body === undefined) continue;
       const problem = columns.decode(body, 0, body.length, 0);
       if (problem !== undefined) continue;
-      expect(columns.n).toBe(bad[0]! + 256 * bad[1]!);
-      for (let j = 0; j < columns.n; j++) expect(columns.kind[j]! & kindMask).toBeLessThan(3);
+      expect(columns.entryCount).toBe(bad[0]! + 256 * bad[1]!);
+      for (let j = 0; j < columns.entryCount; j++)
+        expect(columns.kind[j]! & kindMask).toBeLessThan(3);
     }
   });
 });

@@ -50,10 +50,10 @@ describe("random moves agree with a sorted array", () => {
       const table = open(disk, built, [0, 3000, 1 << 20][random(3)]);
       // Synchronous reads are allowed always (0), at random (1) or never (2).
       const syncReadMode = random(3);
-      const skip = random(prefix.length + 1);
+      const commonPrefixLength = random(prefix.length + 1);
       const cursor = table.cursor({
-        skip,
-        mayRead: () => syncReadMode === 0 || (syncReadMode === 1 && random(2) > 0),
+        commonPrefixLength,
+        allowsSyncRead: () => syncReadMode === 0 || (syncReadMode === 1 && random(2) > 0),
       });
       let at = -1;
       for (let step = 0; step < sized({ short: 200, long: 600 }); step++) {
@@ -62,7 +62,10 @@ describe("random moves agree with a sorted array", () => {
         const expected = entries[at];
         expect(currentEntry(cursor)).toEqual(expected);
         if (expected === undefined) at = -1;
-        else expect(cursor.head).toBe(keyHead(expected.key, skip, expected.key.length - skip));
+        else
+          expect(cursor.head).toBe(
+            keyHead(expected.key, commonPrefixLength, expected.key.length - commonPrefixLength),
+          );
       }
       cursor.close();
       table.release();
@@ -133,7 +136,7 @@ describe("readahead", () => {
     const table = open(disk, built, 0);
     for (const forward of [true, false]) {
       const before = disk.reads;
-      const cursor = table.cursor({ skip: 0, mayRead: () => true });
+      const cursor = table.cursor({ commonPrefixLength: 0, allowsSyncRead: () => true });
       let seen = 0;
       if (forward) for (cursor.first(); cursor.state === atEntry; cursor.next()) seen++;
       else for (cursor.last(); cursor.state === atEntry; cursor.previous()) seen++;
@@ -150,7 +153,7 @@ describe("readahead", () => {
     const disk = newDisk();
     const built = buildTable(disk, manyEntries(8000), { blockBytes: 4096 });
     const table = open(disk, built, 16 << 10);
-    const cursor = table.cursor({ skip: 0, mayRead: () => true });
+    const cursor = table.cursor({ commonPrefixLength: 0, allowsSyncRead: () => true });
     const key = text("0000000000");
     const hash = hash32(key, 0, key.length, format.hashSeed);
     const find = (mayRead: boolean) =>
@@ -168,7 +171,7 @@ describe("readahead", () => {
     const table = open(disk, buildTable(disk, entries), 1 << 12);
     const views: Uint8Array[] = [];
     for (let round = 0; round < 2; round++) {
-      const cursor = table.cursor({ skip: 0, mayRead: () => true });
+      const cursor = table.cursor({ commonPrefixLength: 0, allowsSyncRead: () => true });
       for (cursor.first(); cursor.state === atEntry; cursor.next()) {
         const at = cursor.valueAt;
         views.push(cursor.bytes.subarray(at, at + cursor.valueLength));
@@ -185,7 +188,7 @@ describe("readahead", () => {
 test("a cursor closed during a load releases its table when the load completes", async () => {
   const disk = newDisk();
   const table = open(disk, buildTable(disk, [entry("a"), entry("b")]));
-  const cursor = table.cursor({ skip: 0, mayRead: () => false });
+  const cursor = table.cursor({ commonPrefixLength: 0, allowsSyncRead: () => false });
   cursor.first();
   expect(cursor.state).toBe(blocked);
   const loading = cursor.load();
@@ -208,7 +211,7 @@ test("a scan returns the entries before a corrupt block, then reports its file a
   file[middle] = (file[middle] ?? 0) ^ 4;
   disk.replace("/db/000007.sst", file);
   const table = open(disk, built, 0);
-  const cursor = table.cursor({ skip: 0, mayRead: () => true });
+  const cursor = table.cursor({ commonPrefixLength: 0, allowsSyncRead: () => true });
   let seen = 0;
   const scan = () => {
     for (cursor.first(); cursor.state === atEntry; cursor.next()) seen++;

@@ -206,10 +206,10 @@ describe("a table that was just built", () => {
       const key = text(String(i).padStart(16, "0"));
       writer.add(key, 0, 16, value, 0, 100, 1, 0, 0);
     }
-    const estimate = writer.bytes;
+    const estimate = writer.estimatedBytes;
     const built = writer.finish({ min: 1, max: 1 }).info;
     expect(Math.abs(built.bytes - estimate) / built.bytes).toBeLessThan(0.02);
-    expect(writer.entries).toBe(5000);
+    expect(writer.entryCount).toBe(5000);
   });
 
   test("leaves no file behind when it is abandoned", () => {
@@ -320,7 +320,7 @@ describe("corruption", () => {
 test("a table stays open until its last reference is released", () => {
   const disk = newDisk();
   const table = open(disk, buildTable(disk, [entry("a")]));
-  const cursor = table.cursor({ skip: 0, mayRead: () => true });
+  const cursor = table.cursor({ commonPrefixLength: 0, allowsSyncRead: () => true });
   table.release();
   cursor.first();
   expect(cursor.state).toBe(1);

@@ -35,7 +35,12 @@ beforeAll(loadHash);
 test("the writer produces the documented WAL", () => {
   const disk = newDisk();
   const previous = { number: 31, end: 1016 };
-  const memtable = new Memtable({ ...identity, previous, bytesMax: 4096, full: false });
+  const memtable = new Memtable({
+    ...identity,
+    previous,
+    bytesMax: 4096,
+    allocatesFullSize: false,
+  });
   writeGroup(memtable, first, 4096);
   writeGroup(memtable, second, 4096 + 0x80);
   finishRecord(memtable, memtable.beginRecord(), {
