@@ -133,10 +133,7 @@ export type StoreWork =
   | { readonly kind: "read-gc-states" }
   /** Reads the newest counter of each actor in the partition. Outcome: `actor-counters`. */
   | { readonly kind: "actor-counters"; readonly partition: Partition }
-  /**
-   * Checks for data of the partition that its owners may lack: hints and, unless `hintsOnly` is
-   * set, keys left from a former replica. Outcome: `stray-data`.
-   */
+  /** Checks for undelivered hints and, unless `hintsOnly`, leftover keys of the partition. */
   | { readonly kind: "stray-data"; readonly partition: Partition; readonly hintsOnly: boolean }
   /** Records that this store has all data up to the round's GC watermark. Outcome: `durable`. */
   | { readonly kind: "promise-round"; readonly partition: Partition; readonly round: number }
@@ -185,10 +182,7 @@ export type StoreOutcome =
       readonly round: number;
     }
   | { readonly kind: "durable" }
-  /**
-   * `changed` counts the entries that changed local data. `stale` counts the entries that were
-   * outdated by a newer tombstone GC round.
-   */
+  /** Counts of entries that `changed` local data, and of `stale` entries from old GC rounds. */
   | { readonly kind: "merged"; readonly changed: number; readonly stale: number }
   | { readonly kind: "hints"; readonly entries: readonly Entry[]; readonly isLast: boolean }
   | {

@@ -59,10 +59,7 @@ type ReplicaBody =
       readonly kind: "forward";
       /** The sender's start time. Messages from its earlier incarnations are ignored. */
       readonly started: Millis;
-      /**
-       * The receiver's process start time as known to the sender. A receiver that has restarted
-       * since then rejects the command.
-       */
+      /** The receiver's expected start time. A restarted receiver rejects the command. */
       readonly receiver: Millis;
       readonly command: Command;
     }
@@ -125,10 +122,7 @@ export type TransferMessage =
       readonly partition: Partition;
       /** The target's Merkle root. If it equals the source's root, no data is sent. */
       readonly root: Hash;
-      /**
-       * Bitmap of the Merkle leaves to skip because the target has keys in them, least significant
-       * bit first. May be empty.
-       */
+      /** Bitmap (LSB first) of Merkle leaves that the target already has. May be empty. */
       readonly skip: Uint8Array;
       /** Number of chunks to send. 0 only compares the roots. */
       readonly chunks: number;

@@ -291,9 +291,7 @@ export class Node implements EffectSink {
     } else unreachable(message);
   }
 
-  /**
-   * Runs the callback of a store operation. An unknown ticket predates a restart and is ignored.
-   */
+  /** Runs a store operation's callback. Ignores outcomes from before a restart. */
   #onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
     // A write has two outcomes, `written` and then `durable`, so keep its callback after the first.
     const isLast = outcome.kind !== "written";
@@ -339,10 +337,7 @@ export class Node implements EffectSink {
     return this.#liveness.updateRebuilding(node, count, () => this.#ring.countHeldBy(node));
   }
 
-  /**
-   * Rebuilds every local replica and starts vote recovery, because a rolled-back data directory may
-   * lack both writes and Paxos votes.
-   */
+  /** Rebuilds all replicas and recovers Paxos votes, because a rollback may have lost both. */
   #onRollbackDetected(now: Millis): void {
     for (const partition of this.#ring.heldPartitions()) {
       this.#replicaState.markLost(now, partition);
@@ -372,10 +367,7 @@ export class Node implements EffectSink {
     this.#coordinator.deliverDeferred(now);
   }
 
-  /**
-   * Assigns a new actor (writer) ID for the partition. An actor ID is valid only while the node has
-   * held the partition's data without interruption.
-   */
+  /** Assigns a new actor ID. Required whenever the node gains or loses a partition's data. */
   #renewActor(partition: Partition): void {
     this.store({ kind: "renew-actor", partition }, () => {});
   }

@@ -197,7 +197,7 @@ describe("a cluster without a voter quorum", () => {
     await cluster.restart(2);
     await cluster.run(8_000);
     const refused = await cluster.admin(1, "remove", { node: 3 }, 5_000).catch(String);
-    const remedy = /nodes down: 3; nodes in vote recovery: 2; .* ring force --lost 3$/;
+    const remedy = /nodes down: 3; nodes in vote recovery: 2; .* ring force --lost 3"$/;
     expect(refused).toMatch(remedy);
     expect(await cluster.admin(1, "status", {})).toMatchObject({
       membershipLock: expect.stringMatching(remedy),

@@ -72,10 +72,7 @@ export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | 
   /** The node's default read quorum `r` and write quorum `w`. */
   readonly r: number;
   readonly w: number;
-  /**
-   * Records that `ring force` is about to create `generation`. No votes can have been lost in a new
-   * generation, so this node may vote in it without vote recovery.
-   */
+  /** Lets this node vote without vote recovery in a generation that `ring force` will create. */
   expectForcedGeneration(generation: number): void;
   gcReport(): GcReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
@@ -161,10 +158,7 @@ export class Admin {
     this.#protocolUpgrade.tick(now);
   }
 
-  /**
-   * Sends the question to every live node. Calls `done` when all have replied, or after
-   * `broadcastTimeoutMs`.
-   */
+  /** Sends the question to all live nodes. Calls `done` when all reply, or on timeout. */
   #broadcast(question: SurveyQuestion, done: () => void): void {
     if (!this.#surveys.ask(this.#now, question, broadcastTimeoutMs, () => done())) done();
   }

@@ -46,10 +46,7 @@ function bucketListResult({ epoch, buckets }: RingState): Result {
   return json({ epoch, buckets });
 }
 
-/**
- * Parses the arguments of a bucket command and checks their types. The ring change checks the
- * ranges later, because they depend on the replication factor n.
- */
+/** Parses bucket arguments and checks their types. The ring change checks their ranges. */
 function parseBucketUpdate({ name, r, w, resolver, ttlMs }: AdminArguments): BucketUpdate | Failed {
   const invalid = (why: string): Failed => failed("INVALID_ARGUMENT", why);
   if (typeof name !== "string") return invalid("a bucket name is required");

@@ -37,10 +37,7 @@ export function parseCheckpointArguments(
   return { ask: "checkpoint", name, node };
 }
 
-/**
- * Returns an error message if the name is invalid. Paths are invalid, because they could escape the
- * checkpoint directory.
- */
+/** Returns an error for an invalid name, such as a path out of the checkpoint directory. */
 export function validateCheckpointName(name: string): string | undefined {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name)) return undefined;
   return "name must be 1 to 64 letters, digits, '-', '_' or '.', starting with a letter or digit";

@@ -76,7 +76,8 @@ export function diagnoseQuorumLoss(cluster: ClusterView): string | null {
   const recoveryNote = `nodes in vote recovery: ${recovering.join(", ")}`;
   if (down.length === 0) return `${recoveryNote}; run "kvctl ring force" to let them vote again`;
   const why = `nodes down: ${down.join(", ")}${recovering.length === 0 ? "" : `; ${recoveryNote}`}`;
-  return `${why}; restart the down nodes or, if they are lost, run "kvctl ring force --lost ${down}"`;
+  const command = `kvctl ring force --lost ${down}`;
+  return `${why}; restart the down nodes or, if they are lost, run "${command}"`;
 }
 
 function checkPreconditions(cluster: ClusterView, lost: readonly NodeId[]): Failed | undefined {

@@ -13,10 +13,7 @@ import type { Surveys } from "./survey.ts";
 
 type UpgradeDeps = Pick<MembershipDeps, "ring" | "propose">;
 
-/**
- * Interval between polls of the members' protocol versions. Polls and proposals also time out after
- * this interval, so an upgrade is never based on old reports.
- */
+/** Interval between polls of members' protocol versions, and the poll and proposal timeout. */
 const pollIntervalMs = 2_000;
 
 export class ProtocolUpgrade {

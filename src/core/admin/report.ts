@@ -107,10 +107,7 @@ export function reportState(
   }
 }
 
-/**
- * Estimates the time until a node's transfers finish, or returns null if there is no data yet.
- * Assumes that queued transfers take as long as running transfers, at the same concurrency.
- */
+/** Estimates the time left, assuming that queued transfers take as long as running transfers. */
 export function estimateTransferTime(transfers: readonly TransferReport[]): Millis | null {
   if (transfers.length === 0) return 0;
   const running = transfers.filter(({ phase }) => phase === "streaming");

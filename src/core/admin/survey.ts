@@ -97,10 +97,7 @@ export class Surveys {
   }
 }
 
-/**
- * Limit on delayed replies in `EpochWaiters`. On overflow, the oldest request is answered
- * immediately with the current epoch.
- */
+/** Limit on replies that wait for an epoch. On overflow, the oldest reply is sent early. */
 const epochWaitersMax = 64;
 
 interface EpochWaiter {

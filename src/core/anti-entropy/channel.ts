@@ -11,10 +11,7 @@ import type { TreeBody, TreeMessage } from "../messages.ts";
 export type ExchangeResult =
   /** The replicas matched at some point during the exchange. */
   | { readonly kind: "equal" }
-  /**
-   * Differing keys were synced; `sent` and `received` count them. A periodic exchange may have
-   * skipped Merkle leaves that kept changing.
-   */
+  /** Differing keys were synced. A periodic exchange may skip keys that keep changing. */
   | { readonly kind: "repaired"; readonly sent: number; readonly received: number }
   /**
    * `busy`: the peer or the local tree is not ready. `refused`: the peer is not a replica, sent an

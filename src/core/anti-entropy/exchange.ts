@@ -39,10 +39,7 @@ const tuning = {
 
 /** Exchanges start in batches at this interval, so that their messages share frames. */
 const startIntervalMs = 50;
-/**
- * Limit on rebuild exchanges started at once. Larger batches delay client requests by tens of
- * milliseconds during a join.
- */
+/** Limit on rebuilds started at once. More would delay requests by tens of milliseconds. */
 const rebuildsPerBatchMax = 8;
 const timeShareMin = 0.02;
 const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;

@@ -36,7 +36,7 @@ export class KeySync {
   #tokensToPush: readonly Hash[] = [];
   #leavesPerListing = leavesPerListingInitial;
   #keysPerBatch = keysPerBatchInitial;
-  /** The differing tokens that exist on both sides, by `tokenName`. */
+  /** The differing tokens that exist on both sides, by `tokenMapKey`. */
   #tokensOnBothSides: ReadonlySet<string> = new Set();
   /** The peer's digest of each pulled key, to avoid pushing back identical versions. */
   readonly #peerDigests = new Map<string, Hash>();
@@ -173,7 +173,7 @@ export function differingIndexes(local: readonly Hash[], remote: readonly Hash[]
 export interface KeyDifferences {
   /** Tokens that differ or exist only on the peer. */
   readonly pull: readonly Hash[];
-  /** The tokens in `pull` that also exist locally, by `tokenName`. */
+  /** The tokens in `pull` that also exist locally, by `tokenMapKey`. */
   readonly shared: ReadonlySet<string>;
   /** Tokens that exist only locally. */
   readonly push: readonly Hash[];
@@ -202,10 +202,7 @@ export function tokenMapKey({ high, low }: Hash): string {
   return `${high}/${low}`;
 }
 
-/**
- * Indexes key digests by token. If two keys have the same token (probability 2^-64 per pair), their
- * entry holds the sum of their digests.
- */
+/** Indexes key digests by token. Sums the digests of keys with colliding 64-bit tokens. */
 function digestsByToken(digests: readonly KeyDigest[]): Map<string, KeyDigest> {
   const byToken = new Map<string, KeyDigest>();
   for (const each of digests) {

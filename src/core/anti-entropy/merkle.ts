@@ -36,10 +36,7 @@ export class MerkleTree {
   readonly #partition: Partition;
   /** Number of bits in `token.high` below the leaf index. */
   readonly #leafIndexShift: number;
-  /**
-   * The tree's hashes, as two 32-bit words each. Allocated when the first key is added, because
-   * most partitions of a small cluster are empty.
-   */
+  /** Two 32-bit words per hash. Allocated lazily, because many partitions are empty. */
   #hashWords: Int32Array | undefined;
 
   constructor({ partition, partitions }: MerkleTreeOptions) {

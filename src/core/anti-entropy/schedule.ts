@@ -23,10 +23,7 @@ export interface ScheduleOptions {
 
 /** Limit on partitions per batch, which prevents a burst after a stall. */
 const partitionsPerBatchMax = 32;
-/**
- * Minimum partitions per batch. Batched exchanges share frames and cause fewer wake-ups, which are
- * the main CPU cost of an idle node.
- */
+/** Exchanges start in batches to reduce wake-ups, the main CPU cost of an idle node. */
 const partitionsPerBatchMin = 12;
 
 export class ExchangeSchedule {

@@ -5,10 +5,7 @@
 import { readU32 } from "../../../native-free-engine/base/bytes.ts";
 import type { Hash } from "./ids.ts";
 
-/**
- * Hashes the first `length` bytes with a 128-bit key. The hash state is kept in local variables,
- * which makes the function several times faster.
- */
+/** Hashes the first `length` bytes with a 128-bit key. Keeps its state in locals for speed. */
 export function sipHash(key: Uint8Array, bytes: Uint8Array, length = bytes.length): Hash {
   // The state: four 64-bit words, each split into a high (1) and a low (0) half.
   let a1 = readU32(key, 4) ^ 0x736f6d65;

@@ -22,10 +22,7 @@ export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array
   return copy;
 }
 
-/**
- * Encodes ASCII text into the slab. Returns undefined if the text is not ASCII or is longer than
- * `sharedBytesMax`.
- */
+/** Encodes text into the slab. Returns undefined if the text is not ASCII or is too long. */
 export function tryEncodeAscii(text: string): Uint8Array | undefined {
   const { length } = text;
   if (length > slabAllocationBytesMax) return undefined;
@@ -43,7 +40,7 @@ function allocate(length: number): Uint8Array {
   return new Uint8Array(slab.buffer, at, length);
 }
 
-/** Reserves `length` bytes, at most `sharedBytesMax`, and returns their offset in `slab`. */
+/** Reserves `length` bytes, at most `slabAllocationBytesMax`. Returns their offset in `slab`. */
 export function reserveInSlab(length: number): number {
   if (usedBytes + length > slabBytes) {
     slab = new Uint8Array(slabBytes);

@@ -89,10 +89,7 @@ export class Acceptor {
     return { generation, epoch: epoch + 1, promised: noBallot, accepted: undefined };
   }
 
-  /**
-   * Persists a vote. The in-memory vote is updated first, so that requests during the disk write
-   * see it. If the write fails, the node still honours the vote, which at worst wastes a ballot.
-   */
+  /** Updates the vote in memory at once, then on disk. A failed write only wastes a ballot. */
   #saveVote(vote: Vote, done: (now: Millis) => void, onError: () => void = () => {}): void {
     const { effects } = this.#deps;
     this.#savedVote = vote;

@@ -82,10 +82,7 @@ export class Epochs {
     return !this.#recovery.isDone;
   }
 
-  /**
-   * Records that `ring force` is about to create `generation`. No votes can have been lost in a new
-   * generation, so this node may vote in it without vote recovery.
-   */
+  /** Lets this node vote without vote recovery in a generation that `ring force` will create. */
   expectForcedGeneration(generation: number): void {
     this.#recovery.expectGeneration(generation);
   }

@@ -201,10 +201,7 @@ export class Proposer {
     else this.#startAcceptPhase(now, attempt, next);
   }
 
-  /**
-   * Applies the oldest queued proposal to the ring and returns the new ring. If the change fails or
-   * has no effect, finishes the proposal and returns undefined.
-   */
+  /** Returns the proposed ring. Finishes the proposal instead if it fails or changes nothing. */
   #applyChange(now: Millis, state: RingState): RingState | undefined {
     const [proposal] = this.#proposalQueue;
     const outcome = proposal?.change(state);

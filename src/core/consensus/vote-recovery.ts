@@ -36,10 +36,7 @@ export const allVotesLostRecord = Uint8Array.of(recordVersion, unknownEpoch);
 /** Epoch 1 is created without a vote, so it serves as the value for "no votes lost". */
 const noVotesLost = 1;
 const resendIntervalMs = 1_000;
-/**
- * Recovery picks a random ballot round below this bound, so that it is unlikely to repeat a ballot
- * that the node used before it lost its votes.
- */
+/** Recovery picks a random ballot round below this bound, to avoid reusing a lost ballot. */
 const ballotRoundMax = 1 << 30;
 
 export class VoteRecovery {
@@ -146,10 +143,7 @@ export class VoteRecovery {
     return votersOf(this.#deps.ring().state).filter((node) => node !== this.#deps.self);
   }
 
-  /**
-   * Persists the recovery state. Write errors are ignored: if the end of recovery is not saved, the
-   * node repeats the recovery after its next restart.
-   */
+  /** Persists the recovery state. If its end is not saved, recovery repeats after a restart. */
   #saveRecoveryState(): void {
     const writer = new WireWriter(16);
     writer.u8(recordVersion);

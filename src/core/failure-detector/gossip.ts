@@ -21,10 +21,7 @@ export const gossipDefaults = {
   heartbeatsMax: 128,
   /** Number of peers that are asked whether they can reach a suspect. */
   indirectProbes: 2,
-  /**
-   * A gap between ticks above this limit means that this node stalled. Peers are not suspected for
-   * being silent during the stall.
-   */
+  /** A tick gap above this limit means that this node stalled, so no peer is suspected. */
   stallMs: 500,
 } as const;
 

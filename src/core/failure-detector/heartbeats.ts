@@ -7,10 +7,7 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Heartbeat } from "../messages.ts";
 
-/**
- * A changed heartbeat has priority for log2(cluster size) gossip rounds plus this margin, because
- * random gossip reaches some nodes late.
- */
+/** A changed heartbeat is gossiped first for log2(cluster size) rounds plus this margin. */
 const extraPriorityRounds = 4;
 /** Limit on superseded incarnations remembered per node. */
 const supersededStartTimesMax = 8;
@@ -75,10 +72,7 @@ export class Heartbeats {
     }
   }
 
-  /**
-   * Returns the heartbeats for a gossip message. `own` is this node's heartbeat, or undefined if
-   * the node may not publish a heartbeat yet.
-   */
+  /** Picks heartbeats to gossip. `own` is this node's heartbeat, if it may be published yet. */
   selectForGossip(own: Heartbeat | undefined): readonly Heartbeat[] {
     return this.#trimToMessageLimit(this.#heartbeatsIncludingOwn(own), own);
   }
@@ -130,10 +124,7 @@ function isNewer(a: Heartbeat, b: Heartbeat): boolean {
   return a.started !== b.started ? a.started > b.started : a.heartbeat > b.heartbeat;
 }
 
-/**
- * True if two heartbeats report the same status. Ignores the heartbeat counter. For the hint and
- * rebuild counts, only a change between zero and non-zero matters.
- */
+/** True if two heartbeats differ only in their counter or in non-zero hint or rebuild counts. */
 function hasSameStatus(a: Heartbeat, b: Heartbeat): boolean {
   return (
     a.started === b.started &&

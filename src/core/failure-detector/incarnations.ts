@@ -28,10 +28,7 @@ import { WireWriter } from "../protocol/writer.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 
 const tuning = {
-  /**
-   * Number of heartbeat counter values that one disk write reserves. The node reserves more when
-   * half are used.
-   */
+  /** Heartbeat counter values reserved per disk write. More are reserved when half are used. */
   heartbeatReservation: 120,
   /** Retry interval for unanswered queries and failed writes. */
   retryMs: 250,
@@ -194,10 +191,7 @@ export class Incarnations {
     this.#saveOwnRecord();
   }
 
-  /**
-   * Persists this node's incarnations with a higher limit for its heartbeat counter. The new limit
-   * applies once the write is durable.
-   */
+  /** Persists this node's incarnation record, then raises the limit on its heartbeat counter. */
   #saveOwnRecord(): void {
     if (this.#ownIncarnations === undefined || this.#isSavingOwnRecord) return;
     const { started, effects } = this.#deps;

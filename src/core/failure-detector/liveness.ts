@@ -22,7 +22,7 @@ const tuning = {
   /** Replaces `priorSilenceMs` if other nodes already suspect the peer. */
   reportedSilenceMs: 2_000,
   /** After this many consecutive request timeouts, the suspicion timeout drops to a third. */
-  missesMax: 8,
+  consecutiveTimeoutsMax: 8,
   /** A peer that failed this many times in a minute stays suspect for at least `flapPauseMs`. */
   flapsMax: 6,
   flapPauseMs: 3_000,
@@ -188,7 +188,7 @@ export class Liveness implements LivenessView {
   tick(now: Millis): void {
     for (const peer of this.#peers.values()) {
       if (peer.state !== "live" || peer.silentSince === undefined) continue;
-      const { silenceMs, latencyFactor, phiMax, missesMax: consecutiveTimeoutsMax } = tuning;
+      const { silenceMs, latencyFactor, phiMax, consecutiveTimeoutsMax } = tuning;
       const silence = now - peer.silentSince;
       const timeoutMs = silenceMs + Math.min(silenceMs, latencyFactor * peer.latencyMs);
       const isPhiExceeded = (): boolean =>
@@ -200,10 +200,7 @@ export class Liveness implements LivenessView {
     }
   }
 
-  /**
-   * Restarts every peer's silence timer. Called after this node stalled, because replies may have
-   * arrived but not yet been read.
-   */
+  /** Restarts peers' silence timers after this node stalled, since replies may be unread. */
   resetSilence(now: Millis): void {
     for (const peer of this.#peers.values()) {
       peer.lastMessageAt = Math.max(peer.lastMessageAt, now);
@@ -214,10 +211,7 @@ export class Liveness implements LivenessView {
     }
   }
 
-  /**
-   * Marks a suspect as down. Called when a second node cannot reach the suspect either, or when
-   * there is no other node to ask.
-   */
+  /** Marks a suspect as down, once a second node agrees or there is no other node to ask. */
   confirmDown(node: NodeId): void {
     const peer = this.#getOrAddPeer(node);
     if (peer.state !== "suspect") return;

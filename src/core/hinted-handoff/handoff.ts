@@ -40,10 +40,7 @@ const tuning = {
 const noHintsSendsMax = 3;
 const noHintsIntervalMs = 1_000;
 const pauseMsMax = 2_000;
-/**
- * Size of a hint batch for a remote data centre, in pages of `pageBytesTarget` bytes. Only one
- * batch per target is in flight, so larger batches make up for the longer round trip.
- */
+/** Pages per hint batch for a remote data centre. Larger batches offset the longer round trip. */
 const remoteBatchPages = 4;
 const timeShareMin = 0.02;
 

@@ -46,10 +46,7 @@ const lengthPrefixBytes = 4;
 const messagesPerFrameMax = 1 << 14;
 const emptyHeader: FrameHeader = { clusterTag: 0, epoch: 0 };
 
-/**
- * The last encoded message and its byte range, so that a message sent to several peers is encoded
- * once. `frame` is cleared when its buffer is reused.
- */
+/** Caches the last encoded message for other peers. `frame` is cleared on buffer reuse. */
 const lastEncoded: {
   message: Message | undefined;
   frame: FrameWriter | undefined;
@@ -197,10 +194,7 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
   }
 }
 
-/**
- * Builds the error reply to an unsupported `request` or `forward` message, both of which start with
- * a request ID. Returns undefined for other messages.
- */
+/** Builds the error reply to an unsupported `request` or `forward`. Other kinds get no reply. */
 function buildUnsupportedReply(
   reader: WireReader,
   code: number,

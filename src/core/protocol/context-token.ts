@@ -105,10 +105,7 @@ function encodeAndSign(
   return copyToSlab(writer.bytes, writer.at);
 }
 
-/**
- * Verifies and decodes a signed context. Accepts a signature from any of `macKeys`, which are the
- * cluster's two newest signing keys.
- */
+/** Verifies and decodes a signed context. `macKeys` are the cluster's two newest signing keys. */
 export function verifyContext(
   token: Uint8Array,
   scope: ContextScope,

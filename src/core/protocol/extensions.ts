@@ -59,10 +59,7 @@ export function readExtensions(reader: WireReader, message: Message): void {
   }
 }
 
-/**
- * Reads one extension field into the message. Returns false, having read nothing, if the tag is
- * unknown for this kind of message.
- */
+/** Reads one extension field. Returns false without reading if the message has no such tag. */
 function readField(reader: WireReader, tag: number, message: Message): boolean {
   const ring = ringStateOf(message);
   const put = putCommandOf(message);

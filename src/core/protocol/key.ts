@@ -32,10 +32,7 @@ export function writeClientKey(writer: WireWriter, key: Key): void {
   writer.block(key.bytes);
 }
 
-/**
- * Reads a key from a client request. The coordinator checks the key length later, so that the
- * client gets a descriptive error.
- */
+/** Reads a client's key. The coordinator checks the key length, to return a clearer error. */
 export function readClientKey(reader: WireReader): Key {
   const bucket = readBucket(reader);
   return keyOf(bucket, reader.block());

@@ -61,10 +61,7 @@ export const kinds = {
   rounds: 0x87,
 } as const satisfies Record<MessageKind, number>;
 
-/**
- * The lane (connection) of each message group, in wire code order. Consensus and probes use the
- * control lane so that they do not queue behind client traffic.
- */
+/** Message groups in wire code order. The `control` lane never queues behind client traffic. */
 const groups = [
   { name: "replica", lane: "data" },
   { name: "hint", lane: "bulk" },

@@ -127,10 +127,7 @@ export function readNodes(reader: WireReader): readonly NodeId[] {
   return nodes;
 }
 
-/**
- * Reads the nodes to which a write must be relayed. An empty list is malformed, because the encoder
- * clears the relay flag in that case.
- */
+/** Reads the nodes to relay a write to. The list is only encoded if it is not empty. */
 function readRelay(reader: WireReader): readonly NodeId[] {
   const start = reader.offset;
   const nodes = readNodes(reader);

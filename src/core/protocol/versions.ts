@@ -194,10 +194,7 @@ function readSibling(reader: WireReader, vector: Vector): Sibling {
   return { dot, operation, time, expiresAt, value: reader.block() };
 }
 
-/**
- * Reads the operation ID of a sibling or command. Rejects a timestamp over 48 bits, which could not
- * be encoded later in the key's list of operation IDs.
- */
+/** Reads an operation ID. Its timestamp must fit in 48 bits, the limit for stored ID lists. */
 export function readOperation(reader: WireReader, retried: boolean): Operation {
   const start = reader.offset;
   const at = reader.varint();

@@ -44,10 +44,7 @@ const queryIntervalMs = 2_000;
 export class FormerOwnerCleanup {
   readonly #deps: FormerOwnerCleanupDeps;
   #nextCheckAt: Millis = 0;
-  /**
-   * Partitions that await handover or deletion. After a restart, every partition that this node
-   * does not hold is listed, because any of them may have leftover data.
-   */
+  /** Partitions to hand over and delete. After a restart: all that this node does not hold. */
   readonly #formerReplicas = new Map<Partition, FormerReplica>();
   readonly #droppedPartitions = new Set<Partition>();
   #handoverQueue: [Partition, FormerReplica][] = [];

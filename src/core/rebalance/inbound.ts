@@ -53,16 +53,10 @@ interface ChunkRequest {
   readonly bufferedChunks: Map<number, Chunk>;
 }
 
-/**
- * A partition is streamed only if at least this many local Merkle leaves are empty. Otherwise
- * anti-entropy is cheaper.
- */
+/** Minimum number of empty Merkle leaves for which streaming is cheaper than anti-entropy. */
 const emptyLeavesMin = leavesPerTree / 4;
 const attemptsMax = 3;
-/**
- * Limit on the pause after a chunk. The pauses of one request must total less than `leaseMs`, after
- * which the source treats the transfer as abandoned.
- */
+/** Limit on the pause after a chunk, so that the source does not time out the transfer. */
 const pauseMsMax = 500;
 const timeShareMin = 0.01;
 

@@ -70,9 +70,7 @@ export class ReplicaState implements ReplicaStateView {
   readonly #deps: ReplicaStateDeps;
   /** The ring that `#completeFlags` and `#rebuilds` refer to. */
   #lastRingState: RingState | undefined;
-  /**
-   * 1 for each complete partition. Undefined until loaded; all replicas then count as rebuilding.
-   */
+  /** Per partition, 1 if the local replica is complete. Undefined until loaded from disk. */
   #completeFlags: Uint8Array | undefined;
   readonly #rebuilds = new Map<Partition, RebuildProgress>();
   readonly #partitionsLostBeforeLoad = new Set<Partition>();

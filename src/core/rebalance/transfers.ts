@@ -51,9 +51,7 @@ export interface TransferReport {
   readonly phase: "waiting" | "streaming" | "verifying";
   /** Number of keys received so far. */
   readonly keysDone: number;
-  /**
-   * Estimated total keys, from the token range covered so far. Undefined before the first chunk.
-   */
+  /** Estimated number of keys in the partition. Undefined before the first chunk arrives. */
   readonly keysTotal: number | undefined;
   readonly bytesDone: number;
   readonly startedAt: Millis | undefined;
@@ -83,10 +81,7 @@ export class Transfers {
   readonly #deps: TransferDeps;
   readonly #outbound: OutboundTransfers;
   readonly #tasks = new Map<Partition, TransferTask>();
-  /**
-   * End times of the throttling pauses after finished streams. A stream counts towards `inboundMax`
-   * until its pause ends.
-   */
+  /** Times until which finished streams still count towards `inboundMax`, for throttling. */
   #cooldownEndTimes: Millis[] = [];
   readonly #backoffUntil = new Map<NodeId, Millis>();
   #lastRequestId: number;

@@ -75,9 +75,7 @@ export class Coordinator {
     });
   }
 
-  /**
-   * Runs a client command. `answer` is called exactly once, possibly before this method returns.
-   */
+  /** Runs a client command. Calls `answer` exactly once, possibly synchronously. */
   request(now: Millis, command: DataCommand, answer: ResultCallback): void {
     this.#admitRequest(now, command, answer, true);
   }

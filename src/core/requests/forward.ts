@@ -92,10 +92,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     else this.#finish(now, this.deps.self, this.#lastFailure);
   }
 
-  /**
-   * Picks an untried owner: the fastest to answer the client's last read if possible, otherwise the
-   * owner with the lowest latency.
-   */
+  /** Picks an untried owner: the client's preferred node, or else the lowest-latency node. */
   #chooseOwner(): NodeId | undefined {
     const { liveness, self } = this.deps;
     const { key, fastest } = this.command;

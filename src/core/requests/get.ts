@@ -51,10 +51,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
   #nextCandidateIndex = 0;
   #quorumSize = 0;
   #owners = noNodes;
-  /**
-   * The owners after the partition's move, from which a strict read needs a second quorum. Empty if
-   * the read is not strict or the partition is not moving.
-   */
+  /** The key's owners after its move. Empty unless a strict read needs their quorum too. */
   #pendingOwners = noNodes;
   #pendingQuorumSize = 0;
   /** When to consider a hedged read, or 0 once that is decided. */
@@ -133,10 +130,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     if (this.isAnswered) this.end();
   }
 
-  /**
-   * Starts a read that needs quorums of both the current and the pending owners. Queries all live
-   * owners at once, so no hedged read is needed.
-   */
+  /** Queries all live current and pending owners at once, to get a quorum from each set. */
   #startJointQuorumRead(now: Millis, pending: readonly NodeId[], r: number): void {
     const { liveness, self } = this.deps;
     this.#pendingOwners = pending;
@@ -215,10 +209,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
       this.#finishWithWeakVotes(now, count, "QUORUM_UNAVAILABLE", "answered");
   }
 
-  /**
-   * Finishes the read when no more replies are expected. As a last resort, replies from replicas
-   * that may have missed writes (weak votes) count towards the quorum.
-   */
+  /** Ends the read as a last resort, also counting replicas that may have missed writes. */
   #finishWithWeakVotes(now: Millis, count: VoteCount, code: string, condition: string): void {
     if (count.strong + count.weak < this.#quorumSize) this.#failQuorum(code, condition, []);
     else if (this.#hasPendingQuorum()) this.#succeed(now, true);
@@ -234,9 +225,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     this.#finishWithWeakVotes(now, this.#countVotes(), "READ_TIMEOUT", condition);
   }
 
-  /**
-   * Requests the full versions from each replica that sent a digest of versions not yet received.
-   */
+  /** Requests full data from each replica that sent a digest of versions not yet received. */
   #fetchMismatches(now: Millis): void {
     const isMismatch = this.#reads.some(({ versions }) => versions !== undefined);
     for (const read of this.#reads) {

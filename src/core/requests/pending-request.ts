@@ -20,10 +20,7 @@ export const quorumDefaults = {
   replicaTimeoutMs: 1_000,
   /** Retry delay for a replica that is still starting. */
   notReadyRetryMs: 100,
-  /**
-   * After replying to the client, the coordinator stores hints for replicas that have not
-   * acknowledged the write within this time.
-   */
+  /** Time after which a completed write stores hints for replicas that have not acknowledged. */
   hintAfterMs: 2_000,
   /** Timeout for a relay node in another data centre. */
   relayTimeoutMs: 4_000,

@@ -35,10 +35,7 @@ export interface WritePlacement {
   readonly writes: ReplicaWrite[];
   /** Owners that have no fallback node, so the coordinator stores their hints. */
   readonly localHintTargets: NodeId[];
-  /**
-   * Bit flags of the quorums (current or pending owners) towards which the coordinator's write
-   * counts once its local hints are durable.
-   */
+  /** Owner-set bit flags: the quorums that count the local write once its hints are durable. */
   localHintSets: number;
   /** Unused fallback nodes in preference order. Computed on first use. */
   unusedFallbacks: NodeId[] | undefined;
@@ -286,10 +283,7 @@ function newReplicaWrite(
   return { node, isReplica, hintFor: [], ownerSets, state: "waiting", isReplaced: false };
 }
 
-/**
- * Used when no unused fallback node remains: adds the owner's hint to the peer write that carries
- * the fewest hints. Returns that write, or undefined if none is suitable.
- */
+/** Adds the owner's hint to the peer write with the fewest hints. Used if fallbacks run out. */
 function addHintToExistingWrite(
   placement: WritePlacement,
   owner: NodeId,

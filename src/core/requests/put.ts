@@ -191,10 +191,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     this.reply({ kind: "stored", context: this.#context, fastest: this.deps.self, acks, trace });
   }
 
-  /**
-   * Replies with WRITE_TIMEOUT. The write was already sent or stored, so it may still take effect,
-   * and the request goes on to store hints for replicas that did not acknowledge.
-   */
+  /** Replies with WRITE_TIMEOUT. Replication continues, so the write may still take effect. */
   #failWithTimeout(reason: string): void {
     const shortfall = this.#replicas?.describeShortfall();
     const message = `${shortfall} ${reason}${this.#replicaErrors}; the write may still be applied`;

@@ -21,10 +21,7 @@ export function evaluateQuorum({ need, asked, acked, failed }: QuorumTally): Quo
   return asked - failed < need ? "impossible" : "pending";
 }
 
-/**
- * Combines the quorums of the current and the pending owners. During a move a write needs both, so
- * that a read from either set of owners finds the write.
- */
+/** Requires quorums of both current and pending owners, so reads of either set see the write. */
 export function evaluateJointQuorum(
   current: QuorumTally,
   pending: QuorumTally | undefined,

@@ -49,9 +49,7 @@ export interface VoteCount {
   readonly strong: number;
   /** Number of replies that may be stale and count only as a last resort. */
   readonly weak: number;
-  /**
-   * Outstanding replies that may still count fully. Unlike `waiting`, excludes overdue replicas.
-   */
+  /** Number of strong votes that may still arrive, excluding replicas that timed out. */
   readonly expected: number;
   /** Number of queried replicas that may still reply. */
   readonly waiting: number;

@@ -80,10 +80,7 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
   }
 
-  /**
-   * Returns the scan's read quorum. A scan of all buckets uses the largest r of any bucket, so that
-   * it also sees the writes to buckets with a small write quorum.
-   */
+  /** Returns the read quorum. A scan of all buckets needs the largest r of any bucket. */
   #readQuorum(): number {
     const { r } = requestDefaultsOf(this.deps, this.command.bucket);
     if (!this.command.allBuckets) return r;
@@ -151,10 +148,7 @@ export class PendingScan extends PendingCommand<ScanCommand> {
   }
 }
 
-/**
- * True for a successful reply from a complete replica. A rebuilding owner's entries are merged, but
- * its reply does not count because its page may lack keys.
- */
+/** True for a successful reply, unless the replica is rebuilding and may lack keys. */
 function countsTowardsQuorum(reply: ListReply | undefined): boolean {
   return isSuccessfulReply(reply) && reply.replicaState !== "rebuilding";
 }
@@ -176,9 +170,7 @@ export interface MergePagesOptions extends VisibilityOptions {
   readonly bucket: string;
   readonly prefix: Uint8Array;
   readonly limit: number;
-  /**
-   * Returns a bucket's resolver. If set, all buckets match; `bucket` and `resolver` are ignored.
-   */
+  /** Looks up each bucket's resolver in a scan of all buckets. Overrides `bucket`, `resolver`. */
   readonly resolverOf?: ((bucket: string) => VisibilityOptions["resolver"]) | undefined;
 }
 
@@ -215,10 +207,7 @@ export function mergePages(lists: readonly ReplicaPage[], options: MergePagesOpt
   return { entries: merged, next: endKey };
 }
 
-/**
- * Returns the last key that every replica's page covers, or undefined if all pages reach the end of
- * the partition.
- */
+/** Returns the last key that all pages cover, or undefined if all reach the partition's end. */
 function commonEndKey(lists: readonly ReplicaPage[]): Key | undefined {
   const lastKeys = lists.flatMap(({ entries, isEnd }) =>
     isEnd ? [] : (entries.at(-1)?.key ?? []),

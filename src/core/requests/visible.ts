@@ -1,7 +1,4 @@
-/**
- * Hides expired values from clients. Under last-write-wins, siblings older than an expired value
- * are hidden too.
- */
+/** Hides expired values from clients and, under last-write-wins, their older siblings too. */
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Result } from "../commands.ts";

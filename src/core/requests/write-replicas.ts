@@ -52,7 +52,7 @@ export class WriteReplicas {
   payload: WritePayload | undefined;
   #sentAt: Millis = 0;
   #pendingHintCount = 0;
-  /** Once closed, failed writes become local hints instead of going to fallback nodes. */
+  /** If true, failed writes become local hints instead of going to fallback nodes. */
   #areFallbacksStopped = false;
   /** The ring that the placement's owner sets come from. */
   #ring: RingView;
@@ -70,9 +70,7 @@ export class WriteReplicas {
     return evaluateJointQuorum(current, tallyOf(placement, pendingOwnersBit, w));
   }
 
-  /**
-   * Switches a strict write to the owners of a newly installed ring, and sends it to new owners.
-   */
+  /** After a ring change, sends a strict write to the new owners and counts their quorum. */
   reroute(): void {
     const ring = this.#deps.ring();
     if (ring === this.#ring || this.payload === undefined) return;
@@ -230,9 +228,7 @@ export class WriteReplicas {
   }
 }
 
-/**
- * Returns the owners that a write is meant for: the receiver, if an owner, and its hint targets.
- */
+/** Returns the owners that a write is for: its hint targets, and its receiver if an owner. */
 function targetsOf({ node, isReplica, hintFor }: ReplicaWrite): NodeId[] {
   return isReplica ? [node, ...hintFor] : [...hintFor];
 }

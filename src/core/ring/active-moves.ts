@@ -10,9 +10,7 @@
 import type { NodeId } from "../base/ids.ts";
 import { currentMemberIds, type Move, type RingState } from "./ring-state.ts";
 
-/**
- * Limit on concurrent moves per member, which keeps the load per node equal at any cluster size.
- */
+/** Limit on concurrent moves per member, so that load per node is independent of cluster size. */
 const activeMovesPerMember = 8;
 
 export function selectActiveMoves(state: RingState): readonly Move[] {

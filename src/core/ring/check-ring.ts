@@ -196,10 +196,7 @@ function ownersValidator(eligible: readonly Member[], n: number) {
   };
 }
 
-/**
- * Describes what is wrong with a partition's owner list `row`, or returns undefined if it is valid.
- * `allowed` maps each eligible owner to its data centre.
- */
+/** Returns the problem with an owner list, if any. `allowed` maps nodes to data centres. */
 function validateOwners(
   row: readonly NodeId[],
   allowed: ReadonlyMap<NodeId, string>,

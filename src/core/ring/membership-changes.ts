@@ -66,10 +66,7 @@ export function withCandidate(
   return { ...state, members: [...state.members, member] };
 }
 
-/**
- * Makes the targets of the `finished` moves the owners of their partitions. Skips a move if its
- * target has changed in the meantime.
- */
+/** Transfers ownership for the `finished` moves, except moves that now have another target. */
 export function finishMoves(state: RingState, finished: readonly Move[]): RingState {
   const targets = new Map(finished.map(({ partition, to }) => [partition, to]));
   const isFinished = ({ partition, to }: Move): boolean =>

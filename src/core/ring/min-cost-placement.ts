@@ -44,10 +44,7 @@ export function tieBreakHash(a: number, b: number): number {
   return (mixed ^ (mixed >>> 13)) >>> 0;
 }
 
-/**
- * Solves the minimum-cost flow problem. Graph vertices are numbered in this order: partitions,
- * (partition, rack) pairs, nodes.
- */
+/** The min-cost flow solver. Vertex order: partitions, (partition, rack) pairs, nodes. */
 class PlacementSolver {
   readonly #problem: PlacementProblem;
   readonly #nodeCount: number;
@@ -156,10 +153,7 @@ class PlacementSolver {
     return best;
   }
 
-  /**
-   * True if `node` is a better owner for partition `p` than `other`. Prefers the rack with fewer
-   * replicas of the partition, then the node that is furthest below its share.
-   */
+  /** Ranks nodes for partition `p`: least used rack first, then furthest below its share. */
   #isBetterNode(p: number, node: number, other: number): boolean {
     const rackLoad =
       this.#replicasInRack[this.#rackIndex(p, node)]! -

@@ -55,10 +55,7 @@ function namesOfDataCentres(members: readonly Member[]): readonly string[] {
   return [...new Set(members.map(({ dc }) => dc))].sort();
 }
 
-/**
- * Plans the owners within one data centre. `staying` lists its members that are not leaving, and
- * `present` lists each partition's current owners.
- */
+/** Plans the owners within one data centre. `present` lists each partition's current owners. */
 function planDataCentre(staying: Member[], n: number, present: Owners, moves: readonly Move[]) {
   const indexOf = new Map(staying.map(({ id }, index) => [id, index]));
   const indexesOf = (nodes: readonly NodeId[]): number[] =>
@@ -119,10 +116,7 @@ function roundShares(fair: number[], held: number[], partitions: number, replica
   return shares;
 }
 
-/**
- * Returns each member's fractional replica count, in proportion to its weight. A member holds at
- * most one replica per partition, so any excess goes to the other members.
- */
+/** Splits the replicas between members by weight, with at most one per member and partition. */
 function fairShares(members: readonly Member[], partitions: number, replicas: number): number[] {
   const fair = members.map(() => 0);
   let uncapped = members.map((_, i) => i);

@@ -32,10 +32,7 @@ export function replicaRestoringMoves({ owners, members, n, moves }: RingState):
   });
 }
 
-/**
- * Returns a function that lists the new owners of a move. The list is empty unless one of the
- * partition's current owners is leaving.
- */
+/** Returns a function that lists a move's new owners, but only if a current owner is leaving. */
 export function leaveTargetsFor({ members, owners }: RingState): (move: Move) => readonly NodeId[] {
   const leaving = members.filter((one) => one.state === "leaving").map(({ id }) => id);
   return ({ partition, to }) => {
@@ -122,10 +119,7 @@ function pruneStagedChanges(
   });
 }
 
-/**
- * Returns the ring with the moves needed to reach the `target` owners. A change that only reorders
- * a partition's owners needs no move and applies immediately.
- */
+/** Plans the moves to the `target` owners. Reordering owners needs no move and applies at once. */
 function withMovesTo(target: Owners, state: RingState): RingState {
   const targetOf = (partition: number): readonly NodeId[] => target[partition] ?? [];
   const owners = state.owners.map((row, partition) =>

@@ -32,9 +32,7 @@ export interface Move {
 /** A named key space with its own properties. Buckets without a record use the defaults. */
 export interface BucketRecord {
   readonly name: string;
-  /**
-   * The bucket's default read quorum `r` and write quorum `w`. 0 uses the coordinator's default.
-   */
+  /** The bucket's read quorum `r` and write quorum `w`. 0 uses the coordinator's default. */
   readonly r: number;
   readonly w: number;
   /** The default resolver with which clients merge siblings. */

@@ -85,9 +85,7 @@ export class Ring {
     return this.#replicas[partition];
   }
 
-  /**
-   * Returns the owners in this node's data centre, or all owners if none is in that data centre.
-   */
+  /** Returns the owners in this node's data centre, or all owners if no owner is local. */
   localOwners(partition: Partition): readonly NodeId[] {
     this.#localOwners[partition] ??= this.#findLocalOwners(partition);
     return this.#localOwners[partition];

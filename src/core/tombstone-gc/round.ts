@@ -125,10 +125,7 @@ export class GcRound {
     }
   }
 
-  /**
-   * Checks timeouts and advances the round. `hasFreeSlot` is false while the limit on busy rounds
-   * is reached, in which case a waiting round keeps waiting.
-   */
+  /** Advances the round. Syncing starts only if `hasFreeSlot`: fewer than `busyMax` are busy. */
   tick(now: Millis, hasFreeSlot: boolean): void {
     const { tuning, liveness, self } = this.#deps;
     if (this.#step === "done") return;

@@ -88,9 +88,7 @@ export class WatermarkSync {
     return this.#heldPartitions?.has(partition) === true && !this.#pendingChecks.has(partition);
   }
 
-  /**
-   * Schedules a resend of this node's GC round numbers, which a disconnected peer may have missed.
-   */
+  /** Schedules a resend of this node's GC round numbers, which the peer may have missed. */
   onPeerConnected(peer: NodeId): void {
     this.#notifiedPeers.delete(peer);
   }

@@ -7,10 +7,7 @@ import type { Millis } from "../base/ids.ts";
 import { recentOperationsMax, retriedOperationsMax } from "../base/limits.ts";
 
 export interface Operation {
-  /**
-   * When the client started the operation, in Unix milliseconds by the client's clock (48 bits).
-   * Together with `nonce`, this time identifies the operation across retries.
-   */
+  /** When the operation started, in Unix milliseconds by the client's clock; 48 bits. */
   readonly at: Millis;
   /** 32 random bits chosen by the client. */
   readonly nonce: number;
@@ -98,10 +95,7 @@ function evictOldest(sorted: readonly Operation[]): Operations {
   });
 }
 
-/**
- * Orders operations newest first. For equal IDs, the retried entry sorts first so that
- * deduplication keeps the `retried` flag.
- */
+/** Sorts newest first. Of equal IDs the retried entry is first, so deduplication keeps it. */
 function newestFirst(a: Operation, b: Operation): number {
   return b.at - a.at || b.nonce - a.nonce || Number(b.retried) - Number(a.retried);
 }

@@ -366,10 +366,7 @@ function mergeSameDot(kept: Sibling[], match: Sibling, other: Sibling): void {
   if (merged !== match) kept[kept.indexOf(match)] = merged;
 }
 
-/**
- * Returns the sibling with the earlier expiry time of two copies of one write, so that a delayed
- * duplicate cannot revive an expired value.
- */
+/** Keeps the earlier expiry of two copies of a write, so a late copy cannot revive the value. */
 function withEarlierExpiry(sibling: Sibling, { expiresAt }: Sibling): Sibling {
   const isSooner = expiresAt !== 0 && (sibling.expiresAt === 0 || expiresAt < sibling.expiresAt);
   return isSooner ? { ...sibling, expiresAt } : sibling;
