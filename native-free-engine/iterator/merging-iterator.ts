@@ -132,7 +132,7 @@ export class ReverseMergingIterator implements MergingIterator {
 
   constructor(cursors: readonly Cursor[], readPoint: SnapshotMark) {
     this.#readPoint = readPoint;
-    this.#sources = cursors.map((cursor) => ({ cursor, entry: emptyEntry(), ready: false }));
+    this.#sources = cursors.map((cursor) => ({ cursor, entry: emptyEntry(), isEntryFinal: false }));
     this.current = emptyEntry();
   }
 

@@ -109,7 +109,7 @@ export class Memtable {
 
   /** Builds a memtable over WAL contents that have been verified up to `end`. */
   static fromLog(
-    options: Omit<MemtableOptions, "bytesMax" | "full" | "previous">,
+    options: Omit<MemtableOptions, "bytesMax" | "allocatesFullSize" | "previous">,
     log: { readonly arena: Uint8Array; readonly end: number },
   ): Memtable {
     const memtable = new Memtable({

@@ -149,7 +149,7 @@ function memtable(): MicroCase[] {
     previous: { number: 0, end: 0 },
     hashSeed: seed,
     bytesMax,
-    full: true,
+    allocatesFullSize: true,
   };
   const fill = (into: Memtable): Memtable => {
     into.beginRecord();

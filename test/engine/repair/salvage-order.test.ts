@@ -34,13 +34,13 @@ test("contents survive the loss of every manifest, as long as no order was infer
 test("the table with higher sequence numbers is newer, regardless of level", () => {
   const moved = tableAge({ number: 5, level: 0, sequences: [0, 100] });
   const merged = tableAge({ number: 9, level: 1, sequences: [100, 300] });
-  expect(orderOf([moved, merged])).toEqual({ numbers: [9, 5], inferred: false });
+  expect(orderOf([moved, merged])).toEqual({ numbers: [9, 5], isOrderInferred: false });
 });
 
 test("if sequence ranges overlap, the table from the shallower level is newer", () => {
   const shallow = tableAge({ number: 7, level: 1, sequences: [150, 200] });
   const deep = tableAge({ number: 9, level: 2, sequences: [0, 300] });
-  expect(orderOf([deep, shallow])).toEqual({ numbers: [7, 9], inferred: true });
+  expect(orderOf([deep, shallow])).toEqual({ numbers: [7, 9], isOrderInferred: true });
 });
 
 test("tables with disjoint key ranges form one run", () => {
@@ -114,5 +114,5 @@ function tableAge(fields: {
 
 function orderOf(tables: readonly TableAge[]) {
   const { runs, isOrderInferred } = orderByAge(tables);
-  return { numbers: runs.flat().map(({ number }) => number), inferred: isOrderInferred };
+  return { numbers: runs.flat().map(({ number }) => number), isOrderInferred: isOrderInferred };
 }
