@@ -148,10 +148,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
   };
 }
 
-/**
- * Creates the segment manager, group commit and job scheduler. They depend on each other, so they
- * receive each other through accessor functions.
- */
+/** Creates the write path's components. Accessor functions break their circular dependency. */
 function createWritePath(state: SharedState, manifest: RollingManifest | undefined): WritePath {
   const { clock, budget, workers, diskSpace, snapshots } = state;
   const { hashSeed } = state.identity;

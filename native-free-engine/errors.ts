@@ -98,10 +98,7 @@ export function errorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/**
- * Whether `error` has one of the given codes. Does not use `instanceof Error`, which is false for
- * Node's own errors inside a vm context.
- */
+/** Whether `error.code` is in `codes`. Avoids `instanceof`, which fails across vm contexts. */
 export function hasCode(error: unknown, ...codes: string[]): boolean {
   if (typeof error !== "object" || error === null || !("code" in error)) return false;
   return codes.includes(String(error.code));
@@ -134,10 +131,7 @@ export function wrapSystemError(error: unknown, operation: string): unknown {
 /** Node's code for a worker thread that could not start. */
 export const workerInitFailedCode = "ERR_WORKER_INIT_FAILED";
 
-/**
- * Whether `error` means that the process ran out of file descriptors or threads. Such an error
- * leaves no write partly applied, so the operation can be retried.
- */
+/** Whether the process ran out of file descriptors or threads. Such errors are safe to retry. */
 export function isResourceShortage(error: unknown): boolean {
   const { code, cause } = (error ?? {}) as { code?: unknown; cause?: unknown };
   if (code === "IO" || code === "WORKER") return isResourceShortage(cause);

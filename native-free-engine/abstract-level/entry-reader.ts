@@ -41,10 +41,7 @@ export class EntryReader {
   #buffer = noPairs;
   #bufferIndex = 0;
   #averageEntryBytes = initialEntryBytesEstimate;
-  /**
-   * True until the first read after opening or seeking. That read skips read-ahead, because callers
-   * often need only one entry.
-   */
+  /** The first read after an open or seek skips read-ahead: callers often need one entry. */
   #isFirstRead = true;
   #ended = false;
 
@@ -107,10 +104,7 @@ export class EntryReader {
     return entries;
   }
 
-  /**
-   * Moves to `target`. A target outside the range ends the iteration, as Level requires; the
-   * engine's scan would move to the nearest bound instead.
-   */
+  /** Moves to `target`. As Level requires, a target outside the range ends the iteration. */
   seek(target: string | Uint8Array): void {
     this.#buffer = noPairs;
     this.#bufferIndex = 0;

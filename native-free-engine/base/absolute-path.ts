@@ -1,7 +1,4 @@
-/**
- * Makes paths absolute. Public functions do this before their first await, so that a later
- * `process.chdir` cannot change which directory they use.
- */
+/** Makes paths absolute, so that a later `process.chdir` cannot redirect a running operation. */
 import { resolve } from "node:path";
 import { EngineError } from "../errors.ts";
 

@@ -17,7 +17,7 @@ export const blocked = 2;
  * The fields describe the current entry and are valid until the cursor moves. The key is
  * `bytes[prefixAt, +prefixLength]` followed by `bytes[suffixAt, +suffixLength]`, and the value is
  * `bytes[valueAt, +valueLength]`. `head` is the `keyHead` of the key without the prefix that all
- * merged keys share (the cursor's `skip` option), so most comparisons are numeric.
+ * merged keys share (set when the cursor is created), so most comparisons are numeric.
  */
 export interface CursorEntry {
   state: number;

@@ -7,10 +7,7 @@ import { assert } from "./assert.ts";
 
 /** Checksums use XXH32 up to this length, else XXH64's low 32 bits. Part of the file format. */
 export const xxh32BytesMax = 1024;
-/**
- * Chunk size for checksums of large inputs. Each chunk's hash is the seed for the next chunk. Part
- * of the file format.
- */
+/** Chunk size for checksums; each chunk's hash seeds the next. Part of the file format. */
 export const checksumChunkBytes = 1 << 20;
 /**
  * Largest input passed to xxhash-wasm in one call, so that its memory never grows. Growth would

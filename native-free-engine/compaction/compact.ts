@@ -23,10 +23,7 @@ const emptyValue = new Uint8Array(0);
 /** Fraction by which an output table may exceed its even share of the input bytes. */
 const tableSizeTolerance = 1 / 16;
 
-/**
- * Runs a compaction job as a generator, which yields wherever the caller may pause it. The caller
- * must sync the directory afterwards to make the new tables durable.
- */
+/** Runs a compaction, yielding between steps. The caller must sync the directory afterwards. */
 export function* compact(disk: Disk, job: CompactionJob): Generator<void, JobResult> {
   const inputs = new CompactionInputs(disk, job);
   const outputs = new CompactionOutputs(disk, job);
@@ -102,10 +99,7 @@ function* mergeAll(
   return { entriesIn, entriesOut };
 }
 
-/**
- * Throws CORRUPTION unless the number of entries read by all subcompactions (`entriesIn`) equals
- * the number that the manifest records for the input tables.
- */
+/** Throws CORRUPTION unless `entriesIn`, the total entries read, matches the input tables. */
 export function checkEntryCount(job: CompactionJob, entriesIn: number): void {
   const expected = job.runs.flat().reduce((sum, table) => sum + table.entries, 0);
   if (entriesIn === expected) return;

@@ -21,10 +21,7 @@ import { type FlushJob, type JobResult, toJobOutputs } from "./job.ts";
 const entriesPerStep = 1000;
 const emptyValue = new Uint8Array(0);
 
-/**
- * Runs a flush job as a generator, which yields wherever the caller may pause it. The caller must
- * sync the directory afterwards to make the new table durable.
- */
+/** Runs a flush, yielding between steps. The caller must sync the directory afterwards. */
 export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
   const { arena } = job;
   const offsets = operationOffsets(arena, job.end);

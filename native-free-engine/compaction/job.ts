@@ -62,10 +62,7 @@ export interface JobResult {
   readonly bytesWritten: number;
 }
 
-/**
- * Separates the new tables' manifest entries from their indexes and Bloom filters, so that the
- * manifest entries stay small enough to send to worker threads.
- */
+/** Separates new tables' small manifest entries from their large indexes and Bloom filters. */
 export function toJobOutputs(
   built: readonly BuiltTable[],
 ): Pick<JobResult, "tables" | "metadataByTable"> {

@@ -262,10 +262,7 @@ function transitiveOverlaps(level0: readonly TableInfo[], first: TableInfo): rea
   }
 }
 
-/**
- * Selects the inputs of one manual compaction step: the first tables that fit in
- * `manualStepBytesMax` together with the next-level tables that they overlap.
- */
+/** Returns the first tables that, with their next-level overlap, fit in `manualStepBytesMax`. */
 function nextStepInputs(tables: SortedTables, below: SortedTables): readonly TableInfo[] {
   const overlapBytes = nextLevelOverlapBytes(tables, below);
   // A table without overlap is taken alone, to allow a trivial move.

@@ -49,10 +49,7 @@ const initialBytesPerMs = 100_000;
 const throughputSampleWeight = 0.3;
 /** Attempts per flush or compaction. Retrying is safe because a failed job keeps its inputs. */
 const attemptsMax = 2;
-/**
- * After jobs pause for lack of file descriptors or threads, the first write that arrives at least
- * this much later restarts them.
- */
+/** Minimum pause after a job runs out of descriptors or threads. A later write restarts it. */
 const resumeAfterMs = 500;
 
 export interface JobSchedulerDeps {
@@ -424,10 +421,7 @@ export class JobScheduler {
     };
   }
 
-  /**
-   * Handles a failed job and returns whether to retry it. Waits before a retry if the disk is full.
-   * If the error is fatal, disables writes.
-   */
+  /** Returns whether to retry a failed job. Waits on a full disk; a fatal error stops writes. */
   async #handleJobError(error: unknown, attempts: number): Promise<boolean> {
     if (this.#stopping) return false;
     // A manifest write failure is permanent, so retrying cannot help.
@@ -507,10 +501,7 @@ const lowSpaceSubcompactionsMax = 256;
 
 export interface SpaceBudget {
   readonly subcompactionBytesMax: number;
-  /**
-   * Throws DISK_FULL if the output of the next subcompaction may not fit on the disk. `count` is
-   * the total number of subcompactions.
-   */
+  /** Throws DISK_FULL if the output of the next of `count` subcompactions may not fit on disk. */
   readonly check: (count: number) => Promise<void>;
 }
 

@@ -36,10 +36,7 @@ export function inlineWorkers(disk: Disk, clock: Clock): Workers {
   };
 }
 
-/**
- * Runs a flush or compaction as a generator, which yields wherever the caller may pause it. Await
- * `loadHash` and `loadFilterPackage` first.
- */
+/** Runs a job, yielding between steps. Await `loadHash` and `loadFilterPackage` first. */
 export function runJob(disk: Disk, job: Job): Generator<void, JobResult> {
   return job.kind === "flush" ? flush(disk, job) : compact(disk, job);
 }

@@ -66,10 +66,7 @@ export class DescriptorCache {
     };
   }
 
-  /**
-   * Closes half of the cached descriptors, so that the rest of the process can open files. The
-   * capacity stays at that size for `reducedCapacityMs`.
-   */
+  /** Closes half of the cached descriptors and keeps that capacity for `reducedCapacityMs`. */
   shrink(): void {
     this.#capacity = Math.max(capacityMin, this.#openEntries.size >> 1);
     this.#capacityReducedUntil = this.#clock.elapsed() + reducedCapacityMs;

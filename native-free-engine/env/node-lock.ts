@@ -35,10 +35,7 @@ import { systemClock } from "./system-clock.ts";
 
 const registryKey = Symbol.for("everwrite.locks");
 const pollIntervalMs = 25;
-/**
- * Number of polls to wait for a competing process to take the lock or give up. After that, the open
- * fails with LOCKED.
- */
+/** Polls to wait for a competing process to give up before the open fails with LOCKED. */
 const contenderPollsMax = 80;
 /** Time before an empty LOCK file counts as stale. Release 0.1.0 creates it, then writes it. */
 const emptyFileGraceMs = 1000;
@@ -337,10 +334,7 @@ class DirectoryLock implements DiskLock {
 
   // Step 3: the LOCK file.
 
-  /**
-   * Writes this process's LOCK file, replacing a stale one. Returns false if the disk is full, in
-   * which case the lock is held without a LOCK file.
-   */
+  /** Writes the LOCK file. Returns false on a full disk: the lock is then held without it. */
   async #publishRecord(): Promise<boolean> {
     const { livenessSocket, kernelLock } = this.#ownRecord;
     const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
@@ -390,11 +384,7 @@ class DirectoryLock implements DiskLock {
       if (text === "" && graceMs > 0) await systemClock.sleep(graceMs);
       return;
     }
-    if (
-      holderLiveness(record, this.#ownRecord, await this.#collectLivenessEvidence(record)) ===
-      "dead"
-    )
-      return;
+    if (holderLiveness(record, this.#ownRecord, await this.#probeHolder(record)) === "dead") return;
     const holder = this.#holderOf(record);
     const advice = `; if that process no longer uses it, remove ${this.#lockPath} and try again`;
     throw lockedError(this.#displayPath, holder, holder.isSelf ? "" : advice);
@@ -429,7 +419,7 @@ class DirectoryLock implements DiskLock {
     return this.#readRecord()?.nonce === this.#ownRecord.nonce;
   }
 
-  async #collectLivenessEvidence(record: LockRecord): Promise<LivenessEvidence> {
+  async #probeHolder(record: LockRecord): Promise<LivenessEvidence> {
     const socket = await this.#probeSocket(record.livenessSocket || record.socket);
     const { pids, hostname } = this.#ownRecord;
     // The holder's PID is meaningful only in its own PID namespace. Comparing namespace IDs is
@@ -449,11 +439,7 @@ class DirectoryLock implements DiskLock {
   async #liveHolder(): Promise<LockHolder | undefined> {
     const record = tryOptionalCall(() => this.#readRecord());
     if (record === undefined || record.nonce === this.#ownRecord.nonce) return undefined;
-    const liveness = holderLiveness(
-      record,
-      this.#ownRecord,
-      await this.#collectLivenessEvidence(record),
-    );
+    const liveness = holderLiveness(record, this.#ownRecord, await this.#probeHolder(record));
     return liveness === "alive" ? this.#holderOf(record) : undefined;
   }
 
@@ -499,10 +485,7 @@ function isOnLocalFileSystem(realPath: string): boolean {
   return type === fs.statfsSync("/", { bigint: true }).type;
 }
 
-/**
- * Reads LOCK, or returns undefined if it is absent. Other errors throw, because an unreadable file
- * may belong to a live holder.
- */
+/** Reads LOCK, or returns undefined if absent. Other errors throw: the holder may be alive. */
 function readLockFile(path: string): string | undefined {
   let descriptor: number;
   try {
@@ -600,10 +583,7 @@ function tryOptionalCall<T>(call: () => T): T | undefined {
   }
 }
 
-/**
- * Rethrows an error caused by a lack of descriptors or memory. Treating such an error as an
- * unsupported feature would skip a locking step.
- */
+/** Rethrows out-of-descriptor and out-of-memory errors, which must not skip a locking step. */
 function rethrowIfResourceExhausted(error: unknown): void {
   if (hasCode(error, "EMFILE", "ENFILE", "ENOMEM", "ENOBUFS")) throw error;
 }

@@ -54,10 +54,7 @@ export class EngineScan implements Scan {
   #isReading = false;
   #closed = false;
   #ended = false;
-  /**
-   * The error of the last failed call. That call may have skipped entries, so later calls rethrow
-   * the error until a seek sets a new position.
-   */
+  /** The last read error. Rethrown until a seek, as the failed read may have skipped entries. */
   #failure: { readonly error: unknown } | undefined;
 
   constructor(options: EngineScanOptions) {
@@ -99,7 +96,7 @@ export class EngineScan implements Scan {
       const pairs: Pair[] = [];
       const countMax = Math.min(count, this.#remainingEntryCount);
       for (let bytes = 0; ; ) {
-        bytes += this.#appendEntries(iterator, pairs, countMax, bytesMax - bytes);
+        bytes += this.#fillBatch(iterator, pairs, countMax, bytesMax - bytes);
         if (pairs.length === countMax || bytes >= bytesMax || this.#ended) break;
         if (iterator.state === blocked) await iterator.load();
         if (budget.shouldYield(entriesPerClockCheck)) await budget.resolveNextTurn(undefined);
@@ -176,12 +173,7 @@ export class EngineScan implements Scan {
    * Appends entries to `pairs` until a limit is reached, the event-loop budget is spent or the
    * iterator blocks. Returns the number of value bytes added.
    */
-  #appendEntries(
-    iterator: MergingIterator,
-    pairs: Pair[],
-    countMax: number,
-    bytesMax: number,
-  ): number {
+  #fillBatch(iterator: MergingIterator, pairs: Pair[], countMax: number, bytesMax: number): number {
     const { budget } = this.#options;
     if (!this.#started) {
       const seekKey = this.#pendingSeekKey;

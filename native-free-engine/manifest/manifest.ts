@@ -188,11 +188,11 @@ export function readManifest(disk: Disk, directory: string, number: number): Man
   if (bytes === undefined) return { kind: "missing" };
   const header = readFileHeader(bytes, bytes.length, { magic: manifestMagic, number });
   if (header.kind === "header") return readEdits(bytes, number);
-  if (header.kind === "damaged") return corruptionResult(number, 0, header.what);
+  if (header.kind === "damaged") return corruptAt(number, 0, header.what);
   return { kind: "tooNew", what: `has format version ${header.version}` };
 }
 
-function corruptionResult(number: number, offset: number, what: string): ManifestReadResult {
+function corruptAt(number: number, offset: number, what: string): ManifestReadResult {
   return { kind: "damaged", place: { file: manifestName(number), offset }, what };
 }
 
@@ -209,36 +209,32 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
     if (edit.kind !== "record") {
       const what = edit.kind === "end" ? "edit record is missing" : edit.what;
       const proof = findDurabilityProof(bytes, at, number);
-      if (proof !== undefined) return corruptionResult(number, at, `${what}, and ${proof}`);
-      if (state === undefined) return corruptionResult(number, at, what);
+      if (proof !== undefined) return corruptAt(number, at, `${what}, and ${proof}`);
+      if (state === undefined) return corruptAt(number, at, what);
       // Zeros are unwritten space, not a torn write.
       const isTorn = trimTrailingZeros(bytes, at, bytes.length) > at;
       return { kind: "ok", state, tornBytes: isTorn ? bytes.length - at : 0 };
     }
     if (edit.type !== recordTypeEdit || edit.durableSequence !== durable) {
-      return corruptionResult(number, at, "edit record has the wrong type or durable offset");
+      return corruptAt(number, at, "edit record has the wrong type or durable offset");
     }
     const payload = parsePayload(decodeText(bytes, edit.payloadAt, edit.payloadBytes));
     if (payload.kind === "tooNew") return payload;
-    if (payload.kind === "damaged") return corruptionResult(number, at, payload.what);
+    if (payload.kind === "damaged") return corruptAt(number, at, payload.what);
     const next =
       state === undefined ? decodeState(payload.fields) : applyPayload(state, payload.fields);
-    if (typeof next === "string") return corruptionResult(number, at, next);
+    if (typeof next === "string") return corruptAt(number, at, next);
     state = next;
     durable = edit.next;
     const seal = readRecord(bytes, durable, bytes.length, number);
     if (seal.kind === "record") {
       if (seal.type !== recordTypeSeal || seal.durableSequence !== durable) {
-        return corruptionResult(
-          number,
-          durable,
-          "seal record has the wrong type or durable offset",
-        );
+        return corruptAt(number, durable, "seal record has the wrong type or durable offset");
       }
     } else {
       const what = seal.kind === "end" ? "seal record is missing" : seal.what;
       const proof = findDurabilityProof(bytes, durable, number);
-      if (proof !== undefined) return corruptionResult(number, durable, `${what}, and ${proof}`);
+      if (proof !== undefined) return corruptAt(number, durable, `${what}, and ${proof}`);
     }
     // Continue even if the seal record was unreadable: a power failure can lose an unsynced seal
     // but keep the next edit, which is still valid.

@@ -65,10 +65,7 @@ export class TableHandle {
     this.#hasShadowedVersions ??= (await this.tableAsync()).hasShadowedVersions;
   }
 
-  /**
-   * Opens the table asynchronously. If a synchronous open finishes first, returns that table and
-   * closes the duplicate.
-   */
+  /** Opens the table asynchronously. If a synchronous open finishes first, reuses its table. */
   async #open(): Promise<Table> {
     try {
       const table = await Table.openAsync(this.#tableCache.tableOptions(this.info));
@@ -99,10 +96,7 @@ export class TableCache {
   readonly #deps: TableCacheDeps;
   readonly #openHandles = new Set<TableHandle>();
   readonly #pendingRemovals = new Set<Promise<void>>();
-  /**
-   * Whether unreferenced table files are deleted. Set to false during close, which releases all
-   * tables, including live ones.
-   */
+  /** Whether to delete released tables. False during close, which releases live tables too. */
   deletesObsoleteFiles = true;
   accessCounter = 0;
 

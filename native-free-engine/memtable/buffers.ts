@@ -36,10 +36,7 @@ export class SpareBuffers {
 const gradualGrowthBytesMax = 1 << 20;
 const gradualGrowthSlotsMax = 1 << 14;
 
-/**
- * Initial size of a memtable's data buffer (arena). Small, because a program may open a thousand
- * databases and write to only a few.
- */
+/** Initial memtable size. Small, as a program may open many databases and write to few. */
 const initialArenaBytes = 64 << 10;
 const initialIndexSlots = 1 << 10;
 

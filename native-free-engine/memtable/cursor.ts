@@ -29,7 +29,7 @@ export class MemtableCursor implements Cursor {
   readonly #commonPrefixLength: number;
   readonly #entry = newLookupResult();
   /** Memtable offsets of the keys in the current key range (a `MemtableOrder` bucket), sorted. */
-  #bucketKeyOffsets = noKeys;
+  #bucketKeys = noKeys;
   #indexInBucket = 0;
 
   /**
@@ -46,32 +46,23 @@ export class MemtableCursor implements Cursor {
   }
 
   first(): void {
-    this.#bucketKeyOffsets = this.#keyOrder.firstBucket(1);
+    this.#bucketKeys = this.#keyOrder.firstBucket(1);
     this.#moveToVisible(0, 1);
   }
 
   last(): void {
-    this.#bucketKeyOffsets = this.#keyOrder.firstBucket(-1);
-    this.#moveToVisible(this.#bucketKeyOffsets.length - 1, -1);
+    this.#bucketKeys = this.#keyOrder.firstBucket(-1);
+    this.#moveToVisible(this.#bucketKeys.length - 1, -1);
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
-    this.#bucketKeyOffsets = this.#keyOrder.bucketNear(key, at, length);
-    this.#moveToVisible(
-      this.#keyOrder.countKeysBelow(this.#bucketKeyOffsets, key, at, length, 0),
-      1,
-    );
+    this.#bucketKeys = this.#keyOrder.bucketNear(key, at, length);
+    this.#moveToVisible(this.#keyOrder.countBelow(this.#bucketKeys, key, at, length, 0), 1);
   }
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
-    this.#bucketKeyOffsets = this.#keyOrder.bucketNear(key, at, length);
-    const count = this.#keyOrder.countKeysBelow(
-      this.#bucketKeyOffsets,
-      key,
-      at,
-      length,
-      orEqual ? 1 : 0,
-    );
+    this.#bucketKeys = this.#keyOrder.bucketNear(key, at, length);
+    const count = this.#keyOrder.countBelow(this.#bucketKeys, key, at, length, orEqual ? 1 : 0);
     this.#moveToVisible(count - 1, -1);
   }
 
@@ -89,7 +80,7 @@ export class MemtableCursor implements Cursor {
 
   close(): void {
     this.state = atEnd;
-    this.#bucketKeyOffsets = noKeys;
+    this.#bucketKeys = noKeys;
   }
 
   /** Returns the fraction of keys in [low, high). */
@@ -102,13 +93,13 @@ export class MemtableCursor implements Cursor {
 
   /** Moves to the first visible key, starting at index `from` and advancing by `step`. */
   #moveToVisible(from: number, step: 1 | -1): void {
-    let keys = this.#bucketKeyOffsets;
+    let keys = this.#bucketKeys;
     for (let i = from; ; i += step) {
       if (i < 0 || i >= keys.length) {
         const adjacent = this.#keyOrder.adjacentBucket(keys, step);
         if (adjacent === undefined) break;
         keys = adjacent;
-        this.#bucketKeyOffsets = keys;
+        this.#bucketKeys = keys;
         i = step > 0 ? 0 : keys.length - 1;
       }
       const at = this.#memtable.newestVersion(keys[i]!, this.#visibleEndOffset);

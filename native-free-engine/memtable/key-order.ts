@@ -25,10 +25,7 @@ const eagerSplitKeys = 4096;
 /** Keys sampled per bucket to choose boundaries. With 8, few buckets get twice their share. */
 const samplesPerBucket = 8;
 const bucketsPerSplitMax = 1024;
-/**
- * Maximum keys assigned to buckets in one step. A full step takes 0.3 ms, but 10 ms before JIT
- * compilation, so the first steps are smaller.
- */
+/** Keys assigned to buckets per step: 0.3 ms of work, but 10 ms before JIT, so start smaller. */
 const batchKeysMax = 1024;
 const initialBatchKeys = 64;
 
@@ -71,10 +68,7 @@ export class MemtableOrder {
     return this.#keyCount;
   }
 
-  /**
-   * Assigns the next batch of keys to buckets. `offsets` holds the arena offset of every key in the
-   * memtable, in insertion order.
-   */
+  /** Assigns the next batch of keys to buckets. `offsets` lists all keys in insertion order. */
   addBatch(offsets: Int32Array): void {
     const first = offsets[0];
     if (first === undefined) return;
@@ -97,17 +91,13 @@ export class MemtableOrder {
 
   /** Returns the sorted keys of the first (`step` 1) or last (`step` -1) non-empty bucket. */
   firstBucket(step: 1 | -1): Int32Array {
-    return this.#nextNonEmptyBucketKeys(step > 0 ? 0 : this.#buckets.length - 1, step) ?? noKeys;
+    return this.#nextBucketKeys(step > 0 ? 0 : this.#buckets.length - 1, step) ?? noKeys;
   }
 
   /** Returns the sorted keys of the bucket covering `key`, or of the nearest non-empty bucket. */
   bucketNear(key: Uint8Array, at: number, length: number): Int32Array {
     const index = this.#findAndSortBucket(key, at, length);
-    return (
-      this.#nextNonEmptyBucketKeys(index, -1) ??
-      this.#nextNonEmptyBucketKeys(index + 1, 1) ??
-      noKeys
-    );
+    return this.#nextBucketKeys(index, -1) ?? this.#nextBucketKeys(index + 1, 1) ?? noKeys;
   }
 
   /** Returns the sorted keys of the bucket next to `keys` in direction `step`. */
@@ -117,17 +107,11 @@ export class MemtableOrder {
     // Find the bucket again by key, because it may have been split since `keys` was returned. Any
     // keys skipped as a result were written after the cursor opened, so it must not see them.
     const index = this.#findBucket(this.#arena, this.#keyOffset(last), this.#keyLength(last));
-    return this.#nextNonEmptyBucketKeys(index + step, step);
+    return this.#nextBucketKeys(index + step, step);
   }
 
   /** Counts the keys less than `key`. If `order` is 1, also counts an equal key. */
-  countKeysBelow(
-    keys: Int32Array,
-    key: Uint8Array,
-    at: number,
-    length: number,
-    order: 0 | 1,
-  ): number {
+  countBelow(keys: Int32Array, key: Uint8Array, at: number, length: number, order: 0 | 1): number {
     let low = 0;
     let high = keys.length;
     while (low < high) {
@@ -142,7 +126,7 @@ export class MemtableOrder {
   rank(key: Uint8Array): number {
     const index = this.#findAndSortBucket(key, 0, key.length);
     const keys = this.#buckets[index]?.sortedOffsets ?? noKeys;
-    let rank = this.countKeysBelow(keys, key, 0, key.length, 0);
+    let rank = this.countBelow(keys, key, 0, key.length, 0);
     for (let i = 0; i < index; i++) rank += bucketSize(this.#buckets[i]!);
     return rank;
   }
@@ -167,7 +151,7 @@ export class MemtableOrder {
    * Returns the sorted keys of the first non-empty bucket from `index` in direction `step`. A
    * bucket can be empty, because its boundary may be a key that has not been added yet.
    */
-  #nextNonEmptyBucketKeys(index: number, step: 1 | -1): Int32Array | undefined {
+  #nextBucketKeys(index: number, step: 1 | -1): Int32Array | undefined {
     const buckets = this.#buckets;
     for (let at = index; at >= 0 && at < buckets.length; at += step) {
       if (bucketSize(buckets[at]!) > 0) return this.#sortedBucketKeys(at, step);
@@ -229,7 +213,7 @@ export class MemtableOrder {
       const at = this.#keyOffset(operation);
       const length = this.#keyLength(operation);
       const head = keyHead(arena, at + prefixLength, length - prefixLength);
-      const bucket = buckets[this.#searchBuckets(head, arena, at, length)]!;
+      const bucket = buckets[this.#bisect(head, arena, at, length)]!;
       if (bucket.unsortedOffsets.push(operation) === eagerSplitKeys)
         this.#oversizedBuckets.push(bucket);
     }
@@ -244,16 +228,11 @@ export class MemtableOrder {
     const prefixAt = this.#keyOffset(this.#firstOperationOffset);
     const comparison = compareBytes(key, at, comparedLength, this.#arena, prefixAt, prefixLength);
     if (comparison !== 0) return comparison < 0 ? 0 : last;
-    return this.#searchBuckets(
-      keyHead(key, at + prefixLength, length - prefixLength),
-      key,
-      at,
-      length,
-    );
+    return this.#bisect(keyHead(key, at + prefixLength, length - prefixLength), key, at, length);
   }
 
   /** Binary search for the bucket of a key that starts with the common prefix. */
-  #searchBuckets(head: number, key: Uint8Array, at: number, length: number): number {
+  #bisect(head: number, key: Uint8Array, at: number, length: number): number {
     const heads = this.#lowerBoundKeyHeads;
     let low = 1;
     let high = heads.length;

@@ -67,10 +67,7 @@ export class Memtable {
   #nodeBuffer: Buffer;
   /** Offset of the next operation or record. */
   #endOffset = fileHeaderBytes;
-  /**
-   * Hash table with two integers per slot: the arena offset of a key's newest operation (0 if the
-   * slot is empty) and the key's hash.
-   */
+  /** Hash table of (offset of the key's newest operation, key hash). Offset 0 means empty. */
   #hashIndex: Int32Array;
   #hashSlotMask: number;
   /** Offset of the first operation of each key, in order of arrival. */
@@ -137,10 +134,7 @@ export class Memtable {
     this.#readerCount -= 1;
   }
 
-  /**
-   * Gives up the buffers for reuse, after which the memtable must not be used. Returns undefined if
-   * a reader still uses the memtable.
-   */
+  /** Invalidates the memtable and returns its buffers, or returns undefined if it has readers. */
   takeBuffers(): MemtableBuffers | undefined {
     if (this.#readerCount > 0) return undefined;
     return {
@@ -158,10 +152,7 @@ export class Memtable {
     return this.#keyCount;
   }
 
-  /**
-   * Grows the arena to fit `bytes` more bytes of operations, plus the record that ends the WAL.
-   * Returns false if that would exceed the memtable's maximum size.
-   */
+  /** Grows the arena to fit `bytes` more bytes. Returns false if the memtable is too full. */
   ensureCapacity(bytes: number): boolean {
     const requiredBytes = this.#endOffset + bytes + 3 * recordHeaderBytes + 8;
     if (requiredBytes <= this.#arena.length) return true;

@@ -192,10 +192,7 @@ export class PointReader {
   }
 }
 
-/**
- * Searches the tables for the key that `keyBuffer` holds. Returns `needsDisk` on a cache miss while
- * the disk is too slow for synchronous reads.
- */
+/** Searches the tables for `keyBuffer`'s key. A cache miss on a slow disk gives `needsDisk`. */
 function findInTables(
   set: TableSet,
   length: number,

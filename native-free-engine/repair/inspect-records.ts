@@ -32,10 +32,7 @@ export interface DescribedRecord {
   readonly offset: number;
   readonly type: "group" | "seal" | "edit" | "unknown";
   readonly payloadBytes: number;
-  /**
-   * How much data was synced when this record was written: a sequence number in a WAL, or a byte
-   * offset in a manifest.
-   */
+  /** The sequence number (WAL) or offset (manifest) that was synced before this record. */
   readonly durable: number;
   readonly operations?: readonly DescribedEntry[];
   readonly edit?: unknown;

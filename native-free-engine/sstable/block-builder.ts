@@ -136,10 +136,7 @@ export class BlockBuilder {
     return this.#keyBuffer.slice(this.#lastKeyAt, this.#lastKeyAt + this.#lastKeyLength);
   }
 
-  /**
-   * Encodes the block into `target` at offset `at`, where `sizeBound` bytes must be free. Resets
-   * the builder and returns the end offset.
-   */
+  /** Writes the block (up to `sizeBound` bytes), resets the builder, returns the end offset. */
   encode(target: Uint8Array, at: number): number {
     const entryCount = this.entryCount;
     const sizeBound = this.sizeBound;

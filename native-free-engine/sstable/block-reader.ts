@@ -133,10 +133,7 @@ export class BlockReader {
     return { bytes, first, end };
   }
 
-  /**
-   * Verifies a block's checksum and undoes deflate compression. Individually compressed values stay
-   * compressed, which is the form that the cache stores.
-   */
+  /** Verifies a block and undoes deflate. Individually compressed values stay compressed. */
   decodeBody(range: BlockRange, block: number): BlockBody {
     const { bytes } = range;
     const at = this.blockOffsets[block]! - this.blockOffsets[range.first]!;

@@ -28,7 +28,7 @@ export interface TableMetadata {
   readonly properties: TableProperties;
   readonly hashSeed: number;
   /** File offset of the footer. */
-  readonly footerOffset: number;
+  readonly footerAt: number;
   /** Size of the file. */
   readonly bytes: number;
 }
@@ -125,15 +125,7 @@ export function decodeMetadata(
   if (typeof properties === "string") throw corruptAt(footer.properties.offset, properties);
   const bytes = metadataAt + encoded.length;
   const { hashSeed } = footer;
-  return {
-    index,
-    offsets,
-    filter,
-    properties,
-    hashSeed,
-    footerOffset: metadataAt + footerAt,
-    bytes,
-  };
+  return { index, offsets, filter, properties, hashSeed, footerAt: metadataAt + footerAt, bytes };
 }
 
 /** Reads and verifies a table's metadata. Throws CORRUPTION or the disk's error. */

@@ -28,7 +28,7 @@ import {
   compressValue,
   copyToPacked,
   copyToRaw,
-  type DictionaryRange,
+  type Dictionary,
   decompressValue,
   indexDictionary,
   packedBuffer,
@@ -42,7 +42,7 @@ import {
 const passThroughRatioMax = 3;
 export const passThroughBlockBytesMax = packableBytesMax / (passThroughRatioMax + 1);
 const entry = emptyEntryView();
-const dictionary: DictionaryRange = { at: 0, end: 0, isUsed: false };
+const dictionary: Dictionary = { at: 0, end: 0, isUsed: false };
 
 export interface PackedBody {
   /** The compressed block. The next `packBody` or `unpackBody` call may overwrite it. */
@@ -182,10 +182,7 @@ function unpackEntry(
   return decompressValue(valueAt, end, dictionary, next);
 }
 
-/**
- * Decompresses the value that `searchBlock` found in the block at offset `at`, and points `found`
- * to the result. Returns false if the value is malformed.
- */
+/** Decompresses the value in `found`, from the block at `at`. Returns false if malformed. */
 export function unpackLookupResult(found: LookupResult, bytes: Uint8Array, at: number): boolean {
   if (!hasCompressedValues(bytes, at) || found.length > packableBytesMax) return false;
   let length = 0;

@@ -248,10 +248,7 @@ export class TableCursor implements Cursor {
     return this.#reader.corruptionError(this.#blockIndex, problem);
   }
 
-  /**
-   * Copies a block out of the cache. After a seek the values stay compressed, because the caller
-   * often reads only one entry.
-   */
+  /** Copies a cached block. Values stay compressed after a seek, which often reads one entry. */
   #copyFromCache(body: BlockBody, block: number): BlockBody {
     const { bytes, at, end } = body;
     const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";

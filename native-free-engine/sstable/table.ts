@@ -84,17 +84,9 @@ export class Table {
 
   /** Wraps a newly written table using its in-memory metadata. The first read opens the file. */
   static fromMetadata(options: TableOptions, cloned: CloneableMetadata): Table {
-    const { offsets, filter, properties, hashSeed, footerOffset, bytes } = cloned;
+    const { offsets, filter, properties, hashSeed, footerAt, bytes } = cloned;
     const index = new KeyIndex(cloned.index);
-    return new Table(options, {
-      index,
-      offsets,
-      filter,
-      properties,
-      hashSeed,
-      footerOffset,
-      bytes,
-    });
+    return new Table(options, { index, offsets, filter, properties, hashSeed, footerAt, bytes });
   }
 
   /**
@@ -216,7 +208,7 @@ function copyCurrentBody(reader: BlockReader) {
 function checkAgainstManifest(metadata: TableMetadata, options: TableOptions): void {
   const { info, hashSeed } = options;
   const mismatchError = (problem: string) =>
-    corruptionError({ file: tableName(info.number), offset: metadata.footerOffset }, problem);
+    corruptionError({ file: tableName(info.number), offset: metadata.footerAt }, problem);
   if (metadata.hashSeed !== hashSeed) {
     throw mismatchError("hash seed mismatch: the table belongs to another database");
   }

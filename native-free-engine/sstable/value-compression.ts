@@ -27,7 +27,7 @@ const sequenceOverheadMax = 10;
 const skipShift = 5;
 
 /** The dictionary's range in `rawBuffer`, and whether the last compressed value used it. */
-export interface DictionaryRange {
+export interface Dictionary {
   at: number;
   end: number;
   isUsed: boolean;
@@ -44,7 +44,7 @@ const hashOffsetBaseMax = 2 ** 30;
 let hashOffsetBase = 0;
 
 /** Starts a new block: invalidates the hash tables and indexes the block's dictionary. */
-export function indexDictionary({ at, end }: DictionaryRange): void {
+export function indexDictionary({ at, end }: Dictionary): void {
   hashOffsetBase += packableBytesMax;
   if (hashOffsetBase > hashOffsetBaseMax) {
     dictionaryHashTable.fill(0);
@@ -62,7 +62,7 @@ export function indexDictionary({ at, end }: DictionaryRange): void {
 export function compressValue(
   from: number,
   end: number,
-  reference: DictionaryRange,
+  reference: Dictionary,
   to: number,
 ): number {
   const limit = to + end - from;
@@ -128,7 +128,7 @@ function writeSequence(to: number, from: number, length: number, extraLength: nu
 export function decompressValue(
   from: number,
   end: number,
-  reference: DictionaryRange,
+  reference: Dictionary,
   to: number,
 ): number {
   const { at: referenceAt, end: referenceEnd } = reference;

@@ -33,10 +33,7 @@ export function keyOffset(operation: number, kind: number): number {
   return kind === kindExpiring ? headerEnd + expiryBytes : headerEnd;
 }
 
-/**
- * Checks that `arena[at, end)` holds exactly `count` well-formed operations. A valid checksum alone
- * does not guarantee that.
- */
+/** Checks that the record payload `arena[at, end)` holds exactly `count` valid operations. */
 export function isValidPayload(arena: Uint8Array, at: number, end: number, count: number): boolean {
   let next = at;
   for (let i = 0; i < count; i++) {

@@ -61,10 +61,7 @@ export function writeFileHeader(bytes: Uint8Array, at: number, header: FileHeade
   writeU32(bytes, at + 60, hash32(bytes, at, 60, header.number >>> 0));
 }
 
-/**
- * Decodes and validates a WAL or manifest header. `expected.number` comes from the file name, so a
- * renamed file fails validation.
- */
+/** Decodes a file header. Rejects a renamed file, as `expected.number` comes from its name. */
 export function readFileHeader(
   bytes: Uint8Array,
   length: number,

@@ -247,10 +247,7 @@ export class GroupCommit {
     this.#finalSync ??= this.#syncAfterFailure();
   }
 
-  /**
-   * Syncs the acknowledged writes after a failure, since the WALs may still be healthy (for
-   * example, after a failed flush). Never rejects.
-   */
+  /** Syncs acknowledged writes after a failure, as the WALs may still work. Never rejects. */
   async #syncAfterFailure(): Promise<void> {
     await this.waitForWrites();
     await this.#syncer.syncRemaining();
@@ -383,10 +380,7 @@ export class GroupCommit {
     rejectGroup(group, error);
   }
 
-  /**
-   * Acknowledges a group of writes. The acknowledgement is delayed during a write stall, or if this
-   * event-loop turn has used up its time budget.
-   */
+  /** Acknowledges writes, after a delay if writes are throttled or the event loop is busy. */
   #acknowledge(deferred: Deferred, bytes: number, operations: number): void {
     // Call `shouldYield` even during a stall: it updates the timestamp that `DiskSpaceMonitor` uses
     // to schedule its free-space checks.

@@ -114,5 +114,5 @@ function tableAge(fields: {
 
 function orderOf(tables: readonly TableAge[]) {
   const { runs, isOrderInferred } = orderByAge(tables);
-  return { numbers: runs.flat().map(({ number }) => number), isOrderInferred: isOrderInferred };
+  return { numbers: runs.flat().map(({ number }) => number), isOrderInferred };
 }
