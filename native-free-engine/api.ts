@@ -21,18 +21,18 @@ export type Durability = "os" | "interval" | "sync";
 export type Codec = "none" | "values" | "deflate";
 
 /**
- * One codec for all levels, or one per level starting at 0, where the last applies to all deeper
- * levels. `auto` uses `none` until the database outgrows the block cache, then `values`.
+ * One codec for all levels, or an array indexed by level. The last array element also applies to
+ * all deeper levels. `auto` uses `none` until the database outgrows the block cache, then `values`.
  */
 export type Compression = "auto" | Codec | readonly Codec[];
 
 /** Options of `openEngine`. An unknown or invalid option causes OPTION_INVALID. */
 export interface EngineOptions {
-  /** Creates the database if needed; if false, fails with DATABASE_MISSING. Default true. */
+  /** Creates a missing database. If false, opening fails with DATABASE_MISSING. Default true. */
   readonly createIfMissing?: boolean;
   /** Fails with DATABASE_EXISTS if the database exists. Default false. */
   readonly errorIfExists?: boolean;
-  /** Opens a fixed, read-only view without locking, even while a writer runs. Default false. */
+  /** Opens a read-only snapshot, even while another process is writing. Default false. */
   readonly readOnly?: boolean;
   /** When writes are acknowledged. Default `os`. */
   readonly durability?: Durability;
@@ -46,7 +46,7 @@ export interface EngineOptions {
    * running compaction are not counted.
    */
   readonly maxOpenFiles?: number;
-  /** Codec for new tables. Existing tables keep theirs until compacted. Default `auto`. */
+  /** Codec for new tables. Existing tables change codec only when compacted. Default `auto`. */
   readonly compression?: Compression;
   /**
    * Runs flushes and compactions in worker threads. If false, or if the package is bundled, they
@@ -64,8 +64,8 @@ export interface WriteOptions {
   /** Waits for fdatasync before resolving. Default: true only if `durability` is `sync`. */
   readonly sync?: boolean | undefined;
   /**
-   * Lets the write use the disk space reserved for deletes when the disk is nearly full. Intended
-   * for small, essential writes and those that free space. Default: true only for deletes.
+   * Lets the write use reserved disk space when the disk is nearly full. Use this for small,
+   * essential writes and for writes that free space. Default: true only for deletes.
    */
   readonly useReservedSpace?: boolean | undefined;
   /** Alias of `useReservedSpace`. */
@@ -109,11 +109,12 @@ export interface ScanOptions extends Range, ReadOptions {
   readonly limit?: number | undefined;
   /** `false` returns keys with empty values, which is cheaper. Default true. */
   readonly values?: boolean | undefined;
-  /** `true` sets `expiresAtMs` on each pair that expires. Default false. */
+  /** `true` sets `expiresAtMs` on each returned entry that has an expiry time. Default false. */
   readonly expiries?: boolean | undefined;
   /**
-   * For background scans. The first scan after many writes sorts the memtable, which takes up to 40
-   * ms. `true` spreads that work out, and may delay the scan by a second. Default false.
+   * Marks a background scan. The first scan after many writes spends up to 40 ms sorting the
+   * memtable. A low-priority scan pauses between sorting steps, so it may start a second later.
+   * Default false.
    */
   readonly lowPriority?: boolean | undefined;
   /** Alias of `lowPriority`. */
@@ -127,9 +128,9 @@ export type Pair = [key: Uint8Array, value: Uint8Array] & {
 };
 
 /**
- * Iterates in key order over the state at the time the scan was created. Make one call at a time,
- * and close a scan that you do not read to the end. Keys and values are views of shared 64 KiB
- * buffers, so copy any that you retain.
+ * Iterates in key order, and does not see writes made after the scan was created. Make one call at
+ * a time. Close the scan if you stop before its end. Keys and values are views of shared 64 KiB
+ * buffers, so copy them if you keep them.
  */
 export interface Scan extends AsyncIterable<Pair> {
   /**
@@ -137,13 +138,13 @@ export interface Scan extends AsyncIterable<Pair> {
    * After a failure, every call rejects until `seek` sets a new position.
    */
   nextMany(count: number): Promise<Pair[]>;
-  /** Moves to the first entry at or after `key`, or at or before it in a reverse scan. */
+  /** Moves to the first key >= `key`. A reverse scan moves to the last key <= `key`. */
   seek(key: BytesInput): void;
   /** Releases the scan's tables and memtables. Idempotent. */
   close(): Promise<void>;
 }
 
-/** A point-in-time read view. Its entries are neither expired nor reclaimed until it is closed. */
+/** A point-in-time read view. While it is open, its entries stay readable and do not expire. */
 export interface Snapshot extends AsyncDisposable {
   /** Releases the snapshot. Idempotent. */
   close(): Promise<void>;
@@ -177,7 +178,7 @@ export interface EngineStats {
   readonly compactionBytesRead: number;
   /** Table bytes written by compactions since opening. */
   readonly compactionBytesWritten: number;
-  /** WAL, flush and compaction bytes written, divided by `userBytes`. 0 before any write. */
+  /** (WAL + flush + compaction bytes written) / `userBytes`. The value is 0 before any write. */
   readonly writeAmplification: number;
   readonly flushes: number;
   readonly compactions: number;
@@ -202,7 +203,7 @@ export interface EngineStats {
   readonly diskFull: boolean;
   /** The WAL, flush or compaction failure that stopped writes, if any. */
   readonly backgroundError: Error | undefined;
-  /** WAL records and entries replayed on open, and the bytes dropped from a torn tail. */
+  /** What the open recovered from the WAL. `droppedBytes` is the size of a discarded torn tail. */
   readonly recovery: {
     readonly records: number;
     readonly entries: number;
@@ -239,7 +240,7 @@ export interface Engine extends AsyncDisposable {
   snapshot(): Snapshot;
   /** Flushes all memtables to SSTables, and resolves when the tables are durable. */
   flush(): Promise<void>;
-  /** Compacts `range` (default: all keys) into its deepest level, dropping deleted entries. */
+  /** Compacts `range` (default: all keys) down to the deepest level, and drops deleted entries. */
   compact(range?: Range): Promise<void>;
   /**
    * Creates a consistent copy of the database while writes continue, hard-linking tables where

@@ -1,6 +1,6 @@
 /**
- * Creates a checkpoint: a consistent copy of the database as of the moment the active segment is
- * sealed. SSTables are hard-linked and memtables are saved as WAL files, while writes continue.
+ * Creates a checkpoint: a consistent copy of the database, made while writes continue. It seals the
+ * active memtable, hard-links the SSTables, and saves the sealed memtables as WAL files.
  */
 
 import {
@@ -30,13 +30,14 @@ export async function createCheckpoint(
   // write could start a WAL record that is still incomplete when the WAL is sealed.
   while (!commit.flushGroup()) await commit.waitForWrites();
   if (commit.failure !== undefined) throw commit.failure;
-  // Do not await until the first file exists, or two checkpoints could both pass this check.
+  // Do not await between this check and the creation of the first file. Otherwise two concurrent
+  // checkpoints could both find the directory empty.
   const existed = disk.existsSync(directory);
   if (existed && !disk.isEmptySync(directory)) throw notEmptyError(directory);
   if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
   const view = tree.acquireView();
   const reservedPaths: string[] = [];
-  // Returns the path for a new file and records it for cleanup.
+  // Returns the path of a new file, and records the path for removal if the checkpoint fails.
   const reservePath = (name: string): string => {
     const path = pathIn(directory, name);
     if (disk.existsSync(path)) throw notEmptyError(directory);

@@ -94,8 +94,8 @@ export function createComponents(
   const components: EngineComponents = {
     reader: new PointReader({ tree, hashSeed, clock, budget, readLatency }),
     shutDown: (running) => shutDown(components, running, manifest, lock),
-    // Keep spreads last. V8 gives each literal that starts with a spread a new hidden class, so
-    // opening a second engine would deoptimize the code compiled for the first.
+    // Keep the spreads last. If an object literal starts with a spread, V8 gives each object a new
+    // hidden class. Opening a second engine would then deoptimize the compiled code.
     ...state,
     ...writePath,
   };
@@ -148,7 +148,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
   };
 }
 
-/** Creates the write path's components. Accessor functions break their circular dependency. */
+/** Creates the write path's components. They depend on each other, so they receive getters. */
 function createWritePath(state: SharedState, manifest: RollingManifest | undefined): WritePath {
   const { clock, budget, workers, diskSpace, snapshots } = state;
   const { hashSeed } = state.identity;
@@ -191,7 +191,10 @@ function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): M
   };
 }
 
-/** Returns a post-write callback that syncs the WAL periodically until all writes are durable. */
+/**
+ * Returns a callback to run after each write. It starts periodic WAL syncs, which stop when all
+ * writes are durable.
+ */
 function createIntervalSyncer(clock: Clock, commit: GroupCommit, scheduler: JobScheduler) {
   let running = false;
   // Sync errors are ignored here: GroupCommit records them and rejects later writes.
@@ -244,8 +247,8 @@ async function shutDown(
     await scheduler.stop();
     tableCache.deletesObsoleteFiles = false;
     await tableCache.waitForRemovals();
-    // Drop the reference to the tables, so that each closes after its last read. If they were
-    // closed directly, a running read could reopen one and leak its file descriptor.
+    // Release the tables instead of closing them, so that each table closes after its last read.
+    // Otherwise a running read could reopen a closed table and leak its file descriptor.
     tree.tableSet.release();
     // Wait for running WAL syncs, which would otherwise keep files open after close() resolves.
     await commit.waitUntilIdle();

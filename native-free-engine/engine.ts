@@ -40,7 +40,7 @@ import type { TableInfo } from "./sstable/table-info.ts";
 import { ttlToExpiry } from "./write/batch.ts";
 
 const emptyValue = new Uint8Array(0);
-/** Sentinel for "no options", so that hot paths skip validation. */
+/** Default `options` argument. Hot paths skip option validation when they receive this object. */
 const noOptions = {};
 
 export class LsmEngine implements Engine {
@@ -207,7 +207,7 @@ export class LsmEngine implements Engine {
     if (scheduler.failure !== undefined) throw scheduler.failure;
   }
 
-  /** Loads table properties asynchronously, so the picker does not block on opening tables. */
+  /** Loads table properties in advance, so that the compaction picker does not block on I/O. */
   async #preloadTableProperties(bounds: KeyBounds): Promise<void> {
     const set = this.#components.tree.tableSet.retain();
     try {

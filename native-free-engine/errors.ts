@@ -1,6 +1,6 @@
 /** The engine's error class and the registry of its error codes. */
 
-/** Whether a failed operation took effect. After `maybe`, a read may or may not see the write. */
+/** Whether a failed operation took effect. `maybe` means that later reads might see the write. */
 export type Applied = "no" | "maybe" | "yes";
 
 /** For each error code: kvctl's exit code, the default `applied` value and a description. */

@@ -62,8 +62,8 @@ export async function openEngine(location: string, options: EngineOptions = {}):
     memoryBytes: process.constrainedMemory?.() || totalmem(),
     newIdentity,
   });
-  // Import the modules for flushing now. A later import could fail for lack of file descriptors,
-  // and Node caches failed imports. If the import fails here, the first flush reports the error.
+  // Import the modules that flushes need in advance. A later import could fail for lack of file
+  // descriptors, and Node caches failed imports. If this import fails, the first flush reports it.
   const load = inline ? loadFilterPackage : preloadPiscina;
   const loaded = options?.readOnly === true ? undefined : load().catch(() => {});
   const [engine] = await Promise.all([opened, loaded]);

@@ -33,7 +33,9 @@ export interface DescribeOptions {
 
 const defaultLimit = 1000;
 
-/** Infers the format from the file name. Rejects with a system error if the read fails. */
+/**
+ * Decodes a file, choosing the format by file name. Rejects with a system error if a read fails.
+ */
 export function describeFile(path: string, options?: DescribeOptions): Promise<FileDescription> {
   return describeFileOn(nodeDisk(), path, options);
 }

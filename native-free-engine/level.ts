@@ -1,7 +1,7 @@
 /**
  * Entry point of "everwrite/level": `EverwriteLevel`, a replacement for `ClassicLevel`.
- * abstract-level handles encodings, sublevels, hooks and state. Reads call the engine
- * synchronously, so they see the state at call time regardless of later writes.
+ * abstract-level handles encodings, sublevels, hooks and the open/closed status. Each read starts
+ * synchronously, so it never sees writes made after the call.
  */
 
 import {
@@ -159,7 +159,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     });
   }
 
-  /** Compacts the keys from `start` to `end`, both inclusive, into their deepest level. */
+  /** Compacts the keys from `start` to `end`, both inclusive, down to the deepest level. */
   async compactRange<K = KDefault>(start: K, end: K, options?: StartEndOptions<K>): Promise<void> {
     validateBounds(start, end);
     return this.#whenOpen((engine) => {
@@ -253,7 +253,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
 
   async _hasMany(keys: readonly LevelData[], options: LevelReadRequest): Promise<boolean[]> {
     const { snapshot } = options;
-    // abstract-level releases its snapshot reference at the first await, so take another.
+    // Keep the snapshot open: abstract-level drops its own reference at the first await.
     snapshot?.ref();
     try {
       const results = hasMany(this.#requireEngine(), keys.map(copyInput), unwrapSnapshot(options));
@@ -313,7 +313,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     return this.#engine;
   }
 
-  /** Defers `operation` while the database is opening. close() waits for it to finish. */
+  /** Runs `operation` once the database is open. close() waits for the operation to finish. */
   async #whenOpen<T>(operation: (engine: Engine) => Promise<T>): Promise<T> {
     if (this.status === "opening") return this.deferAsync(() => this.#whenOpen(operation));
     if (this.status !== "open") throw notOpenError();
@@ -332,7 +332,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   }
 
   #encodeBounds<K>(start: K, end: K, options: StartEndOptions<K> | undefined) {
-    // keyEncoding() accepts a name, an object or undefined, but no overload covers the union.
+    // The cast is needed because no overload of keyEncoding() accepts this union type.
     const requested = options?.keyEncoding as Transcoder.MixedEncoding<K, LevelData, K>;
     const encoding = this.keyEncoding(requested);
     return [toBytesInput(encoding.encode(start)), toBytesInput(encoding.encode(end))] as const;

@@ -18,7 +18,7 @@ import {
   recoverReadOnly,
 } from "./recovery/recovery.ts";
 
-/** Inputs that are not user options, and that tests can override. */
+/** Internal parameters for opening an engine. Tests can override them. */
 export interface OpenContext {
   readonly memoryBytes: number;
   readonly newIdentity: () => DatabaseIdentity;
@@ -26,8 +26,8 @@ export interface OpenContext {
 }
 
 /**
- * A read-only open retries, because a concurrent writer may delete a file that it needs. The same
- * error twice in a row is treated as permanent.
+ * Maximum attempts at a read-only open. An attempt can fail because a concurrent writer has just
+ * deleted a file. The open gives up early if the same error occurs twice in a row.
  */
 const readOnlyAttemptsMax = 50;
 const readOnlyRetryDelayMs = 10;
@@ -77,8 +77,8 @@ async function openReadWrite(baseEnv: RecoveryDeps): Promise<LsmEngine> {
 }
 
 /**
- * Builds the DISK_FULL error for a failed open. The space it asks for is the size of the WALs,
- * which recovery rewrites, plus half of the disk reserve for a cluster node's startup writes.
+ * Builds the DISK_FULL error for a failed open, and states how much space is needed. Recovery needs
+ * space to rewrite the WALs, and a cluster node needs half of the disk reserve to start.
  */
 function diskFullError({ disk, directory, settings }: RecoveryDeps, cause: unknown): EngineError {
   let bytes = settings.tuning.reserveBytes / 2;

@@ -20,7 +20,7 @@ import { describeType } from "./base/text.ts";
 import { EngineError } from "./errors.ts";
 
 export interface LevelLimits {
-  /** Level 0 table counts at which compaction starts, writes slow down and writes nearly stop. */
+  /** Level 0 table counts that start a compaction, slow writes, and almost stop writes. */
   readonly l0Trigger: number;
   readonly l0SlowAt: number;
   readonly l0StopAt: number;
@@ -41,7 +41,7 @@ export interface EngineTuning {
   readonly limits: LevelLimits;
   /** Maximum number of memtables waiting for a flush before writes stall. */
   readonly sealedMax: number;
-  /** Idle time after which level 0 is compacted even below `l0Trigger`. */
+  /** After this much idle time, level 0 is compacted even with fewer than `l0Trigger` tables. */
   readonly idleMs: number;
   /** Puts are rejected when free disk space falls below this. */
   readonly reserveBytes: number;
@@ -64,8 +64,9 @@ const codecs: readonly Codec[] = ["none", "values", "deflate"];
 const defaultOpenFiles = 1000;
 const defaultMemtableBytes = 16 << 20;
 /**
- * Default block cache size. It holds one million entries with 16-byte keys and 100-byte values. A
- * process that loads and reads ten million stays under 400 MiB, including Node's own 60 MiB.
+ * Default block cache size. It holds one million entries with 16-byte keys and 100-byte values.
+ * With this size, writing and reading ten million entries uses under 400 MiB of memory, including
+ * 60 MiB for Node itself.
  */
 const defaultCacheBytes = 104 << 20;
 
@@ -73,13 +74,14 @@ function defaultTuning(memtableBytes: number): EngineTuning {
   return {
     blockBytes: 4096,
     limits: {
-      // Compared with a trigger of 4, write amplification falls from 3.8 to 3.2 for 4 million
+      // Raising the trigger from 4 to 8 lowers write amplification from 3.8 to 3.2 for 4 million
       // random puts, and from 3.4 to 3.2 for 2 million.
       l0Trigger: 8,
       l0SlowAt: 16,
       l0StopAt: 32,
-      // Level 1 holds 16 memtables. Compared with 8, simulated loads of 3 to 20 million random puts
-      // compact 2.8 entries per put instead of 3.1, and end with a third less backlog.
+      // Level 1 is 16 times the memtable size. In simulations of 3 to 20 million random puts,
+      // compactions rewrote 2.8 entries per put, compared with 3.1 for a factor of 8. The final
+      // compaction backlog was a third smaller.
       baseBytes: 16 * memtableBytes,
       growth: 10,
       tableBytes: 32 << 20,
@@ -91,7 +93,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
   };
 }
 
-/** Fills in defaults; throws OPTION_INVALID naming the option, the value and what is allowed. */
+/** Validates the options and fills in defaults. Throws OPTION_INVALID for an invalid option. */
 export function resolveEngineSettings(
   options: EngineOptions,
   machine: { readonly memoryBytes: number },
@@ -198,8 +200,8 @@ export const scanOptionNames: OptionNames<ScanOptions> = {
 };
 
 /**
- * Throws OPTION_INVALID for an unknown option; otherwise a misspelled bound would scan the whole
- * database. `for … in` does not allocate, so the check is cheap enough for puts.
+ * Throws OPTION_INVALID for an unknown option. Without this check, a scan with a misspelled bound
+ * would read the whole database. `for … in` does not allocate, so puts can afford the check.
  */
 export function rejectUnknownOptions(options: object, allowedNames: Record<string, true>): void {
   for (const name in options) {

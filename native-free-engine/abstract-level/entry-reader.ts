@@ -1,6 +1,6 @@
 /**
- * Adapts an engine scan to an abstract-level iterator, with read-ahead and a byte high-water mark.
- * The iterator enforces `limit`, because buffered entries that a seek discards must not count.
+ * Adapts an engine scan to an abstract-level iterator, and reads ahead. The iterator enforces
+ * `limit` itself, because the scan would also count read-ahead entries that a seek discards.
  */
 import type { Pair, Range, Scan } from "../api.ts";
 import { isWithinBounds, type ScanBounds, toScanBounds } from "../iterator/scan.ts";
@@ -24,7 +24,7 @@ export interface EntryReaderOptions {
 }
 
 const defaultHighWaterMarkBytes = 16 << 10;
-/** Maximum entries per read-ahead. Bounds the overshoot when large entries follow small ones. */
+/** Maximum entries per read-ahead. Limits memory use if entries are larger than estimated. */
 const readAheadEntriesMax = 128;
 /** Entries per read in all(), which ignores the high-water mark. */
 const readAllChunkEntries = 1024;
@@ -41,13 +41,13 @@ export class EntryReader {
   #buffer = noPairs;
   #bufferIndex = 0;
   #averageEntryBytes = initialEntryBytesEstimate;
-  /** The first read after an open or seek skips read-ahead: callers often need one entry. */
+  /** The first read after an open or seek fetches one entry, because callers often stop there. */
   #isFirstRead = true;
   #ended = false;
 
   /**
-   * If `open` throws, the error is deferred to reads. Throwing here would leave abstract-level's
-   * key and value iterators impossible to close.
+   * If `open` throws, later reads reject with that error. The constructor must not throw, because
+   * abstract-level would then be unable to close its key or value iterator.
    */
   constructor(range: Range, options: EntryReaderOptions, open: () => Scan) {
     try {
@@ -129,7 +129,7 @@ export class EntryReader {
     return this.#bufferIndex < this.#buffer.length ? this.#takeBufferedEntry() : undefined;
   }
 
-  /** Reads about `bytesLeft` bytes, estimated from the average entry size. */
+  /** Reads about `bytesLeft` bytes. The entry count is estimated from the average entry size. */
   #readAhead(remaining: number, bytesLeft: number): Promise<void> {
     const estimatedCount = Math.floor(bytesLeft / this.#averageEntryBytes) + 1;
     return this.#read(Math.min(remaining, estimatedCount, readAheadEntriesMax));

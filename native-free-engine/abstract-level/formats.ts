@@ -25,13 +25,13 @@ export function toBytesInput(data: LevelData): BytesInput {
   return data instanceof Uint8Array ? data : viewToBytes(data);
 }
 
-/** Like `toBytesInput`, but copies, because the caller may reuse its buffer. */
+/** Like `toBytesInput`, but copies the bytes, because the caller may reuse its buffer. */
 export function copyInput(data: LevelData): BytesInput {
   const bytes = toBytesInput(data);
   return typeof bytes === "string" ? bytes : Buffer.from(bytes);
 }
 
-/** Converters for point reads. The engine has already copied their bytes. */
+/** Converters for point reads. They need not copy, because the engine already returns a copy. */
 export const lookupConverters: Record<StorageFormat, LookupConverter> = {
   utf8: (bytes) => bytes && decoder.decode(bytes),
   buffer: (bytes) => bytes && Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
@@ -48,7 +48,7 @@ export const scanConverters: Record<StorageFormat, ScanConverter> = {
   view: (bytes) => bytes.slice(),
 };
 
-/** The `view` encoding accepts any ArrayBufferView, including those from another realm. */
+/** Converts any ArrayBufferView, even one from another vm context, to a Uint8Array. */
 function viewToBytes(view: ArrayBufferView): Uint8Array {
   if (!ArrayBuffer.isView(view)) return view;
   return new Uint8Array(view.buffer, view.byteOffset, view.byteLength);

@@ -37,11 +37,11 @@ export interface OpenOptions extends AbstractOpenOptions {
   cacheSize?: number | undefined;
   /** Memtable size in bytes. Default 16 MiB. */
   writeBufferSize?: number | undefined;
-  /** Opens a fixed, read-only view without locking, even while a writer runs. Default `false`. */
+  /** Opens a read-only snapshot, even while another process is writing. Default `false`. */
   readOnly?: boolean | undefined;
   /** Durability of writes that do not set `sync`. Default `os`. */
   durability?: Durability | undefined;
-  /** Not supported: a second open for writing fails with LEVEL_LOCKED, also in another thread. */
+  /** Not supported. If a second thread opens the database for writing, it gets LEVEL_LOCKED. */
   multithreading?: boolean | undefined;
   /** File descriptor budget; see `EngineOptions.maxOpenFiles`. Default 1000. */
   maxOpenFiles?: number | undefined;
@@ -54,7 +54,7 @@ export interface OpenOptions extends AbstractOpenOptions {
 }
 
 export interface ReadOptions {
-  /** Ignored. Blocks that are read once rarely evict frequently read blocks from the cache. */
+  /** Ignored. The block cache is scan-resistant, so bulk reads do not need to bypass it. */
   fillCache?: boolean | undefined;
 }
 
@@ -128,7 +128,7 @@ function toCompression(choice: boolean | Compression): Compression {
   return choice ? "deflate" : "none";
 }
 
-/** Returns non-numbers unchanged, so that the engine reports the invalid option. */
+/** Clamps a size. A non-number is returned unchanged, so that the engine rejects the option. */
 function clamp(size: number, min: number, max: number): number {
   return typeof size === "number" ? Math.floor(Math.min(Math.max(size, min), max)) : size;
 }

@@ -1,9 +1,9 @@
-/** clear() and hasMany(), run in chunks over one snapshot to avoid blocking the event loop. */
+/** Implements clear() and hasMany(). Both work in chunks to avoid blocking the event loop. */
 import type { BytesInput, Engine, ScanOptions, Snapshot } from "../api.ts";
 
 const keysPerChunk = 1000;
 
-/** Deletes the keys in the range at call time. Concurrent writes may or may not survive. */
+/** Deletes the keys that are in the range now. Concurrent writes may or may not survive. */
 export async function clearRange(engine: Engine, range: ScanOptions): Promise<void> {
   const scan = engine.scan({ ...range, values: false });
   try {
@@ -23,7 +23,7 @@ export async function hasMany(
   keys: readonly BytesInput[],
   callerSnapshot: Snapshot | undefined,
 ): Promise<boolean[]> {
-  // The lookups of one chunk start in the same tick, so they see the same state without a snapshot.
+  // A single chunk needs no snapshot: all its lookups start in one tick and see the same state.
   const needsSnapshot = callerSnapshot === undefined && keys.length > keysPerChunk;
   const snapshot = needsSnapshot ? engine.snapshot() : callerSnapshot;
   try {

@@ -1,6 +1,6 @@
 /**
- * The arguments that abstract-level passes to the private methods, and their conversion to engine
- * options. Keys arrive encoded, and encodings are normalized to a `StorageFormat`.
+ * Converts the arguments of abstract-level's `_get`, `_put` and similar methods to engine options.
+ * abstract-level has already encoded the keys and reduced each encoding to a `StorageFormat`.
  */
 import type { AbstractSnapshot } from "abstract-level";
 import type { BytesInput, PutOptions, Range, ReadOptions, WriteOptions } from "../api.ts";
@@ -19,7 +19,7 @@ export interface LevelRangeRequest extends Range {
   readonly snapshot?: AbstractSnapshot | undefined;
 }
 
-/** abstract-level copies each operation, so its key and value may be replaced in place. */
+/** One batch operation. It is safe to modify, because abstract-level passes a copy. */
 export type LevelOperation =
   | { readonly type: "put"; key: LevelData; value: LevelData; readonly ttlMs?: number | undefined }
   | { readonly type: "del"; key: LevelData };

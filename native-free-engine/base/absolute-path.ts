@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { EngineError } from "../errors.ts";
 
-/** Resolves a non-empty string. Other input is returned unchanged for the caller's validation. */
+/** Makes `path` absolute. Returns an empty string or a non-string as is, for later validation. */
 export function absolutePath<T>(path: T): T | string {
   if (typeof path !== "string" || path === "") return path;
   try {
@@ -13,7 +13,7 @@ export function absolutePath<T>(path: T): T | string {
   }
 }
 
-/** A copy of `options` with the named fields resolved. */
+/** Returns a copy of `options` in which the paths in `fields` are absolute. */
 export function withAbsolutePaths<T>(options: T, fields: readonly (keyof T)[]): T {
   if (typeof options !== "object" || options === null || Array.isArray(options)) return options;
   const present = fields.filter((field) => options[field] !== undefined);

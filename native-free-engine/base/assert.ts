@@ -1,4 +1,4 @@
-/** Assertions of internal invariants. Invalid disk, network or user input gets a coded error. */
+/** Assertions for internal invariants. Do not use them to validate disk, network or user input. */
 
 /** Throws if `condition` is false, also in production: a wrong result is worse than a crash. */
 export function assert(condition: boolean, message: string): asserts condition {

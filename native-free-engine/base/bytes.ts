@@ -46,7 +46,7 @@ export function commonPrefixLength(keys: readonly Uint8Array[]): number {
   return shared;
 }
 
-/** Returns the end of `bytes[from, to)` without its trailing zeros. */
+/** Returns the offset after the last non-zero byte in `bytes[from, to)`, or `from` if none. */
 export function trimTrailingZeros(bytes: Uint8Array, from: number, to: number): number {
   let end = to;
   while (end > from && bytes[end - 1] === 0) end -= 1;
@@ -92,7 +92,7 @@ export function writeU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 3] = value >>> 24;
 }
 
-/** Reads a 48-bit integer, such as a sequence number or timestamp. A double holds it exactly. */
+/** Reads a 48-bit integer, such as a sequence number or a timestamp. */
 export function readU48(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at) + readU16(bytes, at + 4) * 4294967296;
 }
@@ -141,7 +141,7 @@ export function skipVarint(bytes: Uint8Array, at: number): number {
   return bytes[at]! < 0x80 ? at + 1 : skipLongVarint(bytes, at);
 }
 
-/** Reads a varint of two to five bytes. Hot loops inline the one-byte case. */
+/** Reads a varint of two to five bytes. The caller handles one-byte varints inline, for speed. */
 export function readLongVarint(bytes: Uint8Array, at: number): number {
   let value = bytes[at]! & 0x7f;
   for (let i = 1, scale = 128; i < 5; i++, scale *= 128) {

@@ -1,12 +1,12 @@
 /**
- * Copies keys and values for the application, aligned to 8 bytes. Small copies share 64 KiB buffers
- * (slabs): 100 bytes cost about 90 ns in a slab and 250 ns in a separate buffer. Slabs are marked
- * untransferable, because transferring one to a worker would empty all its values.
+ * Copies keys and values before they are returned to the application. Copies are 8-byte aligned.
+ * Small copies share 64 KiB buffers (slabs): copying 100 bytes takes about 90 ns with a slab and
+ * 250 ns without. Slabs are untransferable, because a transfer would empty every value in the slab.
  */
 import { markAsUntransferable } from "node:worker_threads";
 
 const slabBytes = 64 << 10;
-/** Values of at least this size get their own buffer, so retaining one does not pin a slab. */
+/** Values of at least this size get their own buffer instead of a part of a shared slab. */
 const dedicatedBufferBytesMin = 4 << 10;
 
 let slab = new ArrayBuffer(0);
@@ -29,7 +29,7 @@ export function copyForCaller(bytes: Uint8Array): Uint8Array {
 export function allocateResultBytes(length: number): Uint8Array {
   if (length >= dedicatedBufferBytesMin)
     return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
-  // A slab that was detached despite being untransferable has length 0, and is replaced too.
+  // This check also replaces a detached slab, because a detached buffer has length 0.
   if (slabUsedBytes + length >= slabView.length) newSlab();
   const offset = slabUsedBytes;
   slabUsedBytes += (length + 7) & ~7;

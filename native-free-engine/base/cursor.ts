@@ -8,16 +8,17 @@ export const kindTombstone = 0;
 export const kindValue = 1;
 export const kindExpiring = 2;
 
-/** Cursor states. `blocked` means that the move needs an asynchronous read; see `load`. */
+/** Cursor states. A `blocked` cursor needs a disk read to finish its seek or step; call `load`. */
 export const atEnd = 0;
 export const atEntry = 1;
 export const blocked = 2;
 
 /**
- * The fields describe the current entry and are valid until the cursor moves. The key is
- * `bytes[prefixAt, +prefixLength]` followed by `bytes[suffixAt, +suffixLength]`, and the value is
- * `bytes[valueAt, +valueLength]`. `head` is the `keyHead` of the key without the prefix that all
- * merged keys share (set when the cursor is created), so most comparisons are numeric.
+ * The cursor's current entry. The fields are valid until the cursor moves.
+ * - The key is `bytes[prefixAt, +prefixLength]` followed by `bytes[suffixAt, +suffixLength]`.
+ * - The value is `bytes[valueAt, +valueLength]`.
+ * - `head` holds six key bytes as a number, for fast comparison (see `keyHead`).
+ * The six bytes start after the common prefix of all keys in the merge.
  */
 export interface CursorEntry {
   state: number;

@@ -1,7 +1,7 @@
 /**
  * Builds and parses the file names of a database directory. File numbers come from one counter,
- * have at least six digits, and must be compared numerically. Parsing accepts only the exact names
- * that the engine writes, because opening a database deletes obsolete files that it recognizes.
+ * have at least six digits, and must be compared numerically. Parsing is strict, so that the engine
+ * never mistakes an unrelated file for an obsolete database file and deletes it.
  */
 
 export type FileKind = "table" | "log" | "manifest" | "current" | "lock" | "temporary" | "other";
@@ -14,7 +14,7 @@ export interface ParsedFileName {
 
 export const currentFileName = "CURRENT";
 export const lockFileName = "LOCK";
-/** Marks a file that is renamed into place once it is complete. */
+/** Suffix of a file that is still being written. The file is renamed when it is complete. */
 export const temporarySuffix = ".tmp";
 
 export function tableName(number: number): string {

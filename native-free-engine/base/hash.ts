@@ -5,13 +5,18 @@
 import xxhash, { type XXHashAPI } from "xxhash-wasm";
 import { assert } from "./assert.ts";
 
-/** Checksums use XXH32 up to this length, else XXH64's low 32 bits. Part of the file format. */
+/**
+ * Longest input for XXH32 checksums. Longer inputs use truncated XXH64. Part of the file format.
+ */
 export const xxh32BytesMax = 1024;
-/** Chunk size for checksums; each chunk's hash seeds the next. Part of the file format. */
+/**
+ * Checksum chunk size. Each chunk's hash is the seed of the next chunk. Part of the file format.
+ */
 export const checksumChunkBytes = 1 << 20;
 /**
- * Largest input passed to xxhash-wasm in one call, so that its memory never grows. Growth would
- * detach an ArrayBuffer, after which V8 adds a check to every typed array access in the thread.
+ * Largest input passed to xxhash-wasm in one call. A larger input could grow the WebAssembly
+ * memory, which detaches its ArrayBuffer. After any detach, V8 adds a check to every typed array
+ * access in the thread.
  */
 const wasmInputBytesMax = 60 << 10;
 
@@ -63,7 +68,9 @@ export function hash32(bytes: Uint8Array, at: number, length: number, seed: numb
   return (hash ^ (hash >>> 16)) >>> 0;
 }
 
-/** Checksums a record or block. Seeding with `locationSeed` also detects misplaced data. */
+/**
+ * Checksums a record or block. A seed from `locationSeed` also detects data at the wrong offset.
+ */
 export function checksum(bytes: Uint8Array, at: number, length: number, seed: number): number {
   if (length <= xxh32BytesMax) return hash32(bytes, at, length, seed);
   assert(wasm !== undefined, "loadHash was not awaited in this thread");

@@ -1,6 +1,6 @@
 /** The result of a point lookup in one memtable or SSTable. */
 
-/** Lookup outcomes. `needsDisk`: the data is not cached and blocking reads were not allowed. */
+/** Lookup outcomes. `needsDisk` means a cache miss: the caller must retry asynchronously. */
 export const absent = 0;
 export const present = 1;
 export const needsDisk = 2;
@@ -16,7 +16,7 @@ export interface LookupResult {
   kind: number;
   /** Expiry time in Unix milliseconds, or 0 for none. */
   expiry: number;
-  /** The entry's sequence number, or 0 if the table omitted it because no snapshot needed it. */
+  /** The entry's sequence number, or 0 if the entry is older than every live snapshot. */
   sequence: number;
 }
 

@@ -7,18 +7,18 @@ import { dirname, resolve } from "node:path";
 
 const stat = (path: string) => statSync(path, { throwIfNoEntry: false });
 
-/** Returns the topmost directory created, or undefined if none was. Throws like `mkdirSync`. */
+/** Returns the topmost directory that it created, if any. Throws the same errors as `mkdirSync`. */
 export function makeDirectory(directory: string, mode = 0o777): string | undefined {
   const missing: string[] = [];
   let path = resolve(directory);
   for (; !stat(path) && path !== dirname(path); path = dirname(path)) missing.unshift(path);
-  // The path exists. This call throws if it is not a directory.
+  // The path already exists. `ensureDirectory` throws if the path is not a directory.
   if (missing.length === 0) ensureDirectory(path, mode);
   for (const missingPath of missing) ensureDirectory(missingPath, mode);
   return missing[0];
 }
 
-/** Tolerates a directory that another process has just created. */
+/** Creates one directory. Succeeds if another process has just created it. */
 function ensureDirectory(path: string, mode: number): void {
   try {
     mkdirSync(path, { mode });

@@ -1,4 +1,4 @@
-/** UTF-8 validation. Lone surrogates are rejected, as replacing them could make keys collide. */
+/** String validation. Rejects lone surrogates, which could give two keys the same UTF-8 bytes. */
 import { EngineError } from "../errors.ts";
 
 /** Returns the UTF-8 length in bytes. Throws KEY_ENCODING for a lone surrogate. */

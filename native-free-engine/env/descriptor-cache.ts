@@ -1,7 +1,7 @@
 /**
- * Limits the descriptors held for reading SSTables. The least recently used one is closed and
- * reopened on demand; the table's index, filter and cached blocks stay in memory. When the process
- * runs out of descriptors, the cache releases some of its own and retries.
+ * Limits the number of open SSTable files. The cache closes the least recently used file and
+ * reopens it on demand. The table's index, filter and cached blocks stay in memory. If an open
+ * fails for lack of file descriptors, the cache closes more files and retries.
  */
 import { assert } from "../base/assert.ts";
 import { isResourceShortage } from "../errors.ts";
@@ -11,7 +11,7 @@ import type { Disk, DiskFile, OpenMode } from "./disk.ts";
 const capacityMin = 4;
 /** How long the cache capacity stays reduced after the process runs out of file descriptors. */
 const reducedCapacityMs = 10_000;
-/** Files with asynchronous reads in flight cannot be closed, so their number is limited too. */
+/** Maximum number of files with asynchronous reads in flight. Such files cannot be evicted. */
 const busyFilesMax = 16;
 
 interface CachedFile {
@@ -66,7 +66,7 @@ export class DescriptorCache {
     };
   }
 
-  /** Closes half of the cached descriptors and keeps that capacity for `reducedCapacityMs`. */
+  /** Closes half of the cached files, and lowers the capacity to match for `reducedCapacityMs`. */
   shrink(): void {
     this.#capacity = Math.max(capacityMin, this.#openEntries.size >> 1);
     this.#capacityReducedUntil = this.#clock.elapsed() + reducedCapacityMs;

@@ -1,8 +1,8 @@
 /**
- * Wraps a Disk so that after one failed directory sync, all later syncs of that directory fail
- * until the database is reopened or the directory is recreated. The failure may have lost any
- * pending directory entry, even if a later sync succeeds. For example, a compaction's failed sync
- * may have lost the entry of a new WAL file.
+ * Wraps a Disk to make a failed directory sync permanent. Later syncs of that directory fail until
+ * the database is reopened or the directory is recreated. A later success would prove nothing,
+ * because the failed sync may have lost any pending directory entry. For example, a compaction's
+ * failed sync may have lost the entry of a new WAL file.
  */
 
 import { errorMessage } from "../errors.ts";
@@ -33,12 +33,12 @@ export function withDirectorySyncGuard(disk: Disk): Disk {
     async syncDirectory(directory) {
       throwIfFailed(directory);
       await disk.syncDirectory(directory).catch((error) => recordFailure(directory, error));
-      // A concurrent sync may have failed in the meantime, which invalidates this one.
+      // Fail this sync too if a concurrent sync of the directory failed in the meantime.
       throwIfFailed(directory);
     },
     makeDirectorySync(directory) {
       disk.makeDirectorySync(directory);
-      // An empty directory has no entries that the failed sync could have lost.
+      // Forget the failed sync if the directory is empty, because no file can be lost.
       if (failures.has(directory) && disk.listSync(directory).length === 0) {
         failures.delete(directory);
       }

@@ -1,7 +1,7 @@
 /**
  * Monitors free disk space and keeps a reserve, so that memtables can always be flushed. Puts are
- * rejected below the reserve and resume automatically. Deletes eventually free space, so they may
- * use half of the reserve. Reads are never rejected.
+ * rejected when free space falls below the reserve, and resume automatically. Deletes may use half
+ * of the reserve, because they eventually free space. Reads are never rejected.
  */
 
 import { EngineError, hasCode, isEngineError } from "../errors.ts";
@@ -43,16 +43,16 @@ export class DiskSpaceMonitor {
     if (kind === "normal" || this.#rejectsDeletes) throw error;
   }
 
-  /** True while puts are rejected. Also refreshes a stale reading in the background. */
+  /** True while puts are rejected. Starts a new free-space check if the last one is too old. */
   get isFull(): boolean {
     this.#refreshIfStale();
     return this.#diskFullError !== undefined;
   }
 
   /**
-   * Called after each WAL write. Measures free space again if the last reading is stale, because
-   * compactions and other programs also use space and one ENOSPC fails the WAL permanently. The
-   * start time of the event-loop turn stands in for the current time, which saves a clock read.
+   * Called after each WAL write. Checks free space again if the last check is too old. Checks must
+   * be frequent, because compactions and other programs also use space, and one ENOSPC fails the
+   * WAL permanently. To save a clock read, this method uses the start time of the event-loop turn.
    */
   onWritten(): void {
     if (this.#deps.budget.startedAt - this.#refreshedAt > refreshIntervalMs) void this.refresh();

@@ -17,7 +17,7 @@
 export type OpenMode = "read" | "create" | "reuse";
 
 export interface DiskFile {
-  /** Reads from file offset `position` into `target[at, +length]`. Short only at end of file. */
+  /** Reads from offset `position` into `target[at, +length]`. Reads fewer bytes only at EOF. */
   readSync(target: Uint8Array, at: number, length: number, position: number): number;
   read(target: Uint8Array, at: number, length: number, position: number): Promise<number>;
   /** Writes `source[at, +length]` at file offset `position`. May write fewer bytes. */
@@ -55,13 +55,13 @@ export interface Disk {
   removeDirectorySync(directory: string): void;
   syncDirectorySync(directory: string): void;
   syncDirectory(directory: string): Promise<void>;
-  /** Bytes an unprivileged writer may still use on the file system of `directory`. */
+  /** Returns the free bytes available to non-root users on the file system of `directory`. */
   freeBytes(directory: string): Promise<number>;
-  /** Takes the directory's single-writer lock, or rejects with LOCKED, naming the holder. */
+  /** Takes the directory's single-writer lock. Rejects with LOCKED if it is already held. */
   lock(directory: string): Promise<DiskLock>;
 }
 
-/** A plain object that forwards every call, for wrappers that override a few methods. */
+/** Returns an object that forwards every call to `disk`. Wrappers override some of its methods. */
 export function forwardingDisk(disk: Disk): Disk {
   return {
     openSync: (path, mode) => disk.openSync(path, mode),
@@ -138,7 +138,9 @@ export function readWholeFile(disk: Disk, path: string, bytesMax?: number): Uint
   }
 }
 
-/** Removes a file that no manifest lists. Ignores errors, because the next open deletes it. */
+/**
+ * Removes a file that is not in the manifest. Ignores errors: the next open retries the removal.
+ */
 export function tryRemove(disk: Disk, path: string): void {
   try {
     disk.removeSync(path);

@@ -1,12 +1,15 @@
 /**
- * Prevents callers from starving the event loop. In-memory results resolve as microtasks, so `for
- * (;;) await engine.get(key)` would never let a timer fire. After 1 ms of work in one event-loop
- * turn, promises are deferred to the next turn.
+ * Prevents callers from starving the event loop. In-memory results resolve as microtasks, so a loop
+ * around `await engine.get(key)` would never let a timer fire. After 1 ms of work in one event-loop
+ * turn, the engine defers further results to the next turn.
  */
 import type { Clock } from "./clock.ts";
 
 const budgetPerTurnMs = 1;
-/** Work units (one per small call) between clock reads, which cost as much as a small get. */
+/**
+ * Number of work units between clock reads. One unit is a small call, such as a get. Reading the
+ * clock costs as much as one unit.
+ */
 const unitsPerClockCheck = 16;
 const throttleDelayMs = 2;
 
@@ -74,7 +77,7 @@ export class EventLoopBudget {
       if (resumed > 0 && this.shouldYield(0)) break;
       resume();
       resumed += 1;
-      // Yield three microtasks, so that the waiter and then its caller can run.
+      // Wait three microtasks, so that the resumed function and its caller can run first.
       await undefined;
       await undefined;
       await undefined;

@@ -4,37 +4,37 @@
  */
 import { EngineError } from "../errors.ts";
 
-/** Stored as one line of JSON. A string is empty if its value is unknown or does not apply. */
+/** The content of a LOCK file, as one line of JSON. Unknown or unused string fields are empty. */
 export interface LockRecord {
   readonly pid: number;
   /** Process start time in clock ticks since boot. Detects PID reuse. */
   readonly startTime: string;
   readonly bootId: string;
-  /** The holder's PID namespace. */
+  /** ID of the lock holder's PID namespace, such as "pid:[4026531836]". */
   readonly pids: string;
   readonly hostname: string;
-  /** Wall-clock time of acquisition, in milliseconds. */
+  /** When the lock was acquired, in Unix milliseconds. */
   readonly since: number;
-  /** Unique to each acquisition. */
+  /** A random ID, generated each time the lock is acquired. */
   readonly nonce: string;
   /**
-   * Where the holder's OS-level lock excludes other processes: the ID of its network namespace on
-   * Linux, or the platform name elsewhere.
+   * The scope of the holder's kernel lock. On Linux, this is the ID of the holder's network
+   * namespace. Elsewhere, it is the platform name.
    */
   readonly kernelLock: string;
   /** File name of the Unix socket on which the holder listens to show that it is alive. */
   readonly livenessSocket: string;
-  /** True unless the holder knew the directory to be on a local file system. */
+  /** True if the directory may be on a network file system. */
   readonly isRemote: boolean;
   /**
-   * The field that release 0.1.0 uses for `kernelLock`. It is written empty, because 0.1.0 takes
-   * over the lock if the value matches its own namespace. That takeover is unsafe when the two
-   * processes run different Node versions, as their kernel locks then do not conflict.
+   * Legacy form of `kernelLock`, used by release 0.1.0. Later releases leave it empty, because
+   * 0.1.0 takes over the lock if this value matches its own network namespace. That takeover is
+   * unsafe between different Node versions, because their kernel locks do not exclude each other.
    */
   readonly namespace: string;
   /**
-   * The field that release 0.1.0 uses for `livenessSocket`. It is written empty, because 0.1.0
-   * truncates long socket paths, and could probe the wrong file and take a live holder's lock.
+   * Legacy form of `livenessSocket`, used by release 0.1.0. Later releases leave it empty, because
+   * 0.1.0 truncates long socket paths. It could probe the wrong file and take a live holder's lock.
    */
   readonly socket: string;
 }
@@ -42,8 +42,8 @@ export interface LockRecord {
 export type Liveness = "alive" | "dead" | "unknown";
 
 /**
- * Result of connecting to a lock holder's socket. The socket is "missing" also if the holder exited
- * normally without close(), because Node then removes the socket file.
+ * Result of connecting to a lock holder's socket. If the holder exits normally without calling
+ * close(), Node removes the socket file, and the result is "missing".
  */
 export type SocketState = "listening" | "refused" | "missing" | "unknown";
 
@@ -51,14 +51,14 @@ export type SocketState = "listening" | "refused" | "missing" | "unknown";
 export interface LivenessEvidence {
   /** Result of connecting to the lock holder's liveness socket. */
   readonly socket: SocketState;
-  /** Result of looking up the lock holder's PID, assuming that it ran on this kernel. */
+  /** Result of looking up the lock holder's PID. Valid only if the holder ran on this host. */
   readonly process: Liveness;
 }
 
 export interface LockHolder {
   readonly pid: number;
   readonly hostname: string;
-  /** Wall-clock time of acquisition, in milliseconds. */
+  /** When the lock was acquired, in Unix milliseconds. */
   readonly since: number;
   /** True if the holder is the calling process. */
   readonly isSelf: boolean;
@@ -77,13 +77,13 @@ export function holderLiveness(
   const hasBootIds = holder.bootId !== "" && self.bootId !== "";
   const isSameBoot = hasBootIds && holder.bootId === self.bootId;
   const isSameHost = isSameBoot || holder.hostname === self.hostname;
-  // A holder on another host cannot be checked. On a local file system, however, a different
-  // hostname does not imply another running host, because only one kernel can mount it.
+  // On a network file system, the holder may be on another host, where it cannot be checked. Only
+  // one host can mount a local file system, so the checks below apply even if the hostname differs.
   if (!isSameHost && (holder.isRemote || self.isRemote)) return "unknown";
   if (hasBootIds && !isSameBoot) return "dead";
 
-  // Check the socket and the kernel lock before the PID. The PID may be alive without holding the
-  // lock, if the holder was a terminated worker thread or the directory is a copy.
+  // Check the socket and the kernel lock before the PID. A live process may not hold this lock: the
+  // holder may have been a worker thread that was terminated, or the directory may be a copy.
   if (holder.livenessSocket !== "" && evidence.socket === "refused") return "dead";
   if (holder.kernelLock !== "" && holder.kernelLock === self.kernelLock) return "dead";
 
@@ -102,7 +102,7 @@ export function encodeLockRecord(record: LockRecord): string {
   return `${JSON.stringify(record)}\n`;
 }
 
-/** Returns undefined for an empty, truncated or foreign file. Ignores unknown fields. */
+/** Parses a LOCK file. Returns undefined if it holds no valid record. Ignores unknown fields. */
 export function decodeLockRecord(text: string): LockRecord | undefined {
   let parsed: unknown;
   try {
@@ -144,7 +144,7 @@ function describeHolder(holder: LockHolder | undefined): string {
   if (holder === undefined) return "another process has it open";
   const { pid, hostname, since, isSelf } = holder;
   const subject = isSelf ? `this process (${pid})` : `process ${pid}`;
-  // A damaged record may hold a time for which `toISOString` throws.
+  // A damaged record may hold an invalid time, which would make `toISOString` throw.
   const date = new Date(since);
   const time = Number.isNaN(date.getTime()) ? "an unknown time" : date.toISOString();
   return `${subject} on ${hostname} has had it open since ${time}`;

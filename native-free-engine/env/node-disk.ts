@@ -25,8 +25,8 @@ const asyncSync = promisify(fs.fsync);
 const asyncStatfs = promisify(fs.statfs);
 
 export function nodeDisk(): Disk {
-  // An open descriptor for each locked directory, used to sync it when the process has run out of
-  // descriptors (EMFILE). A failed directory sync would stop writes until the next open.
+  // Keep a descriptor open for each locked directory, so that directory syncs still work when the
+  // process runs out of descriptors. A failed directory sync would stop writes until the next open.
   const reserved = new Map<string, number>();
   const syncWithReservedDescriptor = (directory: string, error: unknown): void => {
     const descriptor = reserved.get(directory);
@@ -178,7 +178,7 @@ class NodeFile implements DiskFile {
     try {
       fs.closeSync(this.#descriptor);
     } catch {
-      // Durability does not depend on close, and the descriptor is freed even if close fails.
+      // Ignore the error. Durability does not depend on close, and the descriptor is freed anyway.
     }
     this.#descriptor = -1;
   }
@@ -193,7 +193,7 @@ function makeSyncedDirectory(directory: string): void {
   const path = resolve(directory);
   const first = makeDirectory(path);
   if (first === undefined) {
-    // Sync the parent of an existing directory too, in case its creator crashed before doing so.
+    // The directory exists, but its creator may have crashed before syncing the parent directory.
     // Ignore permission errors: they mean that another user created the directory.
     try {
       syncDirectorySync(dirname(path));

@@ -35,9 +35,9 @@ import { systemClock } from "./system-clock.ts";
 
 const registryKey = Symbol.for("everwrite.locks");
 const pollIntervalMs = 25;
-/** Polls to wait for a competing process to give up before the open fails with LOCKED. */
+/** Maximum number of checks that a competing process has given up. Then locking fails (LOCKED). */
 const contenderPollsMax = 80;
-/** Time before an empty LOCK file counts as stale. Release 0.1.0 creates it, then writes it. */
+/** Age at which an empty LOCK file is stale. Release 0.1.0 briefly leaves a new LOCK file empty. */
 const emptyFileGraceMs = 1000;
 const takeoverAttemptsMax = 8;
 const recordBytesMax = 4096;
@@ -71,7 +71,7 @@ const localFileSystems = Object.values({
   zfs: 0x2fc12fc1,
 });
 
-/** Rejects with LOCKED, DIRECTORY_INVALID, DISK_FULL or IO. */
+/** Takes the single-writer lock. Rejects with LOCKED, DIRECTORY_INVALID, DISK_FULL or IO. */
 export async function lockDirectory(directory: string): Promise<DiskLock> {
   let lock: DirectoryLock | undefined;
   try {
@@ -96,9 +96,9 @@ class DirectoryLock implements DiskLock {
   readonly #directory: string;
   readonly #lockPath: string;
   readonly #temporaryPath: string;
-  /** Device and inode, which are the same for every path to the directory. */
+  /** The directory's device and inode numbers, which identify it regardless of the path. */
   readonly #directoryId: string;
-  /** True if another user can write to the directory, and so needs access to the lock files. */
+  /** True if other users can write to the directory. They then need access to the lock files. */
   readonly #isWritableByOthers: boolean;
   /** Actions that undo the steps of acquiring the lock. `release` runs them in reverse order. */
   readonly #cleanups: (() => unknown)[] = [];
@@ -138,7 +138,8 @@ class DirectoryLock implements DiskLock {
     if (contenders.some((name) => name < this.#ownRecord.livenessSocket))
       throw await this.#lockedError();
     await this.#waitForContendersToGiveUp(contenders);
-    // A previous holder may have removed our socket as stale between bind() and listen().
+    // Check that our socket file still exists. Between bind() and listen(), it looks stale, so the
+    // previous lock holder may have removed it.
     if ((await this.#probeSocket(this.#ownRecord.livenessSocket)) === "missing")
       throw await this.#lockedError();
 
@@ -167,7 +168,7 @@ class DirectoryLock implements DiskLock {
     }
   }
 
-  /** Rejects a second open in this thread. All copies of the package share the registry. */
+  /** Throws LOCKED if this thread already holds the lock, even via another copy of the package. */
   #registerInThread(): void {
     const scope = globalThis as { [registryKey]?: Map<string, LockHolder> };
     scope[registryKey] ??= new Map();
@@ -213,25 +214,25 @@ class DirectoryLock implements DiskLock {
     };
     const result = tryOpen();
     if (result === "busy") throw await this.#lockedError();
-    // A file system may ignore the exclusive flag, so trust it only if a second open fails.
+    // A file system may ignore the exclusive flag. Rely on the lock only if a second open fails.
     if (result === "opened" && tryOpen() === "busy") {
       this.#ownRecord = { ...this.#ownRecord, kernelLock: platform };
     }
   }
 
-  /** Opens a descriptor that is closed on release. */
+  /** Opens a file descriptor, which stays open until the lock is released. */
   #open(path: string, flags: number): number {
     const descriptor = fs.openSync(path, flags);
     this.#cleanups.push(() => fs.closeSync(descriptor));
     return descriptor;
   }
 
-  /** Listens until release. Returns false if the sandbox or file system forbids the socket. */
+  /** Listens on `path` until the lock is released. Returns false if sockets are not permitted. */
   async #listen(path: string): Promise<boolean> {
     const server = net.createServer((connection) => connection.destroy()).unref();
     try {
       await new Promise<void>((resolve, reject) => {
-        // The handler stays attached to ignore failed accepts, which do not affect the lock.
+        // This handler also absorbs later accept() errors, which do not affect the lock.
         server.on("error", reject);
         // Without `exclusive`, node:cluster workers would share the primary's socket.
         server.listen({ path, exclusive: true }, resolve);
@@ -248,7 +249,7 @@ class DirectoryLock implements DiskLock {
 
   // Step 2: liveness sockets.
 
-  /** Addresses the directory by descriptor, so that a path of any length fits in `sun_path`. */
+  /** Refers to the directory as /proc/self/fd/N, so that socket paths always fit in `sun_path`. */
   #shortenSocketDirectory(): void {
     const path = `/proc/self/fd/${this.#open(this.#directory, fs.constants.O_RDONLY)}`;
     if (tryOptionalCall(() => fs.existsSync(path))) this.#socketDirectory = path;
@@ -309,7 +310,7 @@ class DirectoryLock implements DiskLock {
     return contenders;
   }
 
-  /** Waits for competing processes to give up. Throws LOCKED if one gets the lock or on timeout. */
+  /** Waits for competing processes to give up. Throws LOCKED on timeout or if one of them wins. */
   async #waitForContendersToGiveUp(contenders: readonly string[]): Promise<void> {
     let remaining = contenders;
     for (let poll = 0; remaining.length > 0; poll++) {
@@ -334,7 +335,7 @@ class DirectoryLock implements DiskLock {
 
   // Step 3: the LOCK file.
 
-  /** Writes the LOCK file. Returns false on a full disk: the lock is then held without it. */
+  /** Writes the LOCK file. On a full disk, returns false and holds the lock without the file. */
   async #publishRecord(): Promise<boolean> {
     const { livenessSocket, kernelLock } = this.#ownRecord;
     const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
@@ -355,7 +356,7 @@ class DirectoryLock implements DiskLock {
         if (isExclusive && hasCode(error, "ENOSPC", "EDQUOT")) return false;
         throw error;
       }
-      // Let a concurrent takeover finish before the caller verifies the record.
+      // Another process may be replacing LOCK too. Let it finish before the caller rereads LOCK.
       if (!isExclusive) await systemClock.sleep(pollIntervalMs);
       return true;
     }
@@ -391,8 +392,8 @@ class DirectoryLock implements DiskLock {
   }
 
   /**
-   * Deletes LOCK if it still contains the text `stale`. The file is renamed and checked again
-   * first, so that it can be restored if another process has just replaced it.
+   * Deletes LOCK if its content still equals the `stale` argument. Renames the file and rereads it
+   * first. If another process has just written a new record, the file is restored.
    */
   #removeStaleRecord(stale: string): void {
     if (readLockFile(this.#lockPath) !== stale) return;
@@ -443,7 +444,7 @@ class DirectoryLock implements DiskLock {
     return liveness === "alive" ? this.#holderOf(record) : undefined;
   }
 
-  /** Builds the LOCKED error. Waits briefly for the holder's LOCK file, to name the holder. */
+  /** Builds the LOCKED error. Waits briefly for a LOCK file, so the error can name the holder. */
   async #lockedError(): Promise<EngineError> {
     let holder = await this.#liveHolder();
     for (let poll = 0; holder === undefined && poll < 2; poll++) {
@@ -481,11 +482,14 @@ function isOnLocalFileSystem(realPath: string): boolean {
   if (process.platform === "win32") return !realPath.startsWith("\\\\");
   const { type } = fs.statfsSync(realPath, { bigint: true });
   if (process.platform === "linux") return localFileSystems.includes(Number(type & 0xffffffffn));
-  // Other platforms have no fixed file system type numbers, so compare with the type of "/".
+  // Other platforms have no fixed type numbers. Assume a local file system if it matches "/".
   return type === fs.statfsSync("/", { bigint: true }).type;
 }
 
-/** Reads LOCK, or returns undefined if absent. Other errors throw: the holder may be alive. */
+/**
+ * Reads LOCK, or returns undefined if it does not exist. Throws on any other error, because an
+ * unreadable file may belong to a live holder.
+ */
 function readLockFile(path: string): string | undefined {
   let descriptor: number;
   try {
@@ -502,7 +506,7 @@ function readLockFile(path: string): string | undefined {
   }
 }
 
-/** Fails with EEXIST if the target exists. Copies on file systems without hard links. */
+/** Hard-links a file, or copies it if linking fails. Throws EEXIST if `target` exists. */
 function linkOrCopy(source: string, target: string): void {
   try {
     fs.linkSync(source, target);
@@ -517,7 +521,7 @@ function processLiveness(record: LockRecord): Liveness {
   try {
     process.kill(record.pid, 0);
   } catch (error) {
-    // EPERM means that the process exists.
+    // Only ESRCH proves that the process is dead. EPERM means that it exists.
     if (hasCode(error, "ESRCH")) return "dead";
   }
   if (isProcFromOtherPidNamespace()) return "unknown";
@@ -526,7 +530,7 @@ function processLiveness(record: LockRecord): Liveness {
   return isZombie || isReused ? "dead" : "alive";
 }
 
-/** True if /proc belongs to another PID namespace, so that its PIDs name other processes. */
+/** True if /proc belongs to another PID namespace. Local PIDs cannot be looked up there. */
 function isProcFromOtherPidNamespace(): boolean {
   const pid = tryOptionalCall(() => fs.readlinkSync("/proc/self"));
   return pid !== undefined && Number(pid) !== process.pid;
@@ -540,9 +544,10 @@ function processStat(pid: number): { isZombie: boolean; startTime: string } {
 }
 
 /**
- * Checks from the host whether a lock holder inside a container is alive. Used if the holder has no
- * liveness socket, like release 0.1.0 with a long path. Searches /proc for a process that has PID
- * `innerPid` in its container and whose network namespace has the directory's abstract socket.
+ * Checks from the host whether a lock holder inside a container is alive. This is needed if the
+ * holder has no liveness socket, as with release 0.1.0 and a long path. Searches /proc for
+ * processes with container PID `innerPid`. The holder is alive if the directory's abstract socket
+ * is bound in the network namespace of such a process.
  */
 function containerLiveness(innerPid: number, identity: string): Liveness {
   const ownSockets = abstractSockets("self", identity);
@@ -558,7 +563,10 @@ function containerLiveness(innerPid: number, identity: string): Liveness {
   return "dead";
 }
 
-/** Lists a directory's abstract sockets in a process's network namespace. "@" is a zero byte. */
+/**
+ * Lists the abstract sockets that lock the directory, as seen from the network namespace of process
+ * `pid`. /proc prints each zero byte of a socket name as "@".
+ */
 function abstractSockets(pid: string, identity: string): string[] | undefined {
   const table = readProc(`${pid}/net/unix`);
   if (table === undefined) return undefined;
@@ -573,7 +581,7 @@ function readProc(path: string): string | undefined {
   return tryOptionalCall(() => fs.readFileSync(`/proc/${path}`, "latin1"));
 }
 
-/** Returns undefined if the platform, the file system or permissions do not allow the call. */
+/** Runs `call`. Returns undefined if it fails, for example on an unsupported platform. */
 function tryOptionalCall<T>(call: () => T): T | undefined {
   try {
     return call();
@@ -583,7 +591,7 @@ function tryOptionalCall<T>(call: () => T): T | undefined {
   }
 }
 
-/** Rethrows out-of-descriptor and out-of-memory errors, which must not skip a locking step. */
+/** Rethrows if descriptors or memory ran out. Ignoring such an error would skip a locking step. */
 function rethrowIfResourceExhausted(error: unknown): void {
   if (hasCode(error, "EMFILE", "ENFILE", "ENOMEM", "ENOBUFS")) throw error;
 }

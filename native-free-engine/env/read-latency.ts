@@ -1,17 +1,17 @@
 /**
- * Chooses between synchronous and asynchronous reads. A page-cached read takes about 1 µs directly
- * and 40 µs through the thread pool; an uncached read takes milliseconds. One slow read switches to
- * asynchronous mode, and several consecutive fast reads switch back.
+ * Chooses between synchronous and asynchronous reads. A read from the page cache takes about 1 µs
+ * synchronously and 40 µs asynchronously. A read from the disk takes milliseconds. The engine
+ * switches to asynchronous mode after one slow read, and back after several consecutive fast reads.
  */
 import type { Clock } from "./clock.ts";
 
-/** A synchronous read slower than this switches to asynchronous mode. */
+/** If a synchronous read takes longer than this, later reads are asynchronous. */
 export const slowReadMs = 2;
 /** An asynchronous read counts as fast below this latency, excluding queueing. */
 export const fastReadMs = 1;
 /** Consecutive fast reads needed to return to synchronous mode. */
 export const fastReadsNeeded = 3;
-/** Default size of Node's thread pool, used to discount queueing time. */
+/** Default size of Node's thread pool. Used to estimate how long a read waited for a thread. */
 const poolThreads = 4;
 
 export class ReadLatencyMonitor {

@@ -5,9 +5,9 @@ const retryDelayMs = 100;
 const retriesMax = 10;
 
 /**
- * Retries for one second when file descriptors or threads run out. After that, operations fail
- * without a retry until one succeeds. Waiting longer could deadlock an application that releases
- * its own descriptors only after the operation returns.
+ * Retries an operation for one second when file descriptors or threads run out. Retries are then
+ * disabled until an operation succeeds. Waiting longer could cause a deadlock, because the
+ * application may be waiting for the operation before it closes its own files.
  */
 export class ShortageRetries {
   readonly #clock: Clock;
@@ -17,7 +17,7 @@ export class ShortageRetries {
     this.#clock = clock;
   }
 
-  /** Resolves with whether to retry. Always yields, so a caller's loop cannot starve timers. */
+  /** Waits at least one event-loop turn, then resolves to true if the caller should retry. */
   async wait(): Promise<boolean> {
     this.#consecutiveFailures += 1;
     const mayRetry = this.#consecutiveFailures <= retriesMax;

@@ -14,7 +14,9 @@ function nextTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-/** Node's timers can fire a fraction of a millisecond early, so re-arm until the deadline. */
+/**
+ * Sleeps until `deadline`. Node's timers can fire slightly early, so the timer may be set again.
+ */
 function sleepUntil(deadline: number): Promise<void> {
   return new Promise((resolve) => {
     const onTimer = (): void => {

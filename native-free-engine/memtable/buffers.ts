@@ -10,7 +10,7 @@ export interface MemtableBuffers {
   readonly keys: Int32Array;
 }
 
-/** Holds the buffers of one flushed memtable for reuse by the next. */
+/** Holds the buffers of one flushed memtable, so that the next memtable can reuse them. */
 export class SpareBuffers {
   #buffers: MemtableBuffers | undefined;
 
@@ -30,13 +30,13 @@ export class SpareBuffers {
 }
 
 /**
- * Above these sizes, buffers grow straight to their maximum. Each large copy or rehash takes
- * several milliseconds, whereas untouched pages cost nothing.
+ * A buffer that outgrows these sizes is expanded to its maximum size in one step. Each further step
+ * would spend several milliseconds copying or rehashing, whereas unused memory pages cost nothing.
  */
 const gradualGrowthBytesMax = 1 << 20;
 const gradualGrowthSlotsMax = 1 << 14;
 
-/** Initial memtable size. Small, as a program may open many databases and write to few. */
+/** Initial memtable size. It is small because a program may open many mostly idle databases. */
 const initialArenaBytes = 64 << 10;
 const initialIndexSlots = 1 << 10;
 
@@ -72,7 +72,7 @@ export function nextSlotCount(slots: number, bytesMax: number): number {
     : Math.max(2 * slots, indexSlotCountFor(bytesMax));
 }
 
-/** Rounds up to a multiple of 8 that fits at least the file header. */
+/** Returns `bytes` rounded up to a multiple of 8, but at least the size of the WAL file header. */
 export function arenaBytesFor(bytes: number): number {
   return (Math.max(bytes, fileHeaderBytes) + 7) & ~7;
 }

@@ -28,7 +28,7 @@ export class MemtableCursor implements Cursor {
   readonly #visibleEndOffset: number;
   readonly #commonPrefixLength: number;
   readonly #entry = newLookupResult();
-  /** Memtable offsets of the keys in the current key range (a `MemtableOrder` bucket), sorted. */
+  /** The keys of the current `MemtableOrder` bucket, as memtable offsets in key order. */
   #bucketKeys = noKeys;
   #indexInBucket = 0;
 

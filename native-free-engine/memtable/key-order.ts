@@ -1,31 +1,35 @@
 /**
  * Sorts a memtable's keys lazily, so that puts do no sorting and a scan sorts only what it reads.
  *
- * Keys are partitioned into buckets by range, with boundaries sampled from all keys. New keys join
- * their bucket's unsorted tail. When a cursor reaches a bucket, the bucket is sorted, or split if
- * it is too large. A 50-entry scan after a put takes 30 µs, against 60 to 70 with one array.
+ * Keys are partitioned into buckets by range. The boundaries are sampled from all keys. A new key
+ * is appended to its bucket unsorted. When a cursor reaches a bucket, the bucket is sorted, or
+ * split if it is too large. A 50-entry scan after a put takes 30 µs, compared with 60 to 70 µs
+ * without buckets.
  *
- * Distributing the keys of a full memtable takes 30 to 40 ms, so it runs in batches between which
- * the caller can yield. Sorting allocates a new array, so arrays held by cursors never change.
- * Cursors recognize newer keys by their arena offsets and skip them.
+ * Assigning all keys of a full memtable to buckets takes 30 to 40 ms, so the work is done in
+ * batches. Sorting allocates a new array, so arrays held by cursors never change. A cursor skips
+ * keys written after it was opened, which it recognizes by their arena offsets.
  */
 import { compareBytes, keyHead, sharedPrefixBytes } from "../base/bytes.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 import { mergeOperations, sortOperations } from "./sort-operations.ts";
 
-/** Largest bucket that is sorted whole (in under 0.1 ms). A larger bucket is split first. */
+/** Maximum keys to sort at once, which takes under 0.1 ms. A larger bucket is split first. */
 const bucketKeysMax = 512;
 /** Buckets start half full, so that they are not split again soon. */
 const bucketKeysTarget = bucketKeysMax / 2;
 /**
- * A bucket with this many unsorted keys is split without waiting for a scan to reach it, which
- * takes 1 ms. Otherwise keys written in ascending order would all collect in the last bucket.
+ * A bucket with this many unsorted keys is split even if no scan has reached it. Otherwise keys
+ * written in ascending order would all collect in the last bucket. The split takes 1 ms.
  */
 const eagerSplitKeys = 4096;
-/** Keys sampled per bucket to choose boundaries. With 8, few buckets get twice their share. */
+/** Keys sampled per bucket to choose boundaries. With 8, few buckets are twice the average size. */
 const samplesPerBucket = 8;
 const bucketsPerSplitMax = 1024;
-/** Keys assigned to buckets per step: 0.3 ms of work, but 10 ms before JIT, so start smaller. */
+/**
+ * Maximum keys assigned to buckets in one batch. A full batch takes 0.3 ms, but 10 ms before V8 has
+ * optimized the code, so the first batches are smaller.
+ */
 const batchKeysMax = 1024;
 const initialBatchKeys = 64;
 
@@ -44,7 +48,7 @@ export class MemtableOrder {
   readonly #buckets: Bucket[] = [];
   /** Buckets that reached `eagerSplitKeys`. Each `addBatch` call splits one. */
   readonly #oversizedBuckets: Bucket[] = [];
-  /** The `keyHead` of each bucket's lower bound after the common prefix, for binary search. */
+  /** Each bucket's lower bound as a number, for binary search. See `keyHead`. */
   #lowerBoundKeyHeads = new Float64Array(0);
   /** Length of the prefix that all keys have in common. */
   #prefixLength = 0;
@@ -100,12 +104,12 @@ export class MemtableOrder {
     return this.#nextBucketKeys(index, -1) ?? this.#nextBucketKeys(index + 1, 1) ?? noKeys;
   }
 
-  /** Returns the sorted keys of the bucket next to `keys` in direction `step`. */
+  /** Given one bucket's `keys`, returns those of the next (`step` 1) or previous (-1) bucket. */
   adjacentBucket(keys: Int32Array, step: 1 | -1): Int32Array | undefined {
     const last = keys[step > 0 ? keys.length - 1 : 0];
     if (last === undefined) return undefined;
-    // Find the bucket again by key, because it may have been split since `keys` was returned. Any
-    // keys skipped as a result were written after the cursor opened, so it must not see them.
+    // Look up the bucket by key, because it may have been split since `keys` was returned. This may
+    // skip keys written after the cursor was opened, but the cursor must not see those anyway.
     const index = this.#findBucket(this.#arena, this.#keyOffset(last), this.#keyLength(last));
     return this.#nextBucketKeys(index + step, step);
   }
@@ -187,7 +191,10 @@ export class MemtableOrder {
     return bucketCount;
   }
 
-  /** Replaces a bucket with empty ones, sampling bounds from `offsets`. Returns their count. */
+  /**
+   * Replaces a bucket with several empty buckets, and returns their number. Their boundaries are
+   * sampled from the keys in `offsets`.
+   */
   #createBuckets(index: number, offsets: Int32Array): number {
     const bucketCount = Math.min(bucketsPerSplitMax, Math.round(offsets.length / bucketKeysTarget));
     const samples = sampleKeys(offsets, bucketCount * samplesPerBucket);
@@ -231,7 +238,7 @@ export class MemtableOrder {
     return this.#bisect(keyHead(key, at + prefixLength, length - prefixLength), key, at, length);
   }
 
-  /** Binary search for the bucket of a key that starts with the common prefix. */
+  /** Finds the bucket of `key` by binary search. `key` must start with the common prefix. */
   #bisect(head: number, key: Uint8Array, at: number, length: number): number {
     const heads = this.#lowerBoundKeyHeads;
     let low = 1;

@@ -1,9 +1,9 @@
 /**
  * The memtable: an arena with the same bytes as its WAL file (see wal/operation.ts), plus an
- * open-addressing hash index. Versions of a key are linked newest first by `previous` offsets.
+ * open-addressing hash index. Each version of a key stores the offset of the previous version.
  *
- * Compared with a `Map` of strings, an insert takes 69 ns instead of 176, a hit 180 instead of 230,
- * and neither allocates. The arena is shared memory, so the flush thread reads it in place.
+ * An insert takes 69 ns and a successful lookup 180 ns, compared with 176 ns and 230 ns for a `Map`
+ * of strings. Neither allocates. The arena is shared memory, so the flush thread reads it in place.
  */
 
 import type { BytesInput } from "../api.ts";
@@ -49,9 +49,9 @@ export interface MemtableOptions {
   readonly hashSeed: number;
   /** Maximum size of the arena. */
   readonly bytesMax: number;
-  /** Allocates the full size up front. Set once the workload has filled a memtable. */
+  /** Allocates `bytesMax` at once instead of growing. Set after the first memtable is sealed. */
   readonly allocatesFullSize: boolean;
-  /** Recycled buffers from an unreferenced memtable of the same size. */
+  /** Buffers to reuse. They come from a flushed memtable of the same size. */
   readonly buffers?: MemtableBuffers | undefined;
 }
 
@@ -67,17 +67,17 @@ export class Memtable {
   #nodeBuffer: Buffer;
   /** Offset of the next operation or record. */
   #endOffset = fileHeaderBytes;
-  /** Hash table of (offset of the key's newest operation, key hash). Offset 0 means empty. */
+  /** Each slot holds the offset of a key's newest operation (0 if empty) and the key's hash. */
   #hashIndex: Int32Array;
   #hashSlotMask: number;
   /** Offset of the first operation of each key, in order of arrival. */
   #keyOffsets: Int32Array;
   #keyCount = 0;
-  /** One bit per 32 arena bytes, set if an operation starting there has a newer version. */
+  /** One bit per 32 arena bytes. A set bit means that an entry in those bytes was overwritten. */
   #overwrittenBitmap: Uint8Array;
-  /** Created lazily by the first scan. */
+  /** The sorted order of the keys. The first scan creates it. */
   #keyOrder: MemtableOrder | undefined;
-  /** Number of read views that pin this memtable, possibly beyond its flush. */
+  /** Number of read views that use this memtable. They may still use it after it is flushed. */
   #readerCount = 0;
 
   constructor(options: MemtableOptions) {
@@ -134,7 +134,7 @@ export class Memtable {
     this.#readerCount -= 1;
   }
 
-  /** Invalidates the memtable and returns its buffers, or returns undefined if it has readers. */
+  /** Hands over the buffers for reuse. Returns undefined if readers still use the memtable. */
   takeBuffers(): MemtableBuffers | undefined {
     if (this.#readerCount > 0) return undefined;
     return {
@@ -187,8 +187,8 @@ export class Memtable {
   }
 
   /**
-   * Appends an operation and returns its offset. Call `ensureCapacity` with its encoded size first,
-   * and `index` afterwards to make it visible to lookups.
+   * Appends an operation and returns its offset. Call `ensureCapacity` first. Lookups find the
+   * operation only after `index()` is called.
    */
   encode(kind: number, key: BytesInput, value: BytesInput, expiry: number): number {
     const at = this.#endOffset;
@@ -210,7 +210,7 @@ export class Memtable {
     return at;
   }
 
-  /** Appends encoded operations from another WAL and returns the offset of the first. */
+  /** Appends encoded operations from another WAL and returns the offset where they start. */
   copyOperations(source: Uint8Array, from: number, end: number): number {
     const at = this.#endOffset;
     this.#arena.set(source.subarray(from, end), at);
@@ -218,7 +218,7 @@ export class Memtable {
     return at;
   }
 
-  /** Like `index`, for an operation that was copied or read from disk. */
+  /** Like `index()`, for an operation that was copied or read from disk. */
   reindex(at: number): void {
     this.#arenaWords[at >>> 2] = 0; // The stored `previous` offset may be invalid here.
     this.index(at);
@@ -247,7 +247,7 @@ export class Memtable {
     return at + operationBytes(kind, keyLength, valueLength);
   }
 
-  /** Fills `result` with the key's newest operation below offset `limit`, even a tombstone. */
+  /** Finds the key's newest put or delete below offset `limit`, and stores it in `result`. */
   find(
     key: Uint8Array,
     length: number,
@@ -269,7 +269,7 @@ export class Memtable {
    */
   newestVersion(first: number, limit: number): number {
     if (first >= limit) return 0;
-    // Skip the hash lookup if the key was never overwritten: a scan step takes 80 ns, not 270.
+    // Skip the hash lookup if the key was never overwritten. A scan step drops from 270 to 80 ns.
     if ((this.#overwrittenBitmap[first >>> 8]! & (1 << ((first >>> 5) & 7))) === 0) return first;
     const kindAndKey = this.#arenaWords[(first >>> 2) + 1]!;
     const keyAt = keyOffset(first, kindAndKey >>> 24);
@@ -294,8 +294,8 @@ export class Memtable {
   }
 
   /**
-   * Returns the key order, covering at least the keys written below offset `limit`. It stays valid
-   * during later writes, because newer keys have higher offsets.
+   * Returns a sorted view that contains all keys written below offset `limit`. Later writes do not
+   * invalidate the view, because they have higher offsets.
    */
   order(limit: number): MemtableOrder {
     this.#keyOrder ??= new MemtableOrder(this.#arena, this.#arenaWords);
@@ -303,7 +303,7 @@ export class Memtable {
     return this.#keyOrder;
   }
 
-  /** Does one step of ordering the keys below offset `limit`. Returns true when finished. */
+  /** Adds a batch of keys to the sorted view. Returns true once it has all keys below `limit`. */
   sortNextBatch(limit: number): boolean {
     this.#keyOrder ??= new MemtableOrder(this.#arena, this.#arenaWords);
     if (this.#isOrderedUpTo(this.#keyOrder, limit)) return true;

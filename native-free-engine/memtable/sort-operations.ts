@@ -1,8 +1,10 @@
 /**
- * Sorts arena operations by key, then newest first. Each entry packs 40 key bits and a 24-bit index
- * into a BigUint64Array, which sorts natively in 115 ns per entry instead of 426 with a comparator.
- * Ties are then sorted by full key. Bits that are equal in all keys are skipped, so 40 bits cover
- * ten decimal digits, and 131,000 such keys sort in 60 % of the time.
+ * Sorts memtable operations by key, then newest first. Each operation gets a 64-bit sort key: 40
+ * bits of its key and a 24-bit index. A BigUint64Array sorts these in 115 ns per entry, compared
+ * with 426 ns for a comparator. Ties are then sorted by full key.
+ *
+ * Sort keys omit the bits that are equal in all keys, so 40 bits can cover ten decimal digits. This
+ * saves 40% of the time to sort 131,000 decimal keys.
  */
 
 import { assert } from "../base/assert.ts";
@@ -10,9 +12,9 @@ import { compareBytes, sharedPrefixBytes } from "../base/bytes.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 
 const indexBits = 24;
-/** Minimum key count at which it pays to find the bits that differ between keys before sorting. */
+/** With at least this many keys, sort keys are built only from the bits that vary between keys. */
 const bitSelectionKeysMin = 4096;
-/** Runs of ties up to this length use insertion sort, which avoids comparator calls. */
+/** Groups of tied keys up to this size use insertion sort, which avoids comparator calls. */
 const insertionSortMax = 16;
 const indexMask = (1 << indexBits) - 1;
 
@@ -109,7 +111,7 @@ export function compareKeys(arena: Uint8Array, words: Int32Array, a: number, b: 
   return compareBytes(arena, aAt, aKey & keyLengthMask, arena, bAt, bKey & keyLengthMask);
 }
 
-/** Returns the first index at or after `from` with a key not less than that of `operation`. */
+/** Returns the index at which `operation` belongs in `sorted`. The search starts at `from`. */
 function lowerBound(
   arena: Uint8Array,
   words: Int32Array,
@@ -118,7 +120,7 @@ function lowerBound(
   operation: number,
 ): number {
   let low = from;
-  // Gallop before the binary search, because new keys are often close together.
+  // Narrow the range by exponential search first, because new keys are often close together.
   let step = 1;
   while (low + step <= sorted.length) {
     if (compareKeys(arena, words, sorted[low + step - 1]!, operation) >= 0) break;
@@ -149,7 +151,7 @@ function commonPrefixLength(arena: Uint8Array, words: Int32Array, offsets: Int32
   return shared;
 }
 
-/** Sorts by full key each group of operations that the 40-bit sort keys left tied. */
+/** Finds each group of operations with equal 40-bit sort keys, and sorts the group by full key. */
 function sortTies(
   arena: Uint8Array,
   words: Int32Array,
@@ -203,7 +205,7 @@ const earlyExitKeyCount = 256;
 export interface DiscriminatingBits {
   /** Offsets of the key bytes that vary, in ascending order. */
   readonly positions: Int32Array;
-  /** Lookup table: at `256 * i + byte`, what that byte at `positions[i]` adds to the sort key. */
+  /** `weights[256 * i + b]` is added to the sort key if the key has byte `b` at `positions[i]`. */
   readonly weights: Float64Array;
 }
 

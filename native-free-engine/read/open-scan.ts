@@ -97,7 +97,7 @@ function parseLimit(limit: number | undefined): number {
   throw new TypeError(`limit must be a whole number or -1 for all, got ${actual}`);
 }
 
-/** Does one batch of key ordering. Returns true once every memtable is ready to scan. */
+/** Does one step of sorting the memtables. Returns true once every memtable is ready to scan. */
 function advanceMemtableOrder(memtables: readonly Memtable[], sequence: number): boolean {
   return memtables.every((memtable) =>
     memtable.sortNextBatch(visibleEndOffset(memtable, sequence)),
@@ -109,7 +109,10 @@ function visibleEndOffset(memtable: Memtable, sequence: number): number {
   return sequence + 1 - memtable.firstSequence;
 }
 
-/** Creates a scan's cursors, newest first: one per memtable, level 0 table and deeper level. */
+/**
+ * Creates a scan's cursors, newest data first. Each memtable and each level 0 table gets its own
+ * cursor. Each deeper level gets one cursor for all its tables.
+ */
 function createCursors(
   deps: OpenScanDeps,
   view: ReadView,
@@ -130,7 +133,7 @@ function createCursors(
   // Use plain loops: flatMap took 7 % of the time of a one-entry scan.
   const keys = memtables.map((memtable) => orderOf(memtable).commonPrefix());
   for (const { info } of level0) keys.push(info.smallest, info.largest);
-  // A prefix shared by a level's first and last keys is shared by all keys between them.
+  // The first and last keys of a level are enough to determine the level's common prefix.
   for (const run of runs) keys.push(run[0]!.info.smallest, run.at(-1)!.info.largest);
   const skip = commonPrefixLength(keys);
   const allowsSyncRead = () => deps.readLatency.allowsSyncReads();

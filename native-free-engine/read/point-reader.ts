@@ -1,7 +1,7 @@
 /**
- * Point reads. The search order is the active memtable, sealed memtables, level 0 newest first,
- * then one table per deeper level. The first match wins, even a tombstone. Reads are synchronous
- * unless they miss the cache while the disk is slow.
+ * Point reads. A lookup searches the active memtable, the sealed memtables, level 0 (newest table
+ * first), then one table per deeper level. It stops at the first value or tombstone for the key.
+ * Lookups are synchronous, except for cache misses on a slow disk.
  */
 
 import { copyRangeForCaller } from "../base/copy-out.ts";
@@ -25,7 +25,7 @@ import type { LsmTree } from "./tree.ts";
 type Value = Uint8Array | undefined;
 type Key = string | Uint8Array;
 
-/** getMany yields to the event loop if it exceeds this key count or value size. */
+/** Above this many keys or value bytes, getMany works in steps and lets the event loop run. */
 const keysPerSlice = 256;
 const bytesPerSlice = 256 << 10;
 /** Copying 4 KiB of a value counts as one unit of the event-loop budget. */
@@ -58,7 +58,7 @@ export class PointReader {
     return this.#find(key, mark) === present ? this.#copyValue(sharedResult, mark) : undefined;
   }
 
-  /** Returns the value at call time, even if the promise resolves later. */
+  /** Returns the value that the key has now. Later writes do not affect the result. */
   get(key: Key, mark: SnapshotMark | undefined): Promise<Value> {
     const outcome = this.#find(key, mark, this.#readLatency);
     if (outcome === needsDisk) return this.#readAsync([key], mark).then((values) => values[0]);
@@ -101,8 +101,8 @@ export class PointReader {
   }
 
   /**
-   * Looks up `key` and stores the entry, even a tombstone, in `sharedResult`. Returns `present`,
-   * `absent` or `needsDisk`. If `readLatency` is omitted, always reads the disk synchronously.
+   * Looks up `key` and stores its value or tombstone in `sharedResult`. Returns `present`, `absent`
+   * or `needsDisk`. If `readLatency` is omitted, disk reads are always synchronous.
    */
   #find(key: Key, mark: SnapshotMark | undefined, readLatency?: ReadLatencyMonitor): number {
     const length = loadKey(key);
@@ -133,7 +133,7 @@ export class PointReader {
     return result.expiry <= (mark === undefined ? this.#clock.now() : mark.time);
   }
 
-  /** Reads all keys from one view, yielding as needed. `values` holds results already read. */
+  /** Reads the keys asynchronously from one read view. `values` holds the results found so far. */
   async #readAsync(
     keys: readonly Key[],
     snapshot: SnapshotMark | undefined,
@@ -192,7 +192,7 @@ export class PointReader {
   }
 }
 
-/** Searches the tables for `keyBuffer`'s key. A cache miss on a slow disk gives `needsDisk`. */
+/** Searches the tables for the key in `keyBuffer`. Returns `present`, `absent` or `needsDisk`. */
 function findInTables(
   set: TableSet,
   length: number,
@@ -223,7 +223,7 @@ function findInTable(
   readLatency: ReadLatencyMonitor | undefined,
 ): number {
   if (handle.info.minSequence > sequence) return absent;
-  // Check per table, because a slow read of the previous table disables synchronous reads.
+  // Check again for each table: reading the previous table may have shown that the disk is slow.
   const mayBlock = readLatency === undefined || readLatency.allowsSyncReads();
   if (!(mayBlock || handle.isOpen)) return needsDisk;
   return handle.table().find(keyBuffer, 0, length, hash, sequence, sharedResult, mayBlock);

@@ -1,6 +1,6 @@
 /**
- * Tracks open snapshots, so that flushes and compactions keep the versions that they can see. A
- * snapshot is only a sequence number and a timestamp; it pins no files or memtables.
+ * Tracks open snapshots, so that flushes and compactions keep every version visible to a snapshot.
+ * A snapshot is only a sequence number and a timestamp. It pins no files or memtables.
  */
 
 import type { Snapshot } from "../api.ts";
@@ -10,7 +10,7 @@ import type { SnapshotMark } from "../iterator/visibility.ts";
 export class SnapshotList {
   readonly #openSnapshots = new Set<LiveSnapshot>();
 
-  /** Creates a snapshot of the sequence numbers below `end`. Expiry is evaluated at `time`. */
+  /** Creates a snapshot that sees writes below sequence `end`, and checks TTLs against `time`. */
   take(end: number, time: number): Snapshot {
     const snapshot = new LiveSnapshot(this.#openSnapshots, { sequence: end - 1, time });
     this.#openSnapshots.add(snapshot);

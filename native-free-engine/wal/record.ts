@@ -12,7 +12,10 @@ export const formatVersion = 1;
 export const fileHeaderBytes = 64;
 export const recordHeaderBytes = 24;
 
-/** Record types: a group of writes, a seal (ends a WAL or confirms an edit), a manifest edit. */
+/**
+ * Record types. A group holds the writes of one group commit. An edit holds a manifest change. A
+ * seal marks the preceding WAL or manifest records as complete.
+ */
 export const recordTypeGroup = 1;
 export const recordTypeSeal = 2;
 export const recordTypeEdit = 16;
@@ -23,7 +26,7 @@ export const manifestMagic = "EVRWTMAN";
 export interface FileHeader {
   readonly magic: string;
   readonly number: number;
-  /** In a WAL, the sequence number of byte 0. In a manifest, 0. */
+  /** In a WAL, an operation's sequence number is this value plus its offset. In a manifest, 0. */
   readonly firstSequence: number;
   /** Number and length of the preceding file. Both are 0 if there is none. */
   readonly previousNumber: number;
@@ -35,7 +38,7 @@ export interface RecordFields {
   readonly payloadBytes: number;
   /** WAL only: the number of operations in the payload. */
   readonly operations: number;
-  /** WAL only: all lower sequence numbers were durable before this record was written. */
+  /** WAL only: all operations below this sequence were synced before this record was written. */
   readonly durableSequence: number;
 }
 
@@ -61,7 +64,7 @@ export function writeFileHeader(bytes: Uint8Array, at: number, header: FileHeade
   writeU32(bytes, at + 60, hash32(bytes, at, 60, header.number >>> 0));
 }
 
-/** Decodes a file header. Rejects a renamed file, as `expected.number` comes from its name. */
+/** Decodes a file header. The header must match the file number from the file's name. */
 export function readFileHeader(
   bytes: Uint8Array,
   length: number,

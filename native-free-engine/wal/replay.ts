@@ -1,7 +1,7 @@
 /**
  * Replays WAL files. Replay stops at the first unreadable record and drops the rest as a torn tail.
- * If a later record or the manifest shows that the unreadable bytes were once durable, it throws
- * CORRUPTION instead. Sequence numbers continue across files, so the rule spans all WALs.
+ * If the manifest or a later record shows that the unreadable bytes had been synced, replay throws
+ * CORRUPTION instead. That later record may be in a newer WAL file.
  */
 import { assert } from "../base/assert.ts";
 import { trimTrailingZeros } from "../base/bytes.ts";
@@ -67,8 +67,8 @@ interface ParsedLog {
 }
 
 /**
- * Reads the WALs in `numbers`, which must be ascending. No WAL may start before `nextSequence`.
- * Throws CORRUPTION, FORMAT_TOO_NEW or a system error.
+ * Reads the WALs with the file numbers in `numbers`, which must be ascending. A WAL is invalid if
+ * its first sequence is below `nextSequence`. Throws CORRUPTION, FORMAT_TOO_NEW or a system error.
  */
 export function replayLogs(options: {
   readonly disk: Disk;
@@ -171,8 +171,8 @@ function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
 }
 
 /**
- * Returns a message if the first WAL's predecessor is needed but missing. A crash can lose an
- * unsynced WAL file and keep a later one, which must then be dropped too.
+ * Returns an error message if an unflushed WAL is missing before `first`. A crash can lose an
+ * unsynced WAL file but keep a newer one. Replay must then drop the newer WAL too.
  */
 function describeMissingPredecessor(oldestNeeded: number, first?: LoadedLog): string | undefined {
   const result = first?.header;
@@ -190,7 +190,7 @@ function describeGap(parsed: ParsedLog, previous: SealedLog | undefined): string
   return `${expected}, but ${logName(previous.number)} ends at byte ${previous.end}`;
 }
 
-/** Checks that the WAL is at least as long as its successor's header states. */
+/** Checks that a WAL is not truncated. The header of the next WAL records the expected length. */
 function hasExpectedLength(parsed: ParsedLog, log: LoadedLog, successor: LoadedLog): boolean {
   const result = successor.header;
   if (result.kind !== "header" || result.header.previousNumber !== log.number) return true;

@@ -98,7 +98,7 @@ export class WalWriter {
     });
   }
 
-  /** Closes the file after pending calls finish, so that they cannot hit a reused descriptor. */
+  /** Closes the file once pending I/O finishes, because the OS may reuse the descriptor number. */
   close(): void {
     this.#closed = true;
     if (this.#pendingCalls > 0) return;

@@ -75,7 +75,7 @@ function byteLength(input: BytesInput, name: string): number {
   throw new TypeError(`${name} must be a string or a Uint8Array, got ${describeType(input)}`);
 }
 
-/** Ten years. A longer TTL almost certainly uses the wrong unit. */
+/** Maximum TTL: ten years. A longer TTL was almost certainly given in the wrong unit. */
 export const ttlMsMax = 10 * 365 * 24 * 3600 * 1000;
 
 export function ttlToExpiry(ttlMs: number, now: number): number {

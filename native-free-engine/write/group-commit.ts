@@ -1,10 +1,10 @@
 /**
- * Group commit. All writes of one tick form one WAL record. They become visible once it is written,
- * and are acknowledged then, or after fdatasync if requested. Writes that arrive during an
- * fdatasync share the next one, so throughput grows with concurrency.
+ * Group commit. All writes of one tick form one WAL record. Once the record is written, the writes
+ * become visible and are acknowledged. Writes with `sync` are acknowledged only after fdatasync.
+ * Writes that arrive during an fdatasync share the next one, so throughput grows with concurrency.
  *
  * Overload causes write stalls, never errors. Acknowledgements are delayed in proportion to the
- * flush and compaction backlog, and writes queue in order while no memtable has space.
+ * flush and compaction backlog. While no memtable has space, writes wait in a FIFO queue.
  */
 
 import type { BatchOperation, BytesInput } from "../api.ts";
@@ -31,7 +31,7 @@ import {
 
 /** Largest WAL record that is written synchronously. Larger records use the thread pool. */
 const blockingWriteBytesMax = 1 << 20;
-/** Bounds of one stall delay. Shorter delays accumulate, as timers have 1 ms resolution. */
+/** Minimum and maximum write delay. Shorter delays are added up until they reach the minimum. */
 const delayMsMin = 1;
 const delayMsMax = 100;
 
@@ -44,7 +44,7 @@ export interface GroupCommitHost extends WalSyncerHost {
   releaseDescriptors(): void;
   /** Makes the operations below `sequence` visible to reads. */
   publish(sequence: number): void;
-  /** Write delay per byte. 0 while flushes and compactions keep up. */
+  /** Returns the delay per written byte, which is 0 while flushes and compactions keep up. */
   stallMsPerByte(): number;
   recordStall(ms: number): void;
 }
@@ -165,7 +165,7 @@ export class GroupCommit {
     for (let first = this.#stalledWrites[0]; first !== undefined; first = this.#stalledWrites[0]) {
       const { writes, bytes, sync, deferred } = first;
       const hasRoom = this.#failure === undefined && this.#makeRoom(bytes);
-      // Stop if there is no room. After a failure, continue, to reject every stalled write.
+      // Stop if the memtable is full. If writes have failed, keep going to reject the whole queue.
       if (!hasRoom && this.#failure === undefined) break;
       this.#stalledWrites.shift();
       if (this.#failure !== undefined) deferred.reject(this.#failure);
@@ -220,7 +220,7 @@ export class GroupCommit {
     memtable.finishRecord(memtable.beginRecord(), recordTypeSeal, 0, this.#host.durableSequence());
     try {
       log.writeSync(memtable.arena, memtable.end, false);
-      // The seal record must be synced too: if this WAL is short, recovery drops the next one.
+      // Sync the seal record too. If a crash truncates this WAL, recovery drops the next WAL.
       this.#syncer.markUnsynced(segment);
     } catch (error) {
       this.fail(error as EngineError);
@@ -247,7 +247,7 @@ export class GroupCommit {
     this.#finalSync ??= this.#syncAfterFailure();
   }
 
-  /** Syncs acknowledged writes after a failure, as the WALs may still work. Never rejects. */
+  /** After a failure, tries to sync the writes that were already acknowledged. Never rejects. */
   async #syncAfterFailure(): Promise<void> {
     await this.waitForWrites();
     await this.#syncer.syncRemaining();
@@ -264,7 +264,7 @@ export class GroupCommit {
   }
 
   #stall(writes: readonly WriteEntry[], bytes: number, sync: boolean): Promise<void> {
-    // `#makeRoom` may just have hit a WAL error. Reject now, as nothing would resume the write.
+    // `#makeRoom` may have hit a WAL error. Reject the write, or it would stay queued forever.
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     if (this.#stalledWrites.length === 0) this.#stalledSince = this.#clock.elapsed();
     const deferred = createDeferred();
@@ -279,8 +279,8 @@ export class GroupCommit {
   }
 
   /**
-   * Creates the active WAL file, or schedules a retry and returns false. The file must exist before
-   * a write enters the memtable, because the write cannot be undone.
+   * Creates the active WAL file. If file descriptors have run out, schedules a retry and returns
+   * false. The file is created before the memtable insert, because an insert cannot be undone.
    */
   #createLog(): boolean {
     try {
@@ -301,7 +301,7 @@ export class GroupCommit {
   #ensureCapacity(bytes: number): boolean {
     if (this.#host.activeSegment().memtable.ensureCapacity(bytes)) return true;
     if (!this.flushGroup() || this.#failure !== undefined) return false;
-    // A new memtable may start small, so grow it to fit.
+    // A new memtable may start with a small buffer, so check its capacity again.
     return this.#host.rotate(bytes) && this.#host.activeSegment().memtable.ensureCapacity(bytes);
   }
 
@@ -392,7 +392,6 @@ export class GroupCommit {
       const ms = Math.min(this.#accumulatedDelayMs, delayMsMax);
       this.#accumulatedDelayMs = 0;
       this.#host.recordStall(ms);
-      // No rejection handler is needed, because `sleep` never rejects.
       void this.#clock.sleep(ms).then(deferred.resolve);
       return;
     }

@@ -24,7 +24,7 @@ export interface SegmentManagerDeps {
   readonly allocateFileNumber: () => number;
   readonly scheduler: () => { scheduleFlush(): void; readonly stallMsPerByte: number };
   readonly commit: () => GroupCommit;
-  /** Called after each group is written to the WAL. */
+  /** Called after each group of writes is appended to the WAL. */
   readonly onWritten: () => void;
   /** Called once, ahead of the first flush, so that a worker thread can start early. */
   readonly prepareFlush: () => void;
@@ -44,7 +44,7 @@ export class SegmentManager implements GroupCommitHost {
       deps.tree.activeSegment.memtable.firstSequence + deps.tree.activeSegment.log.syncedBytes;
   }
 
-  /** Bytes written to logs since opening. */
+  /** Bytes written to WAL files since the engine was opened. */
   get logBytes(): number {
     const { tree } = this.#deps;
     return this.#sealedLogBytes + tree.activeSegment.log.writtenBytes;
@@ -114,7 +114,7 @@ export class SegmentManager implements GroupCommitHost {
     this.stallMs += ms;
   }
 
-  /** Releases the oldest sealed segment and deletes its WAL, once its table is in the manifest. */
+  /** Frees a flushed memtable and deletes its WAL. The manifest must already list the new table. */
   onFlushed(segment: Segment): void {
     const { tableCache, tree } = this.#deps;
     const newer = tree.sealedSegments.at(-1) ?? tree.activeSegment;

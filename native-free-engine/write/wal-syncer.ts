@@ -40,7 +40,7 @@ export class WalSyncer {
 
   /** Resolves `deferred` once all operations below `sequence` are durable. */
   requestSync(sequence: number, deferred: Deferred): void {
-    // An asynchronous write can complete after a sync has failed.
+    // A sync may have failed while the caller's asynchronous WAL write was in flight.
     if (this.#failure !== undefined) {
       deferred.reject(this.#failure);
       return;
@@ -118,13 +118,13 @@ export class WalSyncer {
     for (const segment of [...this.#unsyncedSegments]) {
       if (!this.#unsyncedSegments.includes(segment)) continue;
       const startedAt = this.#deps.clock.elapsed();
-      // Read the WAL's size just before its sync, to include writes made while older WALs were
-      // syncing. This may be the WAL's last sync, so no later one would mark those writes durable.
+      // Read the WAL's size just before syncing it, to include writes made while older WALs were
+      // syncing. Otherwise those writes might never be marked durable.
       const size = segment.log.writtenBytes;
       try {
         await segment.log.sync();
       } catch (error) {
-        // A flush may have closed the log meanwhile; then its operations are durable in a table.
+        // Ignore the error if a flush has closed this WAL: its writes are now durable in a table.
         if (!this.#unsyncedSegments.includes(segment)) continue;
         this.#deps.onFailure(error as EngineError);
         return;
@@ -151,7 +151,7 @@ export class WalSyncer {
   }
 }
 
-/** A write waiting for a sync is already in the WAL, so its error must not say `applied: "no"`. */
+/** Copies an error with `applied: "maybe"`, for writes that reached the WAL but were not synced. */
 function asMaybeApplied(cause: EngineError): EngineError {
   return new EngineError(cause.code, cause.message, { cause, applied: "maybe" });
 }
@@ -165,7 +165,7 @@ const fastSyncMs = 1;
 const sampleWeight = 0.2;
 
 export class SyncLatencyMonitor {
-  /** Assume a slow disk until measurements show otherwise. */
+  /** Moving average of sync latency. It starts high, so the first syncs use the thread pool. */
   #averageMs = 2 * fastSyncMs;
 
   isFast(): boolean {
@@ -173,7 +173,6 @@ export class SyncLatencyMonitor {
   }
 
   record(ms: number): void {
-    // A single 20 ms outlier is enough to move the following syncs to the thread pool.
     this.#averageMs += (ms - this.#averageMs) * sampleWeight;
   }
 }
