@@ -154,7 +154,7 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
   const { hashSeed } = state.identity;
   const segments: SegmentManager = new SegmentManager({
     hashSeed,
-    scheduler: () => scheduler,
+    getScheduler: () => scheduler,
     commit: () => commit,
     onWritten: () => {
       diskSpace.onWritten();

@@ -549,14 +549,14 @@ function processStat(pid: number): { isZombie: boolean; startTime: string } {
  * processes with container PID `innerPid`. The holder is alive if the directory's abstract socket
  * is bound in the network namespace of such a process.
  */
-function containerLiveness(innerPid: number, identity: string): Liveness {
-  const ownSockets = abstractSockets("self", identity);
+function containerLiveness(innerPid: number, directoryId: string): Liveness {
+  const ownSockets = abstractSockets("self", directoryId);
   // Give up if PID 1 is not visible: /proc then hides other users' processes (hidepid).
   if (ownSockets === undefined || !readProc("1/status")?.includes("NSpid:")) return "unknown";
   for (const pid of fs.readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
     const match = /^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`) ?? "");
     if (Number(match?.[1]) !== innerPid) continue;
-    const sockets = abstractSockets(pid, identity);
+    const sockets = abstractSockets(pid, directoryId);
     if (sockets === undefined && !processStat(Number(pid)).isZombie) return "unknown";
     if (sockets?.some((entry) => !ownSockets.includes(entry))) return "alive";
   }
@@ -567,10 +567,10 @@ function containerLiveness(innerPid: number, identity: string): Liveness {
  * Lists the abstract sockets that lock the directory, as seen from the network namespace of process
  * `pid`. /proc prints each zero byte of a socket name as "@".
  */
-function abstractSockets(pid: string, identity: string): string[] | undefined {
+function abstractSockets(pid: string, directoryId: string): string[] | undefined {
   const table = readProc(`${pid}/net/unix`);
   if (table === undefined) return undefined;
-  return table.match(new RegExp(` \\d+ @everwrite:${identity}@*$`, "gm")) ?? [];
+  return table.match(new RegExp(` \\d+ @everwrite:${directoryId}@*$`, "gm")) ?? [];
 }
 
 function namespaceOf(kind: "net" | "pid"): string {

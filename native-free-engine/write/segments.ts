@@ -22,7 +22,7 @@ export interface SegmentManagerDeps {
   readonly tableCache: TableCache;
   readonly descriptorCache: DescriptorCache;
   readonly allocateFileNumber: () => number;
-  readonly scheduler: () => { scheduleFlush(): void; readonly stallMsPerByte: number };
+  readonly getScheduler: () => { scheduleFlush(): void; readonly stallMsPerByte: number };
   readonly commit: () => GroupCommit;
   /** Called after each group of writes is appended to the WAL. */
   readonly onWritten: () => void;
@@ -63,7 +63,7 @@ export class SegmentManager implements GroupCommitHost {
     }
     if (tree.sealedSegments.length < settings.tuning.sealedMax) return this.sealActive(bytes);
     // Restart flushing, in case it paused for lack of file descriptors or threads.
-    this.#deps.scheduler().scheduleFlush();
+    this.#deps.getScheduler().scheduleFlush();
     return false;
   }
 
@@ -72,7 +72,7 @@ export class SegmentManager implements GroupCommitHost {
    * space for `bytes`. Returns false if the WAL has failed.
    */
   sealActive(bytes: number): boolean {
-    const { tree, commit, scheduler } = this.#deps;
+    const { tree, commit, getScheduler } = this.#deps;
     const full = tree.activeSegment;
     commit().seal(full);
     if (commit().failure !== undefined) return false;
@@ -80,7 +80,7 @@ export class SegmentManager implements GroupCommitHost {
     tree.activeSegment = this.#createSegment(full, bytes);
     tree.sealedSegments = [full, ...tree.sealedSegments];
     tree.sequence = tree.activeSegment.memtable.firstSequence + fileHeaderBytes;
-    scheduler().scheduleFlush();
+    getScheduler().scheduleFlush();
     this.#deps.onSealed();
     return true;
   }
@@ -107,7 +107,7 @@ export class SegmentManager implements GroupCommitHost {
   }
 
   stallMsPerByte(): number {
-    return this.#deps.scheduler().stallMsPerByte;
+    return this.#deps.getScheduler().stallMsPerByte;
   }
 
   recordStall(ms: number): void {
