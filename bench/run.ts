@@ -50,7 +50,7 @@ export async function runBench(
   }
 }
 
-/** Writes the chart and returns its path. In a checkout, the default is the manual's chart. */
+/** Writes the chart and returns its path. In a git checkout, the default is docs/chart.svg. */
 function drawChart(path: string, { out, selectedWorkloads }: BenchOptions): string {
   const sources = new URL("../../bench/", import.meta.url);
   const isCheckout = existsSync(new URL("run.ts", sources));

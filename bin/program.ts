@@ -164,7 +164,7 @@ function addCommand(program: Commander.Command, spec: CommandSpec): Commander.Co
   return command.addHelpText("after", `\nExamples:\n${examples}`);
 }
 
-/** Chooses the database or cluster. Either flag overrides both KVCTL_DB and KVCTL_ENDPOINTS. */
+/** Chooses the database or cluster. If --db or -e is given, ignores the environment variables. */
 function resolveTarget(program: Commander.Command): Pick<CommandRequest, "db" | "endpoints"> {
   const { db, endpoints } = program.opts();
   const dbSource = program.getOptionValueSource("db");
@@ -174,7 +174,7 @@ function resolveTarget(program: Commander.Command): Pick<CommandRequest, "db" | 
   return { db, endpoints };
 }
 
-/** Matches a `parsesOwnArguments` command as the first argument, or directly after -e NODES. */
+/** Detects a command that parses its own arguments. Only `-e NODES` may precede its name. */
 function matchSelfParsingCommand(argv: readonly string[]) {
   const at = argv[0] === "-e" || argv[0] === "--endpoints" ? 2 : 0;
   const spec = commands.find((command) => command.parsesOwnArguments && command.name === argv[at]);
@@ -217,7 +217,7 @@ async function reportFailure(error: unknown, output: Output, spec?: CommandSpec)
   return failure.exit;
 }
 
-/** Returns the code registry for the error's type. The engine is loaded only if needed. */
+/** Returns the table of exit codes for the error's class. Loads the engine only if needed. */
 async function codeRegistryFor(error: unknown): Promise<Record<string, { exit: number }>> {
   const name = error instanceof Error ? error.name : "";
   if (name === "EngineError") return (await import("../native-free-engine/index.ts")).engineCodes;

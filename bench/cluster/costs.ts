@@ -1,6 +1,7 @@
 /**
- * Measures the cost of one operation: CPU time per role, messages, hedged requests, and network and
- * disk bytes. One node coordinates all requests, so that each role is a separate process.
+ * Measures the cost of one operation: CPU time, messages, hedged requests, network bytes and disk
+ * bytes. One node coordinates all requests, so that the CPU time of the client, the coordinator and
+ * the replicas can be measured separately.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -121,7 +122,8 @@ function toMetrics({ row: { workload }, measurement, cpuShares }: ProfiledResult
   ];
   if (workload === "write") facts.push(metric("bytes to disks", "B", writtenBytes / operations));
   else {
-    // The unit is not "%", because `compare` treats a higher percentage as better.
+    // Avoid the unit "%" here. Fewer hedges are better, but `bench compare` treats a higher
+    // percentage as an improvement.
     facts.push(metric("hedges in a hundred", "hedges", 100 * hedges, hedgesPercentMax));
   }
   for (const [role, value] of Object.entries(micros) as [ProcessRole, number][]) {

@@ -11,7 +11,7 @@ export interface EndpointsOptions {
   readonly valueBytes: number;
   readonly callers: number;
   readonly seconds: number;
-  /** Requests per second of an open loop, or undefined for a closed loop. */
+  /** Fixed request rate per second. If undefined, each caller sends requests back to back. */
   readonly rate: number | undefined;
   readonly r: number | undefined;
   readonly w: number | undefined;

@@ -58,7 +58,10 @@ export function counterDeltas(
   return Object.fromEntries(names.map((name) => [name, (after[name] ?? 0) - (before[name] ?? 0)]));
 }
 
-/** Mean number of requests and replies per operation, with hedges but no background traffic. */
+/**
+ * Returns the mean number of messages (requests and replies) per operation. Includes hedged
+ * requests and excludes background traffic.
+ */
 export function messagesPerOperation(
   counts: Readonly<Record<string, number>>,
   operations: number,

@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 export interface ProcessUsage {
   readonly cpuMs: number;
   readonly peakBytes: number;
-  /** Bytes written to storage, counted as the page cache pages that the process dirtied. */
+  /** Bytes written to storage. Linux counts a page when the process dirties it in the cache. */
   readonly writtenBytes: number;
 }
 

@@ -44,7 +44,8 @@ export function readCpuBreakdown(path: string): ReadonlyMap<string, number> {
 }
 
 /**
- * Maps a frame in a bundle to its source file, using the path comment that precedes each module.
+ * Finds the source file of a stack frame in bundled code. The bundler writes each module's path in
+ * a comment above the module.
  */
 export function resolveSourceFile(
   { url, lineNumber = 0 }: CallFrame,

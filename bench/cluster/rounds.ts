@@ -32,7 +32,7 @@ export interface RoundResult extends ClientResult {
 
 const estimatedStartupSeconds = 4;
 const timeoutMarginMs = 60_000;
-/** Lowest expected load rate in writes per second. Determines the client's timeout. */
+/** The client's timeout assumes that preloading achieves at least this many writes per second. */
 const loadRateMin = 500;
 const typicalLoadRate = 8_000;
 

@@ -1,4 +1,4 @@
-/** Selects the Everwrite-only cluster scenarios and estimates their duration. */
+/** Selects the cluster scenarios, which run only on Everwrite, and estimates their duration. */
 import { withTempDirectory } from "../lib/cleanup.ts";
 import type { BenchMetric } from "../lib/scenario.ts";
 import { measureCosts } from "./costs.ts";

@@ -1,6 +1,7 @@
 /**
  * Adapter interface for the stores in the cluster benchmark. Operations return the client library's
- * own result or promise, and `valueLength` inspects it later, which avoids a wrapper promise.
+ * result unchanged, because a wrapper promise would add overhead. The benchmark inspects read
+ * results with `valueLength`.
  */
 export interface RunningStore {
   /** Client addresses as HOST:PORT. */
@@ -18,7 +19,7 @@ export interface StoreConnectOptions {
 }
 
 export interface StoreOperation {
-  /** Index of the key. A key never has concurrent writes. */
+  /** Index of the key. The benchmark never writes one key from two callers at once. */
   readonly index: number;
   /** Zero-based index of the concurrent request loop that issues this operation. */
   readonly caller: number;
@@ -26,7 +27,7 @@ export interface StoreOperation {
 
 export interface StoreClient {
   write(operation: StoreOperation, value: Buffer): unknown;
-  /** Reads a key. `replicas` is the read quorum, which stores without quorums ignore. */
+  /** Reads a key. `replicas` is the read quorum. A store without quorums ignores that argument. */
   read(operation: StoreOperation, replicas: number): unknown;
   /** Returns the length of the value in a `read` result, or -1 if the key was not found. */
   valueLength(answer: unknown): number;

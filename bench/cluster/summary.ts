@@ -51,7 +51,7 @@ export function toReportRows({
   }));
 }
 
-/** Compares Everwrite's throughput with a `peer` store's. `least` is the goal, in percent. */
+/** A throughput goal: Everwrite should reach `least` percent of the store named by `peer`. */
 interface RateGoal {
   readonly variant: string;
   readonly peer: string;
@@ -69,7 +69,7 @@ const rateGoals: readonly RateGoal[] = [
   { variant: "everwrite", peer: "redis", workload: "read", least: 100 },
   { variant: "everwrite", peer: "redis", workload: "read-one", least: 120 },
 ];
-/** Goals for the median latency of one caller, as a multiple of Redis's. */
+/** Goals for Everwrite's median latency with one caller, as a multiple of Redis's latency. */
 const medianLatencyGoals = { write: 2.5, read: 2.5, "read-one": 1.2 } as const;
 const peers = ["redis", "redis-wait", "nats", "etcd"];
 

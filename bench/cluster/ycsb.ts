@@ -21,7 +21,7 @@ export interface YcsbRecordsOptions {
   readonly w: number | undefined;
 }
 
-/** Reads and writes the records of one YCSB run. Inserts add records after the `n` preloaded. */
+/** Reads and writes the records of one YCSB run. The first `n` records are preloaded. */
 export class YcsbRecords {
   readonly #options: YcsbRecordsOptions;
   readonly #contexts: (Context | undefined)[];
@@ -64,7 +64,7 @@ export class YcsbRecords {
     await this.#put(index, context);
   }
 
-  /** A cluster has no key order, so this reads `count` entries from the start of the ring. */
+  /** Reads `count` entries from the start of the ring. A cluster cannot scan in key order. */
   async scan(count: number): Promise<number> {
     const { bucket, prefix } = this.#options;
     let seen = 0;

@@ -10,7 +10,7 @@ export interface OperationLoopOptions {
   /** Time limit for starting new operations. */
   readonly secondsMax: number;
   readonly callers: number;
-  /** Latency sampling interval: a value of N times every Nth operation. */
+  /** Latency is recorded for one in every `sampleEvery` operations. */
   readonly sampleEvery: number;
   readonly operate: (i: number) => unknown;
   /** Receives each result. A callback avoids wrapping every operation in another promise. */

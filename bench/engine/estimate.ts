@@ -1,6 +1,6 @@
 /**
- * Estimates the duration and disk usage of a run from rough rates for a small machine.
- * `BenchProgress` corrects the duration as steps complete.
+ * Estimates the duration and disk usage of a run. The estimates assume the throughput of a small
+ * machine. `BenchProgress` corrects the duration as steps complete.
  */
 import { keyBytes } from "../lib/keys.ts";
 import type { Workload, WorkloadOperation } from "../lib/workloads.ts";
@@ -10,7 +10,7 @@ export interface DatasetSize {
   readonly valueBytes: number;
 }
 
-/** Operations per second of a typical engine. Batches and scans count entries. */
+/** Operations per second of a typical engine. For batches and scans, entries per second. */
 const typicalRates: Readonly<Record<WorkloadOperation, number>> = {
   batch: 200_000,
   put: 50_000,

@@ -12,10 +12,10 @@ export interface DatabaseLoadOptions {
   readonly onBatch?: (entries: number) => void;
 }
 
-/** Pause after loading, for the engine's background work. */
+/** Pause after loading, so that the engine can finish its background work. */
 const pauseMs = 1000;
 
-/** Writes `n` entries and waits for flushes and compactions. Returns the time they ended. */
+/** Writes `n` entries and waits for flushes and compactions. Returns the completion timestamp. */
 export async function loadDatabase({
   target,
   n,

@@ -16,7 +16,10 @@ export interface EnginePlan {
   readonly rows: readonly { readonly workload: string; readonly callers: number }[];
 }
 
-/** One workload's result. The child sends each at once, so that a later crash cannot lose it. */
+/**
+ * The result of one workload. The child process sends each result immediately, so that a later
+ * crash loses no results.
+ */
 export interface RowResult extends RowKey {
   readonly kind: "row";
   readonly engine: string;

@@ -40,7 +40,7 @@ interface Stage extends DatasetSize {
   readonly rows: EnginePlan["rows"];
 }
 
-/** Lowest expected load rate in entries per second. Determines the child's timeout. */
+/** The child's timeout assumes that preloading writes at least this many entries per second. */
 const loadRateMin = 5_000;
 const timeoutMarginMs = 120_000;
 
@@ -99,7 +99,7 @@ function planStages({ selectedWorkloads, callers, sizes }: StageSelection): Stag
   const selected = workloads.filter(
     ({ name }) => selectedWorkloads.length === 0 || selectedWorkloads.includes(name),
   );
-  // Pair the workload with each requested concurrency level. Some workloads support only 1.
+  // Run the workload at each requested concurrency level, unless it supports only one caller.
   const rowsOf = ({ name, callers: defaultCallers }: Workload) =>
     callers
       .filter((count) => defaultCallers.length > 1 || defaultCallers.includes(count))
@@ -139,7 +139,10 @@ function estimateStageSeconds(stage: Stage, secondsMax: number, speed = 1): numb
   );
 }
 
-/** Runs a plan in a child process. Workloads lost to a crash or hang are returned as failures. */
+/**
+ * Runs a plan in a child process. If the child crashes or hangs, the unfinished workloads are
+ * returned as failures.
+ */
 async function runPlan(plan: EnginePlan, log: (line: string) => void): Promise<RowResult[]> {
   const done: RowResult[] = [];
   const perRowMs = plan.secondsMax * 3000;

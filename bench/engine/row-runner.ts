@@ -73,7 +73,7 @@ export async function measureWorkload(
   resetPeakMemory();
   const before = sampleResources();
   const loadResult = await run({ operations, secondsMax });
-  // Wait for flushes and compactions only after writes. The wait would inflate read times.
+  // Only write workloads wait for flushes and compactions. Waiting would distort read rates.
   const needsDrain = workload.durability !== "read";
   const ended = needsDrain
     ? await drainBackgroundWork(target, loadResult.endedAt)

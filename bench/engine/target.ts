@@ -1,7 +1,7 @@
 /**
- * Adapter interface for benchmarked engines, so that all run in the same measurement loop. An
- * operation may return a value or a promise. Unsupported operations are omitted and shown as a
- * dash.
+ * Adapter interface that lets every engine run in the same measurement loop. An operation may
+ * return a value or a promise. An adapter omits the operations that its engine lacks, and the
+ * result tables show a dash for them.
  */
 export interface TargetOpenOptions {
   readonly directory: string;
@@ -15,7 +15,7 @@ export interface BatchEntry {
 }
 
 export interface TargetScanOptions {
-  /** Begin at the first key at or above this one (at or below, in reverse). */
+  /** Inclusive start key: the lower bound, or the upper bound of a reverse scan. */
   readonly from?: Buffer;
   readonly reverse?: boolean;
   /** Maximum number of entries. Unlimited by default. */

@@ -1,4 +1,4 @@
-/** Runs a benchmark in a child process. Contains the parent's and the child's helper functions. */
+/** Helpers for running a benchmark in a child process, for both the parent and the child. */
 import { fork, type StdioOptions } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { onExit } from "./cleanup.ts";

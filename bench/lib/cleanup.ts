@@ -33,7 +33,7 @@ export async function withTempDirectory<T>(
  */
 export function installExitCleanup(): () => void {
   const cleanUp = (): void => {
-    // Reverse order kills each child before its directory is removed.
+    // Run the handlers in reverse order, so that a child is killed before its directory is removed.
     for (const handler of [...handlers].reverse()) handler();
   };
   const exitOnSignal = (signal: NodeJS.Signals): void => {

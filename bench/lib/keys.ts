@@ -1,6 +1,6 @@
 /**
- * Generates 16-digit keys as in db_bench, values that compress to about half, and key orders. All
- * generators are seeded, so that every engine does the same work.
+ * Generates keys, values and access orders. As in db_bench, keys have 16 digits and values compress
+ * to about half their size. All generators are seeded, so that every engine does the same work.
  */
 export const keyBytes = 16;
 /** Numeric gap between consecutive keys, which leaves room for lookups of absent keys. */

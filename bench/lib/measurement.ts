@@ -9,11 +9,17 @@ export interface RowKey {
   readonly valueBytes: number;
 }
 
-/** Writes survive a process crash ("os") or a power cut. "read" marks read-only workloads. */
+/**
+ * The failure that a workload's writes survive: "os" means a process crash, and "power cut" means a
+ * power loss. Read-only workloads use "read".
+ */
 export type DurabilityClass = "os" | "power cut" | "read";
 
 export interface Measurement {
-  /** Operations per second, including `drainSeconds`. Batches and scans count entries. */
+  /**
+   * Operations per second, or entries per second for batches and scans. The measured time includes
+   * `drainSeconds`.
+   */
   readonly rate: number;
   readonly operations: number;
   readonly seconds: number;
@@ -26,9 +32,9 @@ export interface Measurement {
   readonly peakBytes: number;
   readonly diskBytes: number;
   readonly writtenBytes: number | undefined;
-  /** Bytes written divided by key and value bytes. Undefined for read-only workloads. */
+  /** Bytes written to disk per byte of user data. Undefined for read-only workloads. */
   readonly writeAmplification: number | undefined;
-  /** Disk usage divided by key and value bytes. Defined only for fill workloads. */
+  /** Disk usage per byte of user data. Defined only for fill workloads. */
   readonly spaceAmplification: number | undefined;
   readonly details: Readonly<Record<string, number | string>> | undefined;
 }
@@ -64,7 +70,7 @@ export function medianAndRange(values: readonly number[]): MedianAndRange | unde
   return { median, min: sorted[0] ?? 0, max: sorted.at(-1) ?? 0 };
 }
 
-/** Formats a label such as "readrandom ×128". Omits the concurrency if it is 1 or not fixed. */
+/** Formats a label such as "readrandom ×128". Shows the caller count only if it exceeds 1. */
 export function rowLabel({ workload, callers }: RowKey): string {
   return callers <= 1 ? workload : `${workload} ×${callers}`;
 }

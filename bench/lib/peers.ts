@@ -1,8 +1,9 @@
 /**
  * Installs peers (the databases that Everwrite is compared with) and measurement tools on demand.
  * Peers include native add-ons, so bench/package.json pins them separately from Everwrite's
- * dependencies. A checkout installs them in bench/. An installed package may be read-only, so it
- * uses the user's cache directory. `--peers-dir` overrides both.
+ * dependencies. In a git checkout, the packages go into bench/. Otherwise they go into the user's
+ * cache directory, because Everwrite's own directory may be read-only. `--peers-dir` overrides both
+ * locations.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -69,8 +70,8 @@ export function installPeers(
 
 /**
  * Installs the required measurement packages, or throws. A git checkout already has them as dev
- * dependencies. Otherwise they go into the peers directory, even if the host application has them,
- * because its versions may differ.
+ * dependencies. Otherwise they go into the peers directory. Copies that belong to the host
+ * application are ignored, because their versions may differ.
  */
 export function installTools(names: readonly string[], log: (line: string) => void): void {
   if (isCheckout) return;

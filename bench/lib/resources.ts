@@ -1,8 +1,8 @@
 /**
  * Measures this process's CPU time, peak resident memory, bytes written and disk usage. Bytes
- * written are `write_bytes` of /proc/self/io (Linux only): pages dirtied by write or mmap. A page
- * modified again while dirty counts once, which favours engines that write in place without
- * syncing.
+ * written come from `write_bytes` in /proc/self/io (Linux only), which counts dirtied pages. Linux
+ * does not count further changes to a page that is already dirty. The metric therefore favours
+ * engines that write in place without syncing.
  */
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -57,8 +57,9 @@ export function diskBytes(directory: string): number {
 }
 
 /**
- * Waits for 100 ms without writes or background CPU use, for engines that do not report
- * compactions. Ignores the main thread, because its polling would count as activity.
+ * Waits until the process has been idle for 100 ms: no disk writes and no busy background threads.
+ * This detects the end of compaction in engines that do not report it. The main thread is ignored,
+ * because its polling would count as activity.
  */
 export async function waitUntilIdle(): Promise<void> {
   let last = sampleActivity();

@@ -1,6 +1,7 @@
 /**
  * Definitions of the db_bench and YCSB workloads. A `fill` plan runs one workload on an empty
- * database. `stored` and `ycsb` plans load the database untimed, then run their workloads in order.
+ * database. `stored` and `ycsb` plans preload the database and then run their workloads in order.
+ * Preloading is not timed.
  */
 import type { DurabilityClass } from "./measurement.ts";
 
@@ -84,7 +85,7 @@ const noMix: YcsbMix = {
   latest: false,
 };
 
-/** All workloads, in execution order. The db_bench reads precede its overwrites and deletes. */
+/** All workloads, in execution order. db_bench reads run before the overwrites and deletes. */
 export const workloads: readonly Workload[] = [
   {
     ...fillDefaults,

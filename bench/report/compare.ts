@@ -1,4 +1,4 @@
-/** `bench compare`: lists the changes between two reports, classified by significance.ts. */
+/** `bench compare`: lists the changes between two reports. significance.ts filters out noise. */
 
 import { medianAndRange, rowLabel, sameRow } from "../lib/measurement.ts";
 import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";

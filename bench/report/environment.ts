@@ -47,8 +47,8 @@ export function environmentWarnings(environment: BenchEnvironment): string[] {
 const stolenMsMin = 50;
 
 /**
- * Returns a function that warns of CPU steal time since this call. A hypervisor that throttles a
- * virtual machine can pause a CPU for 100 ms, which shows as request latency.
+ * Starts measuring CPU steal time, and returns a function that produces any warnings. A hypervisor
+ * can pause a virtual CPU for 100 ms, and such pauses inflate request latency.
  */
 export function watchStealTime(): () => readonly string[] {
   const before = stolenMs();

@@ -1,4 +1,4 @@
-/** The JSON result file. It is rewritten after every addition, because a run can take hours. */
+/** The JSON result file. Each new result is saved immediately, because a run can take hours. */
 import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import type { ReportRow } from "../lib/measurement.ts";

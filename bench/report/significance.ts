@@ -19,7 +19,7 @@ export type ChangeVerdict = "better" | "worse" | "same" | "unsure";
 export interface SamplePair {
   /** Workload label. Results of different engines on the same workload share a label. */
   readonly row: string;
-  /** True for a database other than Everwrite. Its code is the same in both runs. */
+  /** True for a database other than Everwrite. Such a database is unchanged between the runs. */
   readonly isPeer: boolean;
   readonly lessIsBetter: boolean;
   readonly before: readonly number[];
@@ -35,7 +35,7 @@ const peersNeeded = 2;
 
 interface PairStats {
   readonly pair: SamplePair;
-  /** Mean log value of the later run minus mean log value of the earlier run. */
+  /** Change between the runs on a logarithmic scale: mean(log(after)) - mean(log(before)). */
   readonly change: number;
   readonly variance: number;
 }

@@ -231,8 +231,8 @@ export function metricsTable({ scene, n, valueBytes, facts, failures }: Scenario
 }
 
 /**
- * Display wording for parts of metric names, applied in order. The stored names cannot change,
- * because `bench compare` matches result files by them.
+ * Text replacements that turn stored metric names into display labels, applied in order. The stored
+ * names cannot change, because `bench compare` uses them to match metrics across files.
  */
 const metricWording: readonly (readonly [stored: string, displayed: string])[] = [
   ["p99 meanwhile by that in peace", "p99 / baseline p99"],

@@ -39,10 +39,10 @@ async function bucket(invocation: Invocation): Promise<void> {
   if (verb !== "create" && verb !== "set") {
     throw usageError(`unknown bucket action "${verb}"; use create, set or list`);
   }
-  if (name === undefined) throw usageError(`missing bucket name; use bucket ${verb} NAME`);
+  if (name === undefined) throw usageError(`missing bucket name; use "kvctl bucket ${verb} NAME"`);
   const properties = parseProperties(invocation);
   if (verb === "set" && Object.values(properties).every((value) => value === undefined)) {
-    throw usageError("bucket set requires --r, --w, --resolver or --ttl");
+    throw usageError('"bucket set" requires --r, --w, --resolver or --ttl');
   }
   const options = { timeoutMs: timeoutOption(invocation) };
   const records = await withClient(invocation, async (client) => {
@@ -54,7 +54,7 @@ async function bucket(invocation: Invocation): Promise<void> {
 }
 
 async function listBuckets(invocation: Invocation): Promise<void> {
-  if (invocation.args[1] !== undefined) throw usageError("bucket list takes no name");
+  if (invocation.args[1] !== undefined) throw usageError('"bucket list" takes no name');
   const timeoutMs = timeoutOption(invocation);
   const buckets = await withClient(invocation, (client: Client) => client.buckets({ timeoutMs }));
   await invocation.output.result({ buckets }, bucketTable(buckets));

@@ -143,7 +143,7 @@ function rejectExistingFiles({ certificate, key }: CertificatePair): void {
   }
 }
 
-/** Writes the key and the certificate, or neither: a leftover file would make a retry fail. */
+/** Writes both files. On failure, removes the key file, because it would block a retry. */
 async function writePair(files: CertificatePair, pair: CertificatePair): Promise<void> {
   await writeNewFile(files.key, pair.key, 0o600);
   try {

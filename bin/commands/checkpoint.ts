@@ -26,7 +26,7 @@ export const checkpointCommand: CommandSpec = {
   run: checkpoint,
 };
 
-/** The default timeout is long because a node must write out the WAL of every memtable. */
+/** The timeout is long because a checkpoint must write out all unflushed data as WAL files. */
 const defaultTimeoutMs = 60_000;
 
 interface CheckpointReply {

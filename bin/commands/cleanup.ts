@@ -16,7 +16,7 @@ export const cleanupCommand: CommandSpec = {
 interface CleanupReply {
   readonly nodes: readonly {
     readonly node: number;
-    /** Number of keys that GC can shrink: tombstones, and live keys with version metadata. */
+    /** Number of tombstones plus the number of live keys with version metadata for GC to remove. */
     readonly reapable: number;
     readonly tombstones: number;
     /** Number of GC rounds that the node has completed as coordinator since it started. */

@@ -16,7 +16,7 @@ export const dumpCommand: CommandSpec = {
   run: dump,
 };
 
-/** Exits 1 if the file is corrupt, like `verify`. */
+/** Prints the file. Returns exit code 1 if the file is corrupt, as `kvctl verify` does. */
 async function dump(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   const path = resolvePath(invocation);
@@ -76,7 +76,7 @@ function formatList(items: readonly unknown[], indent: string): string {
 /** Formats a value that fits on one line. Returns undefined for a nested object or array. */
 function formatScalar(value: unknown): string | undefined {
   if (typeof value === "string") {
-    // Quote only strings that are empty or contain spaces, control or non-ASCII characters.
+    // Quote a string unless it consists entirely of visible ASCII characters.
     return /^[\x21-\x7e]+$/.test(value) ? value : JSON.stringify(value);
   }
   if (typeof value !== "object" || value === null) return String(value);

@@ -17,7 +17,7 @@ export const explainCommand: CommandSpec = {
 interface Explanation {
   readonly code: string;
   readonly exit: number;
-  /** Whether a write that fails with this code took effect, unless the error says otherwise. */
+  /** Whether the failed write took effect. An individual error can override this default. */
   readonly applied: "no" | "maybe" | "yes";
   readonly meaning: string;
   readonly advice: string | undefined;
@@ -45,7 +45,7 @@ async function explain({ args, output }: Invocation): Promise<void> {
   await output.result(found, explanationText(found));
 }
 
-/** Lists all error codes. A code shared by the engine and the cluster gets the cluster's text. */
+/** Lists all error codes. If the engine and the cluster share a code, uses the cluster's text. */
 async function loadExplanations(): Promise<readonly Explanation[]> {
   const { engineCodes } = await import("../../src/index.ts");
   const registry = { ...commandCodes, ...engineCodes, ...clusterCodes };

@@ -1,4 +1,4 @@
-/** export: writes lines that `import` reads back. An export of a cluster is not a snapshot. */
+/** export: prints entries in the format that `import` reads. A cluster export is not a snapshot. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ExportedSibling } from "../../src/client/api.ts";
@@ -114,14 +114,14 @@ async function exportCluster(invocation: Invocation): Promise<void> {
     formatter.warnOfOmittedFields();
     if (!allBuckets) await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
   };
-  // --all-buckets needs a coordinator newer than 0.1.0. With "any" routing, only the nodes listed
-  // in -e coordinate, so the user can pick an upgraded node during a rolling upgrade.
+  // Nodes on release 0.1.0 cannot coordinate --all-buckets. "any" routing sends requests only to
+  // the nodes listed in -e, so the user can pick an upgraded node during a rolling upgrade.
   await withClient(invocation, run, allBuckets ? "any" : "aware");
 }
 
 /**
- * Builds the hint for an export that missed its read quorum. The export command has no --r option,
- * so the hint suggests lowering the read quorum of the buckets.
+ * Returns advice for an export that failed to reach its read quorum. The export command has no --r
+ * option, so the advice suggests lowering the read quorum of the buckets.
  */
 async function quorumHint(
   invocation: Invocation,
@@ -129,8 +129,8 @@ async function quorumHint(
   exported: readonly BucketRecord[],
 ): Promise<string> {
   const restart = 'start the nodes that "kvctl status" shows as down';
-  // If the status request fails, assume a default read quorum of 1, so that the hint lists every
-  // bucket with a larger quorum.
+  // If the status request fails, assume that the cluster's read quorum is 1. The advice then lists
+  // every bucket with r > 1.
   const status = sendAdminRequest<Status>(invocation, client, "status");
   const cluster = await status.catch(() => ({ r: 1 }));
   const stricter = exported.filter(({ r }) => r > cluster.r);

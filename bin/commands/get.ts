@@ -87,7 +87,10 @@ async function getFromCluster(invocation: Invocation): Promise<number> {
   return printResult(invocation, key, found, skipsResolver ? found.values : values);
 }
 
-/** Prints a cluster read and returns the exit code. `values` are the siblings after merging. */
+/**
+ * Prints the result of a cluster read and returns the exit code. `values` holds the siblings that
+ * remain after conflict resolution.
+ */
 async function printResult(
   { output, options }: Invocation,
   key: Uint8Array,
@@ -123,7 +126,7 @@ function notFoundError(key: Uint8Array): CommandError {
   return new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
 }
 
-/** Prints a value. Adds a newline only on a terminal, so that redirected output is exact. */
+/** Prints a value. Adds a newline only on a terminal, so that a file receives the exact bytes. */
 async function printValue(output: Output, value: Uint8Array): Promise<number> {
   await output.write(value);
   if (output.isTerminal) await output.write("\n");
@@ -149,7 +152,7 @@ async function resolvedValues(found: Found, name?: ResolverName): Promise<readon
 
 const previewLengthMax = 60;
 
-/** Returns a table for a terminal, otherwise one escaped value per line. */
+/** Formats siblings as a table on a terminal, and otherwise as one escaped value per line. */
 function siblingTable({ values, written }: Found, isTerminal: boolean): string {
   if (!isTerminal) return values.map((value) => `${escapeBytes(value)}\n`).join("");
   return formatTable(values.map(escapeBytes), {

@@ -1,7 +1,7 @@
 /**
- * import: loads NDJSON or TSV into a database or cluster. Writes are pipelined but keep file order
- * per key, so the last line for a key wins. Entries written before a bad line, an interrupt or a
- * failure are not rolled back.
+ * import: loads NDJSON or TSV into a database or cluster. Writes are pipelined, but writes to the
+ * same key stay in file order, so the last line for a key wins. If the import stops early, the
+ * entries already written are not rolled back.
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
@@ -33,7 +33,10 @@ export const importCommand: CommandSpec = {
   arguments: [["<file>", "input file, or - for standard input"]],
   options: [
     flags.format,
-    ["--on-error <what>", "on an invalid line: stop (default), or skip and exit 9"],
+    [
+      "--on-error <what>",
+      "on an invalid line: stop (default), or skip the line and finish with exit code 9",
+    ],
     flags.blind,
     flags.bucket,
     flags.readQuorum,
@@ -59,7 +62,7 @@ class ImportProgress {
   skippedLineCount = 0;
   /** Number of imported entries whose values had all expired. Such keys read as absent. */
   expired = 0;
-  /** Number of entries written to a different bucket than their input line names. */
+  /** Number of entries for which the bucket name in the input was ignored. */
   redirectedEntryCount = 0;
   bytesRead = 0;
   interrupted = false;
@@ -106,7 +109,9 @@ interface ImportWriter {
   readonly onlyBucket: string | undefined;
   checkBucketName?(name: string): LineProblem | undefined;
   createBucket?(line: SettingsLine): Promise<LineProblem | undefined>;
-  /** Queues an entry. Returns true if the caller must await `waitForCapacity` before the next. */
+  /**
+   * Queues an entry. Returns true if the caller must await `waitForCapacity` before adding more.
+   */
   add(entry: EntryLine): boolean;
   waitForCapacity(): Promise<void>;
   finish(): Promise<void>;
@@ -145,8 +150,8 @@ function engineWriter(engine: Engine, progress: ImportProgress): ImportWriter {
 }
 
 /**
- * Reports a problem if the line names a bucket other than the import's target. Merging buckets
- * would make equal keys overwrite each other.
+ * Reports a problem if the line belongs to a bucket other than the target bucket. If two buckets
+ * were imported into one, entries with the same key would overwrite each other.
  */
 function checkTargetBucket(
   line: EntryLine | SettingsLine,
@@ -171,7 +176,7 @@ function checkTargetBucket(
   return { problem: `cannot import ${what}: ${reason}` };
 }
 
-/** Returns the key and value size limits of the target. A cluster is stricter than the engine. */
+/** Returns the size limits for keys and values. A cluster has lower limits than the engine. */
 async function loadEntryLimits(invocation: Invocation): Promise<EntryLimits> {
   if (isForCluster(invocation)) {
     return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
@@ -195,7 +200,7 @@ async function importLines(
 ): Promise<void> {
   const indicator = createProgress(output);
   const started = performance.now();
-  // Allow lines six times the largest entry: JSON can escape one byte as six, as in \u0000.
+  // A line can be six times as long as its entry, because a JSON escape (\u0000) takes six bytes.
   const { keyBytesMax, valueBytesMax, siblingBytesMax = valueBytesMax } = job.limits;
   const lineBytesMax = 6 * (keyBytesMax + siblingBytesMax) + 1024;
   try {

@@ -20,13 +20,13 @@ export const putCommand: CommandSpec = {
   summary: "store a value under a key",
   arguments: [
     ["<key>", "the key"],
-    ["[value]", "the value; omit it or use - to read standard input (after --, - is stored as is)"],
+    ["[value]", 'the value; omit it or use "-" to read stdin ("-" after "--" is a literal dash)'],
   ],
   options: [
     ["--file <f>", "read the value from this file"],
     [
       "--ttl <time>",
-      "expire the value after this time, such as 30s or 7d; a cluster also accepts never",
+      'expire the value after this time, such as 30s or 7d; a cluster also accepts "never"',
     ],
     flags.sync,
     flags.context,

@@ -6,7 +6,7 @@ import { usageError } from "../lib/exit.ts";
 export const restoreCommand: CommandSpec = {
   name: "restore",
   summary: "restore a node's data directory from a checkpoint",
-  arguments: [["<checkpoint>", 'a node-ID directory created by "kvctl checkpoint"']],
+  arguments: [["<checkpoint>", 'one node\'s directory (such as node-2) from "kvctl checkpoint"']],
   options: [
     ["--data <dir>", "destination directory; must be empty or not exist"],
     [

@@ -1,4 +1,7 @@
-/** ring: shows partition ownership. `ring force` recovers from the loss of the voter quorum. */
+/**
+ * ring: shows partition ownership. `ring force` recovers a cluster that has lost the majority of
+ * the nodes that vote on membership changes.
+ */
 
 import type { Plan, RingState } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
@@ -11,7 +14,7 @@ import { size } from "../lib/units.ts";
 
 export const ringCommand: CommandSpec = {
   name: "ring",
-  summary: "show partition ownership; ring force recovers from a lost voter quorum",
+  summary: 'show partition ownership; "ring force" recovers from a lost voter quorum',
   arguments: [["[verb]", 'force: use when "kvctl status" reports no voter quorum']],
   options: [
     ["--lost <nodes>", "with force: comma-separated IDs of permanently lost nodes, if any"],
@@ -58,7 +61,7 @@ function ringText(state: RingState, sizes: ReadonlyMap<number, string>): string 
   return `${title}${caption}${picture.join("")}${table}${balanceText(state)}`;
 }
 
-/** For each data centre, the lowest and highest ownership relative to a node's weighted share. */
+/** Reports how evenly each data centre spreads replicas over its nodes, adjusted for weight. */
 function balanceText({ members, owners }: RingState): string {
   const staying = members.filter((member) => member.state === "member");
   const names = [...new Set(staying.map(({ dc }) => dc))].sort();
@@ -80,12 +83,12 @@ function balanceText({ members, owners }: RingState): string {
 }
 
 const dataLossWarning = [
-  "ring force cannot verify that the lost nodes have stopped; data stored only on them " +
+  '"ring force" cannot verify that the lost nodes have stopped; data stored only on them ' +
     "will be lost, and they can never rejoin",
   "if the nodes are permanently lost, repeat the command with --yes on one surviving node",
 ] as const;
 const voteResetWarning = [
-  "ring force will restart membership voting without removing any node",
+  '"ring force" will restart membership voting without removing any node',
   'if "kvctl status" reports no voter quorum, repeat the command with --yes',
 ] as const;
 

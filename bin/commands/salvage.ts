@@ -23,7 +23,10 @@ async function salvage(invocation: Invocation): Promise<number> {
   return isIncomplete(report) ? exitCodes.partial : exitCodes.ok;
 }
 
-/** Makes a salvaged node rebuild from its peers instead of reporting lost keys as absent. */
+/**
+ * If the directory belongs to a cluster node, marks its replicas as incomplete. The node then
+ * rebuilds them from its peers, and does not report the lost keys as absent.
+ */
 async function markNodeForRebuild(engine: Engine): Promise<void> {
   const { isNodeDirectory } = await import("../../src/store/store-format.ts");
   if (!(await isNodeDirectory(engine))) return;

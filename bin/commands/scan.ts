@@ -1,4 +1,4 @@
-/** scan: lists a database in key order, or a node or cluster in token order. */
+/** scan: lists entries, in key order for an embedded database and otherwise in token order. */
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";

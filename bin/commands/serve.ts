@@ -19,13 +19,13 @@ export const serveCommand: CommandSpec = {
     ["--r <n>", "read quorum (default: a majority of n)"],
     ["--w <n>", "write quorum (default: a majority of n)"],
     ["--durability <when>", "WAL sync mode: sync (default), interval or os"],
-    ["--tls-cert <file>", "node certificate; requires TLS on all connections"],
+    ["--tls-cert <file>", "node certificate; makes TLS mandatory for all connections"],
     ["--tls-key <file>", "private key for --tls-cert"],
     ["--tls-ca <file>", "CA certificate for verifying peers and clients"],
     ["--peer-secret-file <file>", "shared secret that authenticates peers"],
     ["--token-file <file>", 'accepted client tokens; see "kvctl token"'],
     ["--backups <dir>", "checkpoint directory (default DATA-checkpoints)"],
-    ["--insecure", "allow a non-loopback address without TLS and authentication"],
+    ["--insecure", "allow listening on a non-loopback address without TLS and authentication"],
     ["--config <file>", "JSON settings file; flags take precedence"],
     ["--log-level <level>", "silent, error, warn, info or debug"],
   ],
@@ -38,7 +38,7 @@ export const serveCommand: CommandSpec = {
 
 async function serve(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
-  // Create files that only the current user can access, because they contain data and secrets.
+  // Restrict new files to the current user, because they contain data and secrets.
   process.umask(0o077);
   const { logSink, serveNode } = await import("../../src/server/serve.ts");
   // Print through the log sink, so that a full or blocked stdout or stderr cannot stall the node.
@@ -47,7 +47,7 @@ async function serve(invocation: Invocation): Promise<number> {
   const file = typeof config === "string" ? config : undefined;
   const node = await serveNode(file, process.env, flags);
   const { address, id } = node;
-  // The node polls certificates, secrets and tokens for changes. SIGHUP reloads them immediately.
+  // SIGHUP reloads the certificate, secret and token files without waiting for the next poll.
   process.on("SIGHUP", () => node.reload());
   const stopped = waitForStopSignal(invocation);
   if (node.state === "joining") {

@@ -31,7 +31,7 @@ const transientCodes: ReadonlySet<string> = new Set([
   "OVERLOADED",
 ]);
 
-/** With --wait, exits 0 only once the replicas have converged, so it is safe to stop a node. */
+/** Prints the status. With --wait, exit code 0 means that all replicas have converged. */
 async function status(invocation: Invocation): Promise<number> {
   const { wait } = invocation.options;
   const waits = typeof wait === "string";
@@ -45,7 +45,7 @@ async function status(invocation: Invocation): Promise<number> {
   return (waits ? isConverged(cluster) : isHealthy(cluster)) ? exitCodes.ok : exitCodes.partial;
 }
 
-/** Retries transient errors until the deadline. */
+/** Fetches the cluster status. Retries after transient errors until the deadline. */
 async function fetchStatus(
   invocation: Invocation,
   deadline: number,
@@ -65,7 +65,7 @@ async function fetchStatus(
   }
 }
 
-/** Returns the stable --json fields, omitting those used only for text output or polling. */
+/** Builds the --json output. Omits fields that serve only the text output or --wait. */
 function statusJson(cluster: Status): object {
   const nodes = cluster.nodes.map(({ partitions: _owned, hints: _kept, ...node }) => node);
   const { timeLeftMs: _left, staged: _staged, differing: _differing, ...stableFields } = cluster;

@@ -1,6 +1,6 @@
 /**
- * token: manages the client token file that nodes load with --token-file. A token is output once;
- * the file stores only its hash. Nodes pick up changes within seconds.
+ * token: manages the file of client tokens, which nodes load with --token-file. The file stores
+ * only hashes, so a token is revealed only at creation. Nodes pick up changes within seconds.
  */
 
 import type { TokenEntry } from "../../src/server/auth/tokens.ts";

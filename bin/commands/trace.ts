@@ -8,7 +8,7 @@ import { usageError } from "../lib/exit.ts";
 
 export const traceCommand: CommandSpec = {
   name: "trace",
-  summary: "show the timeline of one request: trace get KEY, trace put KEY VALUE",
+  summary: 'show the timeline of one request: "trace get KEY" or "trace put KEY VALUE"',
   arguments: [
     ["<verb>", "get or put"],
     ["<key>", "the key"],

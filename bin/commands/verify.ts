@@ -8,7 +8,7 @@ import { plural } from "../lib/units.ts";
 
 export const verifyCommand: CommandSpec = {
   name: "verify",
-  summary: "check all database files; report any corruption and exit 1",
+  summary: "check all database files for corruption; exit 1 if any is found",
   examples: ["kvctl --db data verify"],
   run: verify,
 };

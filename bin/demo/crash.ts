@@ -14,7 +14,10 @@ export interface WriterCrashResult {
 const acksMin = 200;
 const writerTimeoutMs = 20_000;
 
-/** Kills the writer after at least `acksMin` acknowledgements and a random 800 to 1,600 ms. */
+/**
+ * Starts the writer process. Kills it after a random 800 to 1,600 ms of writing, but not before
+ * `acksMin` puts have been acknowledged.
+ */
 export function writeAndKill(directory: string, firstRecord: number): Promise<WriterCrashResult> {
   const durationMs = 800 + Math.random() * 800;
   const script = fileURLToPath(new URL("../bin/writer.js", import.meta.url));
@@ -43,7 +46,7 @@ export function writeAndKill(directory: string, firstRecord: number): Promise<Wr
   });
 }
 
-/** Returns the numbers of acknowledged records that are missing or changed. */
+/** Returns the record number of each acknowledged record that is missing or has changed. */
 export async function findLostRecords(engine: Engine, numbers: number[]): Promise<number[]> {
   const lost: number[] = [];
   for (const n of numbers) {
@@ -53,7 +56,7 @@ export async function findLostRecords(engine: Engine, numbers: number[]): Promis
   return lost;
 }
 
-/** Counts stored records with an incorrect value, including unacknowledged ones. */
+/** Counts stored records that have a wrong value. Also checks records from unacknowledged puts. */
 export async function countCorruptRecords(engine: Engine): Promise<number> {
   let wrong = 0;
   for await (const [key, value] of engine.scan({ gte: "visit/", lt: "visit0" })) {

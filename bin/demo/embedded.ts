@@ -132,7 +132,8 @@ async function scanCountry(reporter: DemoReporter, engine: Engine, cities: reado
 
 /** Kills one writer and verifies recovery. Returns the record numbers of the acknowledged puts. */
 async function crashOnce(reporter: DemoReporter, directory: string, killNumber: number) {
-  // Unacknowledged puts may also survive, so each writer uses a separate range of record numbers.
+  // Give each writer its own range of record numbers. Otherwise a record left by an earlier writer
+  // could hide a lost write.
   const crash = await writeAndKill(directory, killNumber * 1_000_000);
   const started = performance.now();
   await withEngine(directory, async (engine) => {

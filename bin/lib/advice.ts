@@ -16,7 +16,7 @@ export const advice: Readonly<Record<string, string>> = {
   BUCKET_EXISTS: 'view the bucket with "kvctl bucket list", or change it with "kvctl bucket set"',
   BUCKET_UNKNOWN: 'check the name with "kvctl bucket list", or run "kvctl bucket create"',
   CHECKPOINT_EXISTS: "to reuse the name, first delete the old checkpoint directory on each node",
-  CHECKPOINT_INVALID: 'pass a node-ID directory created by "kvctl checkpoint"',
+  CHECKPOINT_INVALID: 'pass one node\'s directory (such as node-2) from "kvctl checkpoint"',
   CONFLICT: "print all values with --siblings, or merge them with --resolve lww|union|counter",
   CONNECTION_LOST: 'read the key before retrying a write; check the nodes with "kvctl status"',
   CONTEXT_INVALID: "read the key again and pass the returned context unchanged",
@@ -49,9 +49,10 @@ export const advice: Readonly<Record<string, string>> = {
   NOT_RESOLVED:
     "inspect the values with --siblings; union needs JSON arrays, counter needs encoded counters",
   NOT_TEXT: "use --format ndjson, --hex or --base64",
-  NOTHING_STAGED: "stage a change by adding --stage to leave, remove, weight or serve --join",
+  NOTHING_STAGED:
+    'add --stage to "kvctl leave", "kvctl remove", "kvctl weight" or "kvctl serve --join"',
   NO_ENDPOINT:
-    'check the address and that "kvctl serve" is running; pass --tls-ca for a TLS cluster',
+    'check the address, and that "kvctl serve" is running; pass --tls-ca for a TLS cluster',
   OVERLOADED: "retry later with fewer concurrent requests",
   PEER_AUTH_FAILED: "give all nodes the same peer secret, or certificates from the same CA",
   PLAN_CHANGED: 'review the current plan with "kvctl plan"',
@@ -66,7 +67,7 @@ export const advice: Readonly<Record<string, string>> = {
   TLS_FAILED:
     "pass the cluster's CA with --tls-ca, and your certificate with --tls-cert and --tls-key",
   TOO_MANY_SIBLINGS:
-    'inspect the values with "get KEY --siblings", then replace them using put without --blind',
+    'inspect the values with "get KEY --siblings", then replace them using "put" without --blind',
   TTL_INVALID: "use a positive duration of at most ten years, such as 500ms, 1h or 7d",
   WRITE_TIMEOUT: "read the key before retrying the write",
 };

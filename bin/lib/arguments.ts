@@ -31,13 +31,14 @@ export async function readValue(
   const fileBytes = stdinFileBytes();
   const value = await readAll("-", valueBytesMax);
   const word = valueSyntax?.ambiguousArgument;
-  // If an argument may have been meant as the value, accept stdin only if it is non-empty and was
-  // read from its start. A partly read file suggests a shell loop: `while read …; done < file`.
+  // The user may have meant `word` as data and not intended to read stdin. In that case stdin is
+  // usually empty, or is a file that a shell loop has partly read (`while read …; done < file`).
+  // Reject both cases.
   if (word === undefined || (value.length > 0 && value.length >= fileBytes)) return value;
   const state = value.length === 0 ? "empty" : "a partly read file";
   throw usageError(
     `${quote(word)} may be meant as data, because standard input is ${state}`,
-    "to store it, write put -- KEY VALUE; to store standard input, write put -- KEY",
+    'to store the argument, use "put -- KEY VALUE"; to store standard input, use "put -- KEY"',
   );
 }
 
@@ -104,7 +105,7 @@ export function parseRange(options: Options): ScanOptions {
   return { ...limits, gte: prefix, lt: prefixUpperBound(prefix) };
 }
 
-/** The exclusive upper bound of keys with this prefix, or undefined if every byte is 0xff. */
+/** Returns the exclusive end key of a prefix scan, or undefined if the prefix is all 0xff bytes. */
 function prefixUpperBound(prefix: Uint8Array): Uint8Array | undefined {
   let length = prefix.length;
   while (length > 0 && prefix[length - 1] === 0xff) length -= 1;

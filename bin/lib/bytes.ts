@@ -1,6 +1,6 @@
 /**
- * Converts keys and values between bytes and text without loss. Binary data uses hex or base64 in
- * arguments and export lines, and escape sequences for display.
+ * Converts keys and values between bytes and text without loss. Arguments and exports represent
+ * binary data as hex or base64. Human-readable output uses escape sequences.
  */
 
 import { isUtf8 } from "node:buffer";
@@ -19,7 +19,7 @@ export function parseEncoding(options: { hex?: unknown; base64?: unknown }): Enc
   return options.base64 ? "base64" : "text";
 }
 
-/** Decodes a command-line argument to bytes. `label` ("key", "value") names it in errors. */
+/** Decodes a command-line argument to bytes. `label` is the argument's name in error messages. */
 export function decodeArgument(text: string, encoding: Encoding, label: string): Uint8Array {
   if (encoding === "text") return encodeText(text, label);
   const bytes = decode(text, encoding);
@@ -27,7 +27,7 @@ export function decodeArgument(text: string, encoding: Encoding, label: string):
   throw usageError(`${label} is not ${encoding}: ${quote(text)}`);
 }
 
-/** Returns undefined unless the entire text is valid in the encoding. */
+/** Decodes hex or base64. Returns undefined if any part of the text is invalid. */
 export function decode(text: string, encoding: "hex" | "base64"): Uint8Array | undefined {
   if (encoding === "hex") {
     // Search for an invalid character instead of matching digit pairs. A pattern with a repeated
@@ -52,7 +52,7 @@ export function encode(bytes: Uint8Array, encoding: "hex" | "base64"): string {
 export function escapeBytes(bytes: Uint8Array): string {
   const text = tryDecodeUtf8(bytes);
   if (text !== undefined) return text.replace(unprintable, escapeCharacter);
-  // Latin-1 gives each byte one character, so each can be escaped on its own.
+  // Decode as Latin-1, which maps one byte to one character, to escape each byte separately.
   return asBuffer(bytes)
     .toString("latin1")
     .replace(/[^ -[\]-~]/g, escapeCharacter);
@@ -65,7 +65,7 @@ export function quote(text: string): string {
   return JSON.stringify(short).replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, escapeCharacter);
 }
 
-/** Names a key, and its bucket if it has one, in an error message. */
+/** Formats a key for an error message. Includes the bucket name unless it is empty. */
 export function describeKey(key: string | Uint8Array, bucket = ""): string {
   const name = `key "${escapeBytes(typeof key === "string" ? Buffer.from(key) : key)}"`;
   return bucket === "" ? name : `${name} in bucket ${quote(bucket)}`;
@@ -84,8 +84,8 @@ function escapeCharacter(character: string): string {
 }
 
 /**
- * Encodes an argument as UTF-8. Rejects U+FFFD, which Node substitutes for invalid UTF-8, because
- * two different keys could otherwise collide.
+ * Encodes an argument as UTF-8. Rejects U+FFFD: Node replaces invalid UTF-8 with that character, so
+ * two different keys could collide.
  */
 function encodeText(text: string, label: string): Uint8Array {
   if (!text.includes("\ufffd")) return Buffer.from(text, "utf8");

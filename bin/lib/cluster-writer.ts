@@ -14,7 +14,7 @@ import type { EntryLine, LineProblem, SettingsLine } from "./entry-lines.ts";
 const putsInFlightMax = 256;
 /** Limit on unacknowledged value bytes. Bounds memory use and the queueing delay of large puts. */
 const bytesInFlightMax = 8 << 20;
-/** Error codes that mean a line's bucket settings are invalid, not that the cluster failed. */
+/** These errors indicate invalid bucket settings in the input, rather than a cluster failure. */
 const invalidSettingsCodes = ["BUCKET_EXISTS", "INVALID_ARGUMENT", "QUORUM_INVALID", "TTL_INVALID"];
 
 interface Sibling {
@@ -89,7 +89,7 @@ export class ClusterWriter {
     return undefined;
   }
 
-  /** Starts a put. Returns true if the caller must await `waitForCapacity` before the next. */
+  /** Starts a put. Returns true if the caller must await `waitForCapacity` before adding more. */
   add(put: EntryLine): boolean {
     const bucket = this.onlyBucket ?? put.bucket ?? "";
     const name = `${bucket}\0${toMapKey(put.key)}`;
@@ -165,8 +165,9 @@ export class ClusterWriter {
       await bucket.putSiblings(key, siblings, options);
     } catch (error) {
       if (!isClusterError(error, "PROTOCOL_UNSUPPORTED")) throw error;
-      // Older nodes lack putSiblings, so write each sibling separately. Each put gets a new
-      // timestamp, which could change the last-write-wins result, so for lww write only the winner.
+      // Nodes on release 0.1.0 lack putSiblings, so write each sibling separately. In a
+      // last-write-wins bucket, write only the newest sibling: each put gets a new timestamp, so a
+      // different sibling could otherwise win.
       const kept = settings?.resolver === "lww" ? siblings.slice(-1) : siblings;
       await putSeparately(bucket, key, kept, options);
     }
@@ -188,8 +189,8 @@ function liveSiblings(entry: EntryLine, bucket: BucketRecord | undefined, now: n
 }
 
 /**
- * Writes siblings with one put each, for clusters with 0.1.0 nodes. Checks the sibling limits
- * first, so that an oversized set is not partly written.
+ * Writes each sibling with a separate put, for nodes that run release 0.1.0. Checks the sibling
+ * limits first, so that an oversized set is not partly written.
  */
 async function putSeparately(
   bucket: Bucket,
@@ -205,7 +206,7 @@ async function putSeparately(
         `(${siblingsMax} siblings, ${siblingBytesMax} bytes); upgrade every node and import again`,
     );
   }
-  // The puts become siblings because they share a context that precedes all of them.
+  // All puts use the same causal context, so the cluster stores their values as siblings.
   for (const { value, expiresAt = Number.POSITIVE_INFINITY } of siblings) {
     await bucket.put(key, value, { ...options, ttlMs: Math.max(1, expiresAt - Date.now()) });
   }

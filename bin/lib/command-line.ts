@@ -1,6 +1,7 @@
 /**
- * Separates options from data before commander parses the command line. Commander recognizes
- * options in every position, so it would run `put KEY "$v"` with v=--json as a put from stdin.
+ * Separates options from data before the commander library parses the command line. Commander
+ * accepts options in any position. If $v is "--json" in `put KEY "$v"`, commander would treat the
+ * value as an option, and put would read the value from stdin.
  */
 
 import { quote } from "./bytes.ts";
@@ -11,7 +12,7 @@ interface Token {
   /** A separator is the first `--`; every word after it is an operand. */
   readonly kind: "option" | "operand" | "separator";
   readonly text: string;
-  /** The next word, if this option consumes it. */
+  /** The option's value, if it was given as a separate argument. */
   readonly value?: string | undefined;
 }
 
@@ -20,7 +21,7 @@ export interface CommandLine {
   readonly tokens: readonly Token[];
 }
 
-export const separatorHint = "write -- before arguments that begin with a dash";
+export const separatorHint = 'write "--" before arguments that begin with a dash';
 
 /** Matches negative numbers, which commander treats as operands despite the leading dash. */
 const negativeNumber = /^-(\d+|\d*\.\d+)(e[+-]?\d+)?$/;
@@ -56,19 +57,20 @@ export function startsWithVersion({ tokens }: CommandLine): boolean {
 }
 
 /**
- * Returns the arguments to pass to commander. Joins an option and a value that starts with a dash
- * (`--prefix -e` becomes `--prefix=-e`), or commander would parse the value as a global option.
+ * Returns the arguments to pass to commander. If an option's value starts with a dash, attaches it
+ * with "=": `--prefix -e` becomes `--prefix=-e`. Otherwise commander would parse the value as a
+ * global option.
  */
 export function normalizedArguments({ spec, tokens }: CommandLine): string[] {
   return tokens.flatMap(({ text, value }) => {
     if (value === undefined) return [text];
-    // Do not join an option that takes a list: `--name=value` accepts only one value.
+    // Keep the values of a list option separate, because `--name=value` accepts only one value.
     if (findOption(spec, text)?.[0].endsWith("...>")) return [text, value];
     return text.startsWith("--") && looksLikeOption(value) ? [`${text}=${value}`] : [text, value];
   });
 }
 
-/** Throws USAGE if a word that would be parsed as an option could be an argument of the command. */
+/** Throws USAGE if an argument looks like an option but may have been meant as data. */
 export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void {
   const forms = spec?.arguments?.map(([form]) => form) ?? [];
   const tokens = tokensAfterCommand(all);
@@ -91,13 +93,13 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
 
   if (!isPut || key === undefined || operands.length >= forms.length) return;
   const next = tokens[tokens.indexOf(key) + 1];
-  // An option with a separate value, such as `--ttl 1h`, is unambiguous after the key, because a
-  // quoted shell variable expands to only one word.
+  // Accept a two-word option after the key, such as `--ttl 1h`. The user cannot have meant it as
+  // the value, because a quoted shell variable expands to only one word.
   if (next === undefined || next.value !== undefined) return;
   if (tokens.some((token) => token !== next && /^--file(=|$)/.test(optionText(token)))) return;
   throw usageError(
     `${quote(next.text)} could be an option or the value`,
-    "to store it, write -- before it: put KEY -- VALUE; to use it as an option, move it before KEY",
+    'to store it, use "put KEY -- VALUE"; to use it as an option, move it before KEY',
   );
 }
 

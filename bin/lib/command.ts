@@ -1,4 +1,4 @@
-/** The definition of a command, its shared options, and the invocation that it receives. */
+/** Types for defining and invoking kvctl commands, and the options that commands share. */
 
 import { type CommandFailure, usageError } from "./exit.ts";
 import type { Output } from "./output.ts";
@@ -10,7 +10,7 @@ export interface CommandSpec {
   readonly arguments?: readonly (readonly [form: string, meaning: string])[];
   readonly options?: readonly OptionSpec[];
   readonly examples: readonly string[];
-  /** The command parses all arguments after its name, including `-h` and `--json`. */
+  /** If set, kvctl passes all arguments to the command unparsed, including `-h` and `--json`. */
   readonly parsesOwnArguments?: true;
   /**
    * Runs the command and returns the exit code (default 0). Implementations import the database
@@ -38,8 +38,8 @@ export const globalOptions: readonly OptionSpec[] = [
 /** Options that several commands share. */
 export const flags = {
   encodings: [
-    ["--hex", "use hex for keys and values in arguments and entry lines"],
-    ["--base64", "use base64 for keys and values in arguments and entry lines"],
+    ["--hex", "read and print keys and values as hex"],
+    ["--base64", "read and print keys and values as base64"],
   ],
   sync: ["--sync", "--db only: fsync the write before returning"],
   bucket: ["--bucket <name>", "cluster only: bucket to use"],
@@ -65,7 +65,7 @@ export const flags = {
 
 /** How to interpret the value of a put, based on its position on the command line. */
 export interface ValueSyntax {
-  /** The value follows `--`, so `-` is data and does not name stdin. */
+  /** True if the value comes after `--`. A value of `-` then means a literal dash, not stdin. */
   readonly followsDoubleDash: boolean;
   /**
    * An argument that makes put read stdin, although the user may have meant it as a key or value.
@@ -83,7 +83,7 @@ export interface Invocation {
   readonly valueSyntax?: ValueSyntax | undefined;
   readonly options: Options;
   readonly output: Output;
-  /** Registers a graceful stop handler for the next SIGINT. A second SIGINT exits the process. */
+  /** Registers a handler that stops the command on the next SIGINT. A second SIGINT exits kvctl. */
   onInterrupt(stop: () => void): void;
 }
 
@@ -120,7 +120,7 @@ export function isForCluster({ db, endpoints, options }: Invocation): boolean {
   return Boolean(endpoints);
 }
 
-/** After a missed quorum, extends the hint with the quorum flags that the command accepts. */
+/** If a request failed to reach its quorum, adds advice to lower --r or --w where supported. */
 export function withQuorumHint(failure: CommandFailure, spec?: CommandSpec): CommandFailure {
   const { code, hint } = failure;
   if (code !== "QUORUM_UNAVAILABLE" && code !== "READ_TIMEOUT") return failure;

@@ -72,7 +72,10 @@ export async function keyArguments(invocation: Invocation): Promise<object> {
   return { key: Buffer.from(bytes).toString("hex"), bucket };
 }
 
-/** Prints a write's acknowledgement count and causal context, with --json or on a terminal. */
+/**
+ * Prints the acknowledgement count and causal context of a write. Prints nothing unless --json is
+ * set or stdout is a terminal.
+ */
 export async function printWriteResult(output: Output, fields: object, { acks, context }: Stored) {
   await output.result({ ...fields, acks, context }, "");
   if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  context=${context}`);
@@ -118,8 +121,8 @@ function parseQuorum(text: unknown, name: string): number | undefined {
 }
 
 /**
- * Loads the token and TLS settings from flags, falling back to environment variables. Flags name
- * files rather than secrets, because other local users can read process arguments.
+ * Loads the token and TLS settings from flags, falling back to environment variables. The flags
+ * take file paths instead of secrets, because other local users can read process arguments.
  */
 export async function loadClientCredentials({ options, endpoints, output }: Invocation) {
   const file = nonEmptyString(options["tokenFile"]);

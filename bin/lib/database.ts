@@ -28,7 +28,7 @@ export function writeDirectory<T>(
   return withDatabase(invocation, mode, useUnlessNode, options);
 }
 
-/** Opens --db read-only and calls the reader for its kind of directory. */
+/** Opens --db read-only. Calls `readNode` for a cluster node's directory, else `readEngine`. */
 export function readDirectory<T>(
   invocation: Invocation,
   readEngine: (engine: Engine) => Promise<T>,
@@ -42,7 +42,10 @@ export function readDirectory<T>(
   });
 }
 
-/** `read` takes no lock and can run beside a writer. `create` creates a missing database. */
+/**
+ * "read" takes no lock, so another process may be writing. "create" is like "write", but creates
+ * the database if it is missing.
+ */
 type OpenMode = "read" | "write" | "create";
 
 /**

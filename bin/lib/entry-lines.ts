@@ -49,11 +49,11 @@ export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
    */
   readonly expiries?: readonly (number | null)[];
   readonly bucket?: string;
-  /** The line was exported from a node's directory. Set only together with `bucket`. */
+  /** True if the line was exported from a node's data directory. Unset if `bucket` is unset. */
   readonly isFromNode?: boolean;
 };
 
-/** A bucket to create. The cluster validates the name and the settings. */
+/** An import line that describes a bucket to create. The cluster validates the contents. */
 export interface SettingsLine {
   readonly bucket: string;
   readonly settings: object;
@@ -113,8 +113,8 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
 }
 
 /**
- * Fast path for the common line: two strings without escapes. JSON.parse gives the same result but
- * takes three times as long.
+ * Matches the most common line: a string key and a string value, without escapes. JSON.parse gives
+ * the same result but takes three times as long.
  */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: JSON strings must not contain them.
 const plainLinePattern = /^\{"key": ?"([^"\\\x00-\x1f]*)", ?"value": ?"([^"\\\x00-\x1f]*)"\}\r?$/;
@@ -257,9 +257,7 @@ function validateField(name: string, value: TextOrBytes, max: number): LineProbl
   return { problem: `${name} contains a lone surrogate, which UTF-8 cannot encode` };
 }
 
-/**
- * Formats a key or value for TSV, which has no escapes. Throws if import could not read it back.
- */
+/** Formats a key or value as a TSV field. Throws if the data needs escaping, which TSV lacks. */
 function formatTsvField(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
   if (encoding !== "text") return encode(bytes, encoding);
   const text = tryDecodeUtf8(bytes);

@@ -1,6 +1,6 @@
 /**
- * kvctl's exit codes and error codes, and the conversion of thrown errors to printable failures.
- * The engine and the cluster define exit codes for their errors in their own registries.
+ * Defines kvctl's exit codes and error codes, and converts thrown errors to printable failures.
+ * `engineCodes` and `clusterCodes` define the exit codes for engine and cluster errors.
  */
 
 import { advice } from "./advice.ts";

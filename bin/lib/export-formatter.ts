@@ -1,4 +1,4 @@
-/** Formats the lines of an export from any source, and reports what TSV cannot represent. */
+/** Formats exported entries as NDJSON or TSV, and warns about fields that TSV omits. */
 
 import type { BucketRecord, ExportedSibling } from "../../src/index.ts";
 import { parseFormat } from "./arguments.ts";
@@ -66,11 +66,11 @@ export class ExportFormatter {
   }
 }
 
-/** One NDJSON line, with its line feed. */
+/** Formats an entry as one NDJSON line, including the line feed. */
 export function jsonLine(entry: Entry, encoding: Encoding): string {
   const { key, siblings, bucket = "", hasBucketTtl, versions } = entry;
   let extra = bucket === "" ? "" : `,"bucket":${JSON.stringify(bucket)}`;
-  // An explicit null keeps import from applying the bucket's TTL to a value that never expires.
+  // Write null for a value that never expires. Otherwise import would apply the bucket's TTL.
   if (bucket !== "" || hasBucketTtl || siblings.some(({ expiresAt }) => expiresAt !== undefined)) {
     const times = siblings.map(({ expiresAt }) => expiresAt ?? null);
     extra += `,"expiresAt":${JSON.stringify(times.length === 1 ? times[0] : times)}`;

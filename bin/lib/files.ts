@@ -1,4 +1,4 @@
-/** All of kvctl's file system access, other than databases. */
+/** File helpers for kvctl. Database files are accessed through the engine instead. */
 
 import { existsSync, fstatSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { chmod, chown, open, readFile, rename, rm, writeFile } from "node:fs/promises";
@@ -58,7 +58,7 @@ export async function readAll(path: string, bytesMax: number): Promise<Uint8Arra
 /** The size of standard input if it is a regular file, otherwise 0. */
 export function stdinFileBytes(): number {
   const stat = fstatSync(0);
-  // Ignore the size of files without disk blocks, such as sysfs files, which overstate their size.
+  // Return 0 for a file without disk blocks. Such files, as in sysfs, can overstate their size.
   return stat.isFile() && stat.blocks > 0 ? stat.size : 0;
 }
 
@@ -72,7 +72,7 @@ export async function readText(path: string | URL, decode: Decoder = String): Pr
   }
 }
 
-/** Reads a secret. Only the owner may write the file, and only the owner and group may read it. */
+/** Reads a secret file. Throws if it is group-writable, world-writable or world-readable. */
 export async function readSecret(path: string, decode: Decoder): Promise<string> {
   const file = await open(path).catch((error: unknown) => {
     throw readError(path, error);
@@ -118,8 +118,8 @@ export async function writeSecret(path: string, content: string): Promise<void> 
   const tempPath = `${path}.${process.pid}.new`;
   await writeNewFile(tempPath, content, 0o600);
   try {
-    // Preserve the old file's group read access. A node that relies on group access could otherwise
-    // not reload the file, and would keep accepting revoked tokens.
+    // If the old file was group-readable, keep it so. Otherwise a node that runs as another user
+    // could fail to reload the file, and would keep accepting revoked tokens.
     const old = statSync(path, { throwIfNoEntry: false });
     if (old !== undefined && (old.mode & 0o040) !== 0) {
       await chown(tempPath, -1, old.gid);

@@ -94,7 +94,7 @@ function decodeLine(line: Buffer): InputLine {
   return isUtf8(line) ? line.toString("utf8") : { problem: "line is not valid UTF-8" };
 }
 
-/** Handles input without any line feed, which may be a file with CR line endings. */
+/** Checks input that contains no line feed. Reports a problem if it uses CR line endings. */
 function checkSingleLine(line: InputLine): InputLine {
   if (typeof line === "string" && /\r[^\r]/.test(line)) {
     return { problem: "carriage return line endings are not supported; use LF or CRLF" };
@@ -107,8 +107,8 @@ function stripBom(line: InputLine): InputLine {
 }
 
 /**
- * Converts input with a UTF-16 byte order mark, as written by `>` in Windows PowerShell, to UTF-8.
- * Other input is assumed to be UTF-8.
+ * Converts UTF-16 input to UTF-8, because `>` in Windows PowerShell writes UTF-16. Input without a
+ * UTF-16 byte order mark passes through unchanged.
  */
 export async function* transcodeToUtf8(
   chunks: AsyncIterable<Uint8Array>,

@@ -33,7 +33,7 @@ export function runNodeChange(invocation: Invocation, kind: string, extra = {}):
 
 interface ChangeCommand {
   readonly question: string;
-  /** Arguments of the `plan` request for the preview, or undefined to skip the preview. */
+  /** Arguments for the `plan` request that previews the change. Undefined skips the preview. */
   readonly planArgs: object | undefined;
   readonly name: string;
   args(preview: Plan | undefined): object;
@@ -63,7 +63,7 @@ export function runMembershipChange(invocation: Invocation, command: ChangeComma
   });
 }
 
-/** Prompts only if stdin is a terminal and neither --yes nor --json is set. */
+/** Asks for confirmation. Assumes "yes" with --yes or --json, or if stdin is not a terminal. */
 async function confirm({ options, output }: Invocation, question: string): Promise<Confirmation> {
   const { stdin, stderr } = process;
   if (options["yes"] === true || output.json || stdin.isTTY !== true) return "yes";
@@ -71,8 +71,8 @@ async function confirm({ options, output }: Invocation, question: string): Promi
 }
 
 /**
- * Formats the result of an applied change. `copies` is the number of replicas that the plan
- * transfers. The reply's `moves` would undercount, because it omits replicas that are rebuilt after
+ * Formats the result of an applied change. `copies` is the number of replicas to transfer. That
+ * number comes from the plan, because `ChangeReply.moves` omits the replicas that are rebuilt after
  * a node is removed.
  */
 export function appliedChangeText(verb: string, { epoch }: ChangeReply, copies: number): string {

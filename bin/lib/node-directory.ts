@@ -7,7 +7,10 @@ import type { Invocation } from "./command.ts";
 import { usageError } from "./exit.ts";
 import { jsonLine } from "./export-formatter.ts";
 
-/** Applies --prefix and --limit. Entries are in token order, so a prefix needs a full scan. */
+/**
+ * Yields the entries selected by --prefix and --limit. Entries are stored in token order, so
+ * filtering by prefix requires a full scan.
+ */
 export async function* scanNodeEntries(
   { options }: Invocation,
   directory: NodeDirectory,

@@ -22,7 +22,7 @@ export interface Output {
   note(text: string): void;
   /** Replaces the progress line on stderr. An empty string clears it. */
   redraw(text: string): void;
-  /** Draws lines on stderr over those drawn last, if `canRedraw`. An empty list clears them. */
+  /** Replaces the previously drawn lines on stderr, if `canRedraw`. An empty list erases them. */
   draw(lines: readonly string[]): void;
   fail(failure: CommandFailure): void;
   /** Redirects later output. `sinkOf` maps the stdout or stderr file descriptor to a new writer. */
@@ -83,7 +83,7 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
       if (!canRedraw) return;
       const up = state.drawn === 0 ? "" : `\u001b[${state.drawn}A`;
       state.drawn = lines.length;
-      // Truncate lines, because wrapping would break the row count used to move the cursor up.
+      // Truncate long lines. If a line wrapped, the next redraw would move up too few rows.
       const truncated = lines.map((line) => `${truncateLine((stderr.columns ?? 80) - 1, line)}\n`);
       stderr.write(`${up}\u001b[J${truncated.join("")}`);
     },

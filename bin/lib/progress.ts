@@ -12,7 +12,7 @@ export function createProgress(output: Output) {
   const intervalMs = output.canRedraw ? redrawIntervalMs : logIntervalMs;
   let last = performance.now();
   return {
-    /** Calls `render` only when an update is due. */
+    /** Prints the text from `render`, unless the previous update was too recent. */
     update(render: () => string): void {
       const now = performance.now();
       if (now - last < intervalMs) return;

@@ -1,11 +1,11 @@
-/** Draws the ring as text. Each position on the circle shows its partition's first live owner. */
+/** Draws the ring as a circle of characters. Each shows the first live owner of a partition. */
 
 import type { RingState } from "../../src/index.ts";
 
 const rowCount = 11;
 const columnCount = 31;
 const symbols = "123456789abcdefghijklmnopqrstuvwxyz";
-/** Enough angle samples to reach every cell of the circle. */
+/** Number of points sampled around the circle. Large enough to leave no gaps in the drawing. */
 const angleStepCount = 720;
 
 export interface RingDiagramOptions {
@@ -14,7 +14,7 @@ export interface RingDiagramOptions {
   readonly colorize?: (memberIndex: number, mark: string) => string;
 }
 
-/** Returns lines padded to equal width, so that a panel can be printed beside them. */
+/** Draws the ring. All lines have equal width, so that a panel can be printed beside them. */
 export function renderRing(state: RingState, options: RingDiagramOptions = {}): readonly string[] {
   const { isDown = () => false, colorize = (_index, mark) => mark } = options;
   const grid = Array.from({ length: rowCount }, () => Array<string>(columnCount).fill(" "));

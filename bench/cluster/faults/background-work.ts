@@ -21,7 +21,7 @@ import {
 
 const p99RatioMax = 2;
 const stableTimeoutMs = 900_000;
-/** Time allowed for a change to reach all nodes. */
+/** Time to wait for all nodes to learn that a node has joined or restarted. */
 const propagationMs = 2_000;
 /** A memtable size small enough to cause a flush every few seconds, and occasional compactions. */
 const busyMemtableBytes = 256 << 10;
@@ -62,7 +62,8 @@ export async function measureAntiEntropy(request: FaultOptions): Promise<BenchMe
         cpSync(`${data}-old`, data, { recursive: true });
       });
     },
-    // Only wait: the restarted node learns of the rollback from its peers and starts the repair.
+    // The repair needs no trigger. The restarted node learns from its peers that its data is stale,
+    // and starts the repair itself.
     trigger: () => sleep(propagationMs),
   });
 }
@@ -106,7 +107,10 @@ interface ClusterChange {
   trigger(): Promise<void>;
 }
 
-/** Compares the baseline latency with the latency from `trigger` until the cluster is stable. */
+/**
+ * Measures latency in two periods: before the change, and from the call to `trigger` until the
+ * cluster is stable again.
+ */
 async function measureDuringChange(
   request: FaultOptions,
   nodes: readonly StartedNode[],

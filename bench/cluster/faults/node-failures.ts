@@ -12,11 +12,11 @@ import {
 } from "./recording.ts";
 
 /**
- * Goal for the p99 increase while a node is frozen. Covers the wait before a hedged request (10 ms,
- * or four times the usual latency) plus the hedged request itself.
+ * Acceptable increase in p99 latency while a node is frozen. A read waits 10 ms, or four times the
+ * usual latency, and then sends a hedged request. This limit allows for both steps.
  */
 const addedP99MsMax = 50;
-/** Goal for failed requests while a node is killed, equal to 99.999 % availability. */
+/** Acceptable request failure rate when a node is killed. Equals 99.999 % availability. */
 const failuresPerMillionMax = 10;
 const killedP999MsMax = 300;
 

@@ -113,8 +113,8 @@ async function takeSample(
 }
 
 /**
- * Compares the two routing modes. Divides each "aware" sample by the "any" sample taken right after
- * it, and reports the median of these ratios.
+ * Compares routing to owners ("aware") with round-robin routing ("any"). The samples were taken in
+ * consecutive pairs. Reports the median of the pairs' ratios.
  */
 function toMetrics(
   kind: RequestKind,

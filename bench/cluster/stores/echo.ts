@@ -1,6 +1,7 @@
 /**
- * Baselines that only echo messages over WebSocket, giving an upper bound for one network hop. One
- * sends a frame per message; the other batches each event-loop turn into one frame.
+ * Baseline stores that only echo messages over WebSocket. They show the highest possible throughput
+ * for one network hop. One baseline sends a frame per message. The other sends all messages of an
+ * event-loop turn in one frame.
  */
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";

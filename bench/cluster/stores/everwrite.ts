@@ -83,7 +83,7 @@ export async function spawnBenchCluster(request: BenchNodesOptions): Promise<Sta
   return started;
 }
 
-/** Starts one node process on a free port, or on the address `listen` for a restart. */
+/** Starts one node process. Uses a free port unless `listen` gives an address. */
 export async function spawnBenchNode(
   { directory, durability, profiles, settings = {} }: Omit<BenchNodesOptions, "nodes">,
   { number, join: seed, listen }: { number: number; join?: string | undefined; listen?: string },
@@ -163,7 +163,7 @@ export class EverwriteClient implements StoreClient {
   readonly #keys: readonly Buffer[];
   readonly #contexts: (Context | undefined)[];
 
-  /** `endpoints` lists the nodes whose counters the `counts()` method sums. */
+  /** `counts()` sums the counters of the nodes in `endpoints`. */
   constructor(
     client: Client,
     { endpoints, keys }: Pick<StoreConnectOptions, "endpoints" | "keys">,

@@ -1,7 +1,7 @@
 /**
  * Adapters for Redis: one primary and two replicas, each syncing its AOF once per second. `redis`
- * replicates asynchronously. `redis-wait` follows each SET with WAIT 1, to reach two of three
- * nodes.
+ * replicates asynchronously. `redis-wait` sends WAIT 1 after each SET, so that a write completes
+ * only when two of the three nodes have it.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";

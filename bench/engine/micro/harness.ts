@@ -1,6 +1,7 @@
 /**
- * Runs a microbenchmark suite with benny. Cases must tolerate an extra call, which benny makes when
- * they are added. benny's reporters are not used, because they write cursor codes even to pipes.
+ * Runs a microbenchmark suite with the benny library. benny calls each case once during
+ * registration, so cases must tolerate an extra call. benny's reporters are not used, because they
+ * write terminal escape codes even to pipes.
  */
 import { loadTool } from "../../lib/peers.ts";
 import type { MicroResult } from "../../report/report.ts";

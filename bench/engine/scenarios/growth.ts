@@ -27,7 +27,7 @@ export async function growthSmall(request: ScenarioInput): Promise<BenchMetric[]
   });
 }
 
-/** Measures the load and reads with n keys. */
+/** Measures the rate of loading n keys, and then the read rates. */
 export async function growthLarge(request: ScenarioInput): Promise<BenchMetric[]> {
   return withTarget(request, "large", async (target, directory) => {
     const loaded = await timedLoad(request, target, directory);
@@ -36,7 +36,7 @@ export async function growthLarge(request: ScenarioInput): Promise<BenchMetric[]
   });
 }
 
-/** Reports each read rate at both sizes, and the large-size rate as a percentage of the small. */
+/** Reports each read rate for the small and the large database, and their ratio in percent. */
 export function compareSizes(
   small: readonly BenchMetric[],
   large: readonly BenchMetric[],

@@ -1,6 +1,6 @@
 /**
- * Adapter for lmdb-js. Its puts resolve after the commit, so unsynced workloads use `noSync` to
- * match the other engines. In synced workloads each put also awaits `flushed`.
+ * Adapter for lmdb-js. Workloads without fsync open LMDB with `noSync`, to match the durability of
+ * the other engines. In workloads with fsync, each put also awaits LMDB's `flushed` promise.
  */
 import { loadPeer } from "../../lib/peers.ts";
 import type { BenchTarget, TargetAdapter, TargetScanOptions } from "../target.ts";

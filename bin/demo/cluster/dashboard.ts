@@ -23,7 +23,7 @@ export interface DashboardState {
 const redrawIntervalMs = 100;
 const barWidth = 24;
 
-/** Starts redrawing the dashboard periodically. Returns a function that stops and clears it. */
+/** Redraws the dashboard periodically. The returned function stops redrawing and erases it. */
 export function startDashboard(output: Output, dashboard: DashboardState): () => void {
   if (!output.canRedraw || output.json) return () => {};
   const timer = setInterval(() => output.draw(renderDashboard(dashboard)), redrawIntervalMs);
@@ -69,5 +69,5 @@ function colorize(memberIndex: number, mark: string): string {
   return `\u001b[${colors[memberIndex % colors.length]}m${mark}\u001b[0m`;
 }
 
-/** ANSI cyan, yellow, magenta, green, blue and red, ordered for contrast between neighbours. */
+/** ANSI codes for cyan, yellow, magenta, green, blue and red. Adjacent colours contrast well. */
 const colors = [36, 33, 35, 32, 34, 31];

@@ -1,6 +1,6 @@
 /**
- * The demo's concurrent workload. Records the last value written to each key, in order to verify
- * every read and, at the end, every replica.
+ * The demo's concurrent workload. Records the last value written to each key. The demo checks every
+ * read, and finally every replica, against these values.
  */
 import type { Client } from "../../../src/client/api.ts";
 import type { City } from "../cities.ts";

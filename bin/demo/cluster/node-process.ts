@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { CommandError } from "../../lib/exit.ts";
 
 export const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
-/** Characters of stderr kept for the error message if startup fails. */
+/** Number of trailing stderr characters to include in the error if the node fails to start. */
 const stderrTailLength = 4096;
 const startTimeoutMs = 30_000;
 const stopTimeoutMs = 30_000;

@@ -1,6 +1,6 @@
 /**
- * Compares the data directories of stopped nodes by running `kvctl export` on each. The lines
- * include versions and are canonical, so equal replicas produce identical bytes.
+ * Compares the data directories of stopped nodes by running `kvctl export` on each. The export is
+ * deterministic and includes version metadata, so equal replicas produce identical bytes.
  */
 
 import { spawn } from "node:child_process";
@@ -27,7 +27,9 @@ export async function exportReplica(directory: string): Promise<ReplicaExport> {
 }
 
 export interface ReplicaComparison {
-  /** Number of distinct export lines found on more or fewer nodes than the replication factor. */
+  /**
+   * Number of exported entries that do not have exactly the expected number of identical copies.
+   */
   readonly unequal: number;
   /** Keys that are missing, unexpected or have the wrong value. */
   readonly wrong: number;

@@ -1,7 +1,7 @@
 /**
  * Builds X.509 certificates (RFC 5280) signed with ECDSA P-256, which every TLS 1.3 implementation
- * supports. The identity is a URI in the subject alternative names. The common name is not used for
- * identity, because unrelated server certificates also have one.
+ * supports. A URI in the subject alternative names identifies the node or client. The common name
+ * cannot serve that purpose, because certificates for unrelated servers also have a common name.
  */
 import { createHash, type KeyObject, randomBytes, sign } from "node:crypto";
 import { isIPv4, isIPv6 } from "node:net";
@@ -22,7 +22,7 @@ export interface CertificateTemplate extends DistinguishedName {
   readonly uri?: string | undefined;
   /** Host names and IP addresses for the subject alternative names. */
   readonly hosts?: readonly string[];
-  /** Determines the basic constraints and key usage extensions. */
+  /** The certificate's purpose. Determines the basicConstraints and keyUsage extensions. */
   readonly use: "authority" | "node" | "client";
   readonly from: Date;
   readonly until: Date;

@@ -56,7 +56,7 @@ export function objectIdentifier(dotted: string): Uint8Array {
   return element(tags.objectIdentifier, content);
 }
 
-/** Encodes whole seconds as UTCTime, or as GeneralizedTime from 2050, as RFC 5280 requires. */
+/** Encodes a time in seconds. RFC 5280 requires UTCTime before 2050, then GeneralizedTime. */
 export function time(at: Date): Uint8Array {
   const digits = at.toISOString().replace(/\.\d+|[-:T]/g, "");
   if (at.getUTCFullYear() >= 2050) return element(tags.generalizedTime, Buffer.from(digits));
