@@ -6,7 +6,7 @@ import type { Millis } from "./base/ids.ts";
 
 const tuning = {
   shareMin: 0.02,
-  /** A tick delayed by more than this indicates a busy event loop. */
+  /** A tick that is more than this many milliseconds late indicates a busy event loop. */
   lateMs: 20,
   growthPerSecond: 0.25,
   /** Minimum interval between decreases, so that one stall halves the share only once. */

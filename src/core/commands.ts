@@ -28,7 +28,7 @@ export type Command =
       readonly ttlMs: number | undefined;
       /** Absolute expiry time, 0 for never. Overrides `ttlMs`. Needs protocol 2. */
       readonly expiresAt?: Millis | undefined;
-      /** Written atomically as siblings of `value`, oldest first. Needs protocol 2. */
+      /** More values to write atomically as siblings, oldest first. Needs protocol 2. */
       readonly olderSiblings?: readonly ExpiringValue[] | undefined;
       readonly operation: Operation;
       readonly w: number | undefined;
@@ -84,7 +84,7 @@ export type Result =
   | {
       readonly kind: "page";
       readonly entries: readonly Entry[];
-      /** Continue after this key; absent at the end of the partition. */
+      /** The next page starts after this key. Undefined at the end of the partition. */
       readonly next: Key | undefined;
     }
   | { readonly kind: "answer"; readonly json: string }

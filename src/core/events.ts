@@ -45,7 +45,7 @@ export type Effect =
   | { readonly kind: "reply"; readonly id: RequestId; readonly result: Result }
   /** A new epoch is installed: update peer addresses and notify clients. */
   | { readonly kind: "ring"; readonly state: RingState }
-  /** Unreachable (`nodes`) and rebuilding members. Clients query them last. */
+  /** Lists unreachable members (`nodes`) and rebuilding members. Clients query both last. */
   | {
       readonly kind: "down";
       readonly nodes: readonly NodeId[];
@@ -60,20 +60,20 @@ export interface EffectSink {
   notice(notice: Notice): void;
 }
 
-/** An operation on the local store. `write` has two outcomes; all others have one. */
+/** An operation on the local store. The store responds twice to `write`, and once to the rest. */
 export type StoreWork =
   /** Reads a key's versions. With `targets`, reads the hints stored for those nodes instead. */
   | { readonly kind: "read"; readonly key: Key; readonly targets: readonly NodeId[] }
   /**
-   * Applies a client write under a new dot. Outcomes: `written` once the new versions can be
-   * replicated, then `durable`. With `targets`, stores the result as hints for those nodes.
+   * Applies a client write under a new dot. The store reports `written` when replication can start,
+   * and `durable` later. If `targets` is not empty, the write is stored as hints for those nodes.
    */
   | {
       readonly kind: "write";
       readonly key: Key;
       readonly context: CausalContext;
       readonly change: Change;
-      /** Applied before `change`, with the same context and in the same record. */
+      /** Older siblings, written atomically with `change` and with the same causal context. */
       readonly olderChanges?: readonly Change[] | undefined;
       readonly targets: readonly NodeId[];
       /** The write is rejected if the key would exceed either limit. */
@@ -82,9 +82,9 @@ export type StoreWork =
     }
   /** Merges a peer's entries into local data. Outcome: `merged`, once durable. */
   | { readonly kind: "merge"; readonly entries: readonly Entry[]; readonly round: number }
-  /** Stores a hint for each target, merged per key. Outcome: `durable`. */
+  /** Stores the entry as a hint for each target node. Outcome: `durable`. */
   | { readonly kind: "store-hints"; readonly targets: readonly NodeId[]; readonly entry: Entry }
-  /** Reads about `bytes` bytes of hints for a target. Outcome: `hints`. */
+  /** Reads a batch of hints for one node. `bytes` is the desired batch size. Outcome: `hints`. */
   | { readonly kind: "read-hints"; readonly target: NodeId; readonly bytes: number }
   /** Deletes delivered hints, unless their digest has changed since they were read. */
   | {
@@ -124,7 +124,7 @@ export type StoreWork =
       /** Set when a client is waiting. Such reads have priority over partition transfers. */
       readonly isAwaited?: boolean;
     }
-  /** Node metadata such as the ring, votes and replica states. Outcome: `meta` or `durable`. */
+  /** Loads or saves node metadata, such as the ring. Outcome: `meta` or `durable`. */
   | { readonly kind: "load-meta"; readonly name: string }
   | { readonly kind: "save-meta"; readonly name: string; readonly bytes: Uint8Array }
   /** Assigns a new actor ID to future writes in the partition. Outcome: `durable`. */
@@ -133,7 +133,7 @@ export type StoreWork =
   | { readonly kind: "read-gc-states" }
   /** Reads the newest counter of each actor in the partition. Outcome: `actor-counters`. */
   | { readonly kind: "actor-counters"; readonly partition: Partition }
-  /** Checks for undelivered hints and, unless `hintsOnly`, leftover keys of the partition. */
+  /** Checks if this node still stores hints or (unless `hintsOnly`) keys of the partition. */
   | { readonly kind: "stray-data"; readonly partition: Partition; readonly hintsOnly: boolean }
   /** Records that this store has all data up to the round's GC watermark. Outcome: `durable`. */
   | { readonly kind: "promise-round"; readonly partition: Partition; readonly round: number }
@@ -162,7 +162,7 @@ export interface PartitionGcState {
    * `round`, the store missed a round and may hold values that were deleted elsewhere.
    */
   readonly promised: number;
-  /** Number of keys that GC would shrink: tombstones and keys with causal metadata. */
+  /** Number of keys that GC could remove (tombstones) or shrink (keys with causal metadata). */
   readonly reapable: number;
   /** Number of deleted keys that still have a tombstone. */
   readonly tombstones: number;
@@ -182,7 +182,7 @@ export type StoreOutcome =
       readonly round: number;
     }
   | { readonly kind: "durable" }
-  /** Counts of entries that `changed` local data, and of `stale` entries from old GC rounds. */
+  /** `changed` counts entries that altered local data; `stale` counts outdated entries. */
   | { readonly kind: "merged"; readonly changed: number; readonly stale: number }
   | { readonly kind: "hints"; readonly entries: readonly Entry[]; readonly isLast: boolean }
   | {
@@ -273,11 +273,11 @@ export type Notice =
       readonly keys: number;
       readonly bytes: number;
     }
-  /** Moves are stalled because `nodes` still lack data. Needs operator attention. */
+  /** Partition moves are stalled because `nodes` still lack data. Needs operator attention. */
   | { readonly kind: "moves-stuck"; readonly moves: number; readonly nodes: readonly NodeId[] }
   /** A tombstone GC round completed and advanced the partition's watermark. */
   | { readonly kind: "cleaned"; readonly partition: Partition; readonly round: number }
-  /** Rollback detected: the data is older than a GC round that this node confirmed. */
+  /** The data directory was rolled back: it predates a GC round that this node confirmed. */
   | { readonly kind: "rolled-back"; readonly partition: Partition; readonly round: number }
   | { readonly kind: "hedged"; readonly node: NodeId }
   /** A mutating admin command finished. `outcome` is `ok` or an error code. */

@@ -42,7 +42,7 @@ type ReplicaBody =
       readonly round: number;
       /** Owners for which the receiver must store a hint. Empty for a plain write to an owner. */
       readonly hintFor: readonly NodeId[];
-      /** Across data centres: the receiver relays the write to these owners, then acks once. */
+      /** In a write from another data centre: the owners to which the receiver must relay it. */
       readonly relay: readonly NodeId[];
       /** Marks a read repair, which is not acknowledged and may be dropped under load. */
       readonly repair: boolean;
@@ -57,9 +57,9 @@ type ReplicaBody =
   /** A client command forwarded to an owner for coordination. Never forwarded a second time. */
   | {
       readonly kind: "forward";
-      /** The sender's start time. Messages from its earlier incarnations are ignored. */
+      /** Start time of the sender's process. Used to ignore messages from before a restart. */
       readonly started: Millis;
-      /** The receiver's expected start time. A restarted receiver rejects the command. */
+      /** The receiver's start time, as known to the sender. A mismatch fails the command. */
       readonly receiver: Millis;
       readonly command: Command;
     }
@@ -89,7 +89,7 @@ export type HintMessage =
     }
   /** `stored` is true if the entire batch is durable. */
   | { readonly kind: "hints-reply"; readonly request: RequestId; readonly stored: boolean }
-  /** The sender has no hints for the receiver's incarnation that started at `since`. */
+  /** The sender has no hints for the receiver. `since` is the receiver's process start time. */
   | { readonly kind: "no-hints"; readonly since: Millis };
 
 /** Anti-entropy: two replicas compare a partition's Merkle trees and exchange differing keys. */
@@ -124,7 +124,7 @@ export type TransferMessage =
       readonly root: Hash;
       /** Bitmap (LSB first) of Merkle leaves that the target already has. May be empty. */
       readonly skip: Uint8Array;
-      /** Number of chunks to send. 0 only compares the roots. */
+      /** Number of chunks to send. If 0, the source only compares the Merkle roots. */
       readonly chunks: number;
       readonly after: Key | undefined;
     }
@@ -145,13 +145,13 @@ export type TransferMessage =
       readonly partition: Partition;
       readonly outcome: "equal" | "differs" | "busy" | "refused";
     }
-  /** Asks which of these partitions are complete on the receiver. */
+  /** Asks for which of these partitions the receiver has all the data. */
   | {
       readonly kind: "filled-ask";
       readonly epoch: number;
       readonly partitions: readonly Partition[];
     }
-  /** Lists partitions that are complete on the sender as of `epoch`. */
+  /** Lists the partitions for which the sender has all the data, as of `epoch`. */
   | { readonly kind: "filled"; readonly epoch: number; readonly partitions: readonly Partition[] };
 
 /** The token of a key and the hash of its versions. */
@@ -179,7 +179,7 @@ export type EpochMessage =
   /** The sender has promised a higher ballot, or knows that the epoch is decided. */
   | { readonly kind: "rejected"; readonly epoch: number; readonly ballot: Ballot }
   | { readonly kind: "ring-ask" }
-  /** A decided epoch, pushed or in answer to `ring-ask`. */
+  /** The ring of a decided epoch. Sent unsolicited or in reply to `ring-ask`. */
   | { readonly kind: "ring"; readonly state: RingState };
 
 /** A Paxos proposal number, ordered by round and then by node ID. */
@@ -196,7 +196,7 @@ export interface Heartbeat {
   /** A counter that the member increments in each gossip round. */
   readonly heartbeat: number;
   readonly epoch: number;
-  /** The member's number of stored hints, and of rebuilding partitions. */
+  /** `hints` counts the member's stored hints; `rebuilding` counts its rebuilding partitions. */
   readonly hints: number;
   readonly rebuilding: number;
   /** Peers that the member cannot reach. */
@@ -225,8 +225,8 @@ export interface ContextKeysMessage {
 }
 
 /**
- * Messages between a client and a node. The causal context travels signed in `token`
- * (protocol/context-token.ts), and the context inside the command or result is empty.
+ * Messages between a client and a node. `token` carries the signed causal context
+ * (protocol/context-token.ts). The `context` field of the command or result is left empty.
  */
 export type ClientMessage =
   | {
@@ -275,7 +275,7 @@ export type GcMessage =
   | ({ readonly partition: Partition; readonly attempt: number } & GcRoundBody)
   /** Announces a GC watermark that all owners have confirmed. */
   | { readonly kind: "floor"; readonly partition: Partition; readonly watermark: WatermarkUpdate }
-  /** The sender's GC rounds. A receiver in a later round replies with its watermark. */
+  /** The sender's GC round per partition. A receiver that is ahead replies with its watermark. */
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionRound[] };
 
 /** Messages of a tombstone GC round (tombstone-gc/round.ts). Replies echo `attempt`. */
@@ -284,7 +284,7 @@ type GcRoundBody =
   | {
       readonly kind: "cut-ask";
       readonly epoch: number;
-      /** Cutoff for removing expired siblings. An owner declines if its clock is earlier. */
+      /** Cutoff for removing expired siblings. An owner declines a cutoff in its future. */
       readonly expiredBefore: Millis;
     }
   | {
@@ -309,13 +309,13 @@ export interface Incarnation {
   readonly heartbeat: number;
 }
 
-/** Rollback detection: peers report incarnations that a node's data directory does not list. */
+/** Messages with which a node learns from its peers that its data directory was rolled back. */
 export type IncarnationMessage =
-  /** The incarnations in the sender's data directory, each with its heartbeat upper bound. */
+  /** Lists the process runs that the sender has recorded in its data directory. */
   | { readonly kind: "lives-ask"; readonly started: Millis; readonly lives: readonly Incarnation[] }
   /**
-   * Reply to `lives-ask`. `forgotten` lists the requester's process runs that the peer saw but the
-   * request did not list. `started` echoes the request.
+   * Reply to `lives-ask`. `forgotten` lists runs of the requester's process that the peer observed
+   * and that are missing from the request. `started` is copied from the request.
    */
   | {
       readonly kind: "lives";

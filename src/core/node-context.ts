@@ -1,4 +1,4 @@
-/** The context shared by the state machines of a node, and their views of each other. */
+/** The dependencies that a node's state machines share, and the interfaces between them. */
 
 import type { Failed } from "./base/failure.ts";
 import type { Millis, NodeId, Partition } from "./base/ids.ts";
@@ -30,7 +30,7 @@ export type RingChange = (state: RingState) => RingState | Failed;
 export type RingCallback = (outcome: RingState | Failed) => void;
 
 /**
- * Submits a ring change to consensus. `done` receives the ring that contains it, or an error, with
+ * Submits a ring change to consensus. `done` receives the changed ring or an error. The error has
  * `applied: "maybe"` if the outcome is unknown. `change` may run several times, on different rings.
  */
 export type Propose = (
@@ -48,8 +48,8 @@ export interface LivenessView {
   /** Records a latency sample, which also shows that the node is live. */
   recordReply(node: NodeId, now: number, latencyMs: number): void;
   /**
-   * Reports a slow request. Returns true if the node has sent nothing since `askedAt`; it then
-   * ranks as the slowest node until its next message.
+   * Records that a request to the node is slow. Returns true if the node has sent nothing since
+   * `askedAt`. Such a node ranks as the slowest until its next message arrives.
    */
   recordSlowRequest(node: NodeId, askedAt: number): boolean;
   recordTimeout(node: NodeId, now: number): void;
@@ -60,7 +60,7 @@ export interface ReplicaStateView {
   of(partition: Partition): ReplicaStatus;
 }
 
-/** A rebuilding partition, and the owners that it still needs an anti-entropy exchange with. */
+/** A rebuilding partition. This node must still run anti-entropy with each of `peers`. */
 export interface PendingRebuild {
   readonly partition: Partition;
   /** Only anti-entropy exchanges that began at or after this time count towards the rebuild. */

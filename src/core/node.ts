@@ -35,7 +35,7 @@ export interface NodeOptions {
   readonly self: NodeId;
   /** Process start time. Increases with each restart. */
   readonly started: Millis;
-  /** The newest epoch that the node has saved. */
+  /** The newest ring that the node has saved. */
   readonly ring: RingState;
   readonly random: Random;
   /** Default read and write quorums. */
@@ -228,10 +228,10 @@ export class Node implements EffectSink {
     if (state === undefined || state === "left") {
       answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));
     } else if (state === "joining") {
-      const message = `node ${this.#self} is waiting to join; commit the staged plan on a member`;
+      const message = `node ${this.#self} is waiting to join; run "kvctl cluster commit" on a member`;
       answer(failed("NOT_READY", message));
     } else if (versionRequiredByCommand(command) > clusterProtocolOf(this.#ring.state)) {
-      const problem = `node ${this.#self} has not switched to the protocol that the request needs`;
+      const problem = `the request needs a newer protocol version than node ${this.#self} uses`;
       answer(failed("NOT_READY", `${problem}; retry when every member is upgraded`));
     } else if (command.kind === "admin") this.#admin.request(now, command, by, answer);
     else this.#coordinator.request(now, command, answer);
@@ -263,8 +263,8 @@ export class Node implements EffectSink {
         return;
       case "read-reply":
       case "write-reply":
-        // If the sender has a newer ring, a strict request defers the reply while that ring is
-        // fetched.
+        // If the sender has a newer ring, fetch that ring before counting the reply towards a
+        // strict quorum.
         if (this.#coordinator.deferIfNewerEpoch({ from, epoch, message }))
           this.#epochs.onPeerEpoch(now, from, epoch);
         else this.#coordinator.receive(now, from, message);
@@ -314,7 +314,7 @@ export class Node implements EffectSink {
     this.#admin.tick(now);
   }
 
-  /** Notifies peers and clients immediately, so that they can reroute requests. */
+  /** Tells peers and clients at once that a node's status changed, so they can reroute requests. */
   #onLivenessChange(): void {
     this.#gossip.gossipNow();
     this.#publishDownNodes();

@@ -1,4 +1,4 @@
-/** Errors as result values. src/errors.ts documents the codes. */
+/** Errors that are returned instead of thrown. src/errors.ts documents the error codes. */
 
 export function failed(
   code: string,

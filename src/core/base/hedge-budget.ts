@@ -3,7 +3,7 @@
  * every read would only add load (scylladb#7979).
  */
 
-/** Bucket capacity in hedged reads, which lets a short latency spike be hedged in full. */
+/** Maximum burst of hedged reads. A burst covers the reads of a short latency spike. */
 const burstMax = 16;
 
 export class HedgeBudget {

@@ -29,7 +29,7 @@ export function partitionOf(key: Pick<Key, "high">, partitions: number): Partiti
   return Math.floor(key.high / (4294967296 / partitions));
 }
 
-/** Returns a unique string for use as a Map key. `Reflect.apply` is twice as fast as a spread. */
+/** Converts a key to a string for use in a Map. `Reflect.apply` is twice as fast as a spread. */
 export function toMapKey({ bucket, bytes }: Key): string {
   const text: string = Reflect.apply(String.fromCharCode, undefined, bytes);
   return `${bucket}\0${text}`;

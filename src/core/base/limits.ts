@@ -3,13 +3,13 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 
 /** Default number of partitions. The count must be a power of two, at most 2^12. */
 export const partitionsDefault = 256;
-/** Replicas of each partition per data centre. */
+/** Default number of replicas of each partition in each data centre. */
 export const nDefault = 3;
 export const nMax = 7;
 export const keyBytesMax = 1 << 10;
 export const bucketBytesMax = 64;
 export const valueBytesMax = 1 << 20;
-/** Siblings per key. Enforced on client writes, never on replication. */
+/** Maximum siblings per key. Enforced on client writes, never on replication. */
 export const siblingsMax = 64;
 /**
  * Total size of a key's siblings, enforced on client writes. Siblings from different sides of a
@@ -28,11 +28,11 @@ export const pageBytesTarget = 64 << 10;
 export const membersMax = 1000;
 /** Limit on buckets per cluster, because every node and client holds all bucket settings. */
 export const bucketsMax = 1000;
-/** Staged membership changes per plan. */
+/** Maximum number of membership changes that can be staged for one commit. */
 export const stagedChangesMax = 100;
 /**
- * Epoch numbers reserved per generation. `ring force` skips far enough ahead that fenced-off
- * members never catch up, so a higher epoch is always newer.
+ * Size of the range of epoch numbers that each ring generation uses. `ring force` skips to a new
+ * range, so the members that it excludes can never reach a higher epoch.
  */
 export const epochsPerGeneration = 1_000_000;
 /** Limits on the incarnations (process runs) that a node records for itself and for each peer. */
@@ -45,17 +45,17 @@ export const deadlineMsMax = 60_000;
 export const ttlMsMax = 10 * 365 * 86_400_000;
 /** The latest absolute expiry time: 48 bits of milliseconds. */
 export const expiresAtMax = 2 ** 48 - 1;
-/** Concurrent client requests per coordinator. Further requests fail with OVERLOADED. */
+/** Maximum concurrent client requests per coordinator. Further requests fail with OVERLOADED. */
 export const requestsMax = 4_096;
 /**
- * Limits on the operation IDs of overwritten writes that each key keeps to detect duplicates. The
- * larger limit applies to operations that were retried, or were stored while an owner was down.
- * If a duplicate arrives after its ID was evicted, the duplicate becomes a sibling, so no data is
- * lost. The normal limit is low because each write to a hot key must merge all of the key's IDs.
+ * Each key keeps the operation IDs of its overwritten writes to detect duplicates, up to these
+ * limits. The larger limit applies if a write was retried, or was stored while an owner was down. A
+ * duplicate that arrives after its ID was evicted becomes a sibling, so no data is lost. The
+ * smaller limit is low because every write must merge all of the key's IDs.
  */
 export const retriedOperationsMax = 256;
 export const recentOperationsMax = 32;
-/** At most one read in this number may be hedged, that is, also sent to an extra replica. */
+/** At most 1 in `hedgeOneIn` reads is hedged, that is, also sent to an extra replica. */
 export const hedgeOneIn = 20;
 
 assert(

@@ -1,10 +1,11 @@
 /**
  * An open-addressing hash table for short-lived entries with non-negative integer keys.
  *
- * V8 links each backing store that a Map discards to its successor. Once one is in the old
- * generation, deleted entries survive minor collections. This table allocates only to grow.
- * Creating, looking up, inserting and deleting an entry takes 114 ns of CPU time, against 763 ns
- * with a long-lived Map (Node 20, 256 live entries, median of 3 runs of 1 million entries).
+ * A Map is slow for such entries. When V8 rehashes a Map, the old storage points to the new one.
+ * Once any old storage reaches the old generation, that chain keeps deleted entries alive through
+ * minor garbage collections. This table allocates only when it grows. Creating, looking up,
+ * inserting and deleting an entry takes 114 ns of CPU time, against 763 ns with a long-lived Map
+ * (Node 20, 256 live entries, median of 3 runs of 1 million entries).
  */
 
 const slotsMin = 64;

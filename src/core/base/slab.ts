@@ -1,7 +1,7 @@
 /**
  * A slab allocator for small byte arrays. V8 allocates each array over 64 bytes off-heap, which
- * adds GC work and takes 210 to 420 ns for 100 bytes, against 70 ns here. Retaining one array
- * retains its entire slab.
+ * adds GC work. Allocating 100 bytes takes 210 to 420 ns that way, and 70 ns from a slab. A
+ * reference to one array keeps its entire slab in memory.
  */
 
 const slabBytes = 16 << 10;

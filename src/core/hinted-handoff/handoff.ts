@@ -2,9 +2,10 @@
  * Hinted handoff (Dynamo, section 4.6): delivers stored hints once their target is reachable.
  * hint-routing.ts chooses the recipients.
  *
- * Hints never expire. A hint is deleted only after the recipient has made it durable, and only if
- * it has not changed in the meantime. A leaving node transfers undeliverable hints to another node.
- * Peers with no pending hints get `no-hints`, so they can tell when they have caught up.
+ * Hints never expire. A hint is deleted once it is durable on the recipient, unless the hint has
+ * changed since it was sent. A leaving node transfers undeliverable hints to another node. When
+ * this node has no hints for a peer, it sends `no-hints`, so the peer can tell that it has caught
+ * up.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
@@ -36,7 +37,7 @@ const tuning = {
   inboundBatchesMax: 4,
 } as const;
 
-/** `no-hints` is not acknowledged, so it is sent several times. */
+/** How many times a `no-hints` message is sent. It is repeated because it has no reply. */
 const noHintsSendsMax = 3;
 const noHintsIntervalMs = 1_000;
 const pauseMsMax = 2_000;
@@ -45,7 +46,7 @@ const remoteBatchPages = 4;
 const timeShareMin = 0.02;
 
 export interface HintedHandoffDeps extends NodeContext {
-  /** Called when a peer has no hints for the incarnation of this node that started at `since`. */
+  /** Called when a peer reports that it has no hints for this node. `since` is our start time. */
   onNoHints(now: Millis, from: NodeId, since: Millis): void;
 }
 
@@ -83,7 +84,7 @@ export class HintedHandoff {
 
   constructor(deps: HintedHandoffDeps) {
     this.#deps = deps;
-    // Start at a random ID so that replies to a previous incarnation match no batch.
+    // Start at a random ID, so that a reply from before a restart cannot match a new batch.
     this.#lastRequestId = deps.random.below(2 ** 30);
   }
 
@@ -123,7 +124,7 @@ export class HintedHandoff {
     }
   }
 
-  /** Resets a member's delivery state when it becomes reachable or restarts. */
+  /** Resets the hint delivery state for a member that has become reachable or has restarted. */
   #trackLiveness(now: Millis, node: NodeId): void {
     const target = this.#getOrAddTarget(node);
     const isLive = this.#deps.liveness.isLive(node);
@@ -202,7 +203,7 @@ export class HintedHandoff {
     });
   }
 
-  /** Picks a live recipient and sends it the entries of the batch that it can accept. */
+  /** Picks a live recipient, and sends the entries that the recipient can accept. */
   #sendBatch(now: Millis, node: NodeId, target: TargetState, batch: readonly Entry[]): void {
     const { liveness } = this.#deps;
     const ring = this.#deps.ring();
@@ -241,7 +242,7 @@ export class HintedHandoff {
     this.#deleteHints(sent.sentAt, node, target, sent.entries);
   }
 
-  /** Stores the hints for the keys' current owners, merging locally if this node is an owner. */
+  /** Readdresses hints to the keys' current owners. Also merges the keys that this node owns. */
   #reassignHints(now: Millis, node: NodeId, target: TargetState, entries: readonly Entry[]): void {
     const { effects, self } = this.#deps;
     const ring = this.#deps.ring();
@@ -308,7 +309,7 @@ export class HintedHandoff {
     const { request, entries, keepFor } = message;
     const ring = this.#deps.ring();
     const held = new Set(ring.heldPartitions());
-    // Reject keys that this node does not replicate: one of the two nodes has an outdated ring.
+    // Reject keys that this node does not replicate. Its ring or the sender's ring is outdated.
     const isValidRecipient =
       keepFor === undefined
         ? entries.every(({ key }) => held.has(ring.partitionOf(key)))
@@ -333,7 +334,7 @@ export class HintedHandoff {
       if (targets.length === 0) continue;
       remaining += 1;
       effects.store({ kind: "store-hints", targets, entry }, (outcome) => {
-        // If a local peer's hint quota is full, anti-entropy delivers the write to it instead.
+        // If there is no space for more hints, anti-entropy delivers the write to the other owners.
         const isFull = outcome.kind === "failed" && outcome.code === "HINTS_FULL";
         step(outcome.kind === "durable" || (isFull && keepFor === undefined));
       });

@@ -1,7 +1,7 @@
 /**
- * Chooses the recipients of hints. Within a data centre, a hint goes to its target. A remote data
- * centre has one hint for all its owners, and any of them can accept and relay it. If the target no
- * longer replicates the key, the hint goes to the current owners.
+ * Chooses the recipients of hints. Within a data centre, a hint goes to its target. For a remote
+ * data centre, this node stores a single hint; any owner there can accept it and relay it to the
+ * others. If the target no longer replicates the key, the hint goes to the current owners.
  */
 import type { NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
@@ -37,8 +37,9 @@ export function hintRecipientsOf(ring: RingView, target: NodeId, key: Key): read
 }
 
 /**
- * Nodes that can take over a leaving node's hint for an unreachable target. A hint for a local
- * target counts as a replica, so nodes that already replicate the key are excluded.
+ * Returns the nodes that can take over a hint when this node is leaving and the target is down. If
+ * the target is in this data centre, the key's replicas are excluded, because the hint must remain
+ * an additional copy of the write.
  */
 export function hintFallbacksOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   if (canStoreHints(ring)) return [];

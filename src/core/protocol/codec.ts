@@ -34,7 +34,7 @@ export type Frame =
       readonly clusterTag: number;
       readonly epoch: number;
       readonly messages: readonly Message[];
-      /** Error replies to the requests in the frame that this release does not understand. */
+      /** Error replies to send back, one for each request that this release does not support. */
       readonly rejections?: readonly Message[];
     }
   /** `at` is the frame offset at which decoding failed. */
@@ -42,11 +42,11 @@ export type Frame =
 
 const knownKinds: ReadonlySet<number> = new Set(Object.values(kinds));
 const lengthPrefixBytes = 4;
-/** Messages per frame. A frame of `frameBytesTarget` bytes cannot reach this limit. */
+/** Maximum messages per frame. A frame of `frameBytesTarget` bytes cannot reach this limit. */
 const messagesPerFrameMax = 1 << 14;
 const emptyHeader: FrameHeader = { clusterTag: 0, epoch: 0 };
 
-/** Caches the last encoded message for other peers. `frame` is cleared on buffer reuse. */
+/** Location of the last encoded message, so that its bytes can be copied for other peers. */
 const lastEncoded: {
   message: Message | undefined;
   frame: FrameWriter | undefined;
@@ -124,7 +124,7 @@ export class FrameWriter {
     writer.u32(epoch);
   }
 
-  /** Reuses the encoding of a message sent to several peers. Copying is five times faster. */
+  /** Copies the bytes of the last encoded message, which is five times faster than encoding it. */
   #copyLastEncoded(frame: FrameWriter): void {
     const { bytes } = frame.#writer;
     const { start, end } = lastEncoded;
@@ -167,7 +167,7 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
       const rest = bytes.length - start;
       if (length > rest || count === messagesPerFrameMax) {
         const problem = `message ${count + 1} (limit ${messagesPerFrameMax}) needs ${length} bytes`;
-        reader.fail(`${problem}; ${rest} remain`, at);
+        reader.fail(`${problem}, and the frame has ${rest} bytes left`, at);
       }
       at = start + length;
       reader.setRange(bytes, start, at);

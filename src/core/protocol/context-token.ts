@@ -1,10 +1,11 @@
 /**
- * Signed causal contexts. The MAC stops clients from forging or altering a context, or using it
- * with another key or cluster. Contexts are not encrypted.
+ * Signed causal contexts, called tokens in this file. The MAC stops clients from forging or
+ * altering a context, or using it with another key or cluster. Contexts are not encrypted.
  *
- * Layout: version, MAC key number, 4 bytes each of the cluster ID and the key's token (only for
- * error messages), the fastest node, the context, and 8 bytes of SipHash. The MAC covers the
- * preceding bytes plus the full cluster ID, bucket and key.
+ * Layout: version, MAC key number, 4 bytes of the cluster ID, 4 bytes of the key's hash, the
+ * preferred coordinator, the context, and the 8-byte MAC (SipHash). The two 4-byte fields only
+ * improve error messages. The MAC covers the preceding bytes and the full cluster ID, bucket and
+ * key.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -24,7 +25,7 @@ export interface ContextPayload {
   readonly fastest: NodeId;
 }
 
-/** The cluster and key for which a token is valid. */
+/** The cluster and key for which a signed context is valid. */
 export interface ContextScope {
   readonly clusterId: string;
   readonly key: Key;
@@ -41,7 +42,7 @@ export type ContextVerification = ({ readonly kind: "context" } & ContextPayload
 const version = 1;
 const headerBytes = 10;
 const macBytes = 8;
-/** A token keeps the newest 8 operation IDs, and the retried ones among the newest 64. */
+/** A signed context keeps the newest 8 operation IDs, plus any retried IDs among the newest 64. */
 const operationsMax = 8;
 const retriedOperationsMax = 64;
 const readAgainAdvice = "read the key again and use the returned context";
@@ -55,8 +56,9 @@ let clusterTag = 0;
 let clusterBytes = new Uint8Array(16);
 
 /**
- * Signs with the first (newest) MAC key. If the token would exceed `contextBytesMax`, omits vector
- * times and operation IDs; a late duplicate of a write may then become a sibling.
+ * Signs a context with the first (newest) MAC key. If the result would exceed `contextBytesMax`,
+ * the version vector's timestamps and the operation IDs are omitted. A late duplicate of a write
+ * may then become a sibling.
  */
 export function signContext(
   payload: ContextPayload,
@@ -72,8 +74,8 @@ export function signContext(
 }
 
 /**
- * Drops older operation IDs from a context before it is signed; the replicas still store them. A
- * token with 32 IDs takes six times as long to process.
+ * Drops older operation IDs from a context before it is signed, because a context with 32 IDs takes
+ * six times as long to process. The replicas still store the dropped IDs.
  */
 function trimOperations(payload: ContextPayload): ContextPayload {
   const { vector, dots, operations } = payload.context;
@@ -144,7 +146,7 @@ export function verifyContext(
   return payload ? { kind: "context", ...payload } : invalidContext("the context is malformed");
 }
 
-/** Decodes a token so that clients can compare contexts. Returns an empty context if invalid. */
+/** Decodes a signed context without verifying it. Returns an empty context if it is malformed. */
 export function decodeUnverifiedContext(token: Uint8Array): CausalContext {
   return decodePayload(token)?.context ?? emptyContext;
 }

@@ -43,7 +43,7 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
   if (put?.olderSiblings !== undefined) writeSiblings(writer, put.olderSiblings);
 }
 
-/** Reads the rest of a freshly decoded message and adds the known fields to it in place. */
+/** Reads the extension fields at the end of a message, and sets the known ones on `message`. */
 export function readExtensions(reader: WireReader, message: Message): void {
   for (let previous = 0; reader.at < reader.end; ) {
     const tag = reader.varint();
@@ -59,7 +59,7 @@ export function readExtensions(reader: WireReader, message: Message): void {
   }
 }
 
-/** Reads one extension field. Returns false without reading if the message has no such tag. */
+/** Reads one extension field. Returns false if the tag is unknown for this kind of message. */
 function readField(reader: WireReader, tag: number, message: Message): boolean {
   const ring = ringStateOf(message);
   const put = putCommandOf(message);

@@ -32,7 +32,7 @@ export function writeClientKey(writer: WireWriter, key: Key): void {
   writer.block(key.bytes);
 }
 
-/** Reads a client's key. The coordinator checks the key length, to return a clearer error. */
+/** Reads a client's key. Leaves the length check to the coordinator, which has a clearer error. */
 export function readClientKey(reader: WireReader): Key {
   const bucket = readBucket(reader);
   return keyOf(bucket, reader.block());

@@ -21,7 +21,7 @@ export class MalformedError extends Error {
   }
 }
 
-/** A command or a required field that only a newer release understands. */
+/** Thrown for a command or a required field that only a newer release supports. */
 export class UnsupportedError extends MalformedError {}
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });

@@ -15,14 +15,14 @@ import { WireWriter } from "./writer.ts";
 
 const memberStates: readonly Member["state"][] = ["member", "leaving", "left", "joining"];
 const stagedChangeKinds: readonly StagedChange["kind"][] = ["join", "leave", "remove", "weight"];
-/** Flag in a member's state byte: `weightBefore` follows the weight. */
+/** Set in a member's state byte if a `weightBefore` field follows the `weight` field. */
 const weightBeforeFlag = 4;
 const partitionBitsMax = 12;
 const weightMax = 100;
 const memberBytesMin = 13;
 const bucketBytesMin = 5;
 
-/** A saved ring starts with its cluster protocol version, which is also its format version. */
+/** Encodes a ring for storage. The first byte is the cluster protocol version. */
 export function encodeRing(state: RingState): Uint8Array {
   const writer = new WireWriter(2048);
   writer.u8(clusterProtocolOf(state));

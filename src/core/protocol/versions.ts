@@ -121,7 +121,10 @@ function readDot(reader: WireReader, vector: Vector): Dot {
   const entry = vector[index - 1];
   const actor = index === 0 ? reader.actor() : entry?.actor;
   if (actor === undefined || (index === 0 && indexOfActor(vector, actor) !== -1)) {
-    return reader.fail("actor index is out of range, or the actor is already in the vector", start);
+    return reader.fail(
+      "dot has an invalid actor index, or repeats an actor ID in the vector",
+      start,
+    );
   }
   return { actor, counter: readCounter(reader) };
 }

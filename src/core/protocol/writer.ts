@@ -57,7 +57,7 @@ export class WireWriter {
     let at = this.at;
     let rest = value;
     if (value >= 0x10000000) {
-      // Write the low 28 bits first, so that the rest fits 32-bit operators.
+      // Write the low 28 bits first, so that 32-bit operators can handle the remaining bits.
       const low = value % 0x10000000;
       bytes[at] = (low & 0x7f) | 0x80;
       bytes[at + 1] = ((low >>> 7) & 0x7f) | 0x80;
@@ -79,7 +79,6 @@ export class WireWriter {
     this.varint(value > 0 ? Math.ceil(value) : 0);
   }
 
-  /** Writes a list length. */
   count(value: number): void {
     if (value > listLengthMax)
       throw new TooLongError(`list has ${value} elements, limit ${listLengthMax}`);

@@ -24,9 +24,9 @@ import { PendingScan } from "./scan.ts";
 import { TimerWheel } from "./timer-wheel.ts";
 import { type DataCommand, validateCommand } from "./validate.ts";
 
-/** Request start times kept to measure the latency of replies that arrive after completion. */
+/** Number of request start times to keep. They are used to measure the latency of late replies. */
 const startTimeHistorySize = 4_096;
-/** Minimum and random jitter of the retry delay in an OVERLOADED error. */
+/** An OVERLOADED error suggests a retry delay of this minimum plus a random jitter. */
 const retryMsMin = 20;
 const retryJitterMs = 80;
 
@@ -48,7 +48,7 @@ export class Coordinator {
   readonly #startTimes = new Float64Array(startTimeHistorySize);
   readonly #forwardReceiver: ForwardReceiver;
   readonly #loadShedder = new LoadShedder();
-  /** Replies to unanswered strict requests, waiting for this node to install their epoch. */
+  /** Replica replies that are held back until this node installs the replica's newer epoch. */
   #deferredReplies: ReplicaReply[] = [];
   #unansweredCount = 0;
   #lastRequestId: RequestId;
@@ -57,7 +57,7 @@ export class Coordinator {
 
   constructor(deps: CoordinatorDeps) {
     const tuning = deps.tuning ?? quorumDefaults;
-    // Start at a random ID so that replies to a previous incarnation match no request.
+    // Start at a random ID, so that a reply from before a restart cannot match a new request.
     this.#lastRequestId = deps.random.below(2 ** 30);
     this.#deps = {
       hedgeBudget: new HedgeBudget(tuning.hedgeOneIn),
@@ -96,10 +96,10 @@ export class Coordinator {
   }
 
   /**
-   * Holds back a reply to a strict request if the replica is in a newer epoch, and returns true if
-   * it did. The partition may have moved in that epoch, and a quorum of its former owners need not
-   * intersect a quorum of its current owners. The coordinator makes this check because replica
-   * requests carry no strict flag, and non-strict requests must succeed with an outdated ring.
+   * Defers a reply to a strict request if the replica is in a newer epoch. Returns true if the
+   * reply was deferred. The partition may have moved in that epoch, and quorums of its old and new
+   * owners need not intersect. The replica cannot make this check: it does not know whether a
+   * request is strict, and other requests must succeed even with an outdated ring.
    */
   deferIfNewerEpoch(reply: ReplicaReply): boolean {
     if (reply.epoch <= this.#deps.ring().state.epoch) return false;
@@ -130,7 +130,7 @@ export class Coordinator {
     return this.#unansweredCount;
   }
 
-  /** Number of pending requests, including answered ones that still wait for replicas. */
+  /** Number of pending requests, including those that wait for replicas after the client reply. */
   get inFlight(): number {
     return this.#pendingRequests.size;
   }

@@ -14,7 +14,7 @@ import { PendingCommand, type RequestTable, timeoutCheckIntervalMs } from "./pen
 import { readCandidatesOf } from "./placement.ts";
 import { Trace } from "./trace.ts";
 
-/** Errors specific to the receiving node, after which another owner may succeed. */
+/** Error codes that concern only one node. After these, the write is tried on another owner. */
 const failoverCodes: ReadonlySet<string> = new Set([
   "OVERLOADED",
   "NOT_READY",
@@ -33,7 +33,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   readonly #triedNodes: NodeId[] = [];
   #trace: Trace | undefined;
   #sentAt: Millis = 0;
-  /** An earlier target may have applied the write. */
+  /** True if a node that was tried earlier may have applied the write. */
   #mayBeApplied = false;
   #lastFailure: Failed | undefined;
 
@@ -169,8 +169,8 @@ export class ForwardReceiver {
   receive(now: Millis, from: NodeId, message: ForwardMessage): void {
     const { request, started, receiver, command } = message;
     const senderStarted = this.#context.startedOf(from);
-    // Ignore earlier incarnations of the sender. No client is waiting, and the write may be too old
-    // for deduplication.
+    // Ignore a message sent before the sender restarted. No client is waiting for the result, and
+    // the write may be too old for deduplication.
     if (senderStarted !== undefined && started < senderStarted) return;
     const cacheKey = `${from} ${started} ${request}`;
     const answer: ResultCallback = (result) => {
@@ -200,7 +200,7 @@ export class ForwardReceiver {
  * the write, unless the sender knew no start time (`receiver` is 0).
  */
 function wrongIncarnationError(receiver: Millis): Failed {
-  const message = "the write was forwarded to a different incarnation of this node; retry";
+  const message = "the forwarding node does not know this node's latest start time yet; retry";
   return failed("NOT_READY", message, { applied: receiver === 0 ? "no" : "maybe" });
 }
 
@@ -208,7 +208,7 @@ function validateForward(command: Command, senderStarted: Millis | undefined): F
   if (command.kind === "admin") {
     return failed("INVALID_ARGUMENT", "admin commands cannot be forwarded");
   }
-  // Until gossip reports the sender's incarnation, this node cannot detect a stale message.
+  // This node cannot detect a stale message until gossip reports the sender's start time.
   if (senderStarted !== undefined) return undefined;
   return failed("NOT_READY", "node is starting and has no heartbeat from the sender yet; retry");
 }

@@ -1,10 +1,10 @@
 /**
- * Coordinates one read. Queries r replicas: one for its versions and the rest for digests. A
- * replica that is down, slow or incomplete is replaced by the next one. On a digest mismatch,
- * fetches and merges the versions, replies, and then repairs the stale replicas.
+ * Coordinates one read. The coordinator asks one replica for the key's versions and r - 1 replicas
+ * for digests. If a replica is down, slow or missing data, another one is queried. If the digests
+ * differ, the coordinator fetches and merges the versions, replies, and repairs the stale replicas.
  *
- * During a move, a strict read needs r replies from the current owners and r from the pending
- * owners, because the move may have finished in an epoch that this node has not seen.
+ * While a partition moves, a strict read needs r replies from the current owners and r from the
+ * pending owners, because the move may have finished in an epoch that this node has not seen.
  */
 
 import { failed } from "../base/failure.ts";
@@ -39,24 +39,24 @@ import { toFoundResult } from "./visible.ts";
 export type GetCommand = Command & { readonly kind: "get" };
 type ReadReply = MessageOf<"read-reply">;
 
-/** How long an answered read waits for late replies, to repair those replicas too. */
+/** After replying to the client, a read waits this long for slow replicas, to repair them too. */
 const repairWaitMs = 1_000;
 const noNodes: readonly NodeId[] = [];
 
 export class PendingGet extends PendingCommand<GetCommand> {
   readonly #reads: ReplicaRead[] = [];
-  /** The ring from which the candidates were chosen. */
+  /** The ring that was used to choose the replicas for this read. */
   #ring: RingView | undefined;
   #candidates: ReadCandidates = { nodes: [], owners: 0, remoteOwners: 0, reachable: 0 };
   #nextCandidateIndex = 0;
   #quorumSize = 0;
   #owners = noNodes;
-  /** The key's owners after its move. Empty unless a strict read needs their quorum too. */
+  /** The partition's future owners if it is moving and the read is strict; otherwise empty. */
   #pendingOwners = noNodes;
   #pendingQuorumSize = 0;
-  /** When to consider a hedged read, or 0 once that is decided. */
+  /** The time at which to decide whether to send a hedged read, or 0 after the decision. */
   #hedgeAt: Millis = 0;
-  /** At the last hedge check, some queried replica had sent nothing since it was queried. */
+  /** True if the last `#hedge` call found a replica that had sent nothing since it was queried. */
   #sawSilentReplica = false;
   #fastestOwner: NodeId | undefined;
   #trace: Trace | undefined;
@@ -209,7 +209,9 @@ export class PendingGet extends PendingCommand<GetCommand> {
       this.#finishWithWeakVotes(now, count, "QUORUM_UNAVAILABLE", "answered");
   }
 
-  /** Ends the read as a last resort, also counting replicas that may have missed writes. */
+  /**
+   * Ends a read that lacks a quorum of up-to-date replicas by also counting possibly stale ones.
+   */
   #finishWithWeakVotes(now: Millis, count: VoteCount, code: string, condition: string): void {
     if (count.strong + count.weak < this.#quorumSize) this.#failQuorum(code, condition, []);
     else if (this.#hasPendingQuorum()) this.#succeed(now, true);
@@ -225,7 +227,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     this.#finishWithWeakVotes(now, this.#countVotes(), "READ_TIMEOUT", condition);
   }
 
-  /** Requests full data from each replica that sent a digest of versions not yet received. */
+  /** Requests full data from each replica whose digest matches none of the data received so far. */
   #fetchMismatches(now: Millis): void {
     const isMismatch = this.#reads.some(({ versions }) => versions !== undefined);
     for (const read of this.#reads) {
@@ -296,7 +298,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     this.deps.effects.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
   }
 
-  /** Replaces replicas that are down or overdue, and retries those that were starting. */
+  /** Queries another node for each replica that is down or slow. Retries after NOT_READY. */
   #checkTimeouts(now: Millis): void {
     const { liveness, tuning } = this.deps;
     const missAfterMs = Math.min(tuning.replicaTimeoutMs, this.command.deadlineMs / 2);
@@ -328,9 +330,10 @@ export class PendingGet extends PendingCommand<GetCommand> {
   }
 
   /**
-   * Sends a full read to one more owner if the hedge budget allows. The budget is ignored if a
-   * replica was silent at two consecutive checks; later reads query that replica last, so the extra
-   * load is small. Two checks are needed because this node may have paused with replies unread.
+   * Sends a full read to one more owner if the hedge budget allows. The budget is ignored if two
+   * consecutive checks found an unresponsive replica. This adds little load, because later reads
+   * query that replica last. One check is not enough: this node may itself have paused and not yet
+   * read the replies.
    */
   #hedge(now: Millis): void {
     const wasSilent = this.#sawSilentReplica;
@@ -394,11 +397,12 @@ export class PendingGet extends PendingCommand<GetCommand> {
 
   #failQuorum(code: string, condition: string, owners: readonly NodeId[]): void {
     const isDead = (node: NodeId): boolean => !this.deps.liveness.isLive(node);
-    const reasons = owners.filter(isDead).map((node) => `node ${node} down`);
+    const reasons = owners.filter(isDead).map((node) => `node ${node} is down`);
     for (const { node, state, failure, isOwner, replicaState } of this.#reads) {
-      if (failure !== undefined) reasons.push(`node ${node} ${failure}`);
-      else if (state === "waiting") reasons.push(`node ${node} no answer`);
-      else if (isOwner && replicaState !== "current") reasons.push(`node ${node} ${replicaState}`);
+      if (failure !== undefined) reasons.push(`node ${node}: ${failure}`);
+      else if (state === "waiting") reasons.push(`node ${node} did not answer`);
+      else if (isOwner && replicaState !== "current")
+        reasons.push(`node ${node} is ${replicaState}`);
     }
     const { strong, weak } = this.#countVotes();
     const got = owners.length > 0 ? this.#candidates.reachable : strong + weak;

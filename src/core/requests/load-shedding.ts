@@ -10,7 +10,7 @@ const throughputWindowMs = 250;
 /** A gap between ticks above this limit marks the node as busy for `busyPeriodMs`. */
 const tickGapMsMax = 100;
 const busyPeriodMs = 1_000;
-/** Never shed below this queue length, since a few slow requests do not indicate overload. */
+/** Minimum queue length for load shedding. A few slow requests do not indicate overload. */
 const queueLengthMin = 64;
 /** Fraction of its deadline that a request may spend queued. */
 const queueTimeFractionMax = 0.5;
@@ -28,7 +28,7 @@ export class LoadShedder {
     this.#lastTickAt = now;
   }
 
-  /** Resets the window when the queue empties, so that idle time does not lower the throughput. */
+  /** Restarts the throughput measurement when the queue empties, to exclude idle time. */
   onIdle(): void {
     this.#windowStart = undefined;
   }
@@ -48,8 +48,9 @@ export class LoadShedder {
   }
 
   /**
-   * Whether a new request would queue for too much of its deadline. Always false if the node is not
-   * busy: the queue is then waiting for an unresponsive peer and will drain all at once.
+   * Whether a new request would spend too much of its timeout in the queue. Always false if the
+   * event loop is not busy, because the queued requests are then only waiting for an unresponsive
+   * peer.
    */
   shouldShed(now: Millis, waiting: number, deadlineMs: Millis): boolean {
     if (now >= this.#busyUntil || waiting < queueLengthMin) return false;

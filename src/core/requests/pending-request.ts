@@ -12,7 +12,7 @@ import type { Resolver } from "../ring/ring-state.ts";
 import type { DataCommand } from "./validate.ts";
 
 export const quorumDefaults = {
-  /** Hedge a read after this multiple of the slowest queried replica's average latency. */
+  /** A read is hedged after this factor times the average latency of its slowest replica. */
   hedgeFactor: 3,
   hedgeMsMin: 2,
   hedgeOneIn,
@@ -20,7 +20,7 @@ export const quorumDefaults = {
   replicaTimeoutMs: 1_000,
   /** Retry delay for a replica that is still starting. */
   notReadyRetryMs: 100,
-  /** Time after which a completed write stores hints for replicas that have not acknowledged. */
+  /** How long the coordinator waits for a replica's ack before it stores a hint for the replica. */
   hintAfterMs: 2_000,
   /** Timeout for a relay node in another data centre. */
   relayTimeoutMs: 4_000,
@@ -28,7 +28,7 @@ export const quorumDefaults = {
   forwardTimeoutMs: 1_500,
   /** Limit on unanswered client requests. */
   requestsMax,
-  /** Limit on answered requests still waiting for replicas. Above it, the oldest finish early. */
+  /** Maximum requests that may keep waiting for replicas after the client has its result. */
   backgroundRequestsMax: 8_192,
 };
 
@@ -52,7 +52,6 @@ export interface RequestDeps extends CoordinatorDeps {
 export interface RequestTable {
   /** Called once the client has its result. Replication or read repair may continue. */
   onAnswered(): void;
-  /** Removes a finished request. */
   remove(id: RequestId): void;
   /** Coordinates the command on this node, without forwarding it. */
   coordinate(now: Millis, command: DataCommand, answer: ResultCallback): void;
@@ -80,7 +79,7 @@ export abstract class PendingRequest {
   abstract receive(now: Millis, from: NodeId, message: ReplicaMessage): void;
   /** Checks timeouts and returns the time of the next check. */
   abstract onTimer(now: Millis): Millis;
-  /** Finishes the work that remains after the reply. Called when the request table is full. */
+  /** Stops waiting for the remaining replicas. Called when `backgroundRequestsMax` is exceeded. */
   finishEarly?(now: Millis): void;
 
   protected end(): void {
@@ -90,7 +89,7 @@ export abstract class PendingRequest {
   }
 }
 
-/** A pending request that owes a client exactly one result. */
+/** A pending client command. It sends the client exactly one result. */
 export abstract class PendingCommand<C extends DataCommand> extends PendingRequest {
   protected readonly command: C;
   protected readonly answer: ResultCallback;
@@ -108,7 +107,7 @@ export abstract class PendingCommand<C extends DataCommand> extends PendingReque
     this.answer(result);
   }
 
-  /** Ends this request and starts a new one on this node, which replies instead. */
+  /** Ends this request and starts a new local one. The new request replies to the client. */
   protected replaceWith(now: Millis, command: C, answer: ResultCallback): void {
     this.isAnswered = true;
     this.deps.table.onAnswered();
@@ -117,7 +116,7 @@ export abstract class PendingCommand<C extends DataCommand> extends PendingReque
   }
 }
 
-/** Settings for a request that omits them: the bucket's if set, otherwise the node's. */
+/** Default request settings. A bucket's settings override the node's settings. */
 export interface RequestDefaults {
   readonly r: number;
   readonly w: number;

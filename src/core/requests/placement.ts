@@ -35,7 +35,7 @@ export interface WritePlacement {
   readonly writes: ReplicaWrite[];
   /** Owners that have no fallback node, so the coordinator stores their hints. */
   readonly localHintTargets: NodeId[];
-  /** Owner-set bit flags: the quorums that count the local write once its hints are durable. */
+  /** The quorums (as bit flags) that the local write counts towards once its hints are durable. */
   localHintSets: number;
   /** Unused fallback nodes in preference order. Computed on first use. */
   unusedFallbacks: NodeId[] | undefined;
@@ -48,7 +48,7 @@ export interface PlacementOptions {
   readonly ring: RingView;
   readonly partition: Partition;
   readonly liveness: LivenessView;
-  /** Count only owners and use no fallback nodes. */
+  /** If true, only owners count towards the quorum, and no fallback nodes are used. */
   readonly strict: boolean;
 }
 
@@ -59,7 +59,7 @@ interface ReadPlacementOptions extends PlacementOptions {
   readonly keyHash?: number;
 }
 
-/** Latencies count as similar if they are within this factor or within `similarLatencyMs`. */
+/** Two latencies are similar if they differ by at most this factor or by `similarLatencyMs`. */
 const similarLatencyFactor = 1.5;
 const similarLatencyMs = 1;
 
@@ -107,7 +107,7 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
   return placement;
 }
 
-/** Whether both rings count the partition's quorums among the same nodes. */
+/** Whether the partition has the same local owners and pending owners in both rings. */
 export function hasSameQuorums(a: RingView, b: RingView, partition: Partition): boolean {
   if (a === b) return true;
   return (
@@ -117,8 +117,8 @@ export function hasSameQuorums(a: RingView, b: RingView, partition: Partition): 
 }
 
 /**
- * Switches a strict write to the owner sets of `ring`. Writes on former owners stop counting.
- * Returns the writes added for new owners, which the caller must send.
+ * Updates a strict write to use the owners in `ring`. Acks from former owners no longer count
+ * towards the quorum. Returns the writes for the new owners, which the caller must send.
  */
 export function updateOwners(placement: WritePlacement, ring: RingView): readonly ReplicaWrite[] {
   const { writes, options } = placement;
@@ -204,7 +204,7 @@ export function tallyOf(
  */
 export interface ReadCandidates {
   readonly nodes: readonly NodeId[];
-  /** `nodes` starts with `owners` local owners and ends with `remoteOwners` remote ones. */
+  /** Number of local owners at the start of `nodes`. Remote owners are at the end. */
   readonly owners: number;
   readonly remoteOwners: number;
   /** The largest possible quorum: live owners plus one substitute per unreachable owner. */
@@ -283,7 +283,7 @@ function newReplicaWrite(
   return { node, isReplica, hintFor: [], ownerSets, state: "waiting", isReplaced: false };
 }
 
-/** Adds the owner's hint to the peer write with the fewest hints. Used if fallbacks run out. */
+/** With no fallback node left, assigns the owner's hint to a peer that already gets the write. */
 function addHintToExistingWrite(
   placement: WritePlacement,
   owner: NodeId,

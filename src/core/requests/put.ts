@@ -1,7 +1,7 @@
 /**
- * Coordinates one write. Applies it locally under a new dot, sends the result to the other owners
- * or their fallback nodes, and replies once `w` replicas are durable. The request then continues
- * until every owner has the write or a hint is stored for it.
+ * Coordinates one write. The coordinator applies the write locally under a new dot, and sends the
+ * result to the other owners or their fallback nodes. It replies once the write is durable on `w`
+ * replicas. Replication continues until each owner has the write or a hint exists for that owner.
  */
 
 import { failed } from "../base/failure.ts";
@@ -90,7 +90,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
     if (message.kind !== "write-reply" || this.isDone) return;
     const { outcome, failure = "" } = message;
     const refusal = outcome === "stored" ? undefined : `${outcome} ${failure}`.trimEnd();
-    if (refusal !== undefined) this.#replicaErrors += `, node ${from} ${refusal}`;
+    if (refusal !== undefined)
+      this.#replicaErrors += `, the write failed on node ${from} with ${failure || outcome}`;
     this.#replicas?.acknowledge(now, from, refusal);
     this.#remoteReplicas?.acknowledge(now, from, refusal);
     this.#checkQuorum(now);
@@ -152,14 +153,14 @@ export class PendingPut extends PendingCommand<PutCommand> {
     } else if (outcome.kind === "durable") {
       replicas.acknowledge(now, this.deps.self, undefined);
     } else if (outcome.kind === "too-many-siblings") {
-      const problem = `key would have ${outcome.siblings} siblings of ${outcome.bytes} bytes`;
-      const reason = `${problem}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes in total`;
-      this.#fail(failed("TOO_MANY_SIBLINGS", `${reason}; read and resolve first`));
+      const problem = `key would have ${outcome.siblings} siblings totalling ${outcome.bytes} bytes`;
+      const reason = `${problem}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes`;
+      this.#fail(failed("TOO_MANY_SIBLINGS", `${reason}; read the key and resolve its siblings`));
       return;
     } else if (outcome.kind === "failed") {
       const { code, message, applied } = outcome;
       if (replicas.payload !== undefined) {
-        this.#replicaErrors += `, node ${this.deps.self} refused ${code}`;
+        this.#replicaErrors += `, the write failed on node ${this.deps.self} with ${code}`;
         replicas.markFailed(replicas.localWrite);
       } else {
         this.#fail(failed(code, message, { applied }));

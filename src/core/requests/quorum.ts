@@ -14,14 +14,13 @@ export interface QuorumTally {
   readonly failed: number;
 }
 
-/** Returns the quorum's status. Uses only counts, so tests can enumerate all cases up to n = 7. */
 export function evaluateQuorum({ need, asked, acked, failed }: QuorumTally): QuorumStatus {
   assert(acked + failed <= asked, "replies must not outnumber requests");
   if (acked >= need) return "met";
   return asked - failed < need ? "impossible" : "pending";
 }
 
-/** Requires quorums of both current and pending owners, so reads of either set see the write. */
+/** Requires a quorum of the current owners and, during a move, a quorum of the pending owners. */
 export function evaluateJointQuorum(
   current: QuorumTally,
   pending: QuorumTally | undefined,

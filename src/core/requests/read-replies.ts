@@ -16,7 +16,7 @@ export interface ReplicaRead {
   wantsFull: boolean;
   /** `starting`: the replica replied NOT_READY and will be retried. */
   state: "waiting" | "answered" | "starting" | "failed";
-  /** The replica timed out and was replaced. A late reply still counts. */
+  /** The replica timed out, so the read tries another node. A late reply still counts. */
   isOverdue: boolean;
   replicaState: ReplicaStatus;
   digest: Hash;
@@ -49,7 +49,7 @@ export interface VoteCount {
   readonly strong: number;
   /** Number of replies that may be stale and count only as a last resort. */
   readonly weak: number;
-  /** Number of strong votes that may still arrive, excluding replicas that timed out. */
+  /** Number of further `strong` replies that may arrive, excluding replicas that timed out. */
   readonly expected: number;
   /** Number of queried replicas that may still reply. */
   readonly waiting: number;
@@ -78,8 +78,8 @@ export function countVotes(reads: readonly ReplicaRead[], weigh = voteOf): VoteC
 }
 
 /**
- * Counts the votes of a strict read among the present `owners`. A rebuilding owner may hold an old
- * version and lack an acknowledged one, so it counts only after every owner has replied.
+ * Counts the replies to a strict read from the current `owners`. A rebuilding owner may lack an
+ * acknowledged write, so its reply counts only after every owner has replied.
  */
 export function countStrictVotes(
   reads: readonly ReplicaRead[],
@@ -92,7 +92,7 @@ export function countStrictVotes(
   });
 }
 
-/** How many of `nodes` have replied with versions, or with the digest of known versions. */
+/** Counts the replies from `nodes`. A digest counts only once the matching data has arrived. */
 export function countReplies(reads: readonly ReplicaRead[], nodes: readonly NodeId[]): number {
   return reads.filter(
     (read) =>

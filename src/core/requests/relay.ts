@@ -1,7 +1,7 @@
 /**
- * Replicates a write from another data centre within this one, using fallback nodes or hints for
- * unreachable owners. Acknowledges once the local write is durable and no other is pending. Only
- * one write and one ack cross between the data centres, regardless of the number of owners.
+ * Relays a write from another data centre to the local owners, using fallback nodes or hints for
+ * unreachable owners. The relay acknowledges once its own copy is durable and no replica write is
+ * pending. Only one write and one ack cross between the data centres, for any number of owners.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
@@ -19,7 +19,7 @@ export class PendingRelay extends PendingRequest {
   readonly #message: RelayedWrite;
   #replicas: WriteReplicas | undefined;
   #hasReplied = false;
-  /** No client waits for a relay, so the coordinator may finish it early at any time. */
+  /** Always true, because no client waits for a relayed write. This permits `finishEarly`. */
   override isAnswered = true;
 
   constructor(deps: RequestDeps, id: RequestId, from: NodeId, message: RelayedWrite) {

@@ -1,7 +1,7 @@
 /**
- * Replicates a write asynchronously to other data centres. One owner in each relays it (relay.ts).
- * If that owner fails, another is tried. After that, this node stores one hint for the whole data
- * centre, addressed to its first owner; hinted handoff delivers it through a relay too.
+ * Replicates a write asynchronously to other data centres. In each data centre, one owner relays
+ * the write to the others (relay.ts). If two relays fail, this node stores one hint for the whole
+ * data centre, addressed to the first owner there. Hinted handoff also delivers through a relay.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { RequestDeps } from "./pending-request.ts";
@@ -56,7 +56,7 @@ export class RemoteReplicas {
     } else if (from === group.triedRelays.at(-1)) this.#tryNextRelay(now, group);
   }
 
-  /** Replaces relay nodes that are down or have timed out. */
+  /** Retries the write through another owner if a relay node is down or has timed out. */
   checkTimeouts(now: Millis): void {
     if (this.#payload === undefined) return;
     const { liveness, tuning } = this.#deps;

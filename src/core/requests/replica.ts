@@ -12,11 +12,11 @@ import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { digestOf } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
 
-/** Drop read repairs at this many pending store operations. Anti-entropy repairs the keys later. */
+/** Read repairs are dropped while this many store operations are pending. */
 const repairBacklogMax = 512;
 const listKeysMax = 1_000;
 
-/** The reply to reads until this node knows whether it missed a tombstone GC round while down. */
+/** Reads get this reply after startup, until the node has checked for missed GC rounds. */
 const notReadyReply = {
   kind: "read-reply",
   replicaState: "rebuilding",
@@ -105,7 +105,7 @@ export class ReplicaHandler {
     });
   }
 
-  /** Returns a callback that acks after `count` durable outcomes, or reports the first failure. */
+  /** Returns a callback that replies once `count` store operations succeed, or once one fails. */
   #createAckCountdown(
     from: NodeId,
     message: Write,

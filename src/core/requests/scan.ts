@@ -16,12 +16,12 @@ import { type VisibilityOptions, withoutHidden } from "./visible.ts";
 
 export type ScanCommand = Command & {
   readonly kind: "scan";
-  /** Ignore `bucket` and return keys of all buckets. Set by `scan-buckets`; never on the wire. */
+  /** If set, the scan ignores `bucket` and covers all buckets. Never sent over the network. */
   readonly allBuckets?: true;
 };
 type ListReply = MessageOf<"list-reply">;
 
-/** Keys per page. Replicas also limit a page's size in bytes. */
+/** Maximum keys per page. Replicas also limit a page's size in bytes. */
 const pageKeysMax = 1_000;
 
 interface ReplicaScan {
@@ -134,7 +134,7 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     const counted = this.#scans.filter(({ reply }) => countsTowardsQuorum(reply)).length;
     const got = this.#scans.length === 0 ? this.#owners.length : counted;
     const failures = this.#scans.flatMap(({ node, reply }) =>
-      reply?.failure === undefined ? [] : [`node ${node} ${reply.failure}`],
+      reply?.failure === undefined ? [] : [`node ${node}: ${reply.failure}`],
     );
     const details = failures.length === 0 ? "" : ` (${failures.join(", ")})`;
     this.reply(
@@ -170,7 +170,7 @@ export interface MergePagesOptions extends VisibilityOptions {
   readonly bucket: string;
   readonly prefix: Uint8Array;
   readonly limit: number;
-  /** Looks up each bucket's resolver in a scan of all buckets. Overrides `bucket`, `resolver`. */
+  /** Returns a bucket's resolver. If set, the `bucket` and `resolver` options are ignored. */
   readonly resolverOf?: ((bucket: string) => VisibilityOptions["resolver"]) | undefined;
 }
 

@@ -10,7 +10,7 @@ const slotCount = 1024;
 
 export class TimerWheel<T> {
   readonly #slots: T[][] = Array.from({ length: slotCount }, () => []);
-  /** The newest slot that was drained, counted from time 0. */
+  /** The last slot whose timers have fired, as time divided by `slotMs`. */
   #lastDrainedSlot = 0;
 
   add(item: T, at: Millis): void {

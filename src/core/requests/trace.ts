@@ -33,7 +33,7 @@ export class Trace {
   }
 }
 
-/** The text comes from a peer, so malformed entries are ignored. */
+/** Parses a trace received from a peer. Ignores malformed entries. */
 function parseEntries(text: string | undefined): TraceEntry[] {
   if (text === undefined) return [];
   try {

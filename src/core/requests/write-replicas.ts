@@ -54,7 +54,7 @@ export class WriteReplicas {
   #pendingHintCount = 0;
   /** If true, failed writes become local hints instead of going to fallback nodes. */
   #areFallbacksStopped = false;
-  /** The ring that the placement's owner sets come from. */
+  /** The ring that was used to determine the current and pending owners. */
   #ring: RingView;
 
   constructor(deps: RequestDeps, localWrite: ReplicaWrite, options: WriteReplicasOptions) {
@@ -70,7 +70,7 @@ export class WriteReplicas {
     return evaluateJointQuorum(current, tallyOf(placement, pendingOwnersBit, w));
   }
 
-  /** After a ring change, sends a strict write to the new owners and counts their quorum. */
+  /** After a ring change, sends a strict write to the new owners and requires a quorum of them. */
   reroute(): void {
     const ring = this.#deps.ring();
     if (ring === this.#ring || this.payload === undefined) return;
@@ -79,7 +79,7 @@ export class WriteReplicas {
       this.#send(write, this.payload);
   }
 
-  /** Describes the owner set that lacks a quorum, for example "1 of 2 acks". */
+  /** Describes the unmet quorum for an error message, for example "1 of 2 acks". */
   describeShortfall(): string {
     const { placement, w } = this.#options;
     const current = tallyOf(placement, currentOwnersBit, w) ?? emptyTally;
@@ -119,7 +119,7 @@ export class WriteReplicas {
     else this.markFailed(write);
   }
 
-  /** Replaces replicas that are down or slow. A slow replica's late ack still counts. */
+  /** Sends the write to a fallback node for each down or slow replica. Late acks still count. */
   checkTimeouts(now: Millis, slowAfterMs: Millis): void {
     if (this.payload === undefined) return;
     const { liveness } = this.#deps;
@@ -148,7 +148,6 @@ export class WriteReplicas {
     this.#storeHints(targets, 0);
   }
 
-  /** Stops assigning fallback nodes. */
   stopUsingFallbacks(): void {
     this.#areFallbacksStopped = true;
   }
@@ -228,7 +227,7 @@ export class WriteReplicas {
   }
 }
 
-/** Returns the owners that a write is for: its hint targets, and its receiver if an owner. */
+/** Returns the write's hint targets, plus the receiving node if that node is an owner. */
 function targetsOf({ node, isReplica, hintFor }: ReplicaWrite): NodeId[] {
   return isReplica ? [node, ...hintFor] : [...hintFor];
 }

@@ -1,10 +1,12 @@
 /**
- * Tombstone GC watermark: per actor, the newest counter up to which every owner of a partition has
- * stored or superseded all writes. A GC round (tombstone-gc/round.ts) establishes it.
+ * The tombstone GC watermark holds one counter per actor. Every owner of the partition has stored
+ * or superseded all writes up to that counter. A GC round (tombstone-gc/round.ts) sets the
+ * watermark.
  *
- * Causal metadata and tombstones below the watermark can be removed. The watermark then prevents
- * resurrection: a sibling from an older round that is below it and not stored locally must have
- * been superseded. The watermark never supersedes a live stored sibling or extends a context.
+ * Causal metadata and tombstones below the watermark can be removed, and deleted values still
+ * cannot return. If a peer in an older round sends a sibling below the watermark, and this node
+ * does not store that sibling, then the sibling was superseded. The watermark never removes a live
+ * stored sibling and is never added to a causal context.
  */
 import type { Actor, Millis } from "../base/ids.ts";
 import { collectableAt } from "./last-write-wins.ts";
@@ -67,7 +69,7 @@ export function toSortedDots(events: ReadonlyMap<Actor, number>): readonly Dot[]
     .sort((a, b) => (a.actor < b.actor ? -1 : 1));
 }
 
-/** Whether GC could shrink the key: it has no siblings, or has metadata besides their dots. */
+/** Whether the key is a tombstone or has causal metadata that GC could remove. */
 export function hasCausalMetadata({ vector, dots, operations, siblings }: Versions): boolean {
   if (vector.length > 0 || dots.length > 0 || operations.length > 0) return true;
   for (const { operation } of siblings) if (operation !== undefined) return true;
@@ -101,7 +103,7 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
   return { vector: none, dots: noDots, operations, siblings: remaining };
 }
 
-/** Copies field by field so that all siblings share one V8 hidden class, which keeps reads fast. */
+/** Copies a sibling without its operation ID. Avoids a spread, to keep one V8 hidden class. */
 function withoutOperation({ dot, time, expiresAt, value }: Sibling): Sibling {
   return { dot, operation: undefined, time, expiresAt, value };
 }
@@ -121,8 +123,8 @@ export function dropStaleSiblings(
 }
 
 /**
- * Drops all siblings below the watermark, for a store that did not take part in its GC round.
- * Anti-entropy restores the live ones, which all other owners have.
+ * Drops all siblings below the watermark. Used when this store missed the GC round that set the
+ * watermark. Anti-entropy then restores the live siblings from the other owners.
  */
 export function dropBelowWatermark(versions: Versions, watermark: GcWatermark): Versions {
   return dropSiblings(versions, ({ dot }) => isBelowWatermark(watermark, dot));

@@ -1,6 +1,6 @@
 /**
- * Operation IDs, which deduplicate retries that were coordinated twice under different dots. Each
- * key keeps the IDs of superseded writes, to detect a duplicate that arrives after an overwrite.
+ * Operation IDs. A retried write may be applied twice, under different dots; the shared ID reveals
+ * the duplicate. Each key also keeps the IDs of overwritten writes, to detect late duplicates.
  */
 
 import type { Millis } from "../base/ids.ts";
@@ -29,7 +29,7 @@ export function containsOperation(operations: Operations, operation: Operation):
   return false;
 }
 
-/** Whether every retried ID in `others` is also retried in `operations`. Both must be sorted. */
+/** Whether each ID marked `retried` in `others` has that mark in `operations`. Both are sorted. */
 export function containsAllRetriedOperations(operations: Operations, others: Operations): boolean {
   let i = 0;
   return others.every((other) => {
@@ -95,7 +95,7 @@ function evictOldest(sorted: readonly Operation[]): Operations {
   });
 }
 
-/** Sorts newest first. Of equal IDs the retried entry is first, so deduplication keeps it. */
+/** Sorts newest first. On a tie, the `retried` entry comes first, so deduplication keeps it. */
 function newestFirst(a: Operation, b: Operation): number {
   return b.at - a.at || b.nonce - a.nonce || Number(b.retried) - Number(a.retried);
 }

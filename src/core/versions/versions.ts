@@ -66,7 +66,7 @@ export interface Change {
   readonly value: Uint8Array | undefined;
   /** An owner is down and may hold duplicates, so keep the key's operation IDs longer. */
   readonly isOwnerDown?: boolean;
-  /** Supersede all siblings on the coordinator, for a blind last-write-wins write. */
+  /** Overwrite all of the coordinator's siblings. Set for blind writes under last-write-wins. */
   readonly replacesAll?: boolean;
 }
 
@@ -76,7 +76,7 @@ export const emptyContext: CausalContext = {
   operations: noOperations,
 };
 
-/** The versions of an absent key. The usual field order keeps a single V8 hidden class. */
+/** The versions of an absent key. Keep the field order, so that V8 uses one hidden class. */
 export const noVersions: Versions = {
   vector: emptyVector,
   dots: emptyContext.dots,
@@ -109,14 +109,14 @@ export function merge(a: Versions, b: Versions): Versions {
 export interface AppliedWrite {
   readonly versions: Versions;
   readonly isDuplicate: boolean;
-  /** The context to return to the client: the one it sent, plus this write. */
+  /** The causal context to return to the client. Covers the request's context and this write. */
   readonly context: CausalContext;
 }
 
 /**
- * Adds a write to `current`, superseding expired siblings and those that the context covers. The
- * new dot enters the vector, so `current` must include all of the actor's earlier writes to the
- * key.
+ * Adds a write to `current`. The write supersedes expired siblings and the siblings that the
+ * context covers. `current` must include all of the actor's earlier writes to the key, because the
+ * resulting version vector covers them.
  */
 export function applyWrite(
   current: Versions,
@@ -309,9 +309,9 @@ function withoutOperation(operations: Operations, operation: Operation): Operati
 }
 
 /**
- * Returns the client's context plus its new write and the locally superseded writes, excluding
- * siblings that it has not seen. Covering superseded writes stops the context from growing by one
- * dot per write.
+ * Builds the context to return after a write. It covers the client's context, the new write and the
+ * writes already superseded on this node, but no sibling that the client has not seen. Without the
+ * superseded writes, the context would grow by one dot per write.
  */
 function contextAfterWrite(
   context: CausalContext,
@@ -322,9 +322,9 @@ function contextAfterWrite(
   const unseen = versions.siblings.filter(
     ({ dot }) => !isSameDot(dot, own.dot) && !coversDot(context, dot),
   );
-  // If a sibling that the client has not seen was retried, do not extend the client's vector. The
-  // extended vector could cover a duplicate of that write, which may be another replica's only
-  // copy.
+  // Do not extend the client's vector if an unseen sibling comes from a retried write. Another
+  // replica may hold that write only under a different dot, and the extended vector could cover
+  // that dot.
   const mayHaveDuplicate = unseen.some(({ operation }) => operation?.retried);
   const beyond = [...ownDots, ...unseen.map(({ dot }) => dot)];
   const vector = mayHaveDuplicate
