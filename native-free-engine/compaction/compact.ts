@@ -1,7 +1,7 @@
 /**
- * Compaction job: merges sorted runs of tables, newest first, into new tables. Keeps only the
- * versions that a reader can still see (iterator/visibility.ts). The caller adds the outputs to the
- * manifest; after a crash before that, recovery deletes them.
+ * Compaction job: merges sorted runs of tables into new tables. Keeps only the versions that a
+ * reader can still see (iterator/visibility.ts). The caller adds the new tables to the manifest. If
+ * the process crashes first, recovery deletes the new tables.
  */
 import { assert } from "../base/assert.ts";
 import { compareBytes } from "../base/bytes.ts";
@@ -20,7 +20,7 @@ import { type CompactionJob, type JobResult, type KeyRange, toJobOutputs } from 
 
 const entriesPerStep = 1000;
 const emptyValue = new Uint8Array(0);
-/** Fraction by which an output table may exceed its even share of the input bytes. */
+/** Fraction by which an output table may be larger than an even split of the input. */
 const tableSizeTolerance = 1 / 16;
 
 /** Runs a compaction, yielding between steps. The caller must sync the directory afterwards. */
@@ -99,7 +99,7 @@ function* mergeAll(
   return { entriesIn, entriesOut };
 }
 
-/** Throws CORRUPTION unless `entriesIn`, the total entries read, matches the input tables. */
+/** Throws CORRUPTION unless the job read as many entries (`entriesIn`) as its inputs contain. */
 export function checkEntryCount(job: CompactionJob, entriesIn: number): void {
   const expected = job.runs.flat().reduce((sum, table) => sum + table.entries, 0);
   if (entriesIn === expected) return;
@@ -112,7 +112,7 @@ function corruptInputError(job: CompactionJob, problem: string): EngineError {
   return corruptionError({ file: job.directory }, `${problem} in one of ${names.join(", ")}`);
 }
 
-/** Writes the output tables. Starts a new table at the first key boundary past the target size. */
+/** Writes the output tables. When a table reaches the target size, the next key starts another. */
 class CompactionOutputs {
   readonly #disk: Disk;
   readonly #job: CompactionJob;
@@ -135,7 +135,6 @@ class CompactionOutputs {
     };
   }
 
-  /** Blocks written so far. */
   get blockCount(): number {
     return this.#finishedBlockCount + (this.#writer?.blockCount ?? 0);
   }
@@ -193,7 +192,7 @@ function balancedTableBytes(bytes: number, tableBytes: number): number {
   return Math.max(tableBytes, (bytes / tables) * (1 + tableSizeTolerance));
 }
 
-/** Tests whether tables below the output level cover a key. Keys must be queried in order. */
+/** Tests whether a key may exist below the output level. Query keys in ascending order. */
 class DeeperLevelRanges {
   readonly #ranges: readonly KeyRange[];
   #rangeIndex = 0;

@@ -17,7 +17,7 @@ import {
 } from "../wal/operation.ts";
 import { type FlushJob, type JobResult, toJobOutputs } from "./job.ts";
 
-/** Entries between yields: about 0.5 ms of work. */
+/** A flush yields after this many entries, which is about 0.5 ms of work. */
 const entriesPerStep = 1000;
 const emptyValue = new Uint8Array(0);
 

@@ -67,7 +67,7 @@ export class CompactionInputs {
     };
   }
 
-  /** Returns the key at about `fraction` (0 to 1) of the largest run's bytes. */
+  /** Returns the key at about `fraction` (0 to 1) of the way through the largest input run. */
   #keyAtFraction(fraction: number): Uint8Array {
     const largest = this.#job.runs.reduce((a, b) =>
       totalTableBytes(b) > totalTableBytes(a) ? b : a,
@@ -140,22 +140,22 @@ export interface MergeSource {
   nextBlock(): boolean;
 }
 
-/** Sort key of a source with no entries left. It is greater than the `keyHead` of any key. */
+/** Sort key for a merge input that has no entries left. It sorts after every real key. */
 const exhaustedHead = Number.POSITIVE_INFINITY;
 
 /**
- * K-way merge of all versions, ordered by key and then newest source first. It compares key heads
- * (six key bytes as a number), and full keys only on ties. In the loser tree (Knuth, volume 3,
- * 5.4.1), source s is leaf k + s. A step replays only the winner's path to the root: 4 comparisons
- * for 16 sources.
+ * K-way merge with a loser tree (Knuth, volume 3, 5.4.1), in which source s is leaf k + s. Returns
+ * entries in key order, with the newest version of a key first. The merge compares six bytes of
+ * each key as a number, and compares full keys only on a tie. Each step repeats only the
+ * comparisons on the winner's path to the root: 4 comparisons for 16 sources.
  */
 export class LoserTreeMerge {
-  /** The decoded block that holds the current entry, at index `entryIndex`. */
+  /** The decoded block that holds the current entry. `entryIndex` is the position in the block. */
   columns: BlockColumns;
   entryIndex = 0;
   isAtEnd = false;
   readonly #sources: readonly MergeSource[];
-  /** Per source: the `keyHead` (six key bytes as a number) and the index of its next entry. */
+  /** For each source, six bytes of the next key, packed into a number for fast comparison. */
   readonly #keyHeads: Float64Array;
   readonly #entryIndexes: Int32Array;
   /** Per inner tree node (the root is 1): the source that lost the comparison at that node. */
@@ -229,7 +229,7 @@ export class LoserTreeMerge {
     return order === 0 ? a < b : order < 0;
   }
 
-  /** Breaks a tie between equal key heads by comparing the remaining bytes. */
+  /** Compares the next keys of sources `a` and `b` when their `keyHead` values are equal. */
   #compare(a: number, b: number): number {
     const { columns } = this.#sources[a]!;
     const other = this.#sources[b]!.columns;

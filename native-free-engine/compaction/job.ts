@@ -21,7 +21,7 @@ interface JobBase {
   readonly now: number;
 }
 
-/** Writes a memtable as one table, or as none if every entry is dropped. */
+/** Writes a memtable as one table. Writes no table if every entry is dropped. */
 export interface FlushJob extends JobBase {
   readonly kind: "flush";
   readonly number: number;
@@ -39,7 +39,10 @@ export interface CompactionJob extends JobBase {
   /** File numbers reserved for output tables, with extras in case the data compresses poorly. */
   readonly numbers: readonly number[];
   readonly tableBytes: number;
-  /** Sorted key ranges of the tables below the output level. Tombstones in them must be kept. */
+  /**
+   * Sorted key ranges of the tables below the output level. The compaction must keep tombstones in
+   * these ranges, because a deeper table may hold an older value.
+   */
   readonly deeper: readonly KeyRange[];
   /** Restricts the job to a part of the key range (subcompactions.ts). */
   readonly part?: Subcompaction;
@@ -62,7 +65,7 @@ export interface JobResult {
   readonly bytesWritten: number;
 }
 
-/** Separates new tables' small manifest entries from their large indexes and Bloom filters. */
+/** Splits the results of a job into manifest entries and metadata (index and Bloom filter). */
 export function toJobOutputs(
   built: readonly BuiltTable[],
 ): Pick<JobResult, "tables" | "metadataByTable"> {

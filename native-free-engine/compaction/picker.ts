@@ -23,7 +23,7 @@ import type { KeyRange } from "./job.ts";
 /** Disjoint tables in key order. */
 type SortedTables = readonly TableInfo[];
 
-/** Round-robin state: per level, the key at which the next search starts. */
+/** For each level, the key at which the round-robin search for a table to compact resumes. */
 export interface PickState {
   readonly cursors: (Uint8Array | undefined)[];
 }
@@ -45,13 +45,15 @@ export type CompactionPlan =
       readonly table: TableInfo;
     };
 
-/** Above this tombstone ratio a table's size counts double, since compacting it frees space. */
+/**
+ * A table with a higher ratio of tombstones counts as twice its size, so it is compacted sooner.
+ */
 const heavyTombstoneRatio = 0.3;
-/** Input limit for one step of a manual compaction. A step always takes at least one table. */
+/** Maximum input bytes for one step of a manual compaction. A single table may exceed the limit. */
 const manualStepBytesMax = 256 << 20;
 /**
- * Compaction debt (bytes over the level targets) at which write stalls start and peak, in multiples
- * of level 1's target size.
+ * Compaction debt is the number of bytes by which the levels exceed their target sizes. Write
+ * stalls start when the debt is 8 times the target size of level 1, and peak at 32 times.
  */
 const debtSlowdownMultiple = 8;
 const debtStopMultiple = 32;
@@ -67,7 +69,7 @@ export interface ManualCompactionState {
 /** Whether to rewrite a table instead of moving it, because a rewrite may drop entries. */
 type RewritePredicate = (version: Version, to: number, table: TableInfo) => boolean;
 
-/** Plans a compaction of the level with the highest score of at least 1. Updates `state`. */
+/** Plans a compaction of the highest-scoring level, if its score is 1 or more. Updates `state`. */
 export function pickCompaction(
   version: Version,
   limits: LevelLimits,
@@ -114,10 +116,10 @@ export function pickIdleCompaction(version: Version): CompactionPlan | undefined
 }
 
 /**
- * Plans the next step of a manual range compaction, or returns undefined when it is done. Tables in
- * the range move down level by level. Bottom-level tables are rewritten once if that may drop
- * entries. In level 0 and the bottom level, tables created after the start are ignored, so the
- * compaction terminates under concurrent writes.
+ * Plans the next step of a manual range compaction, or returns undefined if no step remains. Tables
+ * in the range move down level by level. A bottom-level table is rewritten once if the rewrite may
+ * drop entries. Level 0 and bottom-level tables are ignored if they were created after the
+ * compaction began, so concurrent writes cannot keep it running forever.
  */
 export function pickRangeCompaction(
   version: Version,
@@ -186,7 +188,7 @@ function pickLevel0(
   return planIntoNextLevel(version, 0, runs, shouldRewrite);
 }
 
-/** Picks the table with the lowest overlap ratio with the next level. Ties go round-robin. */
+/** Picks the table that overlaps the next level least for its size. Breaks ties round-robin. */
 function pickMinOverlap(version: Version, level: number, state: PickState): CompactionPlan {
   const tables = version.levels[level]!;
   const overlapBytes = nextLevelOverlapBytes(tables, version.levels[level + 1]!);
@@ -262,10 +264,10 @@ function transitiveOverlaps(level0: readonly TableInfo[], first: TableInfo): rea
   }
 }
 
-/** Returns the first tables that, with their next-level overlap, fit in `manualStepBytesMax`. */
+/** Selects tables for one manual compaction step, which reads up to `manualStepBytesMax`. */
 function nextStepInputs(tables: SortedTables, below: SortedTables): readonly TableInfo[] {
   const overlapBytes = nextLevelOverlapBytes(tables, below);
-  // A table without overlap is taken alone, to allow a trivial move.
+  // If the first table overlaps nothing in the next level, select it alone for a trivial move.
   if (overlapBytes[0] === 0) return tables.slice(0, 1);
   let bytes = 0;
   let end = 0;
@@ -284,7 +286,7 @@ function nextLevelOverlapBytes(tables: SortedTables, below: SortedTables): Float
   for (let i = 0; i < tables.length; i++) {
     const { smallest, largest } = tables[i]!;
     while (at < below.length && compare(below[at]!.largest, smallest) < 0) at += 1;
-    // The last overlapping table may also overlap `tables[i + 1]`, so `at` does not pass it.
+    // Leave `at` on the last overlapping table, because that table may overlap `tables[i + 1]` too.
     for (let next = at; next < below.length; next++) {
       if (compare(below[next]!.smallest, largest) > 0) break;
       sums[i]! += below[next]!.bytes;

@@ -1,6 +1,6 @@
 /**
- * Schedules flushes and compactions. At most one of each runs at a time, and memtables are flushed
- * oldest first. Each version edit is synced to the manifest before it is installed.
+ * Schedules flushes and compactions. At most one flush and one compaction run at a time. Memtables
+ * are flushed oldest first. A version edit takes effect only after it is synced to the manifest.
  */
 
 import { assert } from "../base/assert.ts";
@@ -44,12 +44,12 @@ import { runSubcompactions, splitCompaction } from "./subcompactions.ts";
 import type { Workers } from "./workers.ts";
 
 const diskFullRetryMs = 500;
-/** Initial throughput estimate, and the weight of a new sample in its moving average. */
+/** Job throughput is a moving average. These are its initial value and the weight of a sample. */
 const initialBytesPerMs = 100_000;
 const throughputSampleWeight = 0.3;
 /** Attempts per flush or compaction. Retrying is safe because a failed job keeps its inputs. */
 const attemptsMax = 2;
-/** Minimum pause after a job runs out of descriptors or threads. A later write restarts it. */
+/** Minimum delay before restarting a job that ran out of file descriptors or threads. */
 const resumeAfterMs = 500;
 
 export interface JobSchedulerDeps {
@@ -97,8 +97,8 @@ export class JobScheduler {
   #diskFullFailure: { readonly error: unknown } | undefined;
   readonly #retries: Record<Job["kind"], ShortageRetries>;
   /**
-   * For each paused job kind, the error (no file descriptors or threads) that paused it. A later
-   * write restarts the job; a retry timer would keep the process from exiting.
+   * Flushes or compactions pause when they run out of file descriptors or threads. This map holds
+   * the errors. A later write restarts the job, because a retry timer would keep the process alive.
    */
   readonly #pauseErrorByJobKind = new Map<Job["kind"], unknown>();
   #pausedAt = 0;
@@ -133,15 +133,15 @@ export class JobScheduler {
   }
 
   /**
-   * Delay in milliseconds to impose per written byte. The delay is proportional to the flush or
-   * compaction backlog: at half the backlog limit, it slows writes to the throughput of those jobs.
+   * Write delay in milliseconds per byte, proportional to the flush or compaction backlog. When the
+   * backlog is at half its limit, writes run only as fast as the background jobs.
    */
   get stallMsPerByte(): number {
     const { tree, settings } = this.#deps;
     const compacting = (2 * this.#writePressure) / this.#compactionBytesPerMs;
     if (tree.sealedSegments.length < settings.tuning.sealedMax) return compacting;
-    // The flush queue is full, so writes will block when the active memtable fills. Slow them
-    // gradually before that happens.
+    // The flush queue is full, so writes will block when the active memtable fills. Slow writes
+    // down gradually before they block.
     const fillRatio = Math.min(1, tree.activeSegment.memtable.end / settings.memtableBytes);
     return Math.max(compacting, (2 * fillRatio) / this.#flushBytesPerMs);
   }
@@ -167,7 +167,7 @@ export class JobScheduler {
           .rejectStalledWrites(resourceShortageError(this.#pauseErrorByJobKind.get("flush")));
         return;
       }
-      // A segment may have been sealed after the flush loop exited.
+      // Another memtable may have become immutable after the flush loop exited.
       if (this.#deps.tree.sealedSegments.length > 0) this.scheduleFlush();
     });
   }
@@ -186,7 +186,7 @@ export class JobScheduler {
     });
   }
 
-  /** Runs plans from `next` until it returns undefined. Automatic compactions wait meanwhile. */
+  /** Runs each compaction plan that `next` returns. Automatic compactions wait until the end. */
   async runManualCompaction(next: () => CompactionPlan | undefined): Promise<void> {
     this.#manualCompactionCount += 1;
     try {
@@ -421,7 +421,10 @@ export class JobScheduler {
     };
   }
 
-  /** Returns whether to retry a failed job. Waits on a full disk; a fatal error stops writes. */
+  /**
+   * Returns whether to retry a failed job. If the disk is full, waits before returning. If the
+   * error is fatal, makes the engine reject further writes.
+   */
   async #handleJobError(error: unknown, attempts: number): Promise<boolean> {
     if (this.#stopping) return false;
     // A manifest write failure is permanent, so retrying cannot help.
@@ -437,7 +440,7 @@ export class JobScheduler {
     return false;
   }
 
-  /** Records the first fatal error and rejects all later writes with it. Reads continue. */
+  /** Records the first fatal error. All later writes fail with that error, but reads continue. */
   fail(error: unknown): void {
     if (this.#failure !== undefined) return;
     const failure =
@@ -480,9 +483,10 @@ class IdleDetector {
   }
 
   /**
-   * True after `idleMs` with few writes and no pending flush. Writes must be checked too, because
-   * flushes can be 0.5 s apart under full load. Without the write check, a million puts (128 in
-   * flight) were 30% slower, and the write amplification of sequential puts rose from 3.2 to 4.8.
+   * True after `idleMs` with few writes and no pending flush. Checking for flushes alone is not
+   * enough, because flushes can be 0.5 s apart under full load. Without the write check, a million
+   * puts (128 in flight) were 30% slower, and the write amplification of sequential puts rose from
+   * 3.2 to 4.8.
    */
   get isIdle(): boolean {
     const { tree, settings, clock } = this.#deps;
@@ -496,20 +500,20 @@ class IdleDetector {
   }
 }
 
-/** Maximum subcompactions on a nearly full disk. Each one has to open the input tables again. */
+/** Maximum number of subcompactions on a nearly full disk. Each one reopens the input tables. */
 const lowSpaceSubcompactionsMax = 256;
 
 export interface SpaceBudget {
   readonly subcompactionBytesMax: number;
-  /** Throws DISK_FULL if the output of the next of `count` subcompactions may not fit on disk. */
+  /** Throws DISK_FULL if the next subcompaction may not fit on disk. There are `count` in total. */
   readonly check: (count: number) => Promise<void>;
 }
 
 /**
- * Limits compaction on a nearly full disk. Inputs are deleted only after all outputs are written,
- * and the outputs can be anywhere from empty to as large as the inputs. If the worst case does not
- * fit, the compaction runs as small subcompactions and is cancelled when the next one may not fit.
- * The space reserved for deletes stays free.
+ * Limits compaction on a nearly full disk. A compaction deletes its inputs only after writing all
+ * outputs, and the outputs may be as large as the inputs. If that much space is not free, the
+ * compaction runs as small subcompactions and is cancelled when the next one may not fit.
+ * Compaction never uses the disk space that is reserved for deletes.
  */
 class CompactionSpaceLimiter {
   readonly #diskSpace: DiskSpaceMonitor;
@@ -525,7 +529,7 @@ class CompactionSpaceLimiter {
 
   /**
    * Throws DISK_FULL if there is too little space to compact `bytes` of tables. A manual compaction
-   * is attempted even if the last attempt on this version failed.
+   * is attempted even if the last attempt failed and the tables have not changed since.
    */
   async admit(bytes: number, version: Version, isManual: boolean): Promise<SpaceBudget> {
     const freeBytes = await this.#diskSpace.compactionBytesAvailable(isManual);

@@ -11,8 +11,8 @@ const preferredSubcompactionsMax = 8;
 const concurrencyMax = 2;
 
 /**
- * Returns subcompactions in key order, each reading at most about `partBytesMax`. Each reserves
- * enough file numbers for the whole compaction.
+ * Splits a compaction into subcompactions, in key order. Each subcompaction reads up to roughly
+ * `partBytesMax` bytes, and reserves as many file numbers as the whole compaction could need.
  */
 export function splitCompaction(
   job: Omit<CompactionJob, "numbers" | "part">,

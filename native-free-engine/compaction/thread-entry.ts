@@ -1,6 +1,6 @@
 /**
  * Worker thread entry point. A flush runs without yielding, because writers may be waiting for it.
- * A compaction yields every 4 ms, so that a flush on the same thread does not wait for it.
+ * A compaction yields every 4 ms, so that it does not delay a flush on the same thread.
  */
 import { getPriority, setPriority } from "node:os";
 import { loadHash } from "../base/hash.ts";
@@ -14,7 +14,7 @@ import { jobSliceMs, runInSlices, runJob } from "./workers.ts";
 /** The pool sends a ping first, to detect a thread that failed to load this file. */
 export type WorkerTask =
   | { readonly kind: "ping" }
-  /** The worker increments `heartbeat` after each step, for `WorkerWatchdog`. */
+  /** The worker increments `heartbeat` after each step, so `WorkerWatchdog` can detect a hang. */
   | { readonly kind: "job"; readonly job: Job; readonly heartbeat: Int32Array };
 
 export type WorkerReply =
@@ -23,9 +23,10 @@ export type WorkerReply =
   | { readonly kind: "failed"; readonly failure: SerializedError };
 
 /**
- * Nice value of worker threads, which gives requests priority over background jobs. With three
- * nodes compacting on two cores, it cut p99 latency from 56-164 ms to 30-42 ms (`npm run changes --
- * --only compaction --rate 1000`). A slower machine showed no clear difference.
+ * Worker threads run at this nice value, so that requests have priority over background jobs. With
+ * three nodes compacting on two cores, p99 latency fell from 56-164 ms to 30-42 ms. A slower
+ * machine showed no clear difference.
+ * Measured with `npm run changes -- --only compaction --rate 1000`.
  */
 const workerNiceness = 10;
 
@@ -35,7 +36,7 @@ function lowerThreadPriority(): void {
   try {
     if (getPriority() < workerNiceness) setPriority(workerNiceness);
   } catch {
-    // A sandbox may forbid the call. Continue at normal priority.
+    // A sandbox may forbid `setPriority`. Continue at normal priority.
   }
 }
 

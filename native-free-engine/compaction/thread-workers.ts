@@ -30,9 +30,9 @@ interface Pool {
   readonly watchdog: WorkerWatchdog;
 }
 
-/** A worker thread shared by all engines. The next job restarts it if it exits. */
+/** A worker thread shared by all engines. If the thread exits, the next job starts a new one. */
 class SharedThread {
-  /** Compactions that are running on this thread or waiting for it to start. */
+  /** Number of compactions assigned to this thread, including any that have not started yet. */
   activeCompactions = 0;
   #pool: Promise<Pool> | undefined;
 
@@ -44,7 +44,7 @@ class SharedThread {
     };
     const started: Promise<Pool> = startPool(clearPool);
     this.#pool = started;
-    // If startup fails, the next job retries it.
+    // If the thread fails to start, the next job tries again.
     started.catch(clearPool);
     return started;
   }
@@ -59,7 +59,7 @@ class SharedThread {
 
 /**
  * Flushes and compactions share the primary thread, which leaves a core for the application on a
- * two-core machine. The secondary thread only runs concurrent compactions.
+ * two-core machine. The secondary thread is used only when two compactions run at the same time.
  */
 const primaryThread = new SharedThread();
 const secondaryThread = new SharedThread();
@@ -72,7 +72,7 @@ export function hasWorkerScript({ existsSync }: Pick<Disk, "existsSync">): boole
   return script !== undefined && existsSync(script);
 }
 
-/** Loading Piscina blocks for tens of milliseconds, so do it during open, before any writes. */
+/** Loads the Piscina thread pool during open, because loading blocks for tens of milliseconds. */
 export async function preloadPiscina(): Promise<void> {
   await import("piscina");
 }
@@ -163,7 +163,7 @@ async function startPool(onEnd: () => void): Promise<Pool> {
       // Disable Piscina's blocking wait, so that the thread can receive a flush mid-compaction.
       atomics: "disabled",
     });
-    // A thread error already rejects its task. Without a listener it would also crash the process.
+    // The running task reports thread errors. This listener keeps them from crashing the process.
     threads.on("error", () => {});
     threads.once("workerDestroy", () => {
       onEnd();
@@ -206,7 +206,7 @@ async function ping(threads: Piscina): Promise<void> {
 function attachWatchdog(threads: Piscina): Pool {
   const watchdog = new WorkerWatchdog();
   const checkTimer = setInterval(() => {
-    // Not awaited: a thread blocked in a system call may never exit.
+    // Do not await `destroy`: a thread that is blocked in a system call may never exit.
     if (watchdog.check()) threads.destroy().catch(() => {});
   }, watchdogIntervalMs);
   checkTimer.unref();
@@ -233,8 +233,8 @@ function threadError(cause: unknown): EngineError {
 }
 
 /**
- * Interval between worker heartbeat checks. Ten missed checks (5 minutes) count as a hang, which
- * leaves time for the slowest job step, the fdatasync of a table.
+ * Interval between checks of a worker's heartbeat. A worker is considered hung after 10 checks (5
+ * minutes) without a heartbeat. That allows for the slowest job step, the fdatasync of a table.
  */
 export const watchdogIntervalMs = 30_000;
 export const missedHeartbeatsMax = 10;

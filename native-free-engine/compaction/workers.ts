@@ -1,6 +1,7 @@
 /**
- * The `Workers` interface for running flush and compaction jobs, and an implementation that runs
- * them on the calling thread: for tests, for `workers: false` and when threads are unavailable.
+ * The `Workers` interface runs flush and compaction jobs. The implementation in this file runs jobs
+ * on the calling thread. It is used in tests, with `workers: false`, and when threads are
+ * unavailable.
  */
 
 import { loadHash } from "../base/hash.ts";
@@ -17,7 +18,7 @@ export interface Workers {
   /** Starts a worker ahead of an expected job. Never throws. */
   prepare(): void;
   run(job: Job): Promise<JobResult>;
-  /** Releases this engine's use of the workers. Idempotent. */
+  /** Releases this engine's reference to the shared workers. Idempotent. */
   close(): Promise<void>;
 }
 

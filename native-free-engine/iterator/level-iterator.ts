@@ -1,5 +1,5 @@
 /**
- * Iterates over disjoint tables in key order: a level below 0, or a single level 0 table. Opens
+ * Iterates in key order over a single level 0 table, or over all tables of a deeper level. Opens
  * tables lazily. Getters delegate to the current table's cursor, which is faster than copying a
  * dozen fields on every step.
  */
@@ -25,7 +25,7 @@ export class LevelIterator implements Cursor {
   readonly #options: TableCursorOptions;
   #tableCursor = emptyCursor;
   #tableIndex = -1;
-  /** Direction of the last move. Determines which table follows an exhausted one. */
+  /** Direction of the last move. Decides which table to read when the current table ends. */
   #forward = true;
   /** The seek to apply once `load` has opened the table. */
   #pendingSeek: SeekAction = seekToFirst;
@@ -162,8 +162,8 @@ export class LevelIterator implements Cursor {
   }
 
   /**
-   * Switches to the table at `position` (at least 0). Returns false if opening the table needs a
-   * synchronous read that is not allowed now; `load` then completes the seek.
+   * Switches to the table at `position`, or to the first table if `position` is negative. Returns
+   * false if the table must be opened asynchronously. In that case, `load` completes the seek.
    */
   #selectTable(position: number): boolean {
     const target = Math.max(0, position);

@@ -1,6 +1,6 @@
 /**
- * Merges memtable and table cursors, ordered newest first, into one entry per key: the newest
- * version visible at the reader's sequence number. Deleted and expired keys are skipped.
+ * Merges memtable and table cursors, which must be ordered newest first. For each key, returns the
+ * newest version that the reader's sequence number can see. Skips deleted and expired keys.
  */
 import { atEnd, atEntry, blocked, type Cursor, type CursorEntry } from "../base/cursor.ts";
 import { isDeletedOrExpired, type SnapshotMark } from "./visibility.ts";
@@ -21,7 +21,7 @@ export interface MergingIterator {
   load(): Promise<void>;
 }
 
-/** The iterator yields after skipping this many entries, which takes less than 1 ms. */
+/** After skipping this many entries (under 1 ms of work), an iterator yields to the event loop. */
 const skipsBeforeYield = 4096;
 
 export class ForwardMergingIterator implements MergingIterator {
@@ -30,8 +30,8 @@ export class ForwardMergingIterator implements MergingIterator {
   readonly #cursors: readonly Cursor[];
   readonly #readPoint: SnapshotMark;
   /**
-   * The last key that was returned or found deleted; its older versions are skipped. This entry
-   * points into a cursor's buffer, so cursors must not overwrite their buffers.
+   * The last key that the iterator returned or found deleted. Older versions of this key are
+   * skipped. The key points into a cursor's buffer, so cursors must not overwrite their buffers.
    */
   readonly #previousKey = emptyEntry();
 
@@ -63,7 +63,7 @@ export class ForwardMergingIterator implements MergingIterator {
     this.#findNextVisible();
   }
 
-  /** Advances the cursor and marks the remaining versions of its key to be skipped. */
+  /** Advances the cursor and remembers its key, so that older versions of the key are skipped. */
   #skipKey(cursor: Cursor): void {
     const previousKey = this.#previousKey;
     previousKey.bytes = cursor.bytes;
@@ -112,7 +112,7 @@ export class ForwardMergingIterator implements MergingIterator {
   }
 }
 
-/** A cursor and the newest visible version of its largest remaining key. */
+/** One input of a reverse merge. `entry` buffers the newest visible version of the next key. */
 interface ReverseSource {
   readonly cursor: Cursor;
   readonly entry: CursorEntry;
@@ -258,13 +258,14 @@ export function emptyEntry(): CursorEntry {
   };
 }
 
-/** Compares two entries' keys bytewise. Comparing their `head` fields first is faster. */
+/** Compares the keys of two entries bytewise. For speed, callers should compare `head` first. */
 export function compareEntryKeys(a: CursorEntry, b: CursorEntry): number {
   const aLength = a.prefixLength + a.suffixLength;
   const bLength = b.prefixLength + b.suffixLength;
   const aBytes = a.bytes;
   const bBytes = b.bytes;
-  // Key byte i is at `shift + i`. The shift changes where the prefix ends and the suffix begins.
+  // Byte i of key `a` is at `aShift + i`. The key's prefix and suffix are stored separately, so
+  // `aShift` changes at the end of the prefix. The same applies to `b`.
   let aShift = a.prefixAt;
   let bShift = b.prefixAt;
   const shared = aLength < bLength ? aLength : bLength;

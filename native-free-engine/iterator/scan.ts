@@ -12,9 +12,9 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
 
-/** Work charged to `EventLoopBudget` per call, for cursor setup and seeks. A get costs 1 unit. */
+/** Cost of cursor setup and seeks per batch, in `EventLoopBudget` units. A get costs 1 unit. */
 const workUnitsPerCall = 8;
-/** Charging this many units makes the event-loop budget read the clock. */
+/** `EventLoopBudget` checks the elapsed time after this many units of work. */
 const unitsPerClockCheck = 16;
 const entriesPerClockCheck = 64;
 /** Limits on each batch that `for await` fetches. */
@@ -54,7 +54,7 @@ export class EngineScan implements Scan {
   #isReading = false;
   #closed = false;
   #ended = false;
-  /** The last read error. Rethrown until a seek, as the failed read may have skipped entries. */
+  /** The last read error. A failed read may skip entries, so reads rethrow it until a seek. */
   #failure: { readonly error: unknown } | undefined;
 
   constructor(options: EngineScanOptions) {
@@ -77,10 +77,10 @@ export class EngineScan implements Scan {
     if (this.#failure !== undefined) throw this.#failure.error;
     this.#isReading = true;
     try {
-      // Yield if this event-loop turn's time budget is spent, which many short scans can cause.
-      // Yield before reading, so that waiting scans hold no results: with 128 concurrent scans,
-      // yielding afterwards spent a third of the time in GC and slowed a 50-entry scan from 25 to
-      // 60 µs.
+      // Many short scans can use up the time budget of one event-loop turn. In that case, yield
+      // before reading, so that waiting scans hold no results in memory. With 128 concurrent scans,
+      // yielding after the read slowed a 50-entry scan from 25 to 60 µs, and garbage collection
+      // took a third of the time.
       const { budget, isLowPriority } = this.#options;
       if (budget.shouldYield(workUnitsPerCall)) await budget.waitForBudget();
       this.#iterator ??= this.#options.createIterator();
@@ -196,7 +196,7 @@ export class EngineScan implements Scan {
       }
       pairs.push(pair);
       bytes += pair[1].length;
-      // Do not advance past the scan's limit: that entry would never be read.
+      // Do not advance the iterator once the scan has reached its `limit`.
       if (pairs.length < this.#remainingEntryCount) iterator.next();
       if (bytes >= bytesMax) break;
     }

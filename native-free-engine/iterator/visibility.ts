@@ -15,7 +15,6 @@ export interface SnapshotMark {
   readonly time: number;
 }
 
-/** Whether the entry is a tombstone or has expired at `time`. */
 export function isDeletedOrExpired(kind: number, expiry: number, time: number): boolean {
   return kind === kindTombstone || (kind === kindExpiring && expiry <= time);
 }
@@ -27,8 +26,8 @@ export class VersionRetention {
   readonly #snapshots: readonly SnapshotMark[];
   readonly #now: number;
   /**
-   * Snapshot stripe (see the file header) of the previous, newer version of this key. For a key's
-   * first version, the value is above every stripe.
+   * The stripe (sequence range between two snapshots) of the last version seen for this key. Before
+   * the key's first version, this field is greater than every stripe number.
    */
   #previousSnapshotStripe = 0;
 
@@ -71,11 +70,11 @@ export class VersionRetention {
     return stripe;
   }
 
-  /** Whether the version has expired for all readers that see it: snapshots [from, to). */
+  /** Whether the version has expired for every snapshot with an index in [from, to). */
   #isExpiredFor(kind: number, expiry: number, from: number, to: number): boolean {
     if (kind !== kindExpiring) return false;
     for (let stripe = from; stripe < to; stripe++) {
-      // The index after the last snapshot stands for reads without a snapshot.
+      // The index after the last snapshot represents ordinary reads, which use the current time.
       const time = this.#snapshots[stripe]?.time ?? this.#now;
       if (expiry > time) return false;
     }

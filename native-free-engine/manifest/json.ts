@@ -1,6 +1,7 @@
 /**
- * Encodes and validates the JSON payloads of manifest records. Keys are base64. Unknown fields are
- * ignored, unless the record lists them in "must": then the format is too new to read safely.
+ * Encodes and validates the JSON payloads of manifest records. Keys are encoded as base64. An
+ * unknown field is ignored. If the record lists that field in "must", however, the record is
+ * rejected as too new.
  */
 import { compare } from "../base/bytes.ts";
 import { keyBytesMax, levelCount } from "../base/limits.ts";

@@ -2,9 +2,10 @@
  * Reads and writes the manifest (the log of version edits) and the CURRENT file that names it. The
  * first edit holds the full state. Format: docs/formats/engine.md.
  *
- * Each edit is synced and then followed by a seal record, which proves that the edit was durable.
- * An unreadable edit with such proof is corruption; without it, a torn write. The seal starts a new
- * sector so that one bad sector cannot destroy both. The next edit or `finish` syncs the seal.
+ * After syncing an edit, the writer appends a seal record, which proves that the edit was durable.
+ * An unreadable edit is corruption if a later record proves that it was durable. Otherwise the edit
+ * is a torn write. The seal starts a new sector, so one bad sector cannot destroy both the edit and
+ * its seal. The next `append` or `finish` syncs the seal.
  */
 
 import { readU32, trimTrailingZeros } from "../base/bytes.ts";
@@ -122,7 +123,7 @@ export class ManifestWriter {
     return this.#fileBytes;
   }
 
-  /** Whether the file exceeds both `bytes` and five times its initial size. */
+  /** Whether the manifest is larger than `bytes` and over five times its initial size. */
   shouldRoll(bytes: number): boolean {
     return this.#fileBytes > Math.max(bytes, 5 * this.#snapshotBytes);
   }
@@ -197,7 +198,7 @@ function corruptAt(number: number, offset: number, what: string): ManifestReadRe
 }
 
 /**
- * Replays the edits. CURRENT only names a manifest after its first edit is durable, so an
+ * Replays the edits. CURRENT is switched to a manifest only after the first edit is durable, so an
  * unreadable first edit is always corruption.
  */
 function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
@@ -263,7 +264,7 @@ function applyPayload(state: ManifestState, fields: PayloadFields): ManifestStat
  */
 function findDurabilityProof(bytes: Uint8Array, from: number, number: number): string | undefined {
   for (let at = from; at + recordHeaderBytes <= bytes.length; at += 8) {
-    // Filter cheaply first: computing a checksum at every offset could take quadratic time.
+    // Check the record type first: computing a checksum at every offset could take quadratic time.
     const type = bytes[at + 8];
     if (type === recordTypeSeal ? readU32(bytes, at + 4) !== 0 : type !== recordTypeEdit) continue;
     if (type === recordTypeEdit && bytes[at + recordHeaderBytes] !== openingBrace) continue;
@@ -303,7 +304,7 @@ export type CurrentReadResult =
   | { readonly kind: "missing" }
   | { readonly kind: "damaged"; readonly what: string };
 
-/** Longer than any valid CURRENT file. */
+/** Maximum number of bytes to read from CURRENT. Every valid CURRENT file is shorter. */
 const currentFileBytesMax = 64;
 
 export function readCurrent(disk: Disk, directory: string): CurrentReadResult {
@@ -362,7 +363,7 @@ interface RollingManifestOptions {
   readonly state: () => ManifestState;
 }
 
-/** Appends to the active manifest, and replaces it with a snapshot when it grows too large. */
+/** Appends edits to the manifest. Starts a new manifest when the current one grows too large. */
 export class RollingManifest {
   readonly #options: RollingManifestOptions;
   #activeWriter: ManifestWriter;
@@ -402,8 +403,8 @@ export class RollingManifest {
     } catch (error) {
       next?.close();
       if (!isResourceShortage(error)) throw error;
-      // Keep the old manifest; the next edit tries again. CURRENT still names the old manifest,
-      // because a lack of file descriptors can only fail the steps before the rename.
+      // Keep the old manifest, and retry the switch at the next edit. CURRENT is unchanged, because
+      // only the steps before its rename can run out of file descriptors.
       tryRemove(disk, pathIn(directory, manifestName(number)));
       return;
     }
@@ -414,11 +415,11 @@ export class RollingManifest {
 }
 
 /**
- * Throws CORRUPTION if the manifest has lost its last edits. `names` lists the directory.
+ * Throws CORRUPTION if the manifest has lost its last edits. `names` is the directory listing.
  *
- * A WAL file is deleted only after the manifest records its flush. So edits are missing if the
- * oldest required WAL file is gone and an unlisted table holds newer data. A crash cannot cause
- * this state, because a flush syncs the WAL's directory entry before it creates the table.
+ * A WAL file is deleted only after the manifest records the flush. Edits are therefore missing if
+ * the oldest required WAL file is gone and a table outside the manifest holds newer data. A crash
+ * cannot cause this state, because a flush syncs the WAL's directory entry before creating a table.
  */
 export function checkManifestNotTruncated(
   disk: Disk,
@@ -430,8 +431,8 @@ export function checkManifestNotTruncated(
   const known = new Set(state.version.levels.flat().map((table) => table.number));
   for (const file of names) {
     const { kind, number } = parseFileName(file);
-    // Skip tables numbered below the missing WAL, since they cannot hold its data: a flushed table
-    // always has a higher file number than its WAL.
+    // A table with a lower file number than the missing WAL cannot hold that WAL's data, so skip
+    // it.
     if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
     const table = undefinedIfCorrupt(() => describeTable(disk, pathIn(directory, file), number));
     if (table === undefined || table.info.maxSequence <= state.lastSequence) continue;

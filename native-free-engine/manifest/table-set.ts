@@ -1,6 +1,6 @@
 /**
- * The table handles of a version, arranged for lookups. A `TableSet` is immutable and reference
- * counted. A table file is deleted once the manifest has dropped it and no live set contains it.
+ * A `TableSet` holds the table handles of one version. It is immutable and reference counted. A
+ * table file is deleted when neither the manifest nor any live `TableSet` refers to the table.
  */
 
 import { pathIn, tableName, tablePath } from "../base/file-names.ts";
@@ -13,7 +13,7 @@ import type { Version } from "./version.ts";
 
 type TableCacheDeps = Omit<TableOptions, "path" | "info"> & { readonly directory: string };
 
-/** A table file that is opened on first use. `TableCache` closes the least recently used. */
+/** A table file that is opened on first use. `TableCache` closes the least recently used tables. */
 export class TableHandle {
   readonly info: TableInfo;
   readonly #tableCache: TableCache;
@@ -37,7 +37,6 @@ export class TableHandle {
     return this.#table !== undefined;
   }
 
-  /** Returns the table, opening it asynchronously if necessary. */
   async tableAsync(): Promise<Table> {
     this.lastAccess = ++this.#tableCache.accessCounter;
     if (this.#table !== undefined) return this.#table;
@@ -65,7 +64,7 @@ export class TableHandle {
     this.#hasShadowedVersions ??= (await this.tableAsync()).hasShadowedVersions;
   }
 
-  /** Opens the table asynchronously. If a synchronous open finishes first, reuses its table. */
+  /** Opens the table asynchronously. Discards the result if a synchronous open finishes first. */
   async #open(): Promise<Table> {
     try {
       const table = await Table.openAsync(this.#tableCache.tableOptions(this.info));
@@ -96,7 +95,10 @@ export class TableCache {
   readonly #deps: TableCacheDeps;
   readonly #openHandles = new Set<TableHandle>();
   readonly #pendingRemovals = new Set<Promise<void>>();
-  /** Whether to delete released tables. False during close, which releases live tables too. */
+  /**
+   * Whether to delete the file of a released table. Set to false when the engine closes, because
+   * closing also releases the tables that are still in the manifest.
+   */
   deletesObsoleteFiles = true;
   accessCounter = 0;
 
@@ -123,7 +125,7 @@ export class TableCache {
     const { disk, directory } = this.#deps;
     const removal = disk
       .remove(pathIn(directory, file))
-      // If deletion fails, the next open retries it.
+      // If the file cannot be deleted now, it is deleted when the database is next opened.
       .catch(() => {})
       .finally(() => this.#pendingRemovals.delete(removal));
     this.#pendingRemovals.add(removal);
@@ -165,7 +167,9 @@ export class TableSet {
   readonly #handles: ReadonlyMap<number, TableHandle>;
   #refCount = 1;
 
-  /** Reuses the handles of `previous`. `metadata` lets new tables open without a read. */
+  /**
+   * Reuses the table handles of `previous`. Tables listed in `metadata` open without disk reads.
+   */
   constructor(
     cache: TableCache,
     version: Version,
@@ -217,7 +221,7 @@ export class TableSet {
   }
 }
 
-/** The table of a run that may hold the key, if any. */
+/** Returns the only table in `run` that could hold the key, or undefined if there is none. */
 export function findTableInRun(
   run: SortedRun,
   key: Uint8Array,

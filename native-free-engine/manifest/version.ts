@@ -41,7 +41,7 @@ export interface VersionEdit {
   readonly sealedLogs?: readonly SealedLog[];
 }
 
-/** Inclusive key bounds. An omitted bound is unbounded. */
+/** An inclusive key range. Omit a bound to leave that side unlimited. */
 export interface KeyBounds {
   readonly smallest?: Uint8Array | undefined;
   readonly largest?: Uint8Array | undefined;
@@ -49,7 +49,7 @@ export interface KeyBounds {
 
 export type EditResult =
   | { readonly kind: "version"; readonly version: Version }
-  /** The edit violates an invariant: corruption if it was read from disk, otherwise a bug. */
+  /** The edit violates an invariant. This means a corrupt manifest or, for a new edit, a bug. */
   | { readonly kind: "refused"; readonly what: string };
 
 export const emptyVersion: Version = { levels: Array.from({ length: levelCount }, () => []) };

@@ -1,7 +1,7 @@
 /**
- * Detects LevelDB and RocksDB directories, which use the same file names and would otherwise look
- * corrupt. Their CURRENT file has no checksum. The magic bytes of the WAL and manifest files
- * distinguish them from an Everwrite database with a damaged CURRENT.
+ * Detects LevelDB and RocksDB directories. They use the same file names as Everwrite, but their
+ * CURRENT file has no checksum. A damaged Everwrite CURRENT file could look the same, so the magic
+ * bytes of the WAL and manifest files are checked too.
  */
 
 import { parseFileName, pathIn } from "../base/file-names.ts";
@@ -25,7 +25,9 @@ function isLevelDb(disk: Disk, directory: string): boolean {
   return !disk.listSync(directory).some((name) => hasEverwriteMagic(disk, directory, name));
 }
 
-/** Ignores read errors: recovery reports them later, and `destroyEngine` does not need CURRENT. */
+/**
+ * Reads CURRENT, ignoring errors. Recovery reports them, and `destroyEngine` can proceed anyway.
+ */
 function tryReadCurrent(disk: Disk, directory: string): string | undefined {
   try {
     return readCurrentText(disk, directory);

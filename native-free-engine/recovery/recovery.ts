@@ -53,7 +53,7 @@ export interface RecoveryResult {
   readonly active: Segment;
   /** Replayed WAL files, newest first. Empty unless the database is read-only. */
   readonly sealed: readonly Segment[];
-  /** WAL files known to be durable. Each must be readable up to its `end` until it is flushed. */
+  /** Synced WAL files. Until such a file is flushed, missing data before `end` is corruption. */
   readonly sealedLogs: readonly SealedLog[];
   readonly nextFile: number;
   readonly sequence: number;
@@ -115,7 +115,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   const { version, metadataByTable } = rewritten;
   const active =
     rewritten.active ?? newSegment(deps, allocateFileNumber(), start, replay.nextSequence);
-  // Record the rewritten WAL's length, so that a later open reports any loss as corruption.
+  // Record the length of the new WAL, so that a later open reports missing records as corruption.
   const { logNumber, end } = active.memtable;
   const sealedLogs = rewritten.active === undefined ? [] : [{ number: logNumber, end }];
   const number = allocateFileNumber();
@@ -133,7 +133,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   try {
     await switchCurrent(disk, directory, number);
   } catch (error) {
-    // Keep the files: CURRENT may already name the new manifest.
+    // Do not delete the new manifest and WAL, because CURRENT may already name that manifest.
     manifest.close();
     active.log.close();
     throw error;
@@ -236,7 +236,7 @@ function initialState(identity: DatabaseIdentity): ManifestState {
   };
 }
 
-/** Prevents creating an empty database over existing tables or WAL files if CURRENT is lost. */
+/** Called when CURRENT is missing. Throws CORRUPTION if the directory holds tables or WAL files. */
 function rejectOrphanedData(names: readonly string[]): void {
   const dataFile = names.find((name) => ["table", "log"].includes(parseFileName(name).kind));
   if (dataFile === undefined) return;

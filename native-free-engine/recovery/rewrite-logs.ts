@@ -1,7 +1,8 @@
 /**
- * Rewrites replayed WAL data before the engine accepts writes, because data from a killed process
- * may exist only in the page cache of a failing disk. The newest WAL files that fit in a memtable
- * are copied to a new segment, which takes half as long as flushing them. Older ones are flushed.
+ * Writes replayed WAL data to disk again before the engine accepts writes. If the previous process
+ * was killed while the disk was failing, the data may exist only in the page cache. The newest WAL
+ * files, up to the size of a memtable, are copied into a new WAL, because copying takes half as
+ * long as flushing. Older WAL files are flushed to tables.
  */
 import { assert } from "../base/assert.ts";
 import { logName } from "../base/file-names.ts";
@@ -62,7 +63,9 @@ export async function rewriteLogs(
   return { version, metadataByTable, active };
 }
 
-/** Deletes a WAL file that no manifest lists, so that failed opens on a full disk leak no files. */
+/**
+ * Deletes the new WAL file after a failed open, so that repeated attempts leave no files behind.
+ */
 export function discardSegment({ disk, directory }: LogRewriteDeps, { log }: Segment): void {
   log.close();
   tryRemove(disk, `${directory}/${log.name}`);
@@ -80,8 +83,8 @@ function newestLogsThatFit(logs: readonly ReplayedLog[], memtableBytes: number):
 
 /**
  * Copies the records of `logs` into the segment's memtable and WAL, and syncs the WAL.
- * `durableSequence` must not include the old WALs' records: they may be unsynced, and after another
- * crash recovery would report their loss as corruption.
+ * `durableSequence` must not cover the records in the old WAL files. Those records may be unsynced,
+ * and recovery would report corruption if another crash lost them.
  */
 async function copyRecords(
   segment: Segment,
@@ -138,7 +141,7 @@ async function flushLog(
   });
 }
 
-/** Creates a segment with no predecessor WAL file. `bytes` is its expected initial size. */
+/** Creates a memtable and a WAL that follows no earlier WAL. `bytes` is the expected data size. */
 export function newSegment(
   deps: LogRewriteDeps,
   logNumber: number,
@@ -158,7 +161,7 @@ export function newSegment(
   return { memtable, log: new WalWriter(disk, directory, logName(logNumber)) };
 }
 
-/** Rounds up to a multiple of 8, because sequence numbers follow the alignment of WAL records. */
+/** Rounds up to a multiple of 8. Sequence numbers derive from WAL offsets, which are aligned. */
 export function alignedSequence(sequence: number): number {
   return Math.ceil(sequence / 8) * 8;
 }

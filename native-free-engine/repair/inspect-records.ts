@@ -32,7 +32,10 @@ export interface DescribedRecord {
   readonly offset: number;
   readonly type: "group" | "seal" | "edit" | "unknown";
   readonly payloadBytes: number;
-  /** The sequence number (WAL) or offset (manifest) that was synced before this record. */
+  /**
+   * How much data was synced when this record was written: a sequence number in a WAL file, or a
+   * byte offset in a manifest.
+   */
   readonly durable: number;
   readonly operations?: readonly DescribedEntry[];
   readonly edit?: unknown;
@@ -45,12 +48,12 @@ export interface DescribedRecords {
   readonly number: number;
   readonly firstSequence?: number;
   readonly continues?: { readonly number: number; readonly end: number };
-  /** Totals for the file, including records that the limit omits. */
+  /** Number of records in the whole file, including records omitted because of `limit`. */
   readonly recordCount: number;
   readonly operationCount: number;
   readonly records: readonly DescribedRecord[];
   readonly damage: readonly DescribedDamage[];
-  /** Whether the limit truncated the listing. */
+  /** Whether records or operations were omitted because of `limit`. */
   readonly isShortened: boolean;
 }
 
@@ -107,12 +110,15 @@ interface RecordOrGap {
   readonly what: string;
 }
 
-/** Yields each record and the start of each corrupt region. Trailing zeros are preallocation. */
+/**
+ * Yields each record and the start of each corrupt region. Ignores zeros at the end of the file.
+ */
 function* scanRecords(bytes: Uint8Array, number: number): Generator<RecordOrGap> {
   const end = trimTrailingZeros(bytes, 0, bytes.length);
   let inGap = false;
   for (let at = fileHeaderBytes; at < end; ) {
-    // In a corrupt region, check the type first: a checksum at every offset could be quadratic.
+    // In a corrupt region, check the record type first. Computing a checksum at every offset could
+    // take quadratic time.
     const type = bytes[at + 8];
     const plausible =
       type === recordTypeGroup || type === recordTypeSeal || type === recordTypeEdit;

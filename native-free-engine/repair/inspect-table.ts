@@ -39,7 +39,7 @@ export interface DescribedTable {
   readonly blocks: readonly DescribedBlock[];
   readonly entries: readonly DescribedEntry[];
   readonly damage: readonly DescribedDamage[];
-  /** Whether the limit truncated the listing. */
+  /** Whether entries were omitted because of `limit`. */
   readonly isShortened: boolean;
 }
 

@@ -1,7 +1,7 @@
 /**
- * First phase of salvage: lists the files and decides whether the manifest is usable. It is usable
- * if it is intact and all its tables exist. Otherwise it only supplies the database identity and
- * the list of missing tables, and the state is rebuilt from table metadata.
+ * First phase of salvage: lists the files and checks the manifest. A manifest is usable if it is
+ * intact and all its tables exist. Otherwise, salvage rebuilds the state from table metadata, and
+ * uses the manifest only for the database identity and to find out which tables are missing.
  */
 
 import {
@@ -29,7 +29,7 @@ export interface SalvageInventory {
   /** The database state from the manifest, or undefined if there is no usable manifest. */
   readonly state: ManifestState | undefined;
   readonly identity: DatabaseIdentity;
-  /** Tables that the latest manifest lists but that do not exist. */
+  /** Tables that are listed in the latest manifest but missing from the directory. */
   readonly missingTables: readonly TableInfo[];
   /** File numbers, in ascending order. */
   readonly tableNumbers: readonly number[];
@@ -58,7 +58,7 @@ export function takeInventory(
   }
   const damagedFiles = current.kind === "damaged" ? [currentFileName] : [];
   const named = current.kind === "ok" ? [current.number] : [];
-  // Ignore manifests older than the one CURRENT names: they list deleted tables.
+  // Ignore manifests that are older than the current one, because they list deleted tables.
   const later = manifests.filter((number) => number > (named[0] ?? 0));
   const candidates = [...named, ...later];
   const found = readFirstValidManifest(disk, directory, candidates, damagedFiles);
@@ -125,7 +125,7 @@ function identityFromManifests(
   return undefined;
 }
 
-/** Generates a new database ID, but keeps the most common hash seed to avoid rewriting tables. */
+/** Generates a new database ID. Reuses the hash seed of most tables, to avoid rewriting them. */
 function identityFromTables(
   disk: Disk,
   directory: string,

@@ -27,8 +27,8 @@ export interface SalvagedLog {
 }
 
 /**
- * Reads the intact records of one WAL. If its header is corrupt, its first sequence number is taken
- * to be `log.nextSequence`. `log.end` is the length recorded at a clean close, or 0.
+ * Reads the intact records of one WAL file. If the file header is corrupt, sequence numbers start
+ * at `log.nextSequence`. `log.end` is the file length recorded in the manifest, or 0 if unknown.
  */
 export function salvageLog(
   disk: Disk,

@@ -1,9 +1,9 @@
 /**
  * Orders tables by age when there is no usable manifest. For two tables with overlapping keys:
  * - If their sequence ranges are disjoint, the table with the later range is newer.
- * - Otherwise the table written for the lower-numbered level is assumed newer, or within a level
- *   the one with the higher file number. This can be wrong if a table was moved down twice without
- *   a rewrite, so the result is marked as inferred.
+ * - Otherwise the table created in the lower-numbered level is assumed to be newer. Within a level,
+ *   the higher file number is newer. This guess can be wrong if a table was moved down twice
+ *   without a rewrite, so the result sets `isOrderInferred`.
  */
 import { compare } from "../base/bytes.ts";
 import { overlaps } from "../manifest/version.ts";
@@ -13,7 +13,7 @@ export interface TableAge {
   readonly info: TableInfo;
   /** The original file number, even if salvage has copied the table. */
   readonly number: number;
-  /** The level that the table was written for. */
+  /** The level in which the table was created. */
   readonly level: number;
   /** False if the table metadata is corrupt. The level and sequence range are then unknown. */
   readonly hasMetadata: boolean;
@@ -47,7 +47,7 @@ export function orderByAge(tables: readonly TableAge[]): AgeOrder {
   const order: TableAge[] = [];
   const taken = new Set<number>();
   while (order.length < count) {
-    // Topological sort. If the heuristic created a cycle, take the first remaining table.
+    // Topological sort. If the guessed ages form a cycle, take the first remaining table.
     const ready = sorted.findIndex((_, i) => !taken.has(i) && newerCounts[i] === 0);
     const next = ready === -1 ? sorted.findIndex((_, i) => !taken.has(i)) : ready;
     taken.add(next);
@@ -69,7 +69,7 @@ function groupIntoRuns(newestFirst: readonly TableInfo[]): TableInfo[][] {
   return runs;
 }
 
-/** Returns 1 if `a` is newer, -1 if `b` is newer, or 0 if their sequence ranges do not decide. */
+/** Compares sequence ranges. Returns 1 if `a` is newer, -1 if `b` is newer, or 0 if unknown. */
 function compareBySequence(a: TableAge, b: TableAge): number {
   if (!a.hasMetadata || !b.hasMetadata) return 0;
   if (a.info.minSequence >= b.info.maxSequence) return 1;

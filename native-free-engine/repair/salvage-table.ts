@@ -1,7 +1,7 @@
 /**
- * Copies the intact blocks of a damaged table into a new table. If the index is corrupt, blocks are
- * located by their trailers. An uncompressed block's trailer gives its start; a compressed block
- * can only be found if it begins where the last intact block ends.
+ * Copies the intact blocks of a damaged table into a new table. If the index is corrupt, the file
+ * is scanned for block trailers. A trailer stores only the uncompressed length, so a compressed
+ * block can be found only if it directly follows an intact block or starts the file.
  */
 
 import { compare, readU32 } from "../base/bytes.ts";
@@ -77,7 +77,7 @@ export function copyIntactBlocks(
   return { newTable: undefined, lostRegions };
 }
 
-/** Lists the blocks from the index without verifying them, or scans if there is no index. */
+/** Lists a table's blocks from its index, unverified. Without an index, scans the file instead. */
 export function* tableRegions(
   bytes: Uint8Array,
   number: number,

@@ -43,14 +43,14 @@ import { copyIntactBlocks, type LostRegion } from "./salvage-table.ts";
 
 /** The result of `salvageEngine`. */
 export interface SalvageReport {
-  /** Counts of tables left unchanged, rewritten (copied or merged), and lost entirely. */
+  /** Number of tables left unchanged. The other tables were rewritten or lost entirely. */
   readonly tablesKept: number;
   readonly tablesRewritten: number;
   readonly tablesLost: number;
-  /** Counts of entries recovered from WAL files, and of unreadable WAL regions. */
+  /** Number of entries recovered from WAL files. `recordsSkipped` counts unreadable WAL regions. */
   readonly logEntries: number;
   readonly recordsSkipped: number;
-  /** Total size of the unreadable regions, which `lost` lists. */
+  /** Total size in bytes of the unreadable regions in `lost`. */
   readonly bytesLost: number;
   readonly lost: readonly LostRegion[];
   /** True if there was no usable manifest and the relative age of some tables was guessed. */
@@ -176,7 +176,7 @@ class Salvage {
     const newest = Math.max(0, ...sources.map(({ info }) => info.maxSequence));
     for (const number of this.#inventory.logNumbers) {
       const log = this.#readLog(number);
-      // Flushes happen in order, so a table with later sequences proves this WAL was flushed.
+      // WAL files are flushed in order, so this WAL was already flushed if a table has newer data.
       if (log.endSequence <= newest) this.#replacedFiles.add(logName(number));
       else sources.push(...(await this.#flushLog(log)).map((info) => flushedTableAge(info)));
     }
@@ -305,7 +305,7 @@ class Salvage {
     this.#disk.syncDirectorySync(lost);
   }
 
-  /** Returns an unused path, or undefined if an earlier salvage saved an identical file. */
+  /** Returns an unused path in `lost/`, or undefined if an identical file is already there. */
   #findUnusedPath(wanted: string, path: string): string | undefined {
     const content = readWholeFile(this.#disk, path);
     let name = wanted;

@@ -42,8 +42,8 @@ export interface VerifyReport {
 }
 
 /**
- * A live writer may delete a file during verification, which then restarts on the new state.
- * Retries are fast, because tables are immutable and verified ones are skipped.
+ * Maximum number of verification attempts. Verification restarts if a running engine deletes a file
+ * in the meantime. A restart is fast, because it skips the tables that are already verified.
  */
 const attemptsMax = 20;
 const settings = resolveEngineSettings({ readOnly: true }, { memoryBytes: 0 });
@@ -99,7 +99,7 @@ function tryReadDirectoryState(disk: Disk, directory: string): DirectoryState | 
   }
 }
 
-/** Returns a string that changes when the file list or the manifest's version changes. */
+/** Returns a string that changes when the directory listing or the set of live tables changes. */
 function fingerprint(found: DirectoryState | undefined): string {
   const numbers = found?.state?.version.levels.map((tables) => tables.map(({ number }) => number));
   return JSON.stringify([found?.names, numbers, found?.state?.logNumber]);
@@ -123,7 +123,7 @@ function verifyTable(disk: Disk, directory: string, state: ManifestState, info: 
   }
 }
 
-/** `Table.verify` stops at the first problem. This adds the table's other corrupt regions. */
+/** Adds a table's other corrupt regions to `problems`, since `Table.verify` reports only one. */
 function addRemainingProblems(
   problems: VerifyProblem[],
   disk: Disk,
@@ -140,7 +140,7 @@ function addRemainingProblems(
   }
 }
 
-/** Runs `check` and adds corruption and system errors to `problems`. Other engine errors throw. */
+/** Runs `check`. Adds corruption and system errors to `problems`, and rethrows other errors. */
 function runCheck<T>(problems: VerifyProblem[], file: string, check: () => T): T | undefined {
   try {
     return check();

@@ -1,6 +1,6 @@
 /**
- * Memory for block bodies: stable copies for cursors, and pooled read buffers for compactions.
- * Copies share slabs, because allocating a buffer for each would cost more than copying.
+ * Allocates memory for data blocks. Compactions use pooled read buffers. Cursors use copies in
+ * shared 64 KiB buffers (slabs), because allocating a buffer per block costs more than the copy.
  */
 
 /** A data block without its trailer: `bytes[at, end)`. Its values may still be compressed. */

@@ -1,7 +1,8 @@
 /**
- * Collects a block's entries and encodes them once the last key determines the common prefix. Keys
- * are staged; values are only referenced, so each is copied once (up to a third less compaction
- * CPU). All versions of a key go in one block, so a lookup reads only one.
+ * Collects the entries of a block. Encoding waits for the last key, which determines the common
+ * prefix. The builder references values until then, so each value is copied only once. That saves
+ * up to a third of compaction CPU. All versions of a key go in the same block, so a lookup reads
+ * only one block.
  */
 import { assert } from "../base/assert.ts";
 import {
@@ -46,7 +47,7 @@ export class BlockBuilder {
   #lastKeyAt = 0;
   #lastKeyLength = 0;
 
-  /** `bytesMax` limits the body size. The versions of a single key may exceed it. */
+  /** `bytesMax` limits the block size, but a block grows larger to hold all versions of one key. */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
@@ -136,7 +137,7 @@ export class BlockBuilder {
     return this.#keyBuffer.slice(this.#lastKeyAt, this.#lastKeyAt + this.#lastKeyLength);
   }
 
-  /** Writes the block (up to `sizeBound` bytes), resets the builder, returns the end offset. */
+  /** Writes the block (up to `sizeBound` bytes) and resets the builder. Returns the end offset. */
   encode(target: Uint8Array, at: number): number {
     const entryCount = this.entryCount;
     const sizeBound = this.sizeBound;
@@ -233,7 +234,7 @@ function entrySizeBound(keyLength: number, valueLength: number, kind: number): n
   return 1 + lengths + ((kind & kindMask) === kindExpiring ? 6 : 0) + keyLength + valueLength;
 }
 
-/** Upper bound on a body's size. `entryBytes` is the sum of `entrySizeBound` over its entries. */
+/** Upper bound on the size of a block body. `entryBytes` is the total of `entrySizeBound`. */
 function bodySizeBound(n: number, shared: number, entryBytes: number, sequences: boolean): number {
   const prefixLength = Math.min(shared, prefixLengthMax);
   const narrow = bodyHeaderBytes + 3 * n + entryBytes - (n - 1) * prefixLength;

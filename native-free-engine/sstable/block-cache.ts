@@ -1,11 +1,12 @@
 /**
- * Size-limited cache of verified, inflated blocks for one database, with CLOCK eviction. Memory is
- * allocated lazily in chunks, because a process may open a thousand databases. A chunk is divided
- * into extents of 512-byte units, each free or holding one block. Blocks never move.
+ * Block cache for one database, with a size limit and CLOCK eviction. Blocks are verified and
+ * inflated before they are cached. Memory is allocated lazily in chunks, because a process may open
+ * a thousand databases. A chunk is divided into extents, which are multiples of 512 bytes. An
+ * extent is either free or holds one block. Blocks never move.
  *
- * Each table has one slot per block: the cache position + 1, 0 if not cached, or a negative value
- * if refused by `shouldAdmit`. A hit costs two array loads. Eviction clears the slot. Cached bytes
- * are valid until the next `insert`.
+ * Each table has an array with one slot per block, so a cache hit costs two array loads. A slot
+ * holds the block's cache position + 1. It is 0 if the block is not cached, and negative if
+ * `shouldAdmit` rejected the block. Cached bytes are valid until the next `insert`.
  */
 import { assert } from "../base/assert.ts";
 import { cacheBytesMax } from "../base/limits.ts";
@@ -24,11 +25,14 @@ const firstChunkUnits = [(512 << 10) >>> unitShift, (2 << 20) >>> unitShift];
 interface Chunk {
   readonly unitCount: number;
   readonly bytes: Uint8Array;
-  /** For the block or free range that starts at each unit: `byte length << 1 | referenced bit`. */
+  /**
+   * State of each extent (a block or a free range), indexed by its first 512-byte unit. The value
+   * is `byte length << 1 | referenced bit`.
+   */
   readonly extentStates: Int32Array;
   /**
-   * For the block that starts at each unit: its table's array of cache positions, which eviction
-   * must update. Undefined for free space.
+   * For each cached block, the array in which its table stores cache positions. Eviction clears the
+   * block's slot in that array. Indexed by 512-byte unit, and undefined for free space.
    */
   readonly ownerSlotArrays: (Int32Array | undefined)[];
   readonly blockIndexes: Int32Array;
@@ -59,7 +63,6 @@ export class BlockCache {
     this.#missesPerAdmissionRound = Math.max(1, Math.floor(bytesMax / typicalBlockBytes));
   }
 
-  /** Memory used by cached blocks. */
   get bytes(): number {
     return this.#usedBytes;
   }
@@ -70,10 +73,10 @@ export class BlockCache {
   }
 
   /**
-   * Decides whether to cache a block after a miss. A full cache admits a block only if it also
-   * missed in this round or the previous one, where a round is as many misses as the cache has
-   * blocks. Rarely read blocks thus do not evict useful ones. With ten million keys, gets take 5%
-   * less time, or 11% less with a Zipfian distribution.
+   * Decides whether to cache a block after a miss. A full cache admits a block only on its second
+   * recent miss, so one-off reads do not evict hot blocks. A miss is recent if it happened in the
+   * current or the previous round. For a cache of N blocks, a round lasts N misses. With ten
+   * million keys, this policy cuts get time by 5%, or by 11% with a Zipfian distribution.
    */
   shouldAdmit(slots: Int32Array, block: number): boolean {
     if (this.hasRoom) return true;
@@ -92,7 +95,7 @@ export class BlockCache {
     return ((slot - 1) & unitMask) << unitShift;
   }
 
-  /** Sets the block's referenced bit and returns its length. */
+  /** Marks a cached block as recently used. Returns the block's length in bytes. */
   touch(slot: number): number {
     const states = this.#chunks[(slot - 1) >>> chunkShift]!.extentStates;
     const unit = (slot - 1) & unitMask;

@@ -1,6 +1,6 @@
 /**
- * Decodes a block into one typed array per field, so that a cursor step is an increment and a few
- * loads. Decoding checks that the entries are contiguous and fill the block exactly.
+ * Decodes a block into one typed array per entry field, so that advancing a cursor takes only a few
+ * array reads. Decoding checks that the entries are contiguous and fill the block exactly.
  */
 import { compareBytes, keyHead, readU16, readU32 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
@@ -23,7 +23,7 @@ const noBytes = new Uint8Array(0);
 const reusableCapacityMax = 256;
 const entriesDecodedPerSeek = 4;
 
-/** The key range [low, high). An omitted bound is unbounded. */
+/** The key range [low, high). Omit a bound to leave that side unlimited. */
 export interface KeySpan {
   readonly low?: Uint8Array | undefined;
   readonly high?: Uint8Array | undefined;
@@ -35,7 +35,7 @@ export class BlockColumns {
   from = 0;
   to = 0;
   bytes: Uint8Array = noBytes;
-  /** End offset of the body in `bytes`. */
+  /** Offset in `bytes` at which the block body ends. */
   end = 0;
   prefixAt = 0;
   prefixLength = 0;
@@ -57,7 +57,6 @@ export class BlockColumns {
     this.bytes = noBytes;
   }
 
-  /** Whether the arrays are small enough to keep for reuse. */
   get isReusable(): boolean {
     return this.kind.length <= reusableCapacityMax;
   }
@@ -69,7 +68,7 @@ export class BlockColumns {
     return problem;
   }
 
-  /** Reads the header; `decodeFrom` decodes entries. Returns an error message, if any. */
+  /** Reads the block header without decoding entries. Returns an error message if it is invalid. */
   open(bytes: Uint8Array, at: number, end: number, skip: number): string | undefined {
     this.clear();
     const first = firstEntryOffset(bytes, at, end);
@@ -87,7 +86,8 @@ export class BlockColumns {
 
   /**
    * Decodes entry `i` and the rest of the block, or returns an error message. After a seek, decodes
-   * only 4 entries: many scans are short, and a full decode took an eighth of a one-entry scan.
+   * only 4 entries, because many scans are short. Decoding the whole block took an eighth of the
+   * time of a one-entry scan.
    */
   decodeFrom(i: number, isSeek: boolean): string | undefined {
     const isNew = this.from === this.to;
@@ -98,7 +98,7 @@ export class BlockColumns {
       : this.#decode(this.to, this.entryCount);
   }
 
-  /** Decodes entries [from, to). Extends the decoded range if adjacent, or else replaces it. */
+  /** Decodes entries [from, to). Keeps the previously decoded range only if it ends at `from`. */
   #decode(from: number, to: number): string | undefined {
     const { bytes, entryCount, prefixLength } = this;
     const at = this.#bodyOffset;
@@ -138,12 +138,12 @@ export class BlockColumns {
     return undefined;
   }
 
-  /** Returns entry `i`'s tag (the top byte of its key hash) from the body at `at`. */
+  /** Returns the top byte of the key hash of entry `i`. `at` is the offset of the block. */
   hashTag(at: number, i: number): number {
     return this.bytes[at + bodyHeaderBytes + i]!;
   }
 
-  /** Restricts [from, to) of a fully decoded block to the given key range. */
+  /** Narrows the entry range [from, to) to the given keys. The block must be fully decoded. */
   restrictTo({ low, high }: KeySpan): void {
     // `lowerBound` cannot fail here, because decoding has validated every entry.
     if (low !== undefined) this.from = this.lowerBound(low, 0, low.length, 0);
@@ -184,7 +184,10 @@ export class BlockColumns {
     return prefixLength + suffixLength;
   }
 
-  /** Index of the first key >= `key` (`order` 0) or > `key` (`order` 1), or `malformed`. */
+  /**
+   * Returns the index of the first key >= `key`. If `order` is 1, finds the first key > `key`
+   * instead. Returns `malformed` if the block is invalid.
+   */
   lowerBound(key: Uint8Array, at: number, length: number, order: 0 | 1): number {
     const { bytes, prefixAt, prefixLength } = this;
     const shared = length < prefixLength ? length : prefixLength;

@@ -22,7 +22,7 @@ import { codecDeflate, codecValues, trailerBytes, validateBlock } from "./format
 import { openTableFile, tableReadError } from "./metadata.ts";
 import { hasCompressedValues, unpackBody } from "./packed-block.ts";
 
-/** While the cache has room, a miss also reads the next blocks, warming it 16 times faster. */
+/** Bytes to read per miss while the cache has room. Prefetching warms the cache 16 times faster. */
 const prefetchBytes = 64 << 10;
 
 /** Consecutive blocks [first, end) in their on-disk form. */
@@ -32,7 +32,7 @@ export interface BlockRange {
   readonly end: number;
 }
 
-/** Read buffer shared by all tables of a thread. Valid until the next synchronous read. */
+/** Read buffer shared by all tables in a thread. Each synchronous read may overwrite it. */
 const sharedReadBuffer = new Uint8Array(prefetchBytes);
 
 export interface BlockReaderOptions {
@@ -47,7 +47,7 @@ export interface BlockReaderOptions {
 export class BlockReader {
   readonly blockCount: number;
   readonly blockOffsets: Uint32Array;
-  /** The body from the last `fetchSync` is `bytes[at, end)`. */
+  /** After `fetchSync`, the fetched block is in `bytes[at, end)`. */
   bytes: Uint8Array = sharedReadBuffer;
   at = 0;
   end = 0;
@@ -57,7 +57,7 @@ export class BlockReader {
   #file: DiskFile | undefined;
   #refCount = 1;
 
-  /** If `file` is undefined, the first read opens it. */
+  /** If `file` is undefined, the first read opens the table file. */
   constructor(options: BlockReaderOptions, blockOffsets: Uint32Array, file: DiskFile | undefined) {
     this.#options = options;
     this.#cache = options.cache;
@@ -72,8 +72,8 @@ export class BlockReader {
   }
 
   /**
-   * Exposes a block's body as `bytes[at, end)`, valid until the next call on any table. Returns
-   * false if the block is not cached and `mayRead` is false.
+   * Fetches a block into `bytes[at, end)`. The next read from any table may overwrite those bytes.
+   * Returns false if the block is not cached and `mayRead` is false.
    */
   fetchSync(block: number, mayRead: boolean): boolean {
     const slot = this.#cacheSlots[block]!;
@@ -133,7 +133,7 @@ export class BlockReader {
     return { bytes, first, end };
   }
 
-  /** Verifies a block and undoes deflate. Individually compressed values stay compressed. */
+  /** Verifies a block and inflates it if needed. Individually compressed values stay compressed. */
   decodeBody(range: BlockRange, block: number): BlockBody {
     const { bytes } = range;
     const at = this.blockOffsets[block]! - this.blockOffsets[range.first]!;

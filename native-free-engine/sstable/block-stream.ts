@@ -17,7 +17,7 @@ export class BlockStream {
   readonly #reader: BlockReader;
   readonly #buffers: ReadBufferPool;
   readonly #keyRange: KeySpan;
-  /** Blocks [first, end) overlap the key range. Only the first and last may extend beyond it. */
+  /** The range of blocks to read. Only the first and last may hold keys outside `#keyRange`. */
   readonly #firstBlock: number;
   readonly #endBlock: number;
   readonly #keepsValuesCompressed: boolean;
@@ -42,8 +42,8 @@ export class BlockStream {
   }
 
   /**
-   * Decodes into `columns` the next block with entries in the key range, or returns false at the
-   * end. `skip` is the length of the prefix that all keys of the compaction share.
+   * Finds the next block that has entries in the key range, and decodes it into `columns`. Returns
+   * false at the end. `skip` is the length of the prefix that all keys of the compaction share.
    */
   read(columns: BlockColumns, skip: number): boolean {
     const reader = this.#reader;
@@ -80,7 +80,7 @@ export class BlockStream {
     return this.#bufferedBlocks;
   }
 
-  /** Decompresses a body into a pooled buffer. */
+  /** Decompresses a block's values into a pooled buffer. */
   #decompress(packed: BlockBody, block: number): BlockBody {
     const unpacked = unpackBody(packed.bytes, packed.at, packed.end, this.#keepsValuesCompressed);
     if (unpacked === undefined)

@@ -23,9 +23,9 @@ import { absent, type LookupResult, present } from "../base/lookup-result.ts";
 export const bodyHeaderBytes = 8;
 /** Block flag: entry offsets are u32 instead of u16. */
 export const flagWideOffsets = 1;
-/** Each entry stores a sequence number. */
+/** Block flag: each entry stores a sequence number. */
 export const flagHasSequences = 2;
-/** Values are compressed individually (packed-block.ts). */
+/** Block flag: values are packed, that is, compressed individually (packed-block.ts). */
 export const flagPacked = 4;
 /** Longest common key prefix that a block can store in its u16 length field. */
 export const prefixLengthMax = 0xffff;
@@ -41,7 +41,7 @@ export const kindMask = 0x3f;
 /** Result code for a block that is invalid despite a correct checksum. */
 export const malformed = -1;
 
-/** One decoded entry; reused, so that decoding allocates nothing. */
+/** One decoded block entry. Callers reuse the object, so that decoding allocates nothing. */
 export interface EntryView {
   kind: number;
   suffixAt: number;
@@ -120,8 +120,9 @@ export function readEntry(bytes: Uint8Array, at: number, flags: number, entry: E
 const candidate = emptyEntryView();
 
 /**
- * Finds the newest version of a key at or below `sequence`. The body must have passed
- * `firstEntryOffset`. Returns `absent`, `present` (and fills `found`) or `malformed`.
+ * Finds the newest version of a key at or below `sequence`, and stores it in `found`. Returns
+ * `present`, `absent` or `malformed`. The caller must first validate the block header with
+ * `firstEntryOffset`.
  */
 export function searchBlock(
   bytes: Uint8Array,
@@ -168,8 +169,9 @@ export function searchBlock(
 const powersOf256 = [1, 2 ** 8, 2 ** 16, 2 ** 24, 2 ** 32, 2 ** 40, 2 ** 48];
 
 /**
- * Returns the part of a `keyHead` (six key bytes after the first `skip`, as a number) that comes
- * from the block's common prefix. A key's head is `base + Math.floor(suffixHead / scale)`.
+ * A key's head is a number made of the six key bytes at offset `skip`. Some of those bytes may lie
+ * in the block's common prefix. Returns their contribution, such that the head is `base +
+ * Math.floor(suffixHead / scale)`.
  */
 export function prefixHead(
   bytes: Uint8Array,

@@ -1,8 +1,9 @@
 /**
- * Per-table Bloom filter. The bloom-filters package sizes it, but the engine supplies the hash (the
- * package's takes 9 µs per key) and sets and probes bits inline (17 ns per key instead of 193). A
- * test checks that both produce the same bits. Only threads that build tables load the package, and
- * only its Bloom filter module (27 ms instead of 87).
+ * Per-table Bloom filter. The bloom-filters package computes the filter size. The engine uses its
+ * own hash function, because the package's hash takes 9 µs per key. The engine also sets and probes
+ * the bits itself, in 17 ns per key instead of 193. A test checks that the engine and the package
+ * set the same bits. Only threads that build tables load the package. They import just the Bloom
+ * filter module, which takes 27 ms instead of 87.
  *
  * On disk: u32 bits | u32 probes | u32 keys | bit array. Bit i is `1 << (i & 7)` of byte `i >> 3`.
  */
@@ -13,7 +14,9 @@ import { hash32 } from "../base/hash.ts";
 
 export const filterHeaderBytes = 12;
 export const falsePositiveRate = 0.01;
-/** Maximum hash probes per key. A 1% false positive rate needs fewer, so more means corruption. */
+/**
+ * Maximum number of hash probes per key. A stored filter with more probes is treated as corrupt.
+ */
 const probesMax = 32;
 
 export interface TableFilter {
@@ -28,14 +31,15 @@ let filterClass: typeof BloomFilter | undefined;
 /** Loads the bloom-filters package. Each thread must await this before it builds a table. */
 export async function loadFilterPackage(): Promise<void> {
   if (filterClass !== undefined) return;
-  // Bundlers need a literal specifier. Some loaders unwrap the nested CommonJS default export.
+  // Bundlers need the import path to be a string literal. Depending on the module loader, the class
+  // is either the default export or nested inside it.
   const { default: file } = await import("bloom-filters/dist/bloom/bloom-filter.js");
   filterClass = "default" in file ? file.default : file;
 }
 
 /**
- * Creates a bloom-filters `BloomFilter` for `keys` keys that uses the engine's hash function. It
- * determines the filter's size, and tests compare the inline implementation against it.
+ * Creates the package's `BloomFilter` with a capacity of `keys` and the engine's hash function.
+ * `buildFilter` takes its size from the result, and tests use it as the reference implementation.
  */
 export function createPackageFilter(keys: number, hashSeed: number): BloomFilter {
   assert(filterClass !== undefined, "loadFilterPackage was not awaited in this thread");

@@ -1,6 +1,6 @@
 /**
- * Block codecs. `values` compresses each value separately, so a lookup decompresses only one.
- * `deflate` compresses the whole body: smallest but slowest, and built into every Node version.
+ * Block codecs. `values` compresses each value separately, so a lookup decompresses only one value.
+ * `deflate` compresses the whole block with Node's zlib, which is slower but saves more space.
  */
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { Codec } from "../api.ts";
@@ -59,7 +59,7 @@ function deflate(bytes: Uint8Array, at: number, length: number): PackedBody | un
   return deflated.length <= length - length / 8 ? { bytes: deflated, rawBytes: length } : undefined;
 }
 
-/** Returns a plain Uint8Array view, because V8 slows down code that sees both array types. */
+/** Converts a Buffer to a Uint8Array view. V8 runs a function slower if it receives both types. */
 function toUint8Array(buffer: Buffer): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length);
 }

@@ -21,9 +21,9 @@ export const codecNone = 0;
 export const codecDeflate = 1;
 export const codecValues = 2;
 
-/** Limit on an uncompressed block, so that its offsets fit in an int32. */
+/** Maximum size of an uncompressed block. Offsets within a block must fit in an int32. */
 export const rawBytesMax = 2 ** 31 - 1;
-/** Largest body that supports per-value compression, which requires u16 offsets. */
+/** Maximum block size for per-value compression, which requires u16 offsets. */
 export const packableBytesMax = 64 << 10;
 /** Deflate's maximum compression ratio. Used to reject impossible uncompressed lengths. */
 const deflateRatioMax = 1032;
@@ -61,7 +61,10 @@ export function writeBlockTrailer(
   return length + trailerBytes;
 }
 
-/** Checks the checksum and trailer (included in `length`). Returns an error message, if any. */
+/**
+ * Validates a block's checksum and trailer. `length` includes the trailer. Returns an error
+ * message, or undefined if the block is valid.
+ */
 export function validateBlock(
   bytes: Uint8Array,
   at: number,

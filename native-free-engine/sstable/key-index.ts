@@ -1,7 +1,7 @@
 /**
- * Binary search over the first keys of a table's blocks or of a level's tables. Each key has a
- * head: its first six bytes after the common prefix, as a number. Searches compare heads, and bytes
- * only on ties (99 ns instead of 173 for 22,000 keys).
+ * Binary search over sorted keys: the first key of each block in a table, or of each table in a
+ * level. A search compares the six bytes after the common prefix as one number (the key's head),
+ * and compares full keys only on a tie. With 22,000 keys, a search takes 99 ns instead of 173.
  *
  * On disk: u32 count | u32 prefix length | u32 key bytes | count × u32 end offset | prefix | key
  * suffixes.

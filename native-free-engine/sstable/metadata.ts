@@ -22,21 +22,21 @@ import type { TableInfo } from "./table-info.ts";
 
 export interface TableMetadata {
   readonly index: KeyIndex;
-  /** Offset of each block, and the end of the last. */
+  /** File offset of each block, followed by the end offset of the last block. */
   readonly offsets: Uint32Array;
   readonly filter: TableFilter;
   readonly properties: TableProperties;
   readonly hashSeed: number;
   /** File offset of the footer. */
   readonly footerAt: number;
-  /** Size of the file. */
+  /** Size of the whole table file in bytes. */
   readonly bytes: number;
 }
 
 /**
- * Decoded table metadata that a worker thread can send to the main thread. The worker does the
- * decoding, which would block the main thread for several milliseconds per table. The Bloom filter
- * and index keys are in shared memory.
+ * Decoded table metadata that a worker thread can send to the main thread. Decoding takes several
+ * milliseconds per table, so it is done in the worker. The Bloom filter and the index keys are in
+ * shared memory.
  */
 export interface CloneableMetadata extends Omit<TableMetadata, "index"> {
   readonly index: KeyIndexData;
@@ -45,7 +45,7 @@ export interface CloneableMetadata extends Omit<TableMetadata, "index"> {
 /** Metadata of newly written tables, by file number. */
 export type MetadataByTable = ReadonlyMap<number, CloneableMetadata>;
 
-/** A newly written table, with its metadata so that opening it needs no read. */
+/** A newly written table. The metadata is included, so the table can open without a disk read. */
 export interface BuiltTable {
   readonly info: TableInfo;
   readonly metadata: CloneableMetadata;
@@ -150,8 +150,8 @@ export async function readMetadataAsync(file: DiskFile, number: number): Promise
 }
 
 /**
- * Reads table metadata without doing I/O itself, so that sync and async callers can share it.
- * Yields each buffer to fill with its file offset; the caller passes back the bytes read.
+ * Reads table metadata for both synchronous and asynchronous callers. Each step yields a buffer and
+ * a file offset. The caller fills the buffer and passes back the number of bytes read.
  */
 function* readMetadataSteps(
   bytes: number,

@@ -1,10 +1,10 @@
 /**
- * Packed blocks compress each value separately (value-compression.ts) and keep the normal layout,
- * so a lookup decompresses only one value. Unless it is packed itself, the block's first value is
- * the reference (compression dictionary) for the others.
+ * A packed block has the normal layout, but each value is compressed separately
+ * (value-compression.ts), so a lookup decompresses only one value. If the block's first value is
+ * uncompressed, it is the compression dictionary (the reference) for the other values.
  *
- * Compaction copies packed values that do not use the reference unchanged. Recompressing them would
- * take half of its time.
+ * If a compressed value does not use the dictionary, compaction copies the value unchanged.
+ * Recompressing such values would take half of the compaction time.
  */
 import { readU16, readU32, readVarint, varintBytes, writeU16, writeVarint } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
@@ -36,8 +36,9 @@ import {
 } from "./value-compression.ts";
 
 /**
- * Compaction copies a compressed value as is only if it saves fewer than 3 bytes per stored byte
- * and blocks are at most 16 KiB. The decompressed block then stays within the 64 KiB limit.
+ * Compaction copies a value in compressed form only if its compression ratio is below 4 (3 bytes
+ * saved per stored byte) and blocks are at most 16 KiB. These limits keep the decompressed block
+ * within 64 KiB.
  */
 const passThroughRatioMax = 3;
 export const passThroughBlockBytesMax = packableBytesMax / (passThroughRatioMax + 1);
@@ -52,8 +53,8 @@ export interface PackedBody {
 }
 
 /**
- * Compresses the values of a block that are not yet compressed. Returns undefined if the block is
- * too large, or if it had no compressed values and would shrink by less than an eighth.
+ * Compresses each uncompressed value in a block. Returns undefined if the block is too large. Also
+ * returns undefined if an entirely uncompressed block would shrink by less than an eighth.
  */
 export function packBody(bytes: Uint8Array, at: number, length: number): PackedBody | undefined {
   const flags = bytes[at + 6]!;
@@ -182,7 +183,7 @@ function unpackEntry(
   return decompressValue(valueAt, end, dictionary, next);
 }
 
-/** Decompresses the value in `found`, from the block at `at`. Returns false if malformed. */
+/** Decompresses the value in `found`. `at` is the block's offset. Returns false on corrupt data. */
 export function unpackLookupResult(found: LookupResult, bytes: Uint8Array, at: number): boolean {
   if (!hasCompressedValues(bytes, at) || found.length > packableBytesMax) return false;
   let length = 0;

@@ -5,7 +5,7 @@
 import { tableVersion } from "./format.ts";
 import type { TableInfo } from "./table-info.ts";
 
-/** Totals that the writer accumulates and verification recomputes. */
+/** Returns zeroed table statistics. The writer fills them in, and verification recomputes them. */
 export function emptyTableCounts() {
   return {
     entries: 0,
@@ -22,7 +22,7 @@ export function emptyTableCounts() {
 }
 
 export interface TableProperties extends Readonly<ReturnType<typeof emptyTableCounts>> {
-  /** The level that the table was written for. A trivial move does not update it. */
+  /** The level in which the table was created. A trivial move does not update this field. */
   readonly level: number;
   readonly minSequence: number;
   readonly maxSequence: number;

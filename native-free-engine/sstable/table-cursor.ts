@@ -15,8 +15,8 @@ import { hasCompressedValues, unpackLookupResult } from "./packed-block.ts";
 
 const readAheadBytes = 128 << 10;
 /**
- * Decoding arrays of closed cursors, kept for reuse. Together with copying cached blocks into
- * shared buffers, reuse cuts a 10-entry scan from 20 to 14 µs.
+ * Pool of `BlockColumns` from closed cursors. This pool and the shared buffers in block-body.ts
+ * together cut a 10-entry scan from 20 to 14 µs.
  */
 const spareColumns: BlockColumns[] = [];
 const spareColumnsMax = 256;
@@ -58,7 +58,7 @@ export class TableCursor implements Cursor {
   #entryIndex = 0;
   /** Index of the block in `#columns`, or -1. */
   #blockIndex = -1;
-  /** Offset of the current block in its buffer if its values are compressed, otherwise -1. */
+  /** Offset of the current block in the buffer, or -1 if the block has no compressed values. */
   #compressedBodyOffset = -1;
   #bufferedRange: BlockRange | undefined;
   #readAheadBlocks = 1;
@@ -149,7 +149,7 @@ export class TableCursor implements Cursor {
     this.#seekKeyLength = length;
   }
 
-  /** Seeks non-sequentially, which resets read-ahead. */
+  /** Jumps to `block` and resets read-ahead to one block. */
   #seekToBlock(block: number, target: SeekTarget): void {
     this.#readAheadBlocks = 1;
     this.#moveTo(block, target);
@@ -177,7 +177,9 @@ export class TableCursor implements Cursor {
     this.state = atEnd;
   }
 
-  /** Blocks the cursor until `load`. Copies the seek key, since the caller may reuse its buffer. */
+  /**
+   * Suspends a seek until `load` is called. Copies the key, because the caller may overwrite it.
+   */
   #suspendSeek(): void {
     this.state = blocked;
     if (this.#seekTarget === "first" || this.#seekTarget === "last") return;
@@ -185,7 +187,10 @@ export class TableCursor implements Cursor {
     this.#setSeekKey(this.#seekKey.slice(at, at + this.#seekKeyLength), 0, this.#seekKeyLength);
   }
 
-  /** Returns the target's entry index: -1 if before this block, the entry count if after it. */
+  /**
+   * Returns the index of the entry that the seek should stop at. Returns -1 if the target is before
+   * this block, or the entry count if the target is after this block.
+   */
   #findEntryIndex(target: SeekTarget): number {
     const columns = this.#columns;
     if (target === "first") return 0;
@@ -248,7 +253,7 @@ export class TableCursor implements Cursor {
     return this.#reader.corruptionError(this.#blockIndex, problem);
   }
 
-  /** Copies a cached block. Values stay compressed after a seek, which often reads one entry. */
+  /** Copies a cached block. A seek often reads only one entry, so it leaves values compressed. */
   #copyFromCache(body: BlockBody, block: number): BlockBody {
     const { bytes, at, end } = body;
     const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";

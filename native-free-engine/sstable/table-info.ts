@@ -11,7 +11,7 @@ export interface TableInfo {
   readonly largest: Uint8Array;
   readonly entries: number;
   readonly tombstones: number;
-  /** Range of the entries' original sequence numbers. */
+  /** Range of the sequence numbers that the entries had when they were first written. */
   readonly minSequence: number;
   readonly maxSequence: number;
   /** Earliest expiry among the entries, 0 when none expires. */

@@ -54,7 +54,7 @@ export class Table {
     this.#filterProbeCount = metadata.filter.probes;
   }
 
-  /** Opens the file, reads its metadata and checks it against the manifest entry. */
+  /** Opens a table file and checks the table metadata against the manifest entry. */
   static open(options: TableOptions): Table {
     const { disk, path, info, readLatency } = options;
     const file = openTableFile(disk, path, info.number);
@@ -82,7 +82,7 @@ export class Table {
     }
   }
 
-  /** Wraps a newly written table using its in-memory metadata. The first read opens the file. */
+  /** Creates a `Table` from the metadata of a newly written file. The first read opens the file. */
   static fromMetadata(options: TableOptions, cloned: CloneableMetadata): Table {
     const { offsets, filter, properties, hashSeed, footerAt, bytes } = cloned;
     const index = new KeyIndex(cloned.index);
@@ -200,7 +200,7 @@ export class Table {
   }
 }
 
-/** Copies the current body, because the cache may evict it before an async caller resumes. */
+/** Copies the fetched block, because the cache may evict it before an async caller resumes. */
 function copyCurrentBody(reader: BlockReader) {
   return { bytes: reader.bytes.slice(reader.at, reader.end), at: 0, end: reader.end - reader.at };
 }

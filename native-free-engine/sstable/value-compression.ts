@@ -23,10 +23,10 @@ const matchBytesMin = 4;
 const nibbleMax = 15;
 /** Maximum overhead in bytes of one LZ4-style sequence (literal bytes followed by a match). */
 const sequenceOverheadMax = 10;
-/** The search step grows by 1 for every 32 bytes without a match, to skip incompressible data. */
+/** To skip incompressible data, the search step grows by 1 after every 32 bytes without a match. */
 const skipShift = 5;
 
-/** The dictionary's range in `rawBuffer`, and whether the last compressed value used it. */
+/** Location of the dictionary in `rawBuffer`. `isUsed`: the last compressed value refers to it. */
 export interface Dictionary {
   at: number;
   end: number;
@@ -34,8 +34,8 @@ export interface Dictionary {
 }
 
 /**
- * The hash tables map a 4-byte string to its last offset in `rawBuffer`, plus `hashOffsetBase`.
- * Raising that base invalidates all entries without clearing the tables.
+ * The hash tables map a 4-byte string to `hashOffsetBase + offset`, where `offset` is the string's
+ * latest position in `rawBuffer`. Raising the base invalidates all entries without clearing them.
  */
 const hashTableBits = 11;
 const dictionaryHashTable = new Int32Array(1 << hashTableBits);

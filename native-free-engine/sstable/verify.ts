@@ -25,7 +25,7 @@ export function verifyTable(metadata: TableMetadata, reader: BlockReader, number
     first = end;
   }
   const { counts } = verifier;
-  // Every block was valid, so report a mismatch at the offset of the table metadata.
+  // Every block is valid, so any remaining mismatch is reported as an error in the table metadata.
   const location = { file: tableName(number), offset: offsets.at(-1)! };
   const mismatchError = (problem: string) => corruptionError(location, problem);
   for (const name of Object.keys(counts) as (keyof typeof counts)[]) {

@@ -34,7 +34,7 @@ export interface TableFormat {
 
 /** Blocks are buffered into writes of about this size. */
 const writeBufferBytes = 256 << 10;
-/** Estimate: 10 Bloom filter bits per key, plus a share of the index. */
+/** Estimated metadata size per key: 10 bits of Bloom filter, plus a share of the index. */
 const metadataBytesPerKey = 2;
 
 export class TableWriter {
@@ -86,9 +86,9 @@ export class TableWriter {
   }
 
   /**
-   * Adds an entry. Keys must ascend, with the newest version of a key first. The key is copied; the
-   * value must not change until its block is written. A block omits sequence numbers if all are 0,
-   * meaning visible to every snapshot.
+   * Adds an entry. Keys must ascend, with the newest version of a key first. The key is copied, but
+   * the value must not change until its block is written. Sequence number 0 means that every
+   * snapshot sees the entry. If all sequence numbers in a block are 0, they are not stored.
    */
   add(
     key: Uint8Array,
@@ -139,7 +139,10 @@ export class TableWriter {
     if (counts.firstExpiry === 0 || expiry < counts.firstExpiry) counts.firstExpiry = expiry;
   }
 
-  /** Writes the metadata, syncs and closes. `sequences` is the entries' original sequence range. */
+  /**
+   * Writes the table metadata, then syncs and closes the file. `sequences` is the range of the
+   * sequence numbers that the entries had when they were first written.
+   */
   finish(sequences: { readonly min: number; readonly max: number }): BuiltTable {
     assert(this.#counts.entries > 0, "cannot finish an empty table");
     this.#finishBlock();
@@ -189,7 +192,6 @@ export class TableWriter {
     const { compression } = this.#format;
     const { codec, storedBytes, rawBytes } = compress(this.#buffer, at, length, compression);
     this.#counts.rawBytes += rawBytes;
-    // Readers only decompress values in blocks that use the `values` codec.
     assert(
       !this.#hasCompressedValues || codec === codecValues,
       "a block with compressed values must use the values codec",
