@@ -135,7 +135,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     cache,
     readLatency,
     tableCache,
-    tree: new LsmTree(recovered.active, recovered.sealed, set, recovered.sequence),
+    tree: new LsmTree(recovered.activeSegment, recovered.sealedSegments, set, recovered.sequence),
     snapshots: new SnapshotList(),
     spareBuffers: new SpareBuffers(),
     diskSpace: new DiskSpaceMonitor({ disk, directory, clock, budget, reserveBytes }),
@@ -155,7 +155,7 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
   const segments: SegmentManager = new SegmentManager({
     hashSeed,
     getScheduler: () => scheduler,
-    commit: () => commit,
+    getGroupCommit: () => commit,
     onWritten: () => {
       diskSpace.onWritten();
       scheduler.onWritten();

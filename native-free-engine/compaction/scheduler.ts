@@ -350,7 +350,7 @@ export class JobScheduler {
     const subcompactions = splitCompaction(job, allocateFileNumber, budget.subcompactionBytesMax);
     const result = await runSubcompactions(subcompactions, {
       run: async (part) => {
-        await budget.check(subcompactions.length);
+        await budget.checkFreeSpace(subcompactions.length);
         return this.#runJobWithRetries(part);
       },
       shouldContinue: () => !this.#draining,
@@ -506,7 +506,7 @@ const lowSpaceSubcompactionsMax = 256;
 export interface SpaceBudget {
   readonly subcompactionBytesMax: number;
   /** Throws DISK_FULL if the next subcompaction may not fit on disk. There are `count` in total. */
-  readonly check: (count: number) => Promise<void>;
+  readonly checkFreeSpace: (count: number) => Promise<void>;
 }
 
 /**
@@ -533,18 +533,19 @@ class CompactionSpaceLimiter {
    */
   async admit(bytes: number, version: Version, isManual: boolean): Promise<SpaceBudget> {
     const freeBytes = await this.#diskSpace.compactionBytesAvailable(isManual);
-    const check = async (count: number): Promise<void> => {
+    const checkFreeSpace = async (count: number): Promise<void> => {
       const left = await this.#diskSpace.compactionBytesAvailable(isManual);
       if (left < bytes / count) throw diskFullError(bytes, left);
     };
-    if (bytes <= freeBytes) return { subcompactionBytesMax: Number.POSITIVE_INFINITY, check };
+    if (bytes <= freeBytes)
+      return { subcompactionBytesMax: Number.POSITIVE_INFINITY, checkFreeSpace };
     // Give each subcompaction half of the free space, because two may run concurrently.
     const subcompactionBytesMax = freeBytes / 2;
     const wasTried = !isManual && version === this.#lastAttemptVersion;
     if (wasTried || bytes > lowSpaceSubcompactionsMax * subcompactionBytesMax)
       throw diskFullError(bytes, freeBytes);
     this.#lastAttemptVersion = version;
-    return { subcompactionBytesMax, check };
+    return { subcompactionBytesMax, checkFreeSpace };
   }
 }
 

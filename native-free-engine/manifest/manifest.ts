@@ -124,8 +124,8 @@ export class ManifestWriter {
   }
 
   /** Whether the manifest is larger than `bytes` and over five times its initial size. */
-  shouldRoll(bytes: number): boolean {
-    return this.#fileBytes > Math.max(bytes, 5 * this.#snapshotBytes);
+  shouldRoll(fileBytes: number): boolean {
+    return this.#fileBytes > Math.max(fileBytes, 5 * this.#snapshotBytes);
   }
 
   /** Resolves once the edit is durable. After a failure, every append rejects with that error. */
@@ -165,20 +165,20 @@ export class ManifestWriter {
     const text = Buffer.from(json, "utf8");
     const textEnd = this.#fileBytes + recordHeaderBytes + text.length;
     const end = Math.ceil(textEnd / sectorBytes) * sectorBytes;
-    const bytes = new Uint8Array(end - this.#fileBytes).fill(0x20);
-    bytes.set(text, recordHeaderBytes);
-    this.#writeRecord(bytes, recordTypeEdit);
+    const fileBytes = new Uint8Array(end - this.#fileBytes).fill(0x20);
+    fileBytes.set(text, recordHeaderBytes);
+    this.#writeRecord(fileBytes, recordTypeEdit);
     await this.#file.sync();
     this.#durableOffset = end;
     this.#writeRecord(new Uint8Array(recordHeaderBytes), recordTypeSeal);
   }
 
-  #writeRecord(bytes: Uint8Array, type: number): void {
-    const payloadBytes = bytes.length - recordHeaderBytes;
+  #writeRecord(fileBytes: Uint8Array, type: number): void {
+    const payloadBytes = fileBytes.length - recordHeaderBytes;
     const fields = { type, payloadBytes, operations: 0, durableSequence: this.#durableOffset };
-    writeRecordHeader(bytes, 0, this.number, fields, this.#fileBytes);
-    writeFullySync(this.#file, bytes, 0, bytes.length, this.#fileBytes);
-    this.#fileBytes += bytes.length;
+    writeRecordHeader(fileBytes, 0, this.number, fields, this.#fileBytes);
+    writeFullySync(this.#file, fileBytes, 0, fileBytes.length, this.#fileBytes);
+    this.#fileBytes += fileBytes.length;
   }
 }
 

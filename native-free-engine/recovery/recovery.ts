@@ -50,9 +50,9 @@ export interface RecoveryResult {
   readonly metadataByTable: MetadataByTable;
   /** Undefined in read-only mode. */
   readonly manifest: ManifestWriter | undefined;
-  readonly active: Segment;
+  readonly activeSegment: Segment;
   /** Replayed WAL files, newest first. Empty unless the database is read-only. */
-  readonly sealed: readonly Segment[];
+  readonly sealedSegments: readonly Segment[];
   /** Synced WAL files. Until such a file is flushed, missing data before `end` is corruption. */
   readonly sealedLogs: readonly SealedLog[];
   readonly nextFile: number;
@@ -113,21 +113,21 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   const replay = replayUnflushedLogs(disk, directory, names, start);
   const rewritten = await rewriteLogs(deps, start, replay, allocateFileNumber);
   const { version, metadataByTable } = rewritten;
-  const active =
-    rewritten.active ?? newSegment(deps, allocateFileNumber(), start, replay.nextSequence);
+  const activeSegment =
+    rewritten.activeSegment ?? newSegment(deps, allocateFileNumber(), start, replay.nextSequence);
   // Record the length of the new WAL, so that a later open reports missing records as corruption.
-  const { logNumber, end } = active.memtable;
-  const sealedLogs = rewritten.active === undefined ? [] : [{ number: logNumber, end }];
+  const { logNumber, end } = activeSegment.memtable;
+  const sealedLogs = rewritten.activeSegment === undefined ? [] : [{ number: logNumber, end }];
   const number = allocateFileNumber();
   const manifest = await ManifestWriter.create(disk, directory, number, {
     ...start,
     version,
     nextFile,
-    lastSequence: active.memtable.firstSequence,
+    lastSequence: activeSegment.memtable.firstSequence,
     logNumber,
     sealedLogs,
   }).catch((error: unknown) => {
-    discardSegment(deps, active);
+    discardSegment(deps, activeSegment);
     throw error;
   });
   try {
@@ -135,7 +135,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   } catch (error) {
     // Do not delete the new manifest and WAL, because CURRENT may already name that manifest.
     manifest.close();
-    active.log.close();
+    activeSegment.log.close();
     throw error;
   }
   removeObsoleteFiles(disk, directory, names, { version, logNumber, manifestNumber: number });
@@ -144,11 +144,11 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
     version,
     metadataByTable,
     manifest,
-    active,
-    sealed: [],
+    activeSegment,
+    sealedSegments: [],
     sealedLogs,
     nextFile,
-    sequence: active.memtable.firstSequence + active.memtable.end,
+    sequence: activeSegment.memtable.firstSequence + activeSegment.memtable.end,
     report: summarizeReplay(replay),
   };
 }
@@ -166,17 +166,17 @@ export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
     const memtable = Memtable.fromLog({ logNumber: number, firstSequence, hashSeed }, log);
     return { memtable, log: new WalWriter(disk, directory, logName(number)) };
   });
-  const active = newSegment(deps, state.nextFile, state, replay.nextSequence);
+  const activeSegment = newSegment(deps, state.nextFile, state, replay.nextSequence);
   return {
     identity: { databaseId, hashSeed },
     version: state.version,
     metadataByTable: new Map(),
     manifest: undefined,
-    active,
-    sealed: sealed.reverse(),
+    activeSegment,
+    sealedSegments: sealed.reverse(),
     sealedLogs: state.sealedLogs,
     nextFile: state.nextFile,
-    sequence: active.memtable.firstSequence,
+    sequence: activeSegment.memtable.firstSequence,
     report: summarizeReplay(replay),
   };
 }

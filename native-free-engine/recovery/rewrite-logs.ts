@@ -31,7 +31,7 @@ export interface LogRewriteDeps {
 export interface LogRewriteResult {
   readonly version: Version;
   readonly metadataByTable: MetadataByTable;
-  readonly active: Segment | undefined;
+  readonly activeSegment: Segment | undefined;
 }
 
 export async function rewriteLogs(
@@ -50,17 +50,17 @@ export async function rewriteLogs(
     const added = result.tables.map((table) => ({ level: 0, table }));
     version = applyEdit(version, { added, removed: [] });
   }
-  if (kept.length === 0) return { version, metadataByTable, active: undefined };
+  if (kept.length === 0) return { version, metadataByTable, activeSegment: undefined };
   const bytes = totalLogBytes(kept);
-  const active = newSegment(deps, allocateFileNumber(), state, replay.nextSequence, bytes);
+  const activeSegment = newSegment(deps, allocateFileNumber(), state, replay.nextSequence, bytes);
   try {
-    await copyRecords(active, kept, state.lastSequence);
+    await copyRecords(activeSegment, kept, state.lastSequence);
   } catch (error) {
-    discardSegment(deps, active);
+    discardSegment(deps, activeSegment);
     // Throw the underlying I/O error: the LOG_FAILED message applies only to an open database.
     throw error instanceof EngineError && error.cause !== undefined ? error.cause : error;
   }
-  return { version, metadataByTable, active };
+  return { version, metadataByTable, activeSegment };
 }
 
 /**
