@@ -1,10 +1,10 @@
 /**
- * The registry of cluster error codes. It defines each `err.code`, kvctl's exit code for it, and
- * whether the failed write was applied. Nodes send the code and message, which clients throw as a
+ * The registry of cluster error codes. For each code, it defines kvctl's exit code and whether the
+ * failed write was applied. A node sends the code and a message, and the client throws them as a
  * ClusterError. This module does not load the engine.
  */
 
-/** Whether a failed operation took effect. After "maybe", a later read may or may not see it. */
+/** Whether a failed operation took effect. With "maybe", later reads may or may not see a write. */
 export type Applied = "no" | "maybe" | "yes";
 
 function info<E extends number, A extends Applied>(exit: E, applied: A, meaning: string) {
@@ -134,7 +134,6 @@ export function isClusterError(error: unknown, code?: ClusterCode): error is Clu
   return error instanceof ClusterError && (code === undefined || error.code === code);
 }
 
-/** The message of any thrown value. */
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

@@ -107,7 +107,7 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   return (await import("./server/operations/restore.ts")).restoreNode(resolved);
 }
 
-/** Opens the embedded database in directory `location`. Same as in "everwrite/engine". */
+/** Opens the embedded database in directory `location`. "everwrite/engine" also exports this. */
 export async function openEngine(location: string, options?: EngineOptions): Promise<Engine> {
   const directory = absolutePath(location);
   return (await import("../native-free-engine/index.ts")).openEngine(directory, options);

@@ -22,7 +22,7 @@ export function decodeSettings(bytes: Buffer): string {
  */
 export function decodePem(bytes: Buffer): string {
   if (bytes.includes("-----BEGIN ")) {
-    // Remove all byte order marks. In concatenated files, OpenSSL skips a certificate after one.
+    // Remove all byte order marks, because OpenSSL skips a certificate that follows such a mark.
     return bytes.toString("utf8").replaceAll("\ufeff", "").replace(/\r\n?/g, "\n");
   }
   const isDer = bytes[0] === 0x30 && !isUtf8(bytes);

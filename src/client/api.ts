@@ -26,11 +26,11 @@ export interface ConnectOptions {
   readonly timeoutMs?: number | undefined;
   /** Maximum number of pending calls. Further calls fail with OVERLOADED. Default: 32,768. */
   readonly requestsMax?: number | undefined;
-  /** Access token for nodes that require authentication. Sent unencrypted unless `tls` is set. */
+  /** Access token, if the nodes require one. The token is sent unencrypted unless `tls` is set. */
   readonly token?: string | undefined;
   /** Enables TLS. `true` verifies nodes against the system's CAs. Default: no TLS. */
   readonly tls?: true | TlsOptions | undefined;
-  /** Also sends an unusually slow request to a second node. Default: true. */
+  /** Whether to send a copy of an unusually slow request to a second node. Default: true. */
   readonly hedge?: boolean | undefined;
 }
 
@@ -47,9 +47,12 @@ export interface TlsOptions {
 }
 
 export interface CallOptions {
-  /** Timeout of the whole call, including retries: 10 to 60,000 ms. Default: the client's. */
+  /** Timeout of the call, including retries: 10 to 60,000 ms. Default: the client's timeout. */
   readonly timeoutMs?: number | undefined;
-  /** Rejects the call with ABORTED. A write may still take effect; check the error's `applied`. */
+  /**
+   * Aborting the signal rejects the call with ABORTED. A write may still take effect, so check the
+   * `applied` field of the error.
+   */
   readonly signal?: AbortSignal | undefined;
   /**
    * Count only owners towards the quorum, not fallback nodes. With r + w > n, a strict read sees
@@ -124,13 +127,13 @@ export interface Found {
    * if there are siblings that no resolver merged.
    */
   readonly value: Uint8Array | undefined;
-  /** True if too few complete replicas replied, so a key that appears absent may exist. */
+  /** True if too few replicas with complete data replied. A key that appears absent may exist. */
   readonly degraded?: boolean | undefined;
-  /** For each value, its write time by the coordinator's clock and the actor that wrote it. */
+  /** The write time and the writer ID of each value. Times come from the coordinator's clock. */
   readonly written: readonly { readonly time: number; readonly actor: string }[];
   /**
-   * The expiry time of each value in milliseconds since 1970, Infinity for never. Undefined if a
-   * node of release 0.1.0 answered a `get`.
+   * The expiry time of each value in milliseconds since 1970, or Infinity for no expiry. Undefined
+   * if the `get` was served by a node that runs release 0.1.0.
    */
   readonly expiries?: readonly number[] | undefined;
   /** The request's timeline as JSON, if the `trace` option was set. */
@@ -138,7 +141,7 @@ export interface Found {
 }
 
 export interface Stored {
-  /** The causal context that covers this write and its input context. Use it for the next write. */
+  /** The causal context to pass to the next write. It covers this write and the replaced ones. */
   readonly context: Context;
   /** The number of replicas that had acknowledged the write when the coordinator replied. */
   readonly acks: number;
@@ -151,9 +154,9 @@ export interface ScanOptions {
   readonly prefix?: BytesInput | undefined;
   /** Maximum number of keys to return. Default: no limit. */
   readonly limit?: number | undefined;
-  /** Timeout per page. A scan reads at least one page per partition. Default: the client's. */
+  /** Timeout per page; each partition takes at least one page. Default: the client's timeout. */
   readonly timeoutMs?: number | undefined;
-  /** Ends the scan with ABORTED. */
+  /** Aborting the signal ends the scan with ABORTED. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -213,10 +216,10 @@ export interface Bucket {
     options?: GetOptions & PutOptions,
   ): Promise<Stored>;
   /**
-   * Adds the integer `by` (default 1) to the PN-Counter at the key, exactly once, and returns the
-   * total that this call saw. Concurrent calls may return the same total. An absent key is 0;
-   * any other value, an `lww` bucket or a `resolve` option is INVALID_ARGUMENT.
-   * The counter grows by about 20 bytes per client.
+   * Adds the integer `by` (default 1) to the key's PN-Counter, exactly once, and returns the new
+   * total. Concurrent calls may return the same total. An absent key counts as 0. Rejects with
+   * INVALID_ARGUMENT if the value is not a PN-Counter, the bucket uses `lww`, or `resolve` is set.
+   * The stored counter grows by about 20 bytes per client.
    */
   increment(key: BytesInput, by?: number, options?: GetOptions & PutOptions): Promise<number>;
   /**
@@ -268,19 +271,22 @@ export interface Client extends Bucket, AsyncDisposable {
    */
   createBucket(name: string, properties?: BucketProperties, options?: CallOptions): Promise<void>;
   /**
-   * Changes only the given properties. Rejects with BUCKET_UNKNOWN if the bucket was not created.
+   * Changes only the given properties. Rejects with BUCKET_UNKNOWN unless `createBucket` has
+   * created the bucket.
    */
   setBucket(name: string, properties: BucketProperties, options?: CallOptions): Promise<void>;
   /** Lists the created buckets and their properties, sorted by name. */
   buckets(options?: CallOptions): Promise<readonly BucketRecord[]>;
   /**
-   * Like `scan`, but yields every sibling with its expiry time. `allBuckets` fails with FORBIDDEN
-   * for a token limited to prefixes, and with PROTOCOL_UNSUPPORTED if the coordinator runs 0.1.0.
+   * Like `scan`, but yields every sibling with its expiry time. With `allBuckets`, the export fails
+   * with FORBIDDEN if the access token is limited to key prefixes, and with PROTOCOL_UNSUPPORTED if
+   * the coordinator runs release 0.1.0.
    */
   exportEntries(options?: ExportOptions): AsyncIterable<ExportedEntry>;
   /**
-   * Sorted names of the buckets that hold a value, created or not; "" is the default bucket.
-   * Scans all data, and fails like `exportEntries` with `allBuckets`.
+   * Returns the sorted names of all non-empty buckets, including those used without `createBucket`.
+   * The default bucket is named "". This call scans all data, and can fail with the same errors as
+   * `exportEntries` with `allBuckets`.
    */
   bucketsWithData(options?: Omit<ScanOptions, "limit">): Promise<string[]>;
   /**

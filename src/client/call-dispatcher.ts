@@ -30,7 +30,7 @@ const tickIntervalMs = 5;
 /** A longer gap between ticks means that the event loop stalled and replies may be unread. */
 const stallThresholdMs = 2 * tickIntervalMs;
 const attemptsMax = 12;
-/** Maximum number of other nodes to try after node-local errors. */
+/** Maximum retries of a call on other nodes after errors specific to one node, like DISK_FULL. */
 const failoversMax = 2;
 const backoffMsMin = 20;
 const backoffMsMax = 500;
@@ -39,7 +39,7 @@ export class CallDispatcher {
   readonly #connections: ConnectionSource;
   readonly #callsMax: number;
   readonly #hedging: Hedging;
-  /** All pending calls, unordered. An array with swap removal costs less per call than a Set. */
+  /** All pending calls, in no particular order. An array costs less per call than a Set. */
   readonly #calls: Call[] = [];
   /** Calls that wait for a usable connection, oldest first. */
   readonly #waitingCalls = new Set<Call>();
@@ -56,7 +56,7 @@ export class CallDispatcher {
     this.#hedging = new Hedging(options.connections, options.hedge);
   }
 
-  /** True if one more call would leave half of `callsMax` free. Limits scan prefetching. */
+  /** True if a new call would leave half of `callsMax` free. Scans prefetch only while true. */
   get hasSpareCapacity(): boolean {
     return 2 * (this.#calls.length + 1) <= this.#callsMax;
   }
@@ -257,7 +257,7 @@ export class CallDispatcher {
   }
 }
 
-/** Exponential backoff. Jitter keeps calls that failed together from retrying together. */
+/** Exponential backoff with jitter, so that failed calls do not all retry at the same time. */
 function backoffDelayMs(tries: number): number {
   return Math.min(backoffMsMax, backoffMsMin * 2 ** (tries - 1)) * (0.5 + Math.random() / 2);
 }

@@ -13,7 +13,7 @@ import type { NodeReply, ReplyListener } from "./connection.ts";
 
 export interface CallRequest {
   readonly command: Command;
-  /** The ring position that selects the owners. Undefined if any node can serve the request. */
+  /** The ring position that determines where the request is routed. Undefined means any node. */
   readonly position: Pick<Key, "high"> | undefined;
   /** The signed causal context of a write. */
   readonly token: Uint8Array | undefined;
@@ -23,7 +23,7 @@ export interface CallRequest {
   readonly signal: AbortSignal | undefined;
 }
 
-/** The part of `Connection` that calls use. */
+/** The subset of `Connection` that the call dispatcher needs. */
 export interface NodeConnection {
   /** Moving average of the reply latency. */
   readonly latencyMs: number;
@@ -44,7 +44,6 @@ export interface ConnectionSource {
   describeFailures(): ConnectFailure | undefined;
 }
 
-/** Describes why no node is reachable. */
 export interface ConnectFailure {
   readonly code: ClusterCode;
   /** The address and last error of each node. */
@@ -71,10 +70,10 @@ export interface Call {
   /** Position in the dispatcher's array of pending calls. */
   index: number;
   attemptCount: number;
-  /** Number of retries on another node after a node-local error. */
+  /** How often the call was retried on another node after an error in `nodeLocalCodes`. */
   failoverCount: number;
   nextAttemptAt: number;
-  /** True if a finished attempt may have been applied. */
+  /** True if an earlier attempt failed but may still have taken effect. */
   mayBeApplied: boolean;
   lastFailure: Failed | undefined;
 }
@@ -99,12 +98,16 @@ export function retryPolicyOf({ code }: Failed): RetryPolicy {
   return nodeLocalCodes.has(code) ? "elsewhere" : "none";
 }
 
-/** Maximum time by which a node's deadline precedes the client's, so its error arrives in time. */
+/**
+ * The node gets a deadline up to this much earlier than the client's deadline, so that the node's
+ * error reply arrives before the call times out.
+ */
 const replyMarginMsMax = 50;
 
 /**
- * Sets the remaining deadline, and marks a retried write so that replicas deduplicate it. Fields
- * are listed explicitly because a leading spread creates a new V8 hidden class per request.
+ * Copies the command for one attempt, with the remaining time as its deadline. A retried write is
+ * marked so that replicas deduplicate it. Fields are listed explicitly, because object spread would
+ * create a new V8 hidden class per request.
  */
 export function commandForAttempt(
   { request: { command }, attemptCount }: Call,
@@ -151,7 +154,7 @@ export function connectionLostFailure(call: Call, message: string): Failed {
   return { kind: "failed", code: "CONNECTION_LOST", message, applied, retryAfterMs: 0 };
 }
 
-/** Converts a failure reply to an error, with `applied: "maybe"` if any attempt is in doubt. */
+/** Converts a failure reply to an error. The error's `applied` field accounts for all attempts. */
 export function callFailedError(call: Call, { code, message, applied }: Failed): ClusterError {
   const knownCode = isClusterCode(code) ? code : "INTERNAL";
   const text = knownCode === code ? message : `${code}: ${message}`;

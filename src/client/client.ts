@@ -85,7 +85,7 @@ class ClusterClient extends ClusterBucket implements Client {
     this.#deps = deps;
   }
 
-  /** Resolves once the ring is known and the wait for the requested data centre has ended. */
+  /** Waits for the ring, and for up to `dcWaitMs` for a node in the requested data centre. */
   ready(): Promise<void> {
     return new Promise((resolve, reject) => {
       const settle = (error?: ClusterError): void => {
@@ -152,7 +152,7 @@ class ClusterClient extends ClusterBucket implements Client {
     const text = JSON.stringify(args);
     if (text.length > valueBytesMax / 4) {
       throw invalidArgument(
-        `arguments of ${name} have ${text.length} characters; the limit is ${valueBytesMax / 4}`,
+        `arguments of "${name}" have ${text.length} characters; the limit is ${valueBytesMax / 4}`,
       );
     }
     const { result } = await this.#deps.calls.run({
@@ -167,7 +167,7 @@ class ClusterClient extends ClusterBucket implements Client {
     try {
       return JSON.parse(result.json);
     } catch (cause) {
-      throw new ClusterError("INTERNAL", `the node's reply to ${name} is not JSON`, { cause });
+      throw new ClusterError("INTERNAL", `the node's reply to "${name}" is not JSON`, { cause });
     }
   }
 

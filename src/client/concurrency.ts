@@ -1,4 +1,4 @@
-/** Bounds the concurrency of `getMany`, which leaves capacity for other calls. */
+/** Maximum concurrent reads of one `getMany`. The limit leaves capacity for other calls. */
 
 const concurrencyMax = 256;
 

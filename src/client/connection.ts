@@ -23,7 +23,7 @@ export interface NodeReply {
   readonly token: Uint8Array | undefined;
 }
 
-/** The callbacks of one request. A request gets at most one callback. */
+/** The callbacks of one request. At most one of them is called, and only once. */
 export interface ReplyListener {
   onReply(reply: NodeReply): void;
   /** Called if the connection closes before the reply. The node may have executed the request. */
@@ -34,7 +34,7 @@ export interface ConnectionDeps {
   readonly headers: Readonly<Record<string, string>>;
   readonly tls: DialTls | undefined;
   readonly keepAlive: KeepAlive;
-  /** Reports a close. `code` is the node's error code, TLS_FAILED, or undefined (network error). */
+  /** Called on close. `code` is the node's error code or TLS_FAILED, if either applies. */
   onClose(reason: string, code: string | undefined): void;
   onRingUpdate(state: RingState, down: readonly number[]): void;
 }
@@ -48,7 +48,7 @@ export class Connection {
   readonly address: string;
   readonly #deps: ConnectionDeps;
   readonly #pendingRequests = new NumberTable<ReplyListener>();
-  /** Buffers outgoing messages. Replaced on open, when the protocol version is known. */
+  /** Buffers outgoing messages. It is recreated once the protocol version has been negotiated. */
   #frameWriter = new FrameWriter();
   readonly #socket: Socket;
   readonly #inFlightLimit = new RequestWindow();
@@ -108,16 +108,14 @@ export class Connection {
     return this.#minRoundTripMs;
   }
 
-  /** Estimates the latency of one more request, for routing. */
+  /** Estimates how long a new request would take. Routing prefers the lowest estimate. */
   expectedLatencyMs(now: number): number {
     const age = Math.max(0, now - this.#lastSampleAt) / latencyHalfLifeMs;
     const latencyMs = age < 1 ? this.#latencyMs : this.#latencyMs * 2 ** -age;
     return latencyMs * (1 + this.#pendingRequests.size);
   }
 
-  /**
-   * Sends a command with its signed causal context, `token`. Returns the ID to pass to `cancel`.
-   */
+  /** Sends a command and returns its request ID. `token` is the signed causal context. */
   send(command: Command, token: Uint8Array | undefined, listener: ReplyListener): number {
     this.#lastRequestId = (this.#lastRequestId % 0xffffffff) + 1;
     const request = this.#lastRequestId;

@@ -1,9 +1,9 @@
 /**
  * Client-side hedging: an overdue request is also sent to another node.
  *
- * This bounds latency when the coordinator itself freezes or fails without closing its connections,
- * which the coordinator's own read hedging cannot cover. A call then loses one hedge delay instead
- * of its whole timeout. Writes are safe to hedge because all attempts share one operation ID.
+ * A coordinator hedges its own reads, but that does not help if the coordinator itself hangs with
+ * its connections open. With client-side hedging, the call then waits for one hedge delay instead
+ * of timing out. Writes are safe to hedge because all attempts share one operation ID.
  */
 import { HedgeBudget } from "../core/base/hedge-budget.ts";
 import { hedgeOneIn } from "../core/base/limits.ts";
@@ -12,7 +12,7 @@ import type { Call, ConnectionSource, NodeConnection } from "./call.ts";
 /** A request is overdue after this multiple of its connection's mean latency. */
 const overdueLatencyFactor = 4;
 const hedgeDelayMsMin = 25;
-/** Bounds on how long a node may send nothing before its calls fail over to another node. */
+/** Calls fail over to another node if their node is silent for a time between these bounds. */
 const failoverDelayMsMin = 100;
 const failoverDelayMsMax = 1_000;
 /** A node counts as responsive if the client received data from it within this time. */
@@ -22,7 +22,7 @@ const avoidMsMin = 500;
 const concurrentAttemptsMax = 3;
 
 export class Hedging {
-  /** Limits the hedge rate. Calls and timer ticks refill it, so hedging works without new calls. */
+  /** Limits the rate of hedged requests. Every call and every timer tick adds to the budget. */
   readonly budget = new HedgeBudget(hedgeOneIn);
   readonly #connections: ConnectionSource;
   readonly #isEnabled: boolean;

@@ -1,14 +1,15 @@
 /**
- * Exact increments of PN-Counters. A counter merges by taking the maximum per writer, so a writer
- * that builds on a stale read of its own total loses increments. The client therefore remembers the
- * totals that it wrote, and takes a new writer name whenever a read shows different ones.
+ * Increments PN-Counters without losing counts. A merge keeps the highest total of each writer, so
+ * an increment is lost if the writer adds it to a stale total. The client therefore remembers the
+ * totals that it wrote. If a read returns different totals, the client switches to a new writer
+ * name.
  */
 import { invalidArgument } from "../errors.ts";
 import { fromSiblings } from "./crdt/crdt.ts";
 import { type PnCounter, pnCounter } from "./crdt/pn-counter.ts";
 import type { Update } from "./update.ts";
 
-/** Maximum counters that a client tracks. An evicted counter stays exact but gains a writer. */
+/** Maximum counters to track. After evicting one, the client uses a new writer name for it. */
 const countersMax = 100_000;
 
 export class Incrementer {

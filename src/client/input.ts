@@ -35,7 +35,7 @@ import type {
 import { Context } from "./context.ts";
 import { checkedTlsOptions } from "./tls.ts";
 
-/** Default limit on pending calls. It is high because callers often start a call per list item. */
+/** Default limit on pending calls. It is high because applications often start calls in bulk. */
 const callsMaxDefault = 32_768;
 
 type OptionNames<T> = Readonly<Record<keyof T, true>>;
@@ -136,7 +136,8 @@ export function checkedPrefix(input: BytesInput | undefined): Uint8Array {
 }
 
 /**
- * Validates a context locally. An oversized one would make the node close the shared connection.
+ * Validates a causal context before it is sent. An oversized context would make the node close the
+ * connection, which other calls share.
  */
 export function checkedContext(input: Context | undefined): Context | undefined {
   if (input === undefined) return undefined;
@@ -182,7 +183,7 @@ export function resolveConnectOptions(options: ConnectOptions) {
   if (dc !== undefined && typeof dc !== "string") {
     throw new TypeError(`dc must be a string, got ${describeType(dc)}`);
   }
-  // The token is sent in an HTTP header, where other characters are invalid or end the line.
+  // The token is sent in an HTTP header, so allow only printable ASCII characters.
   if (token !== undefined && !/^[\x21-\x7e]+$/.test(token)) {
     throw invalidArgument("token must consist of printable ASCII characters without spaces");
   }
@@ -229,7 +230,10 @@ export function checkedQuorum(name: "r" | "w", input: number | undefined): numbe
   throw new ClusterError("QUORUM_INVALID", message);
 }
 
-/** Converts a TTL to wire form (0 = no expiry). Rejects an input of 0, which may mean "expired". */
+/**
+ * Converts a TTL to its wire form, in which 0 means no expiry. An input of 0 is rejected, because
+ * the caller may have meant "already expired".
+ */
 export function toWireTtl(input: number | undefined): number | undefined {
   if (input === undefined) return undefined;
   if (input === Number.POSITIVE_INFINITY) return 0;
@@ -261,7 +265,7 @@ export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[]
   throw new ClusterError("TOO_MANY_SIBLINGS", `${problem}; merge some of them first`);
 }
 
-/** Returns a function that gives the ms left of `timeoutMs`, but at least `deadlineMsMin`. */
+/** Starts a countdown. The returned function gives the ms remaining, at least `deadlineMsMin`. */
 export function deadlineAfter(timeoutMs: number): () => number {
   const deadline = performance.now() + timeoutMs;
   return () => Math.max(deadlineMsMin, deadline - performance.now());

@@ -19,7 +19,7 @@ import {
   rankOwners,
 } from "./routing.ts";
 
-/** Up to this cluster size, the client connects to all members at once; above it, on first use. */
+/** In clusters up to this size, the client connects to all members in advance, not on demand. */
 const eagerMembersMax = 16;
 /** A connection that is silent for this long is pinged. */
 const keepAliveMs = 2_000;
@@ -118,8 +118,8 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   /**
-   * Fast path of `choose`, at a third of the cost of ranking all owners. Returns undefined if any
-   * owner is down, busy or avoided.
+   * Fast path of `choose`: finds the best owner in a third of the time needed to rank all owners.
+   * Returns undefined if any owner is down, is busy or was recently slow.
    */
   #bestOwner(owners: readonly NodeId[], preferred: NodeId, now: number): Connection | undefined {
     let best: Connection | undefined;
@@ -153,7 +153,7 @@ export class ConnectionPool implements ConnectionSource {
     };
   }
 
-  /** False while the requested data centre has a connection in progress and none established. */
+  /** False while the client is still opening its first connection to the requested data centre. */
   get isDcReady(): boolean {
     if (!this.#dcSelector.hasRequestedDc(this.#members)) return true;
     const connections = this.#members
@@ -179,8 +179,8 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   /**
-   * Returns usable connections in round-robin order, local data centre first. Routing `any` without
-   * a requested data centre keeps to the configured endpoints while one of them is usable.
+   * Returns usable connections in round-robin order, local data centre first. With `routing: "any"`
+   * and no requested data centre, returns only the configured endpoints if any of them is usable.
    */
   #roundRobin(): readonly Connection[] {
     const { endpoints, isAware } = this.#options;

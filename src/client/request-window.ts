@@ -7,9 +7,7 @@
  * the minimum latency of an interval, because one slow reply does not indicate a queue.
  */
 
-/**
- * Maximum in-flight requests per connection: just below the server's `clientLimits.inFlightMax`.
- */
+/** Maximum in-flight requests per connection. It is just below the server's limit of 1,024. */
 export const inFlightMax = 1_000;
 const inFlightMin = 64;
 const resizeIntervalMs = 100;

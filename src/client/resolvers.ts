@@ -18,9 +18,9 @@ export interface WrittenValue {
 export type Resolver = (siblings: readonly WrittenValue[]) => Uint8Array | undefined;
 
 /**
- * Last write wins. Ties go to the greater actor, then the greater bytes. The other values are
- * silently discarded and the order depends on clocks, so use it for data such as caches and
- * metrics.
+ * Last write wins. Ties are broken by the greater actor ID, then by the greater value. This
+ * resolver relies on clocks and silently discards the other values, so use it only for data such as
+ * caches and metrics.
  */
 export const lww: Resolver = (siblings) => {
   let last: WrittenValue | undefined;
@@ -53,7 +53,7 @@ const union: Resolver = (siblings) => {
   return encoder.encode(`[${[...elements].sort().join()}]`);
 };
 
-/** Serializes with sorted keys. Undefined if nesting is too deep or a number lost precision. */
+/** Returns JSON with sorted keys, or undefined if nesting is too deep or a number is inexact. */
 function canonicalJson(value: unknown, depth: number): string | undefined {
   if (depth === 0) return undefined;
   if (typeof value === "number" && !isLosslessNumber(value)) return undefined;

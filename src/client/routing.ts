@@ -16,7 +16,7 @@ export interface OwnersView {
 
 export interface RankedOwners {
   readonly live: readonly NodeId[];
-  /** Owners reported as down. They are still tried last, because the report may be wrong. */
+  /** Owners reported as down. They are tried as a last resort, because the report may be wrong. */
   readonly down: readonly NodeId[];
 }
 
@@ -52,7 +52,7 @@ interface Candidate {
   readonly avoidUntil: number;
 }
 
-/** Picks a connection. Prefers untried ones, then those not recently slow, then list order. */
+/** Picks a connection. Prefers one not tried yet, and secondly one that was not recently slow. */
 export function pickCandidate<T extends Candidate>(
   candidates: readonly T[],
   tried: readonly Candidate[],
@@ -81,7 +81,8 @@ export function pickPreferringLive<T extends Candidate>(
 }
 
 /**
- * Returns the nodes that most `views` list as down, so one isolated node cannot mislead routing.
+ * Returns the nodes that a majority of `views` report as down. Requiring a majority prevents one
+ * isolated node from misleading the client.
  */
 export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlySet<NodeId> {
   const votes = new Map<NodeId, number>();
@@ -89,7 +90,7 @@ export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlyS
   return new Set([...votes].filter(([, count]) => 2 * count > views.length).map(([node]) => node));
 }
 
-/** Minimum round-trip saving for a switch of data centre. The round trip must also halve. */
+/** The client switches data centre only if that halves the round trip and saves this many ms. */
 const switchMarginMs = 2;
 
 /**
@@ -114,7 +115,7 @@ export class DataCentreSelector {
     return members.some(({ dc }) => dc === this.#requestedDc);
   }
 
-  /** Reselects the data centre. `roundTripOf` gives a member's ms, or undefined if unreachable. */
+  /** Reselects the data centre. `roundTripOf` returns ms, or undefined for unreachable members. */
   update(members: readonly Member[], roundTripOf: (member: Member) => number | undefined): void {
     const distances = new Map<string, number>();
     for (const member of members) {

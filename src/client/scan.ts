@@ -44,7 +44,7 @@ export interface ClientDeps {
 interface ScanSpec {
   /** The bucket to scan, or undefined for all buckets. */
   readonly bucket: string | undefined;
-  /** When scanning all buckets, return one entry per bucket and page, without values. */
+  /** If true, each page lists one entry per bucket and no values. Only for scans of all buckets. */
   readonly namesOnly?: boolean;
   /** How many times a page that timed out is requested again. Default 0. */
   readonly retries?: number;
@@ -115,7 +115,7 @@ function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: K
   return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };
 }
 
-/** Rethrows a page error, translating a 0.1.0 node's "unknown command" to PROTOCOL_UNSUPPORTED. */
+/** Rethrows a scan error. Throws PROTOCOL_UNSUPPORTED if the node does not know `scan-buckets`. */
 function rethrowPageError(cause: unknown): never {
   if (!isClusterError(cause, "INVALID_ARGUMENT")) throw cause;
   if (!cause.message.includes("there is no command")) throw cause;
@@ -125,8 +125,8 @@ function rethrowPageError(cause: unknown): never {
 }
 
 /**
- * Prefetches the first page of upcoming partitions while the client has spare capacity. Round trips
- * dominate for small partitions: prefetching makes a scan of 600 keys four times as fast.
+ * Yields the entries of all partitions. While the client has spare capacity, it prefetches the
+ * first page of the next partitions. Prefetching makes a scan of 600 keys four times as fast.
  */
 async function* scanEntries<T>(
   { calls, ring }: ClientDeps,

@@ -33,7 +33,7 @@ import {
 } from "./input.ts";
 import { type ReadWriter, readOptions, type Update } from "./update.ts";
 
-/** Above this many keys, the session evicts the least recently used. */
+/** Maximum number of keys that a session tracks, with LRU eviction. */
 const keysMax = 10_000;
 
 export interface ClusterSessionDeps {
@@ -48,7 +48,7 @@ export interface ClusterSessionDeps {
 
 export class ClusterSession implements Session {
   readonly #deps: ClusterSessionDeps;
-  /** The contexts that later reads must include, by hex-encoded key. */
+  /** The causal contexts seen so far, by hex-encoded key. Later reads must cover these contexts. */
   readonly #contextsByKey = new Map<string, readonly Context[]>();
 
   constructor(deps: ClusterSessionDeps, token?: string) {

@@ -42,7 +42,7 @@ export function checkedTlsOptions(input: ConnectOptions["tls"]): DialTls | undef
   return { ca, cert, key, servername };
 }
 
-/** Requires a PEM block, because OpenSSL treats input without one as if the option were unset. */
+/** Returns `input` as PEM text. Throws if it is not PEM, which OpenSSL would silently ignore. */
 function checkedPem(name: string, input: BytesInput | undefined): string | undefined {
   if (input === undefined) return undefined;
   if (typeof input !== "string" && !(input instanceof Uint8Array)) {

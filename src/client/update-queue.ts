@@ -1,6 +1,6 @@
 /**
- * Serializes one client's updates of a key. Concurrent updates would create siblings, and two
- * changes to a CRDT under the same writer name would merge into one.
+ * Runs a client's updates of the same key one at a time. Concurrent updates would create siblings,
+ * and one of two concurrent CRDT changes under the same writer name would be lost.
  */
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
@@ -9,7 +9,7 @@ import { abortedError } from "./call.ts";
 interface QueuedUpdate {
   /** Identifies the bucket and key to update. */
   readonly name: string;
-  /** The longest wait for earlier updates of the key. */
+  /** How long this update may wait for earlier updates of the same key. */
   readonly waitMs: number;
   readonly signal: AbortSignal | undefined;
 }

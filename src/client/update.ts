@@ -33,7 +33,7 @@ export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
 }
 
-/** The object that an update reads and writes through: a bucket or a session. */
+/** The bucket or session that performs the reads and writes of an update. */
 export type ReadWriter = Pick<Bucket, "get" | "put">;
 type ChangeFunction = (values: Uint8Array[]) => BytesInput;
 /** Merges siblings without reapplying the update. Returns undefined if they cannot be merged. */
@@ -61,12 +61,11 @@ export class Update {
     this.#remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, deps.timeoutMs));
   }
 
-  /** Whether the bucket's last-write-wins resolver applies, which discards all siblings but one. */
+  /** Whether this update uses the last-write-wins resolver, which keeps only one sibling. */
   get isLww(): boolean {
     return this.#bucketResolver() === lww;
   }
 
-  /** Whether the caller merges siblings with a function of its own. */
   get hasCustomResolver(): boolean {
     return this.#options.resolve !== undefined;
   }
@@ -169,7 +168,7 @@ export class Update {
   async #existingExpiry(found: Found): Promise<Expiry> {
     const { signal } = this.#options;
     const ring = this.#deps.ring();
-    // A protocol 1 `get` returns no expiry times, so fall back to a scan, which does return them.
+    // Under cluster protocol 1, `get` returns no expiry times. Read them with a scan instead.
     const source = found.expiries
       ? found
       : await scanForKey(this.#deps, this.#key, this.#remainingMs, signal).catch(
@@ -198,7 +197,7 @@ function isContentionError(error: unknown): boolean {
   return error.code === "TOO_MANY_SIBLINGS" || error.code === "CONFLICT";
 }
 
-/** Returns the latest expiry time of the siblings or, with `isLww`, that of the newest sibling. */
+/** Returns the latest expiry time of all siblings. With `isLww`, only the newest sibling counts. */
 function expiryOf(found: Found, isLww: boolean): number {
   const values = writtenValues(found);
   const isRelevant = (i: number): boolean =>

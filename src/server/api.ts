@@ -14,9 +14,9 @@ export interface RunningNode extends AsyncDisposable {
   readonly clusterId: string;
   /** Membership state. A `joining` node serves no requests until its staged join is committed. */
   readonly state: Member["state"];
-  /** Resolves when the node is a member: immediately, unless it was started with `stage`. */
+  /** Resolves when the node is a member. Already resolved unless the node started with `stage`. */
   readonly joined: Promise<void>;
-  /** Resolves when the node has left the cluster or was removed. It can then be closed. */
+  /** Resolves when the node has left the cluster or was removed. The node can then be closed. */
   readonly left: Promise<void>;
   /**
    * Resolves with the error after the node has shut itself down: its disk failed (LOG_FAILED), its

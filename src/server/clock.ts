@@ -1,7 +1,7 @@
 /**
- * A monotonic clock that tracks wall time. It jumps forward if the wall clock is over 250 ms ahead,
- * as after a suspend or a correction. If the wall clock is behind, it runs 10% slower until the two
- * agree; otherwise a node started with a fast clock would stay ahead until restarted.
+ * A monotonic clock that follows the wall clock. It jumps forward if the wall clock is over 250 ms
+ * ahead, for example after a suspend. If the wall clock is behind, this clock runs 10% slower until
+ * the two agree. Without the slowdown, this clock would stay ahead until the node restarts.
  */
 import { randomBytes } from "node:crypto";
 import type { Actor, Millis } from "../core/base/ids.ts";
@@ -30,7 +30,7 @@ export class NodeClock {
     return this.#timeAtSync + (this.#readElapsedMs() - this.#elapsedAtSync) * this.#rate;
   }
 
-  /** Adjusts towards the wall clock. Called once per tick. */
+  /** Corrects this clock towards the wall clock. The driver calls this once per tick. */
   syncToWallClock(): void {
     const elapsed = this.#readElapsedMs();
     const time = this.#timeAtSync + (elapsed - this.#elapsedAtSync) * this.#rate;
@@ -43,7 +43,7 @@ export class NodeClock {
 
 let lastActorAt = 0;
 
-/** A process-unique actor ID: a 42-bit time in ms, so dots sort by age, and 22 random bits. */
+/** Returns a new actor ID: a 42-bit time in ms, then 22 random bits. IDs therefore sort by age. */
 export function newActor(): Actor {
   lastActorAt = Math.max(Date.now(), lastActorAt + 1);
   const randomBits = randomBytes(3).readUIntBE(0, 3) & 0x3fffff;

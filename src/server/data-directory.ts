@@ -37,7 +37,10 @@ export async function openNodeEngine(settings: Settings): Promise<Engine> {
   }
 }
 
-/** Reads the node's identity: undefined in a new directory. Rejects for an embedded database. */
+/**
+ * Reads the node's identity, or returns undefined for a new directory. Rejects if the directory
+ * holds a database that was not created by a cluster node.
+ */
 export async function readIdentity(engine: Engine, path: string): Promise<Identity | undefined> {
   await ensureStoreFormat(engine);
   const bytes = await engine.get(metaKey(identityRecordName));

@@ -32,12 +32,12 @@ export interface DriverDeps {
   downChanged(nodes: readonly NodeId[]): void;
 }
 
-/** Used to schedule microtasks with `then`, which avoids the 1 µs overhead of `queueMicrotask`. */
+/** Calling `then` on this promise schedules a microtask 1 µs faster than `queueMicrotask` does. */
 const resolvedPromise = Promise.resolve();
 
 export class Driver {
   readonly #deps: DriverDeps;
-  /** Events raised while another is being handled. The core is not reentrant. */
+  /** Events wait here while the core handles another event, because the core is not reentrant. */
   readonly #eventQueue: Event[] = [];
   #isHandlingEvent = false;
   readonly #logRefusal: (refused: { readonly what: string; readonly why: string }) => void;
@@ -213,10 +213,10 @@ export class Driver {
 /** Tick intervals. An idle node ticks less often, because wake-ups dominate its CPU use. */
 const activeTickMs = 10;
 const idleTickMs = 50;
-/** Ticks without activity before switching to `idleTickMs`. */
+/** The node switches to `idleTickMs` after this many ticks without activity. */
 const ticksUntilIdle = 100;
 
-/** Message kinds that idle nodes also exchange. Sending one does not shorten the tick interval. */
+/** Even idle nodes send these kinds of message, so sending one does not count as activity. */
 const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
   "ping",
   "pong",
@@ -236,7 +236,7 @@ class Ticker {
   #intervalMs = 0;
   #ticksSinceActivity = 0;
 
-  /** `tick` is called on every tick, with the time until the next tick as `everyMs`. */
+  /** Calls `tick` periodically. `everyMs` is the time until the next call. */
   constructor(tick: (everyMs: Millis) => void) {
     this.#tick = tick;
   }

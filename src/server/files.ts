@@ -8,7 +8,7 @@ import { invalidConfig, parseSettingsJson } from "./config/config.ts";
 
 /** The lowest open-file limit accepted: enough for the SSTables and a few hundred connections. */
 const openFilesMin = 1024;
-/** Forbidden on secret files. Group read is allowed, because Kubernetes mounts secrets as 0440. */
+/** Secret files must not be world-readable. Group read is allowed for Kubernetes (mode 0440). */
 const worldRead = 0o004;
 const othersWrite = 0o022;
 const groupAndWorldAccess = 0o077;
@@ -18,7 +18,7 @@ const fileBytesMax = 4 << 20;
 export function prepareDirectory(path: string): void {
   try {
     makeDirectory(path, 0o700);
-    // Change the mode only of an empty directory, so that no user loses access to existing files.
+    // Restrict permissions only if the directory is empty, so no user loses access to old files.
     if (readdirSync(path).length === 0) chmodSync(path, 0o700);
   } catch (cause) {
     const message = `cannot use ${path} as a data directory: ${messageOf(cause)}`;
@@ -75,7 +75,7 @@ function checkPermissions(path: string, forbiddenBits: number, reason: string, s
   throw new ClusterError("INSECURE_PERMISSIONS", message);
 }
 
-/** Throws at startup if the open-file limit is so low that flushes or accepts could fail later. */
+/** Throws if the open-file limit is too low for the node's SSTables and connections. */
 export function checkOpenFileLimit(): void {
   let limits: string;
   try {

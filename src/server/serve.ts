@@ -12,7 +12,7 @@ export async function serveNode(
   flags: Readonly<Record<string, unknown>>,
 ): Promise<RunningNode> {
   const file = configPath === undefined ? {} : readConfigFile(configPath);
-  // Unlike an embedded node, a standalone server logs by default.
+  // `kvctl serve` logs by default, unlike `startNode`.
   const config = mergeConfigSources({ file: { logLevel: "info", ...file }, environment, flags });
   // The cast is safe because startNode validates the configuration before using it.
   return startNode(config as unknown as NodeConfig);

@@ -1,6 +1,6 @@
 /**
- * Maps 8-byte actor IDs to indexes, which take 1 or 2 bytes in a record. A new actor's entry is
- * added to every batch that refers to it, until one such batch is known to have been written.
+ * Maps 8-byte actor IDs to indexes, which take 1 or 2 bytes in a record. Until a new actor is known
+ * to be saved, every write batch that uses the actor also writes its table entry.
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import type { Actor } from "../core/base/ids.ts";
@@ -53,7 +53,7 @@ export class ActorTable implements ActorIndex {
     return this.#actors[index];
   }
 
-  /** Returns the indexes to save in the same batch as the record that was just encoded. */
+  /** Returns the unsaved actor indexes in the last encoded record. Save them in the same batch. */
   takeUnsavedIndices(): readonly number[] {
     if (this.#referencedIndices.size === 0) return noIndices;
     const referenced = [...this.#referencedIndices];

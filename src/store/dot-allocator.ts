@@ -1,11 +1,11 @@
 /**
- * Allocates dots. A dot implies all earlier writes of its actor to the same key, so an actor is
- * valid for a partition only while the node has everything that the actor wrote there. The actor is
- * renewed when the partition is dropped or regained, hints are handed off, or a write fails.
- * Partitions with the same number of renewals share an actor.
+ * Allocates dots. A dot implies all earlier writes of its actor to the same key. A node may
+ * therefore use an actor for a partition only while it stores all of that actor's writes there. The
+ * node switches to a new actor when it drops or regains the partition, hands off hints, or fails a
+ * write. Partitions that have switched equally often share an actor.
  *
- * Each role (owner, or fallback for one set of targets) stores different data and so has separate
- * actors. The allocator's state is never loaded from disk.
+ * A node uses separate actors as an owner and as a fallback for each set of owners, because it
+ * stores different data in each role. The allocator's state is never loaded from disk.
  */
 import { assert } from "../../native-free-engine/base/assert.ts";
 import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
@@ -13,13 +13,13 @@ import type { Dot } from "../core/versions/versions.ts";
 
 interface ActorCounters {
   readonly actor: Actor;
-  /** The last counter per partition. Not a Float64Array, whose values V8 would heap-allocate. */
+  /** The last counter used in each partition. A Float64Array would make V8 box the values. */
   readonly counters: number[];
 }
 
 interface WriterRole {
   readonly targets: readonly NodeId[];
-  /** How often each partition has switched to a new actor. The count indexes `actors`. */
+  /** How often each partition has switched to a new actor. Each count is an index into `actors`. */
   readonly renewalCounts: Uint32Array;
   readonly actors: (ActorCounters | undefined)[];
 }
@@ -36,7 +36,7 @@ export class DotAllocator {
     this.#ownerRole = this.#createRole([]);
   }
 
-  /** Returns an unused dot. `targets` lists the owners that a hint is for; empty on an owner. */
+  /** Returns an unused dot. `targets` lists the owners for a hinted write, or else is empty. */
   nextDot(partition: Partition, targets: readonly NodeId[]): Dot {
     const role = this.#roleOf(targets);
     const renewals = role.renewalCounts[partition];
@@ -50,12 +50,12 @@ export class DotAllocator {
     return { actor, counter: counters[partition]! };
   }
 
-  /** Switches the partition to a new actor, because the node may lack writes of the current one. */
+  /** Switches the partition to a new actor. Call this if writes of the old actor may be missing. */
   renewActor(partition: Partition, targets: readonly NodeId[]): void {
     this.#roleOf(targets).renewalCounts[partition]! += 1;
   }
 
-  /** Switches to new actors for hinted writes to `target`, after hints for it were deleted. */
+  /** Switches to new actors for hinted writes to `target`. Call this after deleting such hints. */
   renewFallbackActors(partition: Partition, target: NodeId): void {
     for (const role of this.#fallbackRoles.values()) {
       if (role.targets.includes(target)) role.renewalCounts[partition]! += 1;

@@ -18,7 +18,7 @@ class PartitionGcStats {
   tombstoneCount = 0;
   /** The earliest time at which GC can remove an expired sibling, or 0 for never. */
   earliestExpiryAt: Millis = 0;
-  /** One flag per Merkle leaf, set if a key in it may have causal metadata or an expiry. */
+  /** One flag per Merkle leaf, set if the leaf may hold causal metadata or expiring values. */
   markedLeaves: Uint8Array | undefined = undefined;
 }
 
@@ -52,8 +52,8 @@ export class GcStatistics {
   }
 
   /**
-   * Returns the Merkle leaves that GC must sweep, and clears their marks. The sweep must pass each
-   * key that it leaves unchanged to `markIfCollectable`, so that later sweeps still find the key.
+   * Returns the Merkle leaves that GC must sweep, and clears their marks. The sweep must call
+   * `markIfCollectable` for every unchanged key, so that later sweeps still find the key.
    */
   takeMarkedLeaves(partition: Partition): readonly number[] {
     const stats = this.#byPartition[partition];
@@ -67,9 +67,7 @@ export class GcStatistics {
     return marked;
   }
 
-  /**
-   * Marks the key's Merkle leaf for a GC sweep if the key has causal metadata or an expiry time.
-   */
+  /** Marks the key's Merkle leaf for GC if the key has causal metadata or an expiry time. */
   markIfCollectable(key: Key, versions: Versions): void {
     const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
     if (stats === undefined) return;
@@ -102,7 +100,7 @@ function recordCounter({ newestCounters }: PartitionGcStats, actor: Actor, count
   if ((newestCounters.get(actor) ?? 0) < counter) newestCounters.set(actor, counter);
 }
 
-/** The earliest time at which GC can remove one of the siblings as expired, or 0 for never. */
+/** Returns the earliest time at which GC can remove an expired sibling, or 0 for never. */
 function earliestCollectableAt({ siblings }: Versions): Millis {
   let first = 0;
   for (const sibling of siblings) {

@@ -13,11 +13,14 @@ import type { ActorTable } from "./actor-table.ts";
 import { metaKey } from "./keyspace.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
 
-/** A partition's GC state. Every write reads it, so avoid spread copies, which V8 reads slowly. */
+/**
+ * A partition's GC state. Every write reads this object, so do not create it with object spread: V8
+ * reads such objects more slowly.
+ */
 interface WatermarkState {
   readonly watermark: GcWatermark;
   readonly promised: number;
-  /** A watermark that is being installed. It already filters stale incoming data. */
+  /** The watermark being installed. Incoming data is already filtered against this watermark. */
   readonly pending: GcWatermark | undefined;
 }
 
@@ -31,7 +34,7 @@ export class GcWatermarks {
   readonly #actors: ActorTable;
   readonly #states = new Map<Partition, WatermarkState>();
 
-  /** Loads all watermarks. Skips a corrupt record, which makes the node rebuild that partition. */
+  /** Loads all watermarks. If one is corrupt, it is skipped and the node rebuilds the partition. */
   static async load(engine: Engine, actors: ActorTable, partitions: number): Promise<GcWatermarks> {
     const watermarks = new GcWatermarks(engine, actors);
     for (let partition = 0; partition < partitions; partition++) {
@@ -66,7 +69,7 @@ export class GcWatermarks {
     this.#states.set(partition, { watermark, promised, pending });
   }
 
-  /** Sets the watermark immediately. Resolves when it and all earlier writes are durable. */
+  /** Sets the watermark in memory now. Resolves once it is durable, along with earlier writes. */
   install(partition: Partition, watermark: GcWatermark): Promise<void> {
     const { promised } = this.#stateOf(partition);
     return this.#save(partition, { watermark, promised, pending: undefined });

@@ -1,6 +1,6 @@
 /**
- * Counts hinted keys and bytes per target. The startup scan and new writes can update the counts in
- * any order, because the scan reads a snapshot that excludes those writes.
+ * Counts the stored hints and their bytes per target node. The startup scan and new writes can
+ * update the counts in any order, because the scan reads a snapshot that excludes those writes.
  */
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
@@ -9,7 +9,7 @@ import { decodeRecordKey } from "./keyspace.ts";
 interface TargetCounts {
   keyCount: number;
   bytes: number;
-  /** Hint writes in flight, which a scan may miss. */
+  /** The number of hint writes in flight. A concurrent scan may miss these hints. */
   pendingWrites: number;
   totalWrites: number;
   /** A lower bound on the engine keys of the target's hints, if one is known. */
@@ -63,7 +63,7 @@ export class HintCounts {
     return this.#byPartition[partition] !== 0;
   }
 
-  /** The start key for a scan of the target's hints. It skips hints deleted after handoff. */
+  /** Returns the key at which a scan of the target's hints can start, to skip deleted hints. */
   lowerBound(target: NodeId): Uint8Array | undefined {
     return this.#countsByTarget.get(target)?.lowerBound;
   }

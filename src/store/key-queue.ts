@@ -17,7 +17,7 @@ export interface CachedRecord {
   versions: Versions;
   /** The digest of `versions`. Undefined if the record is absent. */
   digest: Hash | undefined;
-  /** The encoded size, or 0 if the record is absent. */
+  /** The record's encoded size, or 0 if the record is absent. */
   bytes: number;
   /** The latest write of this record since it was cached. */
   pendingWrite: PendingCommit | undefined;
@@ -46,9 +46,7 @@ const queuedTasksPerKeyMax = 1_024;
 
 export class KeyQueue {
   readonly #deps: KeyQueueDeps;
-  /**
-   * The state of each active key, by the low 32 bits of its hash. Colliding keys share an array.
-   */
+  /** The state of each active key, indexed by the low 32 bits of the key's hash. */
   readonly #keyStates = new NumberTable<KeyState[]>();
   #queuedTaskCount = 0;
   #idleWaiters: (() => void)[] = [];
@@ -143,7 +141,7 @@ export class KeyQueue {
 
   #onWriteComplete(state: KeyState, failure: unknown): void {
     state.writesInFlight -= 1;
-    // Later writes may have built on the failed one, so reload the key before running more tasks.
+    // Cached records may include the failed write, so reload the key before running more tasks.
     if (failure !== undefined) state.needsReload = true;
     if (state.needsReload) this.#runTasks(state);
     else this.#evictIfIdle(state);

@@ -21,7 +21,7 @@ export const kindActor = 2;
 export const kindData = 3;
 export const kindHint = 4;
 
-/** Pass this in place of a hint's target node ID to select the node's own data record of a key. */
+/** The `target` value that selects this node's own data record instead of a hint record. */
 export const selfTarget: NodeId = 0;
 
 export interface EngineKeyRange {
@@ -30,13 +30,13 @@ export interface EngineKeyRange {
 }
 
 const userKeyBytesMax = 9 + bucketBytesMax + keyBytesMax;
-/** A length byte above every bucket name length. It sorts after all keys with the same token. */
+/** Exceeds every bucket name length, so a range bound with it sorts after all keys of a token. */
 const afterAllBuckets = 0xff;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
-// One reused buffer with a cached view per length. Allocating an array per key would cost more than
-// the engine's copy of the key.
+// All keys are encoded into this buffer, and one view is cached per key length. Allocating an array
+// for each key would take longer than the engine takes to copy the key.
 const scratch = new Uint8Array(5 + userKeyBytesMax);
 const scratchViews: Uint8Array[] = [];
 
@@ -108,7 +108,7 @@ export function rangeOfPartition(partition: Partition, partitions: number): Engi
   );
 }
 
-/** Returns the key range of the hints for `target`. Node IDs are small, so `target + 1` fits. */
+/** Returns the key range of the hints for `target`. `target + 1` cannot overflow: IDs are small. */
 export function rangeOfHints(target: NodeId): EngineKeyRange {
   const gte = Uint8Array.of(kindHint, 0, 0, 0, 0);
   const lt = gte.slice();
@@ -117,7 +117,7 @@ export function rangeOfHints(target: NodeId): EngineKeyRange {
   return { gte, lt };
 }
 
-/** Writes to the scratch buffer and returns the end offset. */
+/** Encodes `key` into the scratch buffer at `offset`. Returns the end offset. */
 function writeUserKey(offset: number, key: Key): number {
   const { bytes, bucket } = key;
   assert(bytes.length <= keyBytesMax, "key exceeds keyBytesMax");

@@ -1,7 +1,7 @@
 /**
- * Marks a restored or salvaged directory as possibly missing data. The node then rebuilds its
- * replicas before it reports keys as absent, relearns its incarnations from peers, and runs vote
- * recovery.
+ * Marks a restored or salvaged directory as possibly missing data. On its next start, the node
+ * recovers its restart history and its Paxos votes from peers. It also rebuilds its replicas before
+ * it reports any key as absent.
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import { allVotesLostRecord, voteRecoveryRecordName } from "../core/consensus/vote-recovery.ts";

@@ -14,11 +14,9 @@ export class MerkleTrees {
   readonly #trees: readonly MerkleTree[];
   /** The startup scan has finished all partitions below this index. */
   #scannedCount = 0;
-  /**
-   * Pending GC rewrites per partition. Anti-entropy must not use a tree that is being rewritten.
-   */
+  /** The number of pending GC rewrites per partition. Anti-entropy skips these partitions. */
   readonly #rewriteCounts = new Map<Partition, number>();
-  /** Partitions with incomplete trees, because the startup scan found corruption. */
+  /** Partitions whose Merkle trees are incomplete because the startup scan found corruption. */
   readonly #damagedPartitions = new Set<Partition>();
 
   constructor(partitions: number) {

@@ -29,7 +29,7 @@ import { detectStoreFormat, unsupportedVersionError } from "./store-format.ts";
 export interface UserEntry {
   readonly bucket: string;
   readonly key: Uint8Array;
-  /** Siblings, in the order of their dots; oldest first in a last-write-wins bucket. */
+  /** The sibling values, sorted by dot. A last-write-wins bucket sorts them oldest first. */
   readonly values: readonly Uint8Array[];
   /** Expiry time of each value in Unix milliseconds; undefined for never. */
   readonly expiries: readonly (number | undefined)[];
@@ -46,7 +46,7 @@ export class NodeDirectory {
   readonly #actors: ActorTable;
   readonly #now: number;
 
-  /** Opens a reader that omits values expired at `now`. Rejects an unsupported store version. */
+  /** Opens a reader that omits expired values. Rejects if the store version is unsupported. */
   static async open(engine: Engine, now: number): Promise<NodeDirectory> {
     const format = await detectStoreFormat(engine);
     if (format.kind === "other-version") throw unsupportedVersionError(format.version);

@@ -22,7 +22,7 @@ export function isFatal(error: unknown): boolean {
   return !(isEngineError(error) && nonFatal.includes(error.code));
 }
 
-/** Delivers outcomes in order from one shared microtask, so that callers are never re-entered. */
+/** Delivers outcomes in order from a microtask, so that no callback runs synchronously. */
 export class OutcomeQueue {
   #pendingDeliveries: (OutcomeCallback | StoreOutcome)[] = [];
 

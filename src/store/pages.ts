@@ -1,4 +1,4 @@
-/** Range reads: pages of a partition or of a target's hints, Merkle leaves, and keys by token. */
+/** The store's range reads. They select records by partition, hint target, Merkle leaf or token. */
 
 import { compare } from "../../native-free-engine/base/bytes.ts";
 import type { Pair, Scan } from "../../native-free-engine/index.ts";
@@ -26,7 +26,7 @@ import type { StoreContext } from "./store-context.ts";
 /** Called for each scanned entry. Returns false to stop the scan. */
 type EntryVisitor = (entry: Entry, pair: Pair) => boolean;
 
-/** Entries per engine read. Scans of small ranges start at `scanBatchMin` and double. */
+/** Maximum entries per engine read. For small ranges, the size doubles from `scanBatchMin` up. */
 const scanBatchMax = 64;
 const scanBatchMin = 2;
 
@@ -95,7 +95,7 @@ export class PageReader {
     }
   }
 
-  /** Scans small ranges with one iterator, because opening one costs more than a few reads. */
+  /** Scans several ranges with a shared iterator. A new iterator costs more than a few reads. */
   async #scanRanges(
     partition: Partition,
     ranges: readonly EngineKeyRange[],
@@ -145,7 +145,7 @@ export class PageReader {
   }
 }
 
-/** Returns a visitor that fills `page` up to its bounds. The first entry may exceed `bytesMax`. */
+/** Returns a visitor that adds entries to `page` until it reaches `bytesMax` or `limit` entries. */
 function pageFiller(
   page: Entry[],
   bytesMax: number,

@@ -20,7 +20,7 @@ export class PendingCommit {
     );
   }
 
-  /** Calls back immediately if the write has already completed. */
+  /** Calls `callback` when the write completes, or immediately if it has already completed. */
   onComplete(callback: CommitCallback): void {
     if (this.#callbacks === undefined) callback(this.#failure);
     else this.#callbacks.push(callback);

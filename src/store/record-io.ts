@@ -48,7 +48,7 @@ export class RecordReader {
   }
 
   varint(): number {
-    // Decode two 28-bit halves. A floating-point multiplication per byte takes twice as long.
+    // Decode two 28-bit halves. Multiplying in floating point per byte would take twice as long.
     const low = this.#read28Bits();
     if (!this.#varintContinues) return low;
     const value = low + this.#read28Bits() * 0x10000000;
@@ -100,7 +100,7 @@ export class RecordReader {
 }
 
 const initialBufferBytes = 64 << 10;
-/** The largest buffer that the writer keeps for reuse once records are small again. */
+/** The writer releases a buffer above this size as soon as a record fits within this size. */
 const retainedBufferBytesMax = 4 << 20;
 
 export class RecordWriter {
@@ -129,15 +129,15 @@ export class RecordWriter {
     this.#offset += 4;
   }
 
-  /** Writes 7 bits per byte, least significant first. */
+  /** Writes a varint: 7 bits per byte, least significant bits first. */
   varint(value: number): void {
     if (value >= 0 && value < 4294967296) {
       this.#offset = writeVarint(this.#buffer, this.#offset, value);
       return;
     }
     assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, "varint must be between 0 and 2^53 - 1");
-    // Split at 28 bits so that both halves fit bitwise operators. Every timestamp takes this path,
-    // and a division per byte takes three times as long.
+    // Split the value at 28 bits, so that 32-bit operators work on both halves. Every timestamp
+    // takes this path, and one division per byte would take three times as long.
     const low = value % 0x10000000;
     const buffer = this.#buffer;
     const offset = this.#offset;

@@ -1,6 +1,6 @@
 /**
- * Reads and writes data and hint records. Each write synchronously updates the Merkle tree and GC
- * statistics, or the hint counts.
+ * Reads and writes data records and hint records. A data write synchronously updates the Merkle
+ * tree and the GC statistics. A hint write synchronously updates the hint counts.
  */
 
 import { valueBytesMax, type WriteOptions } from "../../native-free-engine/index.ts";
@@ -30,9 +30,7 @@ export interface RecordStoreDeps extends StoreContext {
   readonly keepTimes: boolean;
 }
 
-/**
- * Options that let tombstones and record-shrinking writes proceed on a full disk, to free space.
- */
+/** Allows a write on a full disk. Used for tombstones and for writes that shrink a record. */
 const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
 const absentRecord: RecordState = { versions: noVersions, digest: undefined, bytes: 0 };
 
@@ -124,7 +122,7 @@ export class RecordStore {
     return commit;
   }
 
-  /** Returns the `PendingCommit` for an engine write. All writes of a group commit share one. */
+  /** Returns the `PendingCommit` of the group commit that contains an engine write. */
   #trackCommit(promise: Promise<void>): PendingCommit {
     if (this.#lastCommit?.promise !== promise) {
       this.#lastCommit = new PendingCommit(promise);
@@ -135,7 +133,7 @@ export class RecordStore {
     return this.#lastCommit;
   }
 
-  /** Updates the cached record and the trees and counts derived from it. */
+  /** Applies a change to the cached record, and to the Merkle tree and GC or hint counts. */
   #applyChange(key: Key, cached: CachedRecord, next: RecordState): void {
     if (cached.target === selfTarget) {
       this.#deps.trees.replaceDigest(key, cached.digest, next.digest);

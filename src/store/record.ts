@@ -30,7 +30,7 @@ const hasVector = 1;
 const hasDots = 2;
 const hasOperations = 4;
 const isSingleSibling = 8;
-/** The header holds the flags of a single sibling, shifted left by this many bits. */
+/** If a record has one sibling, the header byte stores the sibling's flags at this bit offset. */
 const singleFlagsShift = 4;
 const siblingHasOperation = 1;
 const siblingExpires = 2;
@@ -40,8 +40,8 @@ const reader = new RecordReader();
 const noDots: readonly Dot[] = [];
 
 /**
- * Encodes a key's versions into a view that the next call overwrites. With `keepTimes`, the record
- * includes the time of each version vector entry.
+ * Encodes a key's versions. The next call overwrites the returned bytes. With `keepTimes`, the
+ * record includes the time of each version vector entry.
  */
 export function encodeRecord(
   versions: Versions,
@@ -110,7 +110,7 @@ function writeDot({ actor, counter }: Dot, actors: ActorIndex): void {
   writer.varint(counter);
 }
 
-/** Writes the operation IDs with delta-encoded times, which shrinks a time from 7 bytes to 2. */
+/** Writes the operation IDs. Delta encoding shrinks each timestamp from 7 bytes to about 2. */
 function writeOperations(operations: Operations): void {
   writer.varint(operations.length);
   let previousAt = 0;

@@ -1,6 +1,6 @@
 /**
- * The `store` metadata record. It holds the format version and distinguishes a node's data
- * directory from an embedded database.
+ * The `store` metadata record holds the format version. Only cluster nodes write this record, so a
+ * database that an application created with `openEngine` does not have it.
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
@@ -10,14 +10,14 @@ import { kindMeta, metaKey } from "./keyspace.ts";
 
 const formatRecordName = "store";
 const magic = "everwrite-store";
-/** The store version under cluster protocol 1, which release 0.1.0 reads. */
+/** The store version written under cluster protocol 1. Release 0.1.0 can read this version. */
 const versionMin = 2;
-/** The store version under cluster protocol 2. It changes only the encoding of the saved ring. */
+/** The store version written under cluster protocol 2. Only the encoding of the ring differs. */
 const versionMax = 3;
 
 export type StoreFormat =
   | { readonly kind: "store" }
-  /** The engine contains at most node metadata. */
+  /** The database is empty or contains only node metadata. */
   | { readonly kind: "empty" }
   | { readonly kind: "other" }
   | { readonly kind: "other-version"; readonly version: string };
@@ -38,13 +38,16 @@ export async function detectStoreFormat(engine: Engine): Promise<StoreFormat> {
   return { kind: pairs.length === 0 ? "empty" : "other" };
 }
 
-/** Whether the engine holds a node's data, which only a node may modify. */
+/** Whether the database belongs to a cluster node. Other programs must not modify it. */
 export async function isNodeDirectory(engine: Engine): Promise<boolean> {
   const { kind } = await detectStoreFormat(engine);
   return kind === "store" || kind === "other-version";
 }
 
-/** Writes the format record to an empty engine. Rejects other data or an unsupported version. */
+/**
+ * Writes the format record if the database is empty. Rejects if the database was not created by a
+ * cluster node or has an unsupported store version.
+ */
 export async function ensureStoreFormat(engine: Engine): Promise<void> {
   const format = await detectStoreFormat(engine);
   if (format.kind === "empty") {
@@ -59,8 +62,8 @@ export async function ensureStoreFormat(engine: Engine): Promise<void> {
 }
 
 /**
- * The writes that save an encoded ring, for one atomic batch. They set the store version too, so a
- * release that cannot decode the ring reports FORMAT_TOO_NEW instead of CORRUPTION.
+ * Returns the batch of writes that saves an encoded ring. The batch also sets the store version, so
+ * that an older release reports FORMAT_TOO_NEW instead of CORRUPTION.
  */
 export function ringWrites(ring: Uint8Array): Parameters<Engine["batch"]>[0] {
   const version = savedRingVersion(ring) === 1 ? versionMin : versionMax;

@@ -46,7 +46,7 @@ export interface StoreOptions {
   readonly checkpoint?: (
     name: string,
   ) => Promise<{ readonly path: string; readonly bytes: number }>;
-  /** Maximum bytes of hints per target. Default: 1 GiB. */
+  /** Maximum total size of the hints stored for one unreachable node. Default: 1 GiB. */
   readonly hintBytesMax?: number;
   /** Maximum version vector entries. Truncation can cause false conflicts. Default: no limit. */
   readonly vectorEntriesMax?: number;
@@ -77,7 +77,7 @@ export class Store {
   #hasFailed = false;
   #isClosed = false;
 
-  /** Opens the store. Rejects for an embedded database or an unsupported store version. */
+  /** Opens the store. Rejects if `ensureStoreFormat` does not accept the database. */
   static async open(options: StoreOptions): Promise<Store> {
     await ensureStoreFormat(options.engine);
     const { engine, partitions } = options;
@@ -120,8 +120,8 @@ export class Store {
   }
 
   /**
-   * Runs `work` and passes its outcome to `done`. An accepted `write` calls `done` twice: with
-   * `written` once applied in memory, then with `durable` or a failure.
+   * Runs `work` and passes its outcome to `done`. An accepted `write` has two outcomes: first
+   * `written`, when it is applied in memory, and then `durable` or a failure.
    */
   run(work: StoreWork, done: OutcomeCallback): void {
     try {
@@ -246,14 +246,14 @@ export class Store {
     return versions;
   }
 
-  /** Reports the store's size. Includes hints, because excluding them requires a memtable sort. */
+  /** Reports the store's size, including hints. Excluding hints would require a memtable sort. */
   #measureSize(): StoreOutcome {
     const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
     const bytes = levels.reduce((sum, level) => sum + level.bytes, memtableBytes);
     return { kind: "measured", bytes, diskFull };
   }
 
-  /** The checkpoint includes every write acknowledged before this call. */
+  /** Creates a checkpoint that includes every write acknowledged before this call. */
   async #createCheckpoint(name: string): Promise<StoreOutcome> {
     if (this.#checkpoint === undefined) {
       throw new ClusterError("INVALID_ARGUMENT", "checkpoints are not enabled on this node");
@@ -267,8 +267,9 @@ export class Store {
   }
 
   /**
-   * Saves a metadata record. Always syncs, because votes and epochs must survive a power cut. Uses
-   * reserved disk space, because adding a node, which saves a ring, may be the fix for a full disk.
+   * Saves a metadata record. The write is always synced, because Paxos votes and epochs must
+   * survive a power failure. It may use reserved disk space, so that an operator can still add a
+   * node when the disk is full.
    */
   async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
@@ -282,7 +283,7 @@ export class Store {
     return { kind: "durable" };
   }
 
-  /** Deletes a partition's data. Stops early if the node becomes a replica of it again. */
+  /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */
   async #dropPartition(partition: Partition): Promise<StoreOutcome> {
     this.#droppingPartitions.add(partition);
     this.#context.dotAllocator.renewActor(partition, []);

@@ -32,7 +32,7 @@ const sweepBatchSize = 128;
 
 export class StoreGc {
   readonly #deps: StoreGcDeps;
-  /** Promise chains that run one watermark install and one sweep at a time, to limit their load. */
+  /** Watermark installations run one at a time to limit disk load, and so do GC sweeps. */
   #installQueue: Promise<void> = Promise.resolve();
   #sweepQueue: Promise<void> = Promise.resolve();
 
@@ -110,7 +110,7 @@ export class StoreGc {
     return { kind: "stray-data", hasNoStrays: hasNoStrayData && !hints.hasHintsIn(partition) };
   }
 
-  /** Durably accepts a GC round at most once, so that only one leader can complete that round. */
+  /** Durably accepts a GC round. Rejects a repeat, so only one leader can finish the round. */
   async promiseRound({ partition, round }: StoreWorkOf<"promise-round">): Promise<StoreOutcome> {
     const { watermarks } = this.#deps;
     if (round <= watermarks.promisedRound(partition)) {

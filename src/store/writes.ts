@@ -35,7 +35,7 @@ export interface StoreWriterDeps extends StoreContext {
 
 const noChanges: readonly Change[] = [];
 const selfOnly: readonly NodeId[] = [selfTarget];
-/** The GC round reported for hints. Hints are never collected, so they predate every round. */
+/** The GC round reported for hints. It is 0 because tombstone GC never processes hints. */
 export const hintGcRound = 0;
 
 export class StoreWriter {
@@ -116,7 +116,7 @@ export class StoreWriter {
     });
   }
 
-  /** Deletes the data records of `keys`, checking `shouldDelete` just before each one. */
+  /** Deletes the data records of `keys`. Checks `shouldDelete` just before each deletion. */
   remove(keys: readonly Key[], shouldDelete: () => boolean, onDone: CommitCallback): void {
     const onCommit = countdown(keys.length, onDone);
     for (const key of keys) this.#deleteIf(key, selfTarget, shouldDelete, onCommit);
@@ -130,7 +130,8 @@ export class StoreWriter {
     const partition = partitionOf(key, partitions);
     const watermark = watermarks.get(partition);
     const stored = mergedVersions(state, recordTargets);
-    // Apply the GC watermark first: peers assume that it was applied to versions of this GC round.
+    // Apply the GC watermark first. The result is labelled with the current GC round, so peers will
+    // assume that the watermark was applied.
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
     const round = targets.length === 0 ? watermark.round : hintGcRound;
     let base = current;
@@ -160,7 +161,8 @@ export class StoreWriter {
     const { isDuplicate, context: seen } = written;
     outcomes.deliver(done, { kind: "written", versions, context: seen, isDuplicate, round });
     whenDurable(state, recordTargets, (failure) => {
-      // Peers may have received the dot that this node failed to store, so stop using its actor.
+      // After a failure, switch to a new actor: peers may have a write that this node did not
+      // store.
       if (failure !== undefined) dotAllocator.renewActor(partition, targets);
       outcomes.deliver(
         done,
@@ -169,7 +171,7 @@ export class StoreWriter {
     });
   }
 
-  /** Filters versions from an older GC round, so that collected values cannot reappear. */
+  /** If the sender is in an older GC round, drops the values that GC has since removed here. */
   #dropStaleVersions(state: KeyState, versions: Versions, round: number): Versions {
     const { watermarks, partitions } = this.#deps;
     const watermark = watermarks.pendingOrCurrent(partitionOf(state.key, partitions));
@@ -177,7 +179,7 @@ export class StoreWriter {
     return dropStaleSiblings(versions, state.recordFor(selfTarget).versions, watermark);
   }
 
-  /** Returns true if the record changed. */
+  /** Merges `versions` into the stored record. Returns true if the record changed. */
   #mergeRecord(state: KeyState, target: NodeId, versions: Versions): boolean {
     const cached = state.recordFor(target);
     let merged = merge(cached.versions, versions);
@@ -248,7 +250,7 @@ function whenDurable(state: KeyState, targets: readonly NodeId[], onDone: Commit
   }
 }
 
-/** Returns a callback that invokes `onDone` on its `count`th call, with the first failure. */
+/** Returns a callback. After `count` calls, it calls `onDone` with the first failure, if any. */
 function countdown(count: number, onDone: CommitCallback): CommitCallback {
   let remaining = count;
   let firstFailure: unknown;

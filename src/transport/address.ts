@@ -9,8 +9,8 @@ export interface Address {
 const addressLengthMax = 260;
 
 /**
- * Returns undefined unless `text` is HOST:PORT with a port from 0 to 65535. It must also be valid
- * in a URL, because dialling would otherwise throw synchronously.
+ * Parses HOST:PORT with a port from 0 to 65535, or returns undefined. The address must also be
+ * valid in a URL, because `dial` would otherwise throw synchronously.
  */
 export function parseAddress(text: string): Address | undefined {
   const match = /^(?:\[([0-9A-Fa-f:.%]+)\]|([^\s:/[\]@?#]+)):(\d{1,5})$/.exec(text);
@@ -23,8 +23,8 @@ export function parseAddress(text: string): Address | undefined {
 }
 
 /**
- * Detects a port number in the host position, as in `7400` or `7400:7400`. URL parsers and
- * getaddrinfo read 7400 as the IPv4 address 0.0.28.232, and 0.0.0.0/8 contains no hosts.
+ * Detects a port number given in place of a host, as in `7400` or `7400:7400`. URL parsers read
+ * 7400 as the IPv4 address 0.0.28.232. No real host is in 0.0.0.0/8, so that range is a mistake.
  */
 export function hasPortAsHost(address: string): boolean {
   if (/^\d+$/.test(address)) return true;

@@ -22,10 +22,10 @@ export interface Hello {
   readonly clock: number;
 }
 
-/** Header with the sender's advertised address. It is unsigned, so use it only in error text. */
+/** The header for the sender's address. It is not authenticated, so use it only in messages. */
 export const addressHeader = "everwrite-address";
 
-/** Maximum clock skew at which value timestamps are still considered comparable between nodes. */
+/** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
 export const skewMsMax = 60_000;
 
 export const lanes: readonly Lane[] = ["control", "data", "bulk"];
@@ -87,7 +87,7 @@ export function checkHello(
     return { status: 403, code: "CLUSTER_MISMATCH", message };
   }
   if (hello.to !== self) {
-    const message = `this is node ${self}, not ${hello.to}`;
+    const message = `the connection was meant for node ${hello.to}, but reached node ${self}`;
     return { status: 421, code: "NODE_UNKNOWN", message };
   }
   if (hello.node === self) {

@@ -1,6 +1,6 @@
 /**
- * Terminates connections that miss two consecutive probes, as after a network failure or a frozen
- * peer. A stall of the local process resets the count, because replies could not be read.
+ * Terminates a connection after two unanswered pings in a row, for example if the peer hangs. The
+ * count is reset if this process stalls, because it cannot read replies during a stall.
  */
 export interface ProbeTarget {
   /** Sends a ping. Returns false if nothing was received since the previous probe. */

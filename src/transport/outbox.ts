@@ -26,7 +26,7 @@ export class OutboxFlusher {
 export interface OutboxDeps {
   readonly flusher: OutboxFlusher;
   readonly socket: Socket;
-  /** Limit on unsent bytes in the socket and the current frame. One message may overshoot it. */
+  /** Maximum unsent bytes, counting socket and current frame. The last message may exceed it. */
   readonly bytesMax: number;
   readonly frame: FrameWriter;
 }
@@ -41,7 +41,7 @@ export class Outbox {
     this.#deps = deps;
   }
 
-  /** The socket's buffered bytes as of the last flush or `pendingBytes` call. Cheap to read. */
+  /** A cached copy of `socket.bufferedBytes`, which `flush` and `pendingBytes` refresh. */
   get bufferedBytes(): number {
     return this.#bufferedBytes;
   }

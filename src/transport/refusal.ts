@@ -1,4 +1,4 @@
-/** The HTTP response to a refused upgrade. Its JSON body carries an error code and a message. */
+/** The HTTP response that refuses a WebSocket upgrade. Its JSON body has a code and a message. */
 import { type IncomingMessage, STATUS_CODES } from "node:http";
 import type { Duplex } from "node:stream";
 import type { ClusterCode } from "../errors.ts";
@@ -32,7 +32,7 @@ export function sendRefusal(socket: Duplex, { status, code, message, clock }: Re
   );
 }
 
-/** Reads the error of a refused upgrade. Tolerates any body, as from an unrelated HTTP server. */
+/** Reads the error from a refused upgrade. The response may come from an unrelated HTTP server. */
 export async function readRefusal(response: IncomingMessage) {
   const fallback = `not an Everwrite node (responded with HTTP status ${response.statusCode})`;
   try {

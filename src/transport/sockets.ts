@@ -18,8 +18,8 @@ import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import { readRefusal } from "./refusal.ts";
 import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 
-// Importing CommonJS makes Node scan the source for exports. Using require saves 38 ms of CPU time
-// at every kvctl start.
+// Load `ws` with `require`, because `import` makes Node.js scan CommonJS source for exports. This
+// saves 38 ms of CPU time at every kvctl start.
 const { WebSocket, WebSocketServer } = createRequire(import.meta.url)("ws") as typeof Ws;
 
 export type Protocol = "peer" | "client";
@@ -48,8 +48,9 @@ export interface Socket {
 export interface SocketEvents {
   onMessage(bytes: Uint8Array): void;
   /**
-   * Called exactly once, even if the connection never opened. `code` is the remote refusal's code
-   * or TLS_FAILED, if either applies. `clock` is the refusing node's time.
+   * Called exactly once, even if the connection never opened. If the remote node refused the
+   * connection, `code` is its error code and `clock` may be its time. After a TLS error, `code` is
+   * TLS_FAILED.
    */
   onClose(reason: string, code: string | undefined, clock?: number): void;
 }
@@ -91,7 +92,7 @@ export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const
     }),
 );
 
-/** Maximum size of a request frame: the size that triggers a flush, plus one maximal request. */
+/** Maximum size of a request frame: the flush threshold plus the largest possible request. */
 export const requestFrameBytesMax = frameBytesTarget + valueBytesMax + contextBytesMax + 8192;
 
 export const handshakeMsMax = 5_000;
@@ -99,10 +100,10 @@ const closeMsMax = 2_000;
 /** Maximum WebSocket fragments per received message. Everwrite itself never fragments messages. */
 const fragmentsMax = 4;
 
-/** Largest frame that is copied and sent with its header in one write. Must be below 65,536. */
+/** Frames up to this size are sent in one write, header included. Must be below 65,536. */
 const singleWriteBytesMax = 16 << 10;
 
-/** Returns the `ws` limits on a received frame: its size, and the network chunks that carry it. */
+/** Returns the `ws` limits for one received frame: maximum bytes and maximum network chunks. */
 function receiveLimits({ protocol, version }: Subprotocol): Record<string, number> {
   if (protocol === "peer") return { maxPayload: frameBytesMax, maxBufferedChunks: 1 << 16 };
   if (version === 1) return { maxPayload: requestFrameBytesMax, maxBufferedChunks: 1 << 12 };
@@ -223,7 +224,7 @@ class WebSocketConnection implements Socket {
     socket.on("message", (bytes: Buffer, isBinary: boolean) => {
       this.#receivedSinceProbe = true;
       if (this.#isCloseReported || this.#isClosing) return;
-      // Pass a Uint8Array: `Buffer.slice` returns a view, which would pin the whole network chunk.
+      // Convert to Uint8Array so that `slice` copies. A Buffer slice retains the whole chunk.
       if (isBinary) events.onMessage(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
       else this.close(1003, "binary frames only");
     });
@@ -299,8 +300,8 @@ class WebSocketConnection implements Socket {
 }
 
 /**
- * Encodes a binary frame (RFC 6455, section 5.2) of up to 65,535 bytes, with a zero mask if masked.
- * `ws` writes header and payload separately, which is slower than copying a small payload.
+ * Encodes a binary WebSocket frame (RFC 6455, section 5.2) of up to 65,535 bytes. The mask, if any,
+ * is all zeros. Copying a small payload is faster than the two writes that `ws` would make.
  */
 function encodeWebSocketFrame(bytes: Uint8Array, isMasked: boolean): Buffer {
   const { length } = bytes;

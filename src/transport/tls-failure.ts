@@ -36,7 +36,7 @@ export function classifyDialError(error: NodeJS.ErrnoException, isTls: boolean):
   const code = error.code ?? "";
   if (!isTls) {
     const isUnanswered = code === "ECONNRESET" && /hang up/.test(error.message);
-    const message = "the server closed without responding; if it requires TLS, connect with tls";
+    const message = 'the server closed the connection; if it requires TLS, set the "tls" option';
     return { message: isUnanswered ? message : error.message, code: undefined };
   }
   if (corruptionPattern.test(error.message)) {
@@ -48,7 +48,7 @@ export function classifyDialError(error: NodeJS.ErrnoException, isTls: boolean):
   if (reason !== undefined) return { message: `TLS: ${reason}`, code: "TLS_FAILED" };
   const isTlsError = code === "EPROTO" || /^ERR_(SSL|TLS)_/.test(code);
   if (!isTlsError) return { message: error.message, code: undefined };
-  // Fall back to OpenSSL's reason, without its source locations and addresses.
+  // Otherwise report OpenSSL's reason text, without the source location and memory addresses.
   const [, detail = error.message] = /:([a-z][^:]*):[^:]*\.c:/.exec(error.message) ?? [];
   return { message: `TLS: ${detail.trim()}`, code: "TLS_FAILED" };
 }
@@ -56,7 +56,7 @@ export function classifyDialError(error: NodeJS.ErrnoException, isTls: boolean):
 function describeCertificateError(error: NodeJS.ErrnoException): string | undefined {
   const code = error.code ?? "";
   if (untrustedCaPattern.test(code)) {
-    return "the server certificate is not signed by a trusted CA; pass the cluster's CA as ca";
+    return `the server certificate is not signed by a trusted CA; set "ca" to the cluster's CA`;
   }
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID") {
     const { cert } = error as { cert?: { subjectaltname?: unknown } };

@@ -54,7 +54,8 @@ export function decodeJson(bytes: Uint8Array): unknown {
 }
 
 /**
- * Parses a JSON object. Returns undefined unless it has this `type` and only the fields `names`.
+ * Parses a JSON object. Returns undefined unless its `type` field equals `type` and its other
+ * fields are exactly those in `names`.
  */
 export function decodeTaggedObject(
   bytes: Uint8Array,

@@ -10,7 +10,7 @@ import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "./crd
 type Tags = ReadonlySet<string>;
 
 export interface OrSet {
-  /** Maps each item to the unique tags of its adds that have not been removed (at least one). */
+  /** Maps each item to its tags. Each `add` creates one tag, and every item has at least one. */
   readonly items: ReadonlyMap<string, Tags>;
   readonly removed: Tags;
 }

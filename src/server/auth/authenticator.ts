@@ -33,7 +33,7 @@ export interface ConnectionRequest {
   readonly presented: PresentedCertificate | undefined;
 }
 
-/** An authenticated client and its credential, which is kept for revalidation. */
+/** An authenticated client. Its credential is kept to check later for expiry or revocation. */
 export interface ClientGrant {
   readonly principal: Principal;
   readonly entry?: TokenEntry | undefined;
@@ -59,7 +59,7 @@ export type PeerAuthResult =
 export interface OutboundAuth {
   /** Returns the TLS settings for connecting to peers, or undefined for plaintext. */
   tls(): DialTls | undefined;
-  /** Signs `claims` with the peer secret. `clockOffsetMs` is the peer's clock minus the local. */
+  /** Signs `claims` with the peer secret. `clockOffsetMs` is the peer's time minus local time. */
   prove(claims: Headers, clockOffsetMs: number): Proof;
 }
 
@@ -97,7 +97,10 @@ export class Authenticator implements OutboundAuth {
     return this.#credentialFiles.current.tls;
   }
 
-  /** Calls `listener` after every file check, even without changes, since credentials expire. */
+  /**
+   * Calls `listener` after every poll of the credential files. The call happens even if no file
+   * changed, because a credential may have expired.
+   */
   onFilesChecked(listener: (changed: ReadonlySet<CredentialKind>) => void): void {
     this.#listeners.push(listener);
   }
@@ -136,7 +139,7 @@ export class Authenticator implements OutboundAuth {
       const result = this.#proofVerifier.verify(request.headers, { claims, secrets, now });
       if (result.kind === "proved") return { ...result, credential: result.secret, name };
       const refusal = this.#refuse(request, "PEER_AUTH_FAILED", result.reason);
-      // A stale proof has a valid signature, so refuse without delay. The refusal includes this
+      // A stale proof is correctly signed, so do not delay the refusal. The refusal includes this
       // node's time, which the peer uses for its retry.
       return result.isStale ? { ...refusal, delayMs: 0 } : refusal;
     }
@@ -194,7 +197,7 @@ export class Authenticator implements OutboundAuth {
     const now = this.#deps.now();
     if (identity !== undefined) {
       if (identity.kind !== "client" || identity.expiresAt <= now) return undefined;
-      // The token file overrides the certificate's role, which allows revoking a certificate.
+      // An entry in the token file overrides the certificate's role and can revoke the certificate.
       const fileEntry = this.#credentialFiles.current.tokens?.findByCertificate(identity.name);
       const role = fileEntry?.role ?? identity.role;
       if (role === undefined || (fileEntry !== undefined && fileEntry.expires <= now))
@@ -216,7 +219,7 @@ export class Authenticator implements OutboundAuth {
   }
 }
 
-/** Returns a certificate's identity, or why it is not a valid node or client (`kind`) identity. */
+/** Checks that a certificate is valid and of the given `kind`. Returns its identity or problem. */
 function checkCertificate(presented: PresentedCertificate | undefined, kind: "node" | "client") {
   if (presented === undefined) return {};
   if (presented.problem !== undefined) return { problem: `certificate: ${presented.problem}` };
@@ -227,14 +230,14 @@ function checkCertificate(presented: PresentedCertificate | undefined, kind: "no
   return { problem: `certificate: ${identity.kind} certificates cannot authenticate ${kind}s` };
 }
 
-/** Returns the bearer token: undefined without an Authorization header, "" for a malformed one. */
+/** Returns the bearer token, undefined if the header is missing, or "" if it is malformed. */
 function parseBearerToken(headers: Readonly<Record<string, unknown>>): string | undefined {
   const { authorization } = headers;
   if (authorization === undefined) return undefined;
   return /^Bearer ([\x21-\x7e]{1,512})$/i.exec(String(authorization))?.[1] ?? "";
 }
 
-/** Authentication failures allowed per address in `failureWindowMs` before replies are delayed. */
+/** Refusals are delayed once an address exceeds this many failures within `failureWindowMs`. */
 const undelayedFailuresMax = 10;
 const failureWindowMs = 60_000;
 const delayMsMin = 100;

@@ -25,7 +25,7 @@ export interface Principal {
   readonly scopes: readonly Scope[] | undefined;
 }
 
-/** Admin commands open to every role, because ring updates give clients the same information. */
+/** Every role may run these admin commands. They reveal no more than ring updates do. */
 const unprivilegedCommands = new Set(["ring", "ring-record", "status", "bucket-list"]);
 const joinCommands = new Set(["ring", "ring-record", "join"]);
 
@@ -45,16 +45,17 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
     case "admin": {
       if (role === "newcomer") {
         if (joinCommands.has(command.name)) return undefined;
-        return forbidden(`a joining node may not run ${command.name}`);
+        return forbidden(`a joining node may not run the "${command.name}" command`);
       }
       // Deny `join` even to admin clients, because its reply contains the context signing keys.
-      if (command.name === "join") return forbidden("only an authenticated node may run join");
+      if (command.name === "join")
+        return forbidden('only an authenticated node may run the "join" command');
       if (command.name === "scan-buckets") {
         if (principal.scopes === undefined) return undefined;
         return forbidden(`${name} is limited to key prefixes and may not scan all buckets`);
       }
       if (role === "admin" || unprivilegedCommands.has(command.name)) return undefined;
-      return forbidden(`${name} has the role ${role}, but ${command.name} requires admin`);
+      return forbidden(`${name} has the role ${role}, but "${command.name}" requires admin`);
     }
     default:
       return unreachable(command);

@@ -1,7 +1,8 @@
 /**
- * Extracts the identity from a certificate that TLS has verified. The name comes from a subject
- * alternative name, everwrite://node/NAME or everwrite://client/NAME, and a client's role from the
- * organization field. The common name is ignored, because unrelated certificates have one too.
+ * Extracts the identity from a verified certificate. The name comes from the subject alternative
+ * name, everwrite://node/NAME or everwrite://client/NAME. A client's role comes from the
+ * organization field. The common name is ignored, because certificates issued for other purposes
+ * also have a common name.
  */
 import type { X509Certificate } from "node:crypto";
 import { type Role, roles } from "./authorization.ts";
@@ -23,7 +24,7 @@ export interface PresentedCertificate {
 
 const identityUriPattern = /^URI:everwrite:\/\/(node|client)\/([A-Za-z0-9._-]{1,64})$/;
 
-/** Returns the identity in the everwrite:// URI, or undefined unless there is exactly one URI. */
+/** Reads the identity from the everwrite:// URI. Returns undefined for zero or several URIs. */
 export function parseCertificateIdentity(
   certificate: X509Certificate,
 ): VerifiedIdentity | undefined {

@@ -32,7 +32,7 @@ export class ContextKeys {
   #keys: MacKeys;
   /** The same keys as `#keys`, with the signing key first. */
   #activeKeys: MacKeys;
-  /** Serializes updates, because each builds on the previously saved keys. */
+  /** Runs key updates one at a time, because each update starts from the last saved keys. */
   #pendingSave: Promise<unknown> = Promise.resolve();
   #activationTimer: NodeJS.Timeout | undefined;
 
@@ -87,7 +87,7 @@ export class ContextKeys {
   #activate(keys: MacKeys): void {
     const signingKey = this.#keys[0];
     this.#keys = keys;
-    // Keep signing with the previous key during the delay, if that key is still accepted.
+    // Keep signing with the previous key for `activationDelayMs`, if that key is still accepted.
     const before = keys.filter(({ number }) => number === signingKey.number);
     const others = keys.filter(({ number }) => number !== signingKey.number);
     const [first, ...rest] = [...before, ...others];
@@ -100,7 +100,7 @@ export class ContextKeys {
   }
 }
 
-/** Returns the two newest keys. If concurrent rotations reused a number, the greater bytes win. */
+/** Returns the two newest keys. If two keys have the same number, the bytewise greater key wins. */
 function mergeKeys(known: MacKeys, received: readonly MacKey[]): MacKeys {
   const byNumber = new Map<number, MacKey>(known.map((key) => [key.number, key]));
   for (const key of received) {

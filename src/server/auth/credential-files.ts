@@ -42,7 +42,7 @@ const expiryWarningDays = 14;
 
 interface WatchedFiles {
   readonly paths: readonly string[];
-  /** Reads the files and returns the kinds of credential loaded. Changes nothing if it throws. */
+  /** Loads the files and returns the credential kinds. On error, the old credentials remain. */
   load(): readonly CredentialKind[];
   fingerprint: string;
 }
@@ -54,9 +54,7 @@ export class CredentialFiles {
   readonly #pollTimer: NodeJS.Timeout;
   #current: NodeCredentials = { tls: undefined, secrets: undefined, tokens: undefined };
 
-  /**
-   * Loads the files or throws. Then polls them for changes, calling `onChecked` after each poll.
-   */
+  /** Loads the files or throws. Then polls for changes and calls `onChecked` after each poll. */
   constructor(paths: CredentialPaths, log: Log, onChecked: CheckListener) {
     this.#log = log;
     this.#onChecked = onChecked;
@@ -167,7 +165,7 @@ function readSecrets(path: string): PeerSecrets {
   ]);
 }
 
-/** Adds the file name and its expected content to an OpenSSL error. */
+/** Runs `parse`. If it fails, throws an error with the file name and the expected content. */
 function parsePem<T>(path: string, expected: string, parse: () => T): T {
   try {
     return parse();

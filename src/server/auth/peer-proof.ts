@@ -1,9 +1,10 @@
 /**
- * Mutual proof that two nodes know the peer secret, without sending it. The connecting node signs
- * its hello, a nonce and the time with HMAC-SHA256. The accepting node signs the nonce in its
- * response. To prevent replay, a proof is valid once, for 10 s, and only at the node it names.
+ * Lets two nodes prove to each other that they know the peer secret, without sending it. The
+ * connecting node signs its handshake headers, a nonce and the time with HMAC-SHA256. The accepting
+ * node signs the nonce in its response. To prevent replay, a proof is valid only once, for 10 s,
+ * and for one destination node.
  *
- * Clock skew is tolerated: a refusal carries the verifier's time, which the retry then signs.
+ * To tolerate clock skew, a refusal includes the verifier's time. The peer retries with that time.
  */
 import { createHash, createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import { secretLines } from "../../settings-text.ts";
@@ -18,12 +19,12 @@ export const proofSkewMsMax = 10_000;
 /** Maximum nonces stored to detect replays. Only holders of the peer secret can add a nonce. */
 const noncesMax = 1 << 16;
 
-/** The first secret signs and all are accepted, which allows rotation without downtime. */
+/** A node signs with the first secret but accepts any of them, so rotation needs no downtime. */
 export type PeerSecrets = readonly [Buffer, ...Buffer[]];
 
 const secretBytesMin = 16;
 
-/** Parses a peer secret file. Returns undefined if it has no secret, or one under 16 bytes. */
+/** Parses a peer secret file. Returns undefined if it has no secrets or any is under 16 bytes. */
 export function parseSecrets(text: string): PeerSecrets | undefined {
   const lines = secretLines(text).map((line) => Buffer.from(line));
   return lines.some(({ length }) => length < secretBytesMin) ? undefined : derivePeerSecrets(lines);
@@ -61,7 +62,7 @@ export type ProofResult =
   /** `isStale`: the signature is valid, but the timestamp or nonce was rejected. */
   | { readonly kind: "refused"; readonly reason: string; readonly isStale: boolean };
 
-/** Verifies proofs and remembers their nonces for as long as a replay would be accepted. */
+/** Verifies peer secret proofs. To detect replays, it stores each nonce until the proof expires. */
 export class ProofVerifier {
   readonly #startedAt: number;
   /** Expiry time by nonce, oldest first. */
@@ -87,7 +88,7 @@ export class ProofVerifier {
     if (secret === undefined)
       return invalidProofResult("the peer secret does not match; use the same secret on all nodes");
     const age = now - Number(time);
-    // Nonces do not survive a restart, so reject proofs that predate this process.
+    // Used nonces are forgotten on restart, so reject proofs made before this process started.
     if (Math.abs(age) > proofSkewMsMax || Number(time) < this.#startedAt - 1) {
       return staleProofResult(
         `the peer secret proof's timestamp is ${Math.round(Math.abs(age))} ms off`,

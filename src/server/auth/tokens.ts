@@ -51,7 +51,7 @@ export class TokenRegistry {
     return admins.flatMap(({ digest }) => (digest === undefined ? [] : [digest]));
   }
 
-  /** Finds a token's entry by hash. Timing can leak only part of the hash, not the token. */
+  /** Looks up a token by its hash. A timing attack can reveal part of the hash, not the token. */
   find(token: string): TokenEntry | undefined {
     const digest = createHash("sha256").update(token).digest();
     const entry = this.#byDigest.get(digestPrefix(digest));
@@ -63,7 +63,7 @@ export class TokenRegistry {
     return this.#byCertificate.get(name);
   }
 
-  /** Returns the current version of an entry from before a reload, or undefined if revoked. */
+  /** Looks up `earlier` in the reloaded token file. Returns undefined if the entry was revoked. */
   findCurrent(earlier: TokenEntry): TokenEntry | undefined {
     const entry = this.#byName.get(earlier.name);
     if (entry === undefined || entry.certificate !== earlier.certificate) return undefined;
@@ -72,7 +72,7 @@ export class TokenRegistry {
   }
 }
 
-/** Parses a token file, or throws CONFIG_INVALID listing every problem. `path` is for messages. */
+/** Parses a token file. Throws CONFIG_INVALID with `path` and a list of all problems. */
 export function parseTokens(text: string, path: string): TokenRegistry {
   const value = parseSettingsJson(text, path);
   const list = isObject(value) && Object.keys(value).length === 1 ? value["tokens"] : undefined;
@@ -124,7 +124,7 @@ function parseEntry(item: unknown): TokenEntry | string[] {
   if ((sha256 === undefined) === (certificate === undefined)) {
     report("set either sha256 or certificate, but not both");
   }
-  // Do not quote the value: it may be the token itself, pasted by mistake.
+  // Keep the value out of the error message: it may be the token itself, pasted by mistake.
   if (sha256 !== undefined && !(typeof sha256 === "string" && /^[0-9a-f]{64}$/i.test(sha256))) {
     report("sha256 must be the 64 hex digits of the token's hash, not the token");
   }

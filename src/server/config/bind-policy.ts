@@ -10,7 +10,7 @@ export interface SecuritySettings {
   readonly tokenFile?: string | undefined;
 }
 
-/** Lists the missing flags and their purposes. Empty for a loopback address. */
+/** Lists the security flags that `listen` still needs. A loopback address needs none. */
 export function missingSecurityFlags(listen: string, security: SecuritySettings): string[] {
   if (isLoopback(parseAddress(listen)?.host ?? "")) return [];
   const { tlsCert, tlsCa, peerSecretFile, tokenFile } = security;

@@ -16,8 +16,8 @@ export interface NodeConfig {
   /** The node's data directory, created with mode 0700 if missing. Required. */
   readonly data: string;
   /**
-   * `HOST:PORT` to listen on. Port 0 picks a free port, which restarts reuse unless `advertise` is
-   * set. Default: 127.0.0.1:7400, or the previous address when restarting without `advertise`.
+   * `HOST:PORT` to listen on. Port 0 picks a free port. Default: 127.0.0.1:7400. Unless `advertise`
+   * is set, a restarted node defaults to its previous address, and port 0 reuses its previous port.
    */
   readonly listen?: string | undefined;
   /**
@@ -85,8 +85,8 @@ export interface NodeConfig {
    */
   readonly tlsCa?: string | undefined;
   /**
-   * Path of a file with the shared secrets that authenticate nodes, one per line. The first secret
-   * signs and all are accepted. Default: none.
+   * Path of a file with the shared secrets that authenticate nodes, one per line. A node signs with
+   * the first secret and accepts any of them. Default: none.
    */
   readonly peerSecretFile?: string | undefined;
   /** Path of the token file that authenticates clients; see `kvctl token`. Default: none. */
@@ -208,7 +208,7 @@ export function mergeConfigSources(sources: {
   for (const field of Object.keys(validValues) as Field[]) {
     const name = `EVERWRITE_${field.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
     const text = sources.environment?.[name];
-    // Node replaces invalid UTF-8 in the environment with U+FFFD.
+    // Node.js replaces invalid UTF-8 in environment variables with U+FFFD.
     if (text?.includes("\ufffd") && sources.flags?.[field] === undefined) {
       throw invalidConfig([`${name} is not valid UTF-8, or contains U+FFFD; convert it to UTF-8`]);
     }
@@ -310,7 +310,7 @@ function findConflicts(settings: Settings): readonly string[] {
   const { tlsCert, tlsKey, tlsCa } = settings;
   const problems: string[] = [];
   if (settings.stage && join.length === 0) {
-    problems.push("join is missing: stage requires an existing cluster to join");
+    problems.push('join is missing: the "stage" setting requires a cluster to join');
   }
   if (join.length === 0 && r > n) problems.push(`r must be from 1 to n, got ${r} with n ${n}`);
   if (join.length === 0 && w > n) problems.push(`w must be from 1 to n, got ${w} with n ${n}`);
@@ -340,7 +340,7 @@ function previewValue(value: unknown): string {
   }
 }
 
-/** Extracts the known `tuning` keys of one core component, such as `cleanup.intervalMs`. */
+/** Returns one component's overrides from the `tuning` setting, such as `cleanup.intervalMs`. */
 export function extractTuning<Tuning extends Readonly<Record<keyof Tuning, number>>>(
   component: string,
   defaults: Tuning,

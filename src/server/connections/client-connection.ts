@@ -1,7 +1,7 @@
 /**
- * The server side of one client connection. Reading pauses while the client does not read its
- * responses. To bound memory, a long pause or a large backlog closes the connection with code 1013.
- * An invalid frame closes it with code 1002.
+ * The server side of one client connection. The server stops reading requests while the client is
+ * not reading responses. To bound memory, the server closes the connection with code 1013 after a
+ * long pause or a large backlog. After an invalid frame, it closes with code 1002.
  */
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { RequestId } from "../../core/base/ids.ts";
@@ -13,13 +13,13 @@ import { Outbox, type OutboxFlusher } from "../../transport/outbox.ts";
 import type { Socket } from "../../transport/sockets.ts";
 
 export const clientLimits = {
-  /** Concurrent requests per connection. */
+  /** Maximum number of concurrent requests per connection. */
   inFlightMax: 1024,
-  /** Buffered response bytes above which the server stops reading requests. */
+  /** The server stops reading requests while more response bytes than this are buffered. */
   pauseBytes: 8 << 20,
   /** The connection is closed if reading stays paused for longer than this. */
   pauseMsMax: 10_000,
-  /** Buffered response bytes above which the connection is closed immediately. */
+  /** The server closes the connection at once if more response bytes than this are buffered. */
   bufferedBytesMax: 128 << 20,
 };
 
@@ -29,13 +29,13 @@ export interface ClientConnectionDeps {
   readonly socket: Socket;
   readonly flusher: OutboxFlusher;
   readonly limits: ClientLimits;
-  /** Handles a message. Returns a description if the message violates the protocol. */
+  /** Handles a message. Returns an error text if the message violates the protocol. */
   receive(message: Message): string | undefined;
   /** Called when the server closes the connection for a protocol violation or a slow reader. */
   onAbort(reason: string): void;
 }
 
-/** A result with its causal context moved into the signed `token`. */
+/** A result for a client. Its causal context is signed and sent separately, in `token`. */
 export interface SignedResult {
   readonly result: Result;
   readonly token: Uint8Array | undefined;

@@ -91,14 +91,14 @@ export class Clients {
     return this.#accept(incoming, result, {});
   }
 
-  /** Accepts a joining node as a restricted client. `headers` authenticate this node to it. */
+  /** Accepts a joining node as a restricted client. `headers` prove this node's identity. */
   admitJoiningNode(incoming: IncomingConnection, headers: Headers): Admission {
     return this.#accept(incoming, { principal: joiningNodePrincipal }, headers);
   }
 
   /**
-   * Closes connections with a revoked or expired credential. After a CA change, `ca-changed` closes
-   * all certificate-authenticated connections, so that TLS verifies them again.
+   * Closes connections with a revoked or expired credential. If `cause` is `ca-changed`, also
+   * closes all connections that used a certificate, so that TLS verifies them against the new CA.
    */
   revalidate(cause?: "ca-changed"): void {
     for (const [connection, caller] of this.#connections) {
@@ -143,7 +143,7 @@ export class Clients {
     };
   }
 
-  /** Submits an in-process request. */
+  /** Submits a request that comes from this process rather than from a client connection. */
   request(command: Command, by: string, answer: (result: Result) => void): void {
     this.#submit(command, { connection: undefined, answer }, by);
   }
@@ -279,8 +279,8 @@ const joiningNodePrincipal: Principal = { name: "node", role: "newcomer", scopes
 const maybeApplied = { applied: "maybe" } as const;
 
 /**
- * Returns a copy of `put` with the verified context. The fields are listed explicitly, because V8
- * is slower at both creating and reading a spread copy with an overridden field.
+ * Returns a copy of `put` with the verified context. The fields are listed explicitly, because a
+ * copy made with object spread is slower to create and to read in V8.
  */
 function withContext(put: PutCommand, { context, fastest }: ContextPayload): PutCommand {
   return {

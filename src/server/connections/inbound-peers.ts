@@ -1,6 +1,6 @@
 /**
- * Tracks inbound peer connections. Only one process may use a node ID: a second one, such as one
- * started from a copied data directory, is refused while the first still responds.
+ * Tracks inbound peer connections. Only one process may use a node ID. While that process responds,
+ * any other process with the ID is refused, such as one started from a copied data directory.
  */
 import type { NodeId } from "../../core/base/ids.ts";
 import type { Lane } from "../../core/messages.ts";
@@ -28,8 +28,8 @@ export class InboundPeers {
   }
 
   /**
-   * Refuses a second process with a connected node's ID. A restarted node can reconnect before its
-   * old connections time out, so those are probed and closed if dead.
+   * Refuses a connection if another process is connected with the same node ID. The node may just
+   * have restarted, so its old connections are pinged, and closed if they do not respond.
    */
   checkDuplicate({ node, started }: Hello): Refusal | undefined {
     const peer = this.#peers.get(node);
@@ -63,7 +63,7 @@ export class InboundPeers {
     if (peer.sockets.size === 0) this.#peers.delete(node);
   }
 
-  /** Closes connections that would now be refused. The peer learns the reason on reconnecting. */
+  /** Closes the connections that fail `check`. The peer gets the full error when it reconnects. */
   revalidate(check: (hello: Hello, version: number) => Refusal | undefined): void {
     for (const { hello, sockets } of this.#peers.values()) {
       for (const socket of sockets.values()) {

@@ -1,9 +1,9 @@
 /**
- * One outbound connection to a peer, reconnected with jittered exponential backoff. Messages are
- * dropped while it is down: the protocol retries, and a queue would grow without bound.
+ * One outbound connection to a peer. It reconnects with exponential backoff and jitter. While it is
+ * down, messages are dropped, because senders retry and a queue would grow without bound.
  *
- * Messages are queued briefly before the first connection, because a node that has just joined is
- * sent requests a few milliseconds before it accepts connections.
+ * The exception is a short queue before the first connection. Peers start sending to a newly joined
+ * node a few milliseconds before that node accepts connections.
  */
 
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
@@ -28,7 +28,7 @@ export interface PeerConnectionDeps {
   /** The oldest protocol version that the peer may select. */
   versionMin(): number;
   newFrame(version: number): FrameWriter;
-  /** Called when the connection or an attempt fails. `code` is set if the peer refused. */
+  /** Called when the connection closes or fails to open. `code` is set if the peer refused it. */
   onDown(reason: string, code: string | undefined): void;
   onUp(headers: Readonly<Record<string, unknown>>): void;
 }
@@ -41,7 +41,7 @@ interface InitialQueue {
 
 const backoffMsMin = 20;
 const backoffMsMax = 2_000;
-/** A connection that lasts this long resets the backoff. */
+/** The reconnect backoff is reset after a connection has stayed open for this long. */
 const stableAfterMs = 1_000;
 /** How long messages stay queued for the first connection. */
 const initialQueueMsMax = 2_000;
@@ -79,7 +79,7 @@ export class PeerConnection {
     else if (!this.#tryQueue(message)) this.#droppedCount += 1;
   }
 
-  /** Skips the remaining backoff, unless the last attempt was under `backoffMsMin` ago. */
+  /** Reconnects immediately, unless the last attempt was less than `backoffMsMin` ago. */
   reconnectNow(): void {
     if (this.#reconnectTimer === undefined || performance.now() - this.#dialledAt < backoffMsMin)
       return;

@@ -46,9 +46,9 @@ export interface PeersDeps {
   readonly auth: PeerAuthenticator;
   now(): number;
   deliver(from: NodeId, message: Message, epoch: number): void;
-  /** Called when a peer refuses this node with NODE_UNKNOWN. */
+  /** Called when a peer rejects a connection from this node with NODE_UNKNOWN. */
   onRefusedAsUnknown(by: NodeId, address: string): void;
-  /** Called when an authenticated node of another cluster addresses this node as its peer. */
+  /** Called when an authenticated node of another cluster tries to connect as a peer. */
   onForeignClaim(claim: ForeignClaim): void;
   /** Reports a change in connectivity. `up` is true if all three connections to `peer` are open. */
   onLinkChanged(peer: NodeId, up: boolean): void;
@@ -69,7 +69,7 @@ export class Peers {
   readonly #peers = new Map<NodeId, Peer>();
   readonly #inboundPeers: InboundPeers;
   readonly #credentials = new Map<Socket, PeerCredential>();
-  /** The certificate name that each node ID first connected with. */
+  /** For each node ID, the name in the first certificate that the node presented. */
   readonly #certificateNames = new Map<NodeId, string>();
   readonly #logDropped: (fields: { readonly messages: number }) => void;
   #ring: RingState;
@@ -85,7 +85,7 @@ export class Peers {
     this.setRing(deps.ring);
   }
 
-  /** Number of dropped messages to the current peers. */
+  /** The number of outgoing messages dropped, summed over the current peers. */
   get droppedCount(): number {
     let droppedCount = 0;
     for (const { links } of this.#peers.values()) {
@@ -97,7 +97,7 @@ export class Peers {
   /** Connects to new members and changed addresses, and disconnects from former members. */
   setRing(ring: RingState): void {
     // Flush partly filled frames first, because their headers carry the old epoch. Strict quorums
-    // require that a reply is never labelled with an older epoch than it was produced in.
+    // would break if a reply from the new epoch were sent in a frame with the old epoch.
     this.flush();
     this.#ring = ring;
     this.#clusterTag = clusterTagOf(ring);
@@ -183,7 +183,7 @@ export class Peers {
     for (const id of this.#peers.keys()) this.send(id, message);
   }
 
-  /** Closes connections authenticated by a removed secret or CA, forcing a new handshake. */
+  /** Closes each connection whose secret or CA was removed. The peer must authenticate again. */
   revalidate(): void {
     for (const [socket, credential] of this.#credentials) {
       if (!this.#deps.auth.isPeerCredentialValid(credential))
@@ -201,7 +201,7 @@ export class Peers {
     this.#inboundPeers.close();
   }
 
-  /** Delivers a frame's messages. Returns a description if the frame violates the protocol. */
+  /** Delivers a frame's messages. Returns an error text if the frame violates the protocol. */
   #receive(from: NodeId, bytes: Uint8Array, version: number): string | undefined {
     const frame = decodeFrame(bytes, version);
     if (frame.kind === "invalid") return `at byte ${frame.at}: ${frame.why}`;
@@ -307,7 +307,7 @@ export class Peers {
   }
 }
 
-/** Returns the peer's address only if valid, because operators may paste it from an error. */
+/** Returns the peer's address if it is well formed. Error messages suggest it for `--join`. */
 function parseAddressHeader(headers: Readonly<Record<string, unknown>>): string | undefined {
   const address = headers[addressHeader];
   return typeof address === "string" && parseAddress(address) ? address : undefined;

@@ -10,7 +10,7 @@ const burstMax = 4;
 
 export class HandshakeLimiter {
   readonly #refillMs: number;
-  /** Waiting handshakes by address, in round-robin order. `PendingConnections` bounds them. */
+  /** Waiting handshakes by address, in round-robin order. `PendingConnections` caps the total. */
   readonly #queues = new Map<string, (() => void)[]>();
   #availableTokens = burstMax;
   #refillTimer: NodeJS.Timeout | undefined;

@@ -71,8 +71,8 @@ const httpBanner =
   'try "kvctl -e HOST:PORT status", or connect() of the npm package everwrite.\n';
 
 /**
- * The length of the TCP accept queue. Node accepts the whole queue in one event-loop turn at 0.1 ms
- * per connection, so a long queue would stall requests. TCP retries connections that do not fit.
+ * The length of the TCP accept queue. Node.js accepts the whole queue in one event-loop turn, at
+ * 0.1 ms per connection, so a long queue would stall requests. If the queue is full, TCP retries.
  */
 const backlog = 64;
 
@@ -139,7 +139,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
   });
 }
 
-/** Makes each new connection pass the pending-connection cap and the handshake rate limit first. */
+/** Applies two limits to new connections: the unauthenticated count and the handshake rate. */
 function limitHandshakes(
   server: http.Server,
   pending: PendingConnections,

@@ -65,7 +65,7 @@ export class LogSink {
 
 const sinks = new Map<number, LogSink>();
 
-/** The sink of stdout (1) or stderr (2). It is shared, so partial lines never interleave. */
+/** Returns the sink of stdout (1) or stderr (2). Callers share it, so lines never interleave. */
 export function logSink(descriptor: number): LogSink {
   const existing = sinks.get(descriptor);
   if (existing !== undefined) return existing;
@@ -81,16 +81,17 @@ export function droppedLogLines(): number {
 }
 
 /**
- * Returns a non-blocking descriptor for the same destination, if possible. Asynchronous writes
- * would not do, because a write that blocks in the thread pool prevents process exit.
+ * Returns a non-blocking descriptor for the same destination, if possible. The sink avoids
+ * asynchronous writes, because a blocked write in the thread pool prevents the process from
+ * exiting.
  */
 function openNonBlocking(descriptor: number): number {
   try {
-    // Creating Node's stream puts a pipe or socket into non-blocking mode.
+    // Accessing process.stdout or process.stderr puts a pipe or socket into non-blocking mode.
     const { isTTY } = descriptor === 1 ? process.stdout : process.stderr;
     if (!isTTY && !fstatSync(descriptor).isFIFO()) return descriptor;
-    // Node keeps terminals blocking, and another process can make a shared pipe blocking again.
-    // Reopen the destination (Linux only) to get a non-blocking flag that no other process shares.
+    // Terminals stay in blocking mode, and another process can set a shared pipe back to blocking.
+    // Reopen the destination (Linux only), so that this process has its own O_NONBLOCK flag.
     const { O_WRONLY, O_NONBLOCK, O_NOCTTY } = constants;
     return openSync(`/proc/self/fd/${descriptor}`, O_WRONLY | O_NONBLOCK | O_NOCTTY);
   } catch {

@@ -1,6 +1,6 @@
 /**
- * Structured logging to stderr, one line per event: text on a terminal, JSON otherwise. Embedded
- * nodes are silent by default, and pino is loaded only if logging is enabled.
+ * Structured logging to stderr, one line per event: text on a terminal, JSON otherwise. `startNode`
+ * disables logging by default, and pino is loaded only if logging is enabled.
  */
 
 import { isatty } from "node:tty";
@@ -22,9 +22,7 @@ export interface Log {
 const noop = (): void => undefined;
 
 export const silentLog: Log = { debug: noop, info: noop, warn: noop, error: noop, audit: noop };
-/**
- * The level of audit events. It exceeds all of pino's levels, so only `silent` filters them out.
- */
+/** The log level of audit events. It is above all other levels, so only `silent` hides them. */
 const auditLevel = 70;
 
 const stderr = 2;

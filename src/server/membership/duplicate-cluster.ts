@@ -11,18 +11,18 @@ import { ClusterError } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import type { Log } from "../logging/log.ts";
 
-/** A connection attempt by a node of another cluster that considers this node its peer. */
+/** A connection attempt from another cluster, whose ring lists this node's address as a member. */
 export interface ForeignClaim {
   readonly clusterId: string;
   /** The ID of the connecting node in its own cluster. */
   readonly by: NodeId;
-  /** The advertised address of the claiming node, if it sent one. */
+  /** The advertised address of the connecting node, if it sent one. */
   readonly address: string | undefined;
 }
 
 /** The metadata record that marks the directory as unusable and stores the reason. */
 export const duplicateRecordName = "rival";
-/** Maximum age at which a cluster can be stopped as an accidental duplicate of another cluster. */
+/** A node stops itself as an accidental duplicate only within this time of creating its cluster. */
 const newClusterAgeMsMax = 60_000;
 
 export function isNewSingleNodeCluster(
@@ -32,7 +32,7 @@ export function isNewSingleNodeCluster(
   return isFounder && members.length === 1 && ageMs < newClusterAgeMsMax;
 }
 
-/** Marks the directory as a duplicate cluster, which blocks restarts. Returns the fatal error. */
+/** Marks the data directory so that the node cannot start from it again. Returns the error. */
 export async function markDuplicate(
   claim: ForeignClaim,
   engine: Engine,

@@ -43,7 +43,7 @@ export function encodeIdentity(identity: Identity): Uint8Array {
   return new TextEncoder().encode(JSON.stringify({ version, ...identity, contextKeys }));
 }
 
-/** Decodes the identity record. Throws FORMAT_TOO_NEW or CORRUPTION, naming `directory`. */
+/** Decodes the identity record, or throws FORMAT_TOO_NEW or CORRUPTION. */
 export function decodeIdentity(bytes: Uint8Array, directory: string): Identity {
   const damaged = `${directory}: the node's identity record is damaged`;
   let parsed: unknown;
@@ -88,7 +88,7 @@ export function decodeMacKeys(value: unknown): MacKeys | undefined {
   return newest === undefined ? undefined : [newest, ...older];
 }
 
-/** Returns context keys that save each change in the identity record. */
+/** Creates the node's `ContextKeys`. Every key change is saved in the identity record. */
 export function createContextKeys(
   identity: Identity,
   engine: Engine,

@@ -1,6 +1,6 @@
 /**
- * The seed node's side of join.ts. Validates the candidate's address and clock, deduplicates
- * retried attempts, and adds the context signing keys to the reply. The core changes the ring.
+ * Handles join requests on a seed node. It validates the joining node's address and clock,
+ * deduplicates retries, and adds the context signing keys to the reply. The core changes the ring.
  */
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Command, Result } from "../../core/commands.ts";
@@ -90,7 +90,7 @@ export class JoinHandler {
     });
   }
 
-  /** Builds the join reply from the core's trusted result, `json`, and the context signing keys. */
+  /** Builds the join reply by adding the context signing keys to `json`, the core's result. */
   #buildJoinReply(json: string): Result {
     const { id, ring } = JSON.parse(json) as { id: number; ring: RingState };
     const contextKeys = encodeMacKeys(this.#deps.contextKeys());

@@ -56,7 +56,10 @@ const permanentCodes: ReadonlySet<string> = new Set([
 ]);
 
 const requestTimeoutMs = 10_000;
-/** How long to retry NODE_ID_IN_USE: a dead member at this address may still count as live. */
+/**
+ * How long to retry a join after NODE_ID_IN_USE. The cluster may not have noticed yet that the
+ * previous node at this address is dead.
+ */
 const addressConflictRetryMsMax = 15_000;
 const backoffMsMin = 100;
 const backoffMsMax = 1_000;
@@ -70,7 +73,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
     const message = `the only seed is this node's own address, ${address}`;
     throw new ClusterError(
       "SEED_UNREACHABLE",
-      `${message}; give another seed, or omit join to create a cluster`,
+      `${message}; give another seed, or omit the "join" setting to create a cluster`,
     );
   }
   const startedAt = performance.now();

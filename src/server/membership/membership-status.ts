@@ -1,6 +1,6 @@
 /**
- * Tracks this node's membership state in the current ring. Peers refuse a node that was removed
- * while it was down, so a refused node fetches the ring from a peer to learn its state.
+ * Tracks this node's membership state. If the node was removed while it was down, its peers refuse
+ * its connections. The node then fetches the ring from a peer and learns that it was removed.
  */
 import type { NodeId } from "../../core/base/ids.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
@@ -15,7 +15,7 @@ export interface MembershipStatusDeps {
   /** Called if this node's staged join is aborted. */
   onJoinAborted(): void;
   onLeft(): void;
-  /** Called with the ring fetched from the address of peer `from`. */
+  /** Called with the ring that was fetched from peer `from`. */
   onRing(from: NodeId, state: RingState): void;
 }
 
@@ -23,7 +23,7 @@ const fetchIntervalMsMin = 2_000;
 const fetchTimeoutMs = 5_000;
 
 export class MembershipStatus {
-  /** Resolves when the node is a member: immediately, unless its join is staged. */
+  /** Resolves when the node is a member. Already resolved unless the join is staged. */
   readonly joined: Promise<void>;
   readonly left: Promise<void>;
   readonly #deps: MembershipStatusDeps;

@@ -29,7 +29,7 @@ export async function sendSeedRequest(
   return (await sendOnce(address, command, auth, clockOffsetMs)).response;
 }
 
-/** Makes one attempt. The result's `clock` is the seed node's time if it refused authentication. */
+/** Sends the command once. If authentication fails, the result includes the seed node's `clock`. */
 function sendOnce(
   address: string,
   command: SeedCommand,

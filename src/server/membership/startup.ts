@@ -49,9 +49,7 @@ export interface StartupDeps {
 /** The metadata record that stores the ring. The core saves the ring under the same name. */
 const ringRecordName = "ring";
 const firstNodeId = 1;
-/**
- * Timeout for checking a seed's cluster ID. It is short so that a dead seed barely delays startup.
- */
+/** Timeout for checking a seed's cluster ID. It is short, because a dead seed delays startup. */
 const seedCheckTimeoutMs = 500;
 
 export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {
@@ -116,7 +114,7 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
   checkFixedSettings(settings, { n: ring.n, partitions: ring.owners.length });
   await checkSeeds(deps, clusterId, errorPrefix);
   const identity = { ...saved, started: Math.max(Math.floor(now()), saved.started + 1) };
-  // Reserved space allows this write on a full disk, so the node can serve reads and deletes.
+  // Use reserved space, so that the node can start on a full disk and serve reads and deletes.
   const options = { sync: true, useReservedSpace: true };
   await engine.put(metaKey(identityRecordName), encodeIdentity(identity), options);
   return { identity, ring };

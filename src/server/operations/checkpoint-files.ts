@@ -3,7 +3,7 @@ import fs from "node:fs";
 import { dirname, join } from "node:path";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 
-/** What exists at a path. Files and symbolic links, which are not followed, count as `other`. */
+/** The kind of entry at a path. `other` includes regular files and all symbolic links. */
 export type PathKind = "missing" | "empty directory" | "directory" | "other";
 
 export function pathKind(path: string): PathKind {
@@ -11,7 +11,7 @@ export function pathKind(path: string): PathKind {
     if (!fs.lstatSync(path).isDirectory()) return "other";
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    // ENOTDIR: the path is below a regular file.
+    // ENOTDIR means that a parent component of the path is not a directory.
     if (code === "ENOENT" || code === "ENOTDIR") return "missing";
     throw error;
   }
@@ -40,7 +40,7 @@ export function removeDirectory(path: string): void {
   }
 }
 
-/** Lists a directory without the lock's socket, which a crashed process leaves behind. */
+/** Lists a directory. Omits the LOCK- socket file that a crashed process may have left behind. */
 function dataEntries(directory: string): fs.Dirent[] {
   const entries = fs.readdirSync(directory, { withFileTypes: true });
   return entries.filter((entry) => !(entry.isSocket() && entry.name.startsWith("LOCK-")));

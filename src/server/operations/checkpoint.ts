@@ -1,7 +1,7 @@
 /**
- * Creates checkpoints of a running node in BACKUPS/NAME/node-ID, with tables hard-linked. Each is
- * built under a temporary name and renamed when complete. It contains cluster secrets, so only its
- * owner has access. See restore.ts for restoring.
+ * Creates checkpoints of a running node in BACKUPS/NAME/node-ID. SSTables are hard-linked. A
+ * checkpoint is built under a temporary name and renamed when complete. It contains cluster
+ * secrets, so its directory has mode 0700. restore.ts restores checkpoints.
  */
 
 import { basename, dirname, join, resolve } from "node:path";
@@ -17,7 +17,8 @@ import {
 } from "./checkpoint-files.ts";
 
 /**
- * Returns `DATA-checkpoints`, beside the data directory because hard links need one file system.
+ * Returns the data directory's path with `-checkpoints` appended. The two directories are adjacent
+ * because hard links cannot cross file systems.
  */
 export function defaultBackupsDirectory(data: string): string {
   const absolute = resolve(data);

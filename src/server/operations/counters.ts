@@ -1,11 +1,8 @@
 /**
- * Counts client commands, peer messages and core notices by kind since startup. An increment costs
- * about 10 ns, so the counters are always on and show any cluster's messages per request.
+ * Counts client commands, peer messages and core notices by kind since startup. The counts show how
+ * many messages a request needs. Counting is always on, because an increment costs about 10 ns.
  */
 
-/**
- * A counter per kind of command, message or notice. The kinds are fixed, so the map stays small.
- */
 class CountsByKind extends Map<string, number> {
   increment(kind: string): void {
     this.set(kind, (this.get(kind) ?? 0) + 1);

@@ -1,7 +1,7 @@
 /**
- * Logs when the disk becomes full and when it has space again, even on an idle node. Forces
- * compaction on a full disk, because deleted data would otherwise keep its space until further
- * writes trigger one.
+ * Logs when the disk becomes full and when it has space again, even on an idle node. While the disk
+ * is full, the monitor also forces compactions. Otherwise deleted data would occupy space until new
+ * writes triggered a compaction.
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { Log } from "../logging/log.ts";

@@ -101,7 +101,7 @@ const pathProblems = {
 };
 const pathAdvice = "pass one node's checkpoint directory, such as DATA-checkpoints/NAME/node-ID";
 
-/** Verifies every byte, so that damage is found before a node depends on the data. */
+/** Verifies the whole checkpoint, so that corruption is found before a node uses the data. */
 async function verifyCheckpoint(path: string): Promise<void> {
   const kind = pathKind(path);
   if (kind !== "directory") throw invalidCheckpoint(path, `${pathProblems[kind]}; ${pathAdvice}`);
@@ -148,7 +148,7 @@ async function readMembership(engine: Engine, path: string): Promise<Membership>
   return { identity, ring };
 }
 
-/** Rewrites the identity, ring and vote with the new cluster ID and addresses. */
+/** Writes the new cluster ID and addresses into the saved identity, ring and Paxos vote. */
 async function assignNewCluster(
   engine: Engine,
   { identity, ring }: Membership,
