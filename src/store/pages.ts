@@ -67,13 +67,13 @@ export class PageReader {
     return { kind: "leaf", digests };
   }
 
-  async hints({ target, bytes }: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
-    const { hints } = this.#context;
+  async readHintPage({ target, bytes }: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
+    const { hints: readHintPage } = this.#context;
     const range = rangeOfHints(target);
-    const updateLowerBound = hints.lowerBoundUpdater(target);
+    const updateLowerBound = readHintPage.lowerBoundUpdater(target);
     const page: Entry[] = [];
     const fill = pageFiller(page, bytes);
-    const gte = hints.lowerBound(target) ?? range.gte;
+    const gte = readHintPage.lowerBound(target) ?? range.gte;
     const isLast = await this.#scanRange({ ...range, gte }, (entry, pair) => {
       if (page.length === 0) updateLowerBound(pair[0]);
       return fill(entry, pair);

@@ -193,7 +193,7 @@ export class Store {
   async #runAsync(work: Exclude<StoreWork, { kind: CallbackWorkKind }>): Promise<StoreOutcome> {
     switch (work.kind) {
       case "read-hints":
-        return this.#pageReader.hints(work);
+        return this.#pageReader.readHintPage(work);
       case "count-hints":
         await this.#startupScan.hintsCounted;
         return { kind: "counts", hints: this.#context.hints.list() };
