@@ -72,7 +72,7 @@ export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | 
   /** The node's default read quorum `r` and write quorum `w`. */
   readonly r: number;
   readonly w: number;
-  /** Lets this node vote without vote recovery in a generation that `ring force` will create. */
+  /** Exempts this node from vote recovery in the generation that `ring force` will create. */
   expectForcedGeneration(generation: number): void;
   gcReport(): GcReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
@@ -131,7 +131,7 @@ export class Admin {
       return;
     }
     const handler = Object.hasOwn(this.#commands, command.name) && this.#commands[command.name];
-    // Clients detect an older server by the text of this error (client/scan.ts).
+    // Keep the error text below: clients match it to detect an older server (client/scan.ts).
     if (handler) handler({ now, deadlineMs: command.deadlineMs, args, answer });
     else answer(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(command.name)}`));
   }
@@ -195,7 +195,8 @@ export class Admin {
 
   #locateKey(given: AdminArguments): Result {
     const key = parseKeyArguments(given);
-    if (key === undefined) return failed("INVALID_ARGUMENT", "locate requires a hex-encoded key");
+    if (key === undefined)
+      return failed("INVALID_ARGUMENT", 'the "locate" command requires a hex-encoded key');
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
     const describeNode = (id: NodeId) => ({
@@ -218,7 +219,7 @@ export class Admin {
   #handleVersions({ deadlineMs, args, answer }: AdminRequest): void {
     const key = parseKeyArguments(args);
     if (key === undefined) {
-      answer(failed("INVALID_ARGUMENT", "versions requires a hex-encoded key"));
+      answer(failed("INVALID_ARGUMENT", 'the "versions" command requires a hex-encoded key'));
       return;
     }
     const partition = this.#deps.ring().partitionOf(key);
@@ -259,7 +260,7 @@ export class Admin {
     this.#runSurvey({ ask: "state" }, timeoutMs, onError, done);
   };
 
-  /** Proposes a ring change. A quorum error names the missing voters and the remedy. */
+  /** Proposes a ring change. Adds the missing voters and a remedy to any quorum error. */
   #propose: Propose = (now, change, done, timeoutMs) => {
     const onOutcome = (outcome: RingState | Failed): void => {
       if (!("kind" in outcome) || outcome.code !== "QUORUM_UNAVAILABLE") {
@@ -304,7 +305,7 @@ export class Admin {
   }
 }
 
-/** Returns the parsed key with its JSON form for surveys, or undefined if the key is invalid. */
+/** Parses the `bucket` and `key` arguments. Returns undefined if either is invalid. */
 function parseKeyArguments({ bucket = "", key }: AdminArguments) {
   if (!isBucket(bucket) || !isHexKey(key)) return undefined;
   return { ...keyFromHex(bucket, key), json: { bucket, key } };

@@ -1,7 +1,7 @@
 /**
- * Admin commands that create, update and list buckets. Each returns the full bucket list. A change
- * waits until every live node has installed its epoch, so that later writes use the new properties
- * on any coordinator.
+ * Admin commands that create, update and list buckets. Each returns the full bucket list. A command
+ * that changes a bucket waits until every live node has installed the new ring, so that all
+ * coordinators apply the new properties to later writes.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -46,7 +46,7 @@ function bucketListResult({ epoch, buckets }: RingState): Result {
   return json({ epoch, buckets });
 }
 
-/** Parses bucket arguments and checks their types. The ring change checks their ranges. */
+/** Parses bucket arguments and checks their types. ring/bucket-changes.ts checks the ranges. */
 function parseBucketUpdate({ name, r, w, resolver, ttlMs }: AdminArguments): BucketUpdate | Failed {
   const invalid = (why: string): Failed => failed("INVALID_ARGUMENT", why);
   if (typeof name !== "string") return invalid("a bucket name is required");

@@ -1,7 +1,7 @@
 /**
  * The `checkpoint` command: every live node, or one named node, copies its data directory while it
- * serves requests. Nodes do not synchronize, so their checkpoints may differ as replicas normally
- * do.
+ * serves requests. The nodes make their copies independently, so a concurrent write may appear in
+ * only some of the checkpoints.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -37,7 +37,7 @@ export function parseCheckpointArguments(
   return { ask: "checkpoint", name, node };
 }
 
-/** Returns an error for an invalid name, such as a path out of the checkpoint directory. */
+/** Returns an error message for an invalid name, such as one that contains a path separator. */
 export function validateCheckpointName(name: string): string | undefined {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name)) return undefined;
   return "name must be 1 to 64 letters, digits, '-', '_' or '.', starting with a letter or digit";

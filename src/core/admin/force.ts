@@ -2,19 +2,19 @@
  * Diagnoses a lost voter quorum and implements `ring force`, which starts a new generation without
  * consensus.
  *
- * These preconditions prevent two rings from staying in effect:
- * - The voters have no quorum. A node in vote recovery does not count: it needs a reply from every
- *   other voter, and the survivors will not reply for an older generation.
- * - The nodes named as lost are exactly those that do not answer. Two connected survivors that run
- *   the command concurrently therefore compute the same ring.
- * - No survivor reports a newer ring. If this generation was created before, only lost nodes know
- *   it, so no survivor can have lost a vote in it.
+ * These preconditions prevent a split brain:
+ * - The voters have no quorum. A node in vote recovery does not count towards a quorum: it needs a
+ *   reply from every other voter, and the survivors will not reply for an older generation.
+ * - The nodes named as lost are exactly those that do not answer. If two connected survivors run
+ *   the command concurrently, they therefore compute the same ring.
+ * - No survivor reports a newer ring. An earlier `ring force` may have used the same generation
+ *   number, but then only lost nodes saw that generation, and no survivor voted in it.
  * - The new generation is announced to the survivors first, so that installing it ends their vote
  *   recovery (consensus/vote-recovery.ts).
  *
- * The new generation fences off lost nodes that return, and any epochs they agreed on. The
- * exception is a node that forced its own ring and crashed before sending it. That node keeps its
- * ring and must be wiped.
+ * If lost nodes return, the new generation fences them off and overrides any epochs they agreed on.
+ * The exception is a node that ran `ring force` itself and crashed before sending the result. That
+ * node keeps its own ring and must be wiped.
  */
 
 import { type Failed, failed } from "../base/failure.ts";

@@ -17,7 +17,6 @@ export function json(value: unknown): Result {
   return { kind: "answer", json: JSON.stringify(value) };
 }
 
-/** Returns undefined for malformed JSON. */
 export function tryParseJson(text: string): unknown {
   try {
     return JSON.parse(text);

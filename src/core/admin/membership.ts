@@ -78,14 +78,15 @@ function join(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequ
   const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
   const { protocol } = args;
   const change: RingChange = (state) => {
-    // Checked inside the proposal, because the cluster protocol may rise during the join.
+    // Check the protocol inside the proposal, because the cluster may upgrade during the join.
     const mismatch = protocolMismatch(state, typeof protocol === "number" ? protocol : 1);
     if (mismatch !== undefined) return failed("PROTOCOL_UNSUPPORTED", mismatch);
     const sameAddress = state.members.filter(
       (entry) => entry.address === address && entry.state !== "left",
     );
     const owning = new Set(state.owners.flat());
-    // A member that owns nothing and is not live is retrying a join after a lost reply.
+    // If the member at this address is down and owns nothing, assume that it is retrying its join
+    // because the first reply was lost.
     const isRetriedJoin = (entry: Member): boolean =>
       entry.state !== "leaving" && !owning.has(entry.id) && !isLive(entry.id);
     if (sameAddress.some(isRetriedJoin)) return state;
@@ -174,7 +175,7 @@ function parseChange(
   }
   if (kind === "leave" || kind === "remove") return { kind, node };
   if (kind !== "weight")
-    return failed("INVALID_ARGUMENT", "change must be leave, remove or weight");
+    return failed("INVALID_ARGUMENT", 'change must be "leave", "remove" or "weight"');
   if (typeof weight === "number") return { kind, node, weight };
   return failed("INVALID_ARGUMENT", "weight must be a number");
 }

@@ -1,6 +1,6 @@
 /**
- * Previews a membership change: the moves, the estimated bytes, each node's share before and after,
- * and warnings. A pure function of the ring and the sizes that nodes reported.
+ * Previews a membership change. The preview lists the moves, the estimated bytes to transfer, each
+ * node's partition count before and after, and any warnings. The code performs no I/O.
  */
 
 import type { Failed } from "../base/failure.ts";
@@ -39,14 +39,14 @@ export interface NodeShare {
 }
 
 export interface Plan {
-  /** Hash of the resulting ring. It does not change as moves complete. */
+  /** Identifies the plan by a hash of the final ring. The ID stays the same as moves complete. */
   readonly id: string;
   readonly epoch: number;
   readonly changes: readonly StagedChange[];
   readonly moves: readonly PlannedMove[];
-  /** Number of replicas to transfer. */
+  /** Number of partition copies that must be transferred to new owners. */
   readonly copies: number;
-  /** The fewest replica transfers with which any plan could reach the same balance. */
+  /** Lower bound on `copies` for any plan that reaches the same balance. */
   readonly copiesMin: number;
   /** Estimated bytes to transfer; null if no owner of a moving partition reported its size. */
   readonly bytes: number | null;
@@ -65,7 +65,10 @@ export interface PlanInput {
   readonly rebuildingReplicas: number;
 }
 
-/** Estimates a partition's size as the largest mean replica size among its owners. */
+/**
+ * Estimates replica sizes. For each owner of a partition, divides the owner's data size by its
+ * partition count, then takes the largest result.
+ */
 export function estimateSizes(
   ring: RingView,
   reports: ReadonlyMap<NodeId, StateReport>,
@@ -163,7 +166,7 @@ function collectWarnings(input: PlanInput, next: RingState, target: Owners): rea
   if (lost > 0) warnings.push(`${lost} partitions will lose all their replicas`);
   for (const { kind, node } of changes) {
     if (kind !== "remove" || !isLive(node)) continue;
-    warnings.push(`node ${node} is live; use leave to transfer its data, which remove does not do`);
+    warnings.push(`node ${node} is live; use "leave" instead of "remove" to transfer its data`);
   }
   if (rebuildingReplicas > 0 && changes.some(({ kind }) => kind === "remove")) {
     warnings.push(

@@ -13,7 +13,7 @@ import type { Surveys } from "./survey.ts";
 
 type UpgradeDeps = Pick<MembershipDeps, "ring" | "propose">;
 
-/** Interval between polls of members' protocol versions, and the poll and proposal timeout. */
+/** Interval between polls of members' protocol versions. Also the timeout of a poll or proposal. */
 const pollIntervalMs = 2_000;
 
 export class ProtocolUpgrade {
@@ -41,7 +41,7 @@ export class ProtocolUpgrade {
   }
 }
 
-/** Returns the next epoch with the newest protocol that all members reported, or `state` itself. */
+/** Upgrades the ring to the newest protocol that all members support. Never downgrades it. */
 export function withCommonProtocol(
   state: RingState,
   reports: ReadonlyMap<NodeId, Pick<StateReport, "protocol">>,

@@ -15,20 +15,20 @@ import type { RingState } from "../ring/ring-state.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
 
 export type ReportQuestion =
-  /** `partitions` limits the Merkle roots in the report. The default is all local partitions. */
+  /** Reports Merkle roots only for `partitions`, or for all local partitions by default. */
   | { readonly ask: "state"; readonly partitions?: readonly Partition[] | undefined }
   | { readonly ask: "transfers" }
   | { readonly ask: "versions"; readonly bucket: string; readonly key: string };
 
 export interface StateReport {
-  /** The release and the newest protocol of the node. Release 0.1.0 reports neither. */
+  /** The Everwrite release that the node runs. Release 0.1.0 omits this field and `protocol`. */
   readonly version?: string;
   readonly protocol?: number;
   readonly epoch: number;
   /** True while the node is in vote recovery and cannot vote. */
   readonly hasForgottenVotes: boolean;
   readonly hints: readonly { readonly target: NodeId; readonly keys: number }[];
-  /** Number of partitions with data that the node has lost or has not yet received. */
+  /** Number of replicas that the node is rebuilding because their data is incomplete. */
   readonly rebuilding: number;
   /** Number of replicas that may still be waiting for hints after a restart. */
   readonly catchingUp: number;
@@ -123,7 +123,7 @@ export function estimateTransferTime(transfers: readonly TransferReport[]): Mill
   return Math.round(lastMs + (totalMs * waiting) / running.length);
 }
 
-/** Extrapolates the nodes' estimates for the active moves to all planned moves. */
+/** Estimates the time left for all planned moves by scaling up the estimate for active moves. */
 export function estimateRebalanceTime(
   ring: RingState,
   estimates: readonly (Millis | null)[],

@@ -1,7 +1,7 @@
 /**
- * The `scan-buckets` command: one page of a partition across all buckets, including those that
- * were never created. Replicas receive ordinary list requests, so only the coordinator has to
- * support the command.
+ * The `scan-buckets` command returns one page of a partition's keys from all buckets, including
+ * buckets that were used without being created. Replicas receive ordinary list requests, so only
+ * the coordinator has to support the command.
  */
 
 import { failed } from "../base/failure.ts";
@@ -26,7 +26,7 @@ export function scanBuckets(
     !(after === undefined || isCursor(after))
   ) {
     const optional = "optionally prefix (hex) and after ({bucket, key in hex})";
-    answer(failed("INVALID_ARGUMENT", `scan-buckets takes partition, limit and ${optional}`));
+    answer(failed("INVALID_ARGUMENT", `"scan-buckets" takes partition, limit and ${optional}`));
     return;
   }
   const command: ScanCommand = {

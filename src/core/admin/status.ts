@@ -28,7 +28,7 @@ export interface NodeStatus {
   readonly diskFull: boolean;
   /** Number of partitions that the node owns. */
   readonly partitions: number;
-  /** Number of keys for which peers hold hints for the node. */
+  /** Number of hints that other nodes have stored for this node. */
   readonly hints: number;
 }
 
@@ -43,7 +43,7 @@ export interface Status {
   readonly w: number;
   /** Number of keys awaiting hinted handoff in the cluster. */
   readonly hintsPending: number;
-  /** Number of partitions that have yet to move to new owners. */
+  /** Number of unfinished partition transfers. */
   readonly transfers: number;
   /** Estimated time until all transfers finish; null if there is no estimate yet. */
   readonly timeLeftMs: Millis | null;
@@ -53,14 +53,14 @@ export interface Status {
   readonly staged: number;
   /** Number of partitions with fewer than n live owners in some data centre. */
   readonly underReplicated: number;
-  /** Number of incomplete replicas in the cluster. */
+  /** Number of replicas in the cluster that are rebuilding. */
   readonly rebuilding: number;
   /**
-   * True if every member answered and `differing` is empty. If the request passed an earlier
-   * `differing` list, the other partitions matched in an earlier call and may differ again by now.
+   * True if every member answered and `differing` is empty. A request can limit the comparison to
+   * the `differing` list of an earlier result. Other partitions are then not checked again.
    */
   readonly rootsAgree: boolean;
-  /** The compared partitions for which the replicas did not all report the same Merkle root. */
+  /** Partitions for which a replica reported a different Merkle root, or no root. */
   readonly differing: readonly Partition[];
 }
 

@@ -23,9 +23,9 @@ export type SurveyQuestion =
   | { readonly ask: "epoch"; readonly epoch: number }
   | { readonly ask: "force"; readonly generation: number };
 
-/** Totals of the exchanges that a node ran for the `repair` command. */
+/** Totals of the anti-entropy exchanges that a node ran for the `repair` command. */
 export interface RepairReport {
-  /** Number of successful exchanges. A partition counts once per peer. */
+  /** Number of partitions synced successfully, counted once for each peer. */
   readonly partitions: number;
   /** Number of keys sent to peers. */
   readonly sent: number;
@@ -61,7 +61,6 @@ export const isAnswerTo: {
   force: (value): value is SurveyAnswers["force"] => hasCounts(value, ["generation"]),
 };
 
-/** Returns undefined for an unknown or malformed question. */
 export function parseQuestion(value: unknown): SurveyQuestion | undefined {
   if (!isObject(value)) return undefined;
   const { ask, bucket, key, epoch, generation, name, node, partitions } = value;

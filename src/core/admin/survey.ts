@@ -35,7 +35,7 @@ export class Surveys {
     this.#onQuestion = onQuestion;
   }
 
-  /** Starts a survey. Returns false if `surveysMax` are already running. */
+  /** Starts a survey. Returns false if too many surveys are already running. */
   ask<Ask extends keyof SurveyAnswers>(
     now: Millis,
     question: SurveyQuestion & { readonly ask: Ask },
@@ -97,7 +97,7 @@ export class Surveys {
   }
 }
 
-/** Limit on replies that wait for an epoch. On overflow, the oldest reply is sent early. */
+/** Limit on delayed replies in `EpochWaiters`. Beyond the limit, the oldest reply is sent early. */
 const epochWaitersMax = 64;
 
 interface EpochWaiter {

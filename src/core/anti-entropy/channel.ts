@@ -14,8 +14,8 @@ export type ExchangeResult =
   /** Differing keys were synced. A periodic exchange may skip keys that keep changing. */
   | { readonly kind: "repaired"; readonly sent: number; readonly received: number }
   /**
-   * `busy`: the peer or the local tree is not ready. `refused`: the peer is not a replica, sent an
-   * invalid reply, or the exchange was cancelled.
+   * `busy`: the peer or the local Merkle tree is not ready. `refused`: the peer does not hold the
+   * partition, the peer sent an invalid reply, or this node cancelled the exchange.
    */
   | { readonly kind: "failed"; readonly why: "busy" | "refused" | "timeout" | "store" };
 

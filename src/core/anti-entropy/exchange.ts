@@ -1,10 +1,10 @@
 /**
  * Anti-entropy (Dynamo, section 4.7). Continuously compares local replicas with those of other
- * owners, to deliver writes that hints and read repair missed. Rebuilding partitions have priority,
- * then requested repairs, then periodic exchanges.
+ * owners, to deliver any writes missed by hinted handoff and read repair. Rebuilds run first, then
+ * requested repairs, then periodic exchanges.
  *
- * Tree comparisons are cheap, so they run concurrently and unthrottled. Key syncs are expensive:
- * one runs per peer, throttled by the background budget unless it is part of a requested repair.
+ * Comparing Merkle trees is cheap, so comparisons run concurrently and unthrottled. Syncing keys is
+ * expensive, so only one sync runs per peer. Syncs are throttled, except in a requested repair.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -18,11 +18,11 @@ import { type ExchangePair, ExchangeSchedule } from "./schedule.ts";
 import { TreeComparison, type TreeComparisonDeps } from "./tree-comparison.ts";
 
 const tuning = {
-  /** Interval between exchanges of each pair of replicas within a data centre. */
+  /** How often two replicas in the same data centre are compared. */
   localIntervalMs: 10_000,
-  /** Interval between exchanges of each partition with each other data centre. */
+  /** How often a partition is compared between two data centres. */
   remoteIntervalMs: 60_000,
-  /** A leaf must still differ after this delay before its keys are synced. */
+  /** Delay before rechecking a differing Merkle leaf. Its keys are synced if it still differs. */
   recheckMs: 500,
   /** Timeout after which a request is resent. */
   timeoutMs: 3_000,
@@ -31,13 +31,13 @@ const tuning = {
   exchangesPerPeerMax: 32,
   keySyncsMax: 4,
   /**
-   * Maximum fraction of time that a rebuild's key sync may work, even on an idle node. The pauses
-   * lower request latency during a join: without them, requests queue behind back-to-back merges.
+   * Maximum fraction of time that a rebuild may spend syncing keys, even on an idle node. Without
+   * pauses, client requests would queue behind back-to-back merges during a join.
    */
   rebuildShareMax: 0.12,
 } as const;
 
-/** Exchanges start in batches at this interval, so that their messages share frames. */
+/** Exchanges start in batches at this interval, so that their messages can be sent together. */
 const startIntervalMs = 50;
 /** Limit on rebuilds started at once. More would delay requests by tens of milliseconds. */
 const rebuildsPerBatchMax = 8;
@@ -49,7 +49,7 @@ export interface ExchangeDeps extends ResponderDeps {
 }
 
 export interface RepairTotals {
-  /** Number of successful exchanges. A partition counts once per peer. */
+  /** Number of partitions synced successfully, counted once for each peer. */
   readonly partitions: number;
   /** Number of keys sent to peers. */
   readonly sent: number;
@@ -71,7 +71,7 @@ interface ExchangeOptions {
   readonly isRebuild?: boolean;
   /** This node is a former owner, so it sends keys and pulls none. */
   readonly isPushOnly?: boolean;
-  /** Called without a result if the peer goes down before the exchange starts. */
+  /** Receives the result, or undefined if the peer went down before the exchange started. */
   readonly done?: (end?: ExchangeResult) => void;
 }
 
@@ -87,7 +87,7 @@ export class Exchanges {
   /** Running exchanges by `pairKey`, at most one per pair. */
   readonly #runningByPair = new Map<string, RunningExchange>();
   readonly #comparisonsByRequestId = new NumberTable<TreeComparison>();
-  /** Exchanges that found differing leaves and wait for their turn to sync keys. */
+  /** Queue of exchanges that are waiting to sync the keys of differing Merkle leaves. */
   #syncQueue: RunningExchange[] = [];
   readonly #syncingByPeer = new Map<NodeId, RunningExchange>();
   readonly #queuedExchanges: QueuedExchange[] = [];
@@ -98,7 +98,7 @@ export class Exchanges {
 
   constructor(deps: ExchangeDeps) {
     this.#deps = deps;
-    // Start at a random ID, so that late replies from before a restart match no new request.
+    // Start at a random ID, so that a reply from before a restart does not match a new request.
     this.#requestCounter = deps.random.below(2 ** 30);
     this.#responder = new Responder(deps);
   }
@@ -117,7 +117,7 @@ export class Exchanges {
     else comparison.stop(now);
   }
 
-  /** Runs an exhaustive exchange of each partition with every live replica, then calls `done`. */
+  /** Fully syncs each partition with every live replica, then calls `done`. */
   exchangeNow(
     done: (repaired: RepairTotals) => void,
     partitions: readonly Partition[] = this.#deps.ring().heldPartitions(),
@@ -144,7 +144,7 @@ export class Exchanges {
     if (pairs.length === 0) done(counts);
   }
 
-  /** Sends the peer the keys that it lacks from a partition that this node no longer holds. */
+  /** Pushes a formerly held partition to the peer. Sends only the keys that differ. */
   handOver(pair: ExchangePair, done: (succeeded: boolean) => void): void {
     const ended = (end?: ExchangeResult): void => done(end !== undefined && end.kind !== "failed");
     const options = { isExhaustive: true, isPushOnly: true, done: ended };
@@ -191,7 +191,6 @@ export class Exchanges {
 
   #startQueued(now: Millis): void {
     if (this.#queuedExchanges.length === 0) return;
-    // Requeue exchanges that cannot start yet.
     for (const queued of this.#queuedExchanges.splice(0)) {
       if (!this.#deps.liveness.isLive(queued.pair.peer)) queued.options.done?.();
       else if (!this.#tryStart(now, queued.pair, queued.options))
@@ -243,7 +242,7 @@ export class Exchanges {
 
   #startKeySyncs(now: Millis): void {
     if (this.#syncQueue.length === 0) return;
-    // Sync rebuilds and requested repairs before periodic exchanges, for which no caller waits.
+    // Give rebuilds and requested repairs priority over periodic exchanges.
     this.#syncQueue.sort((a, b) => Number(b.options.isExhaustive) - Number(a.options.isExhaustive));
     this.#syncQueue = this.#syncQueue.filter((running) => {
       const { peer } = running.pair;
@@ -292,8 +291,8 @@ export class Exchanges {
   }
 
   /**
-   * Returns the lowest bit of this node's request IDs for the peer, which distinguishes replies
-   * from the peer's own requests. The node with the lower node ID uses even request IDs.
+   * Returns 0 if this node sends even request IDs to the peer, or 1 if it sends odd IDs. The peer
+   * uses the opposite parity, so an incoming ID shows whether a message is a reply or a request.
    */
   #requestIdParity(peer: NodeId): number {
     return this.#deps.self < peer ? 0 : 1;

@@ -18,25 +18,25 @@ export interface KeySyncDeps {
   partitionOf(entry: Entry): Partition;
 }
 
-/** Target number of key digests per listing. Comparing them takes about 1 ms. */
+/** Target number of key digests to fetch per request. Comparing this many takes about 1 ms. */
 const keysPerListingTarget = 1_024;
 /** Keys per pull or push. A batch is merged in one event-loop turn, at 10 to 15 µs per key. */
 const keysPerBatchInitial = 64;
 const keysPerBatchMax = 128;
-/** Leaves per listing. The count adapts once the number of keys per leaf is known. */
+/** Merkle leaves to list in the first request. Later requests adapt to the keys found per leaf. */
 const leavesPerListingInitial = 8;
 const leavesPerListingMax = 256;
 
 export class KeySync {
   readonly #deps: KeySyncDeps;
   readonly #channel: ExchangeChannel;
-  /** Leaves that have not been listed yet. */
+  /** Merkle leaves that still need their keys compared. */
   readonly #remainingLeaves: number[];
   #tokensToPull: readonly Hash[] = [];
   #tokensToPush: readonly Hash[] = [];
   #leavesPerListing = leavesPerListingInitial;
   #keysPerBatch = keysPerBatchInitial;
-  /** The differing tokens that exist on both sides, by `tokenMapKey`. */
+  /** Tokens of keys that both nodes have in different versions, in `tokenMapKey` format. */
   #tokensOnBothSides: ReadonlySet<string> = new Set();
   /** The peer's digest of each pulled key, to avoid pushing back identical versions. */
   readonly #peerDigests = new Map<string, Hash>();
@@ -152,9 +152,9 @@ export class KeySync {
 }
 
 /**
- * Removes the tokens that `page` returned. Pages have a size limit, so the other tokens are
- * requested again. If the page has none of the requested tokens, their keys no longer exist and are
- * skipped.
+ * Returns the tokens that still have to be fetched after `page`, which may have been cut off by its
+ * size limit. If the page contains none of the requested tokens, their keys no longer exist, so
+ * those tokens are dropped.
  */
 function remainingTokens(
   tokens: readonly Hash[],
@@ -171,11 +171,11 @@ export function differingIndexes(local: readonly Hash[], remote: readonly Hash[]
 }
 
 export interface KeyDifferences {
-  /** Tokens that differ or exist only on the peer. */
+  /** Tokens of the keys to pull: keys that differ, and keys that only the peer has. */
   readonly pull: readonly Hash[];
-  /** The tokens in `pull` that also exist locally, by `tokenMapKey`. */
+  /** The tokens in `pull` that also exist locally, in `tokenMapKey` format. */
   readonly shared: ReadonlySet<string>;
-  /** Tokens that exist only locally. */
+  /** Tokens of the keys to push, which only this node has. */
   readonly push: readonly Hash[];
 }
 

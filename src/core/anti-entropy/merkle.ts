@@ -27,7 +27,7 @@ export interface MerkleTreeOptions {
 }
 
 const leafBits = 10;
-/** Offsets in the word array, which holds the root, then its children, then the leaves. */
+/** Offsets into `#hashWords`, which stores the root, then the root's children, then the leaves. */
 const childrenOffset = 2;
 const leavesOffset = childrenOffset + 2 * fanOut;
 const wordCount = leavesOffset + 2 * leavesPerTree;
@@ -44,7 +44,7 @@ export class MerkleTree {
     this.#leafIndexShift = 32 - Math.log2(partitions) - leafBits;
   }
 
-  /** Returns the leaf index, 0 to 1023. Also accepts a `Key`, which contains its token. */
+  /** Returns the index (0 to 1023) of the leaf that covers a token or a `Key`. */
   leafOf(token: Hash): number {
     return (token.high >>> this.#leafIndexShift) & (leavesPerTree - 1);
   }

@@ -13,17 +13,17 @@ import type { RingView } from "../ring/ring.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { fanOut, leavesPerTree } from "./merkle.ts";
 
-/** Limit on concurrent store operations. Further requests get `busy`. */
+/** Limit on concurrent store operations. Further requests are answered with `busy`. */
 const pendingStoreOpsMax = 64;
 /** Limit on tokens per pull request, well above the batch size of `KeySync`. */
 const tokensPerPullMax = 1 << 12;
 
 export interface ResponderDeps extends NodeContext {
-  /** Called when the peer is in a different tombstone GC round. An exchange needs equal rounds. */
+  /** Called when the peer is in a different tombstone GC round, which prevents the exchange. */
   onRoundMismatch(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
 
-/** Sends a reply. A string is the outcome of a `tree-close` message. */
+/** Sends a reply. A string argument is shorthand for a `tree-close` message with that outcome. */
 type Reply = (answer: TreeBody | MessageOf<"tree-close">["outcome"]) => void;
 
 export class Responder {
@@ -82,7 +82,7 @@ export class Responder {
         return;
       }
       case "tree-close":
-        // A stale reply to an exchange that has ended.
+        // Ignore a late reply to an exchange that has already ended.
         return;
       default:
         unreachable(message);

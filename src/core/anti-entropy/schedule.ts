@@ -1,7 +1,7 @@
 /**
  * Schedules periodic exchanges. Within a data centre, each pair of owners compares each partition
- * once per interval, started by the node with the lower ID. A pending owner starts its own
- * exchanges, because the owners do not track its progress.
+ * once per interval. The node with the lower ID starts the exchange. A pending owner starts its own
+ * exchanges, because the current owners do not track its progress.
  *
  * Between data centres, one owner on each side compares the partition at a longer interval. Local
  * exchanges then spread the repairs.
@@ -48,8 +48,8 @@ export class ExchangeSchedule {
 }
 
 /**
- * Cycles through the partitions at a given rate. Peers are chosen when a partition is due, because
- * precomputing them cost every node several milliseconds at each ring change.
+ * Cycles through the partitions at a given rate. The caller picks peers only when a partition is
+ * due. Precomputing all pairs would take several milliseconds at every ring change.
  */
 class RoundRobin {
   #cursor = 0;
@@ -90,7 +90,7 @@ function remotePairs(
   isLive: (node: NodeId) => boolean,
 ): readonly ExchangePair[] {
   const localDc = ring.dcOf(ring.self) ?? "";
-  // The first live owner represents its data centre.
+  // Only the first live owner in a data centre compares with other data centres.
   if (ring.localOwners(partition).find(isLive) !== ring.self) return [];
   const owners = ring.owners(partition);
   return ring.remoteReplicas(partition).flatMap((group) => {

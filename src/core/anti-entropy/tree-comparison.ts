@@ -29,7 +29,7 @@ interface DifferingLeaf {
   readonly remote: Hash;
 }
 
-/** A leaf that keeps changing is synced with probability 1 in 4, so hot leaves are repaired too. */
+/** A constantly changing leaf is synced with probability 1/4, so that it is eventually repaired. */
 const hotLeafSyncOneIn = 4;
 
 export class TreeComparison {

@@ -1,6 +1,6 @@
 /**
- * The Paxos acceptor for epochs. It grants a promise or an accept only after the vote is durable,
- * so the vote still holds after a crash.
+ * The Paxos acceptor for ring changes. It writes each vote to disk before it replies, so that the
+ * node still honours the vote after a crash.
  */
 
 import type { Millis } from "../base/ids.ts";
@@ -81,7 +81,7 @@ export class Acceptor {
     this.#saveVote(vote, () => done(true), onError);
   }
 
-  /** Returns the vote for the next epoch, ignoring a saved vote for a decided epoch. */
+  /** Returns this node's vote for the next epoch. A saved vote for any other epoch is ignored. */
   #currentVote(): Vote {
     const { generation, epoch } = this.#deps.ring().state;
     const saved = this.#savedVote;
@@ -89,7 +89,7 @@ export class Acceptor {
     return { generation, epoch: epoch + 1, promised: noBallot, accepted: undefined };
   }
 
-  /** Updates the vote in memory at once, then on disk. A failed write only wastes a ballot. */
+  /** Updates the vote in memory, then on disk. If the write fails, the vote is never sent. */
   #saveVote(vote: Vote, done: (now: Millis) => void, onError: () => void = () => {}): void {
     const { effects } = this.#deps;
     this.#savedVote = vote;

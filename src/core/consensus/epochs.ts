@@ -2,12 +2,12 @@
  * Consensus on the ring. Each epoch is one instance of single-decree Paxos among the voters of the
  * previous epoch. Ownership changes only through epochs. Reads and writes never wait for consensus.
  *
- * A node may skip epochs. Peers announce only decided rings, the decided epochs of a generation
- * form a single chain, and each ring is a complete state. Votes for skipped epochs are harmless,
- * because the node answers any request about a decided epoch with its current ring.
+ * A lagging node can safely skip to the newest epoch: peers announce only decided rings, and each
+ * ring contains the full state. The node's votes for skipped epochs are harmless, because it
+ * answers any request about a decided epoch with its current ring.
  *
- * A forced generation supersedes every epoch of older generations, because an administrator has
- * declared their remaining voters lost.
+ * `ring force` starts a new generation, which supersedes every epoch of older generations. By
+ * running the command, an administrator declares that the unreachable voters are lost.
  */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
@@ -31,13 +31,13 @@ export interface EpochDeps extends NodeContext {
    * decision needs a majority anyway, so the check does not reduce availability.
    */
   isRollbackChecked(): boolean;
-  /** Called once the ring is durable. `ring()` must return it after this call. */
+  /** Installs a decided ring that is already on disk. Afterwards `ring()` must return that ring. */
   onDecided(state: RingState, now: Millis): void;
 }
 
 type VoteRequest = Extract<EpochMessage, { kind: "prepare" | "accept" }>;
 
-/** Minimum interval between sending the ring to, or requesting it from, the same peer. */
+/** Minimum interval before sending the ring to the same peer again. Also limits ring requests. */
 const resendIntervalMs = 200;
 
 export class Epochs {
@@ -82,7 +82,7 @@ export class Epochs {
     return !this.#recovery.isDone;
   }
 
-  /** Lets this node vote without vote recovery in a generation that `ring force` will create. */
+  /** Exempts this node from vote recovery in the generation that `ring force` will create. */
   expectForcedGeneration(generation: number): void {
     this.#recovery.expectGeneration(generation);
   }
@@ -201,7 +201,7 @@ export class Epochs {
     return checkRing(state)[0];
   }
 
-  /** Persists the ring before installing it, so that a crash cannot undo an epoch that was used. */
+  /** Saves the ring before installing it, so that a crash cannot revert to an older epoch. */
   #saveAndInstallRing(
     state: RingState,
     origin: "decided" | "learnt",
@@ -221,8 +221,8 @@ export class Epochs {
         this.#proposer.onSaveFailed(later);
         done(failed("LOG_FAILED", `cannot save the ring: ${outcome.message}`));
       } else {
-        // Install a decoded copy: all rings then share V8 object shapes, which avoids
-        // deoptimization.
+        // Install a decoded copy of the ring. All rings then have the same V8 object shapes, so the
+        // code that reads them stays optimized.
         this.#installRing(later, decodeRing(bytes) ?? state, origin);
         done(this.#deps.ring().state);
       }

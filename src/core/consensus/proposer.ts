@@ -20,9 +20,9 @@ export type ProposerMessage = Extract<EpochMessage, { kind: "promise" | "accepte
 
 export interface ProposerDeps extends NodeContext {
   readonly acceptor: Acceptor;
-  /** False while this node may have lost the record of a vote that it cast for the next epoch. */
+  /** False if this node must abstain because it may have forgotten an earlier vote. */
   mayVote(): boolean;
-  /** Saves a ring that a majority accepted. Leads to `onInstalled` or `onSaveFailed`. */
+  /** Saves a ring that a majority accepted, then calls `onInstalled` or `onSaveFailed`. */
   decide(state: RingState): void;
 }
 
@@ -30,7 +30,7 @@ interface Proposal {
   readonly change: RingChange;
   readonly done: RingCallback;
   readonly deadline: Millis;
-  /** Encoded rings sent for this proposal in the current epoch. Any of them may still be chosen. */
+  /** The encoded rings already sent to voters in this epoch. Paxos may still choose any of them. */
   proposedRings: Uint8Array[];
 }
 
@@ -51,7 +51,7 @@ const resendIntervalMs = 250;
 const reserveTimeoutMs = 5_000;
 const backoffMsMin = 50;
 const backoffMsMax = 1_600;
-/** Caches `votersOf`, which runs on every tick and took 6 % of CPU time in a 40-node cluster. */
+/** Cache for `votersOf`. Without it, that function took 6 % of CPU time in a 40-node cluster. */
 const votersCache = new WeakMap<RingState, readonly NodeId[]>();
 
 export class Proposer {
@@ -60,7 +60,7 @@ export class Proposer {
   #attempt: BallotAttempt | undefined;
   /** The highest ballot round seen in a rejection. */
   #highestSeenRound = 0;
-  /** Rejections since the last installed ring. */
+  /** Number of ballots rejected since the last ring was installed. Determines the backoff. */
   #rejectionCount = 0;
   #backoffUntil: Millis = 0;
 
@@ -118,7 +118,7 @@ export class Proposer {
     this.#backOff(now);
   }
 
-  /** Abandons the attempt, because its local vote may conflict with a vote that was lost. */
+  /** Abandons the current ballot, because this node's vote on it may contradict a lost vote. */
   onVotesLost(): void {
     if (this.#attempt?.phase !== "deciding") this.#attempt = undefined;
   }
@@ -201,7 +201,10 @@ export class Proposer {
     else this.#startAcceptPhase(now, attempt, next);
   }
 
-  /** Returns the proposed ring. Finishes the proposal instead if it fails or changes nothing. */
+  /**
+   * Applies the first queued change to the ring. If the change fails or has no effect, reports that
+   * result to the proposal's caller and returns undefined.
+   */
   #applyChange(now: Millis, state: RingState): RingState | undefined {
     const [proposal] = this.#proposalQueue;
     const outcome = proposal?.change(state);
@@ -278,8 +281,8 @@ export class Proposer {
       return;
     }
     // This node skipped epochs, and one of them may have contained the proposal. Apply the change
-    // again to find out: no effect means success, and an error means that the outcome is unknown.
-    // In any other case the proposal stays queued.
+    // again to find out. If it has no effect, the proposal succeeded. If it fails, the outcome is
+    // unknown. Otherwise the proposal stays queued.
     const outcome = proposal.change(state);
     if (outcome === state) this.#finishProposal(proposal, state);
     else if ("kind" in outcome) this.#finishProposal(proposal, { ...outcome, applied: "maybe" });

@@ -31,19 +31,19 @@ interface RecoveryRound {
 export const voteRecoveryRecordName = "recall";
 const recordVersion = 1;
 const unknownEpoch = 0;
-/** A record that forces vote recovery, whatever the epoch. */
+/** Saving this record makes the node run vote recovery before it votes on any epoch. */
 export const allVotesLostRecord = Uint8Array.of(recordVersion, unknownEpoch);
-/** Epoch 1 is created without a vote, so it serves as the value for "no votes lost". */
+/** Sentinel epoch that means "no votes lost". No node ever votes on epoch 1. */
 const noVotesLost = 1;
 const resendIntervalMs = 1_000;
-/** Recovery picks a random ballot round below this bound, to avoid reusing a lost ballot. */
+/** Upper bound of the random ballot round. Randomness avoids reusing a forgotten ballot. */
 const ballotRoundMax = 1 << 30;
 
 export class VoteRecovery {
   readonly #deps: NodeContext;
   readonly #acceptor: Acceptor;
   #isLoaded = false;
-  /** The generation that `ring force` announced to this process before creating it. */
+  /** The generation that `ring force` is about to create, if one was announced. */
   #announcedGeneration: number | undefined;
   /** The last epoch for which a vote may be lost; Infinity if unknown. */
   #lastAffectedEpoch = noVotesLost;
@@ -63,7 +63,7 @@ export class VoteRecovery {
     });
   }
 
-  /** True if no vote for the next epoch can have been lost. */
+  /** True if this node is sure that it has not forgotten a vote for the next epoch. */
   get isDone(): boolean {
     return this.#isLoaded && this.#deps.ring().state.epoch + 1 > this.#lastAffectedEpoch;
   }
@@ -118,7 +118,7 @@ export class VoteRecovery {
     this.#tryRestoreVote(round);
   }
 
-  /** Retries with a ballot above the competing one. */
+  /** Restarts the recovery with a higher ballot than the one that caused the rejection. */
   onRejected({ epoch, ballot: by }: MessageOf<"rejected">): void {
     const round = this.#round;
     if (round?.epoch !== epoch || compareBallots(by, round.ballot) <= 0) return;
@@ -143,7 +143,7 @@ export class VoteRecovery {
     return votersOf(this.#deps.ring().state).filter((node) => node !== this.#deps.self);
   }
 
-  /** Persists the recovery state. If its end is not saved, recovery repeats after a restart. */
+  /** Saves the recovery state. If the final save fails, recovery runs again after a restart. */
   #saveRecoveryState(): void {
     const writer = new WireWriter(16);
     writer.u8(recordVersion);
@@ -155,7 +155,7 @@ export class VoteRecovery {
   }
 }
 
-/** Treats an unreadable record as votes lost for every epoch, which is the safe assumption. */
+/** Decodes the recovery record. If it is unreadable, assumes that all votes may be lost. */
 function decodeLastAffectedEpoch(outcome: StoreOutcome): number {
   if (outcome.kind !== "meta") return Number.POSITIVE_INFINITY;
   if (outcome.bytes === undefined) return noVotesLost;

@@ -53,7 +53,6 @@ export function encodeVote({ generation, epoch, promised, accepted }: Vote): Uin
   return writer.bytes.slice(0, writer.at);
 }
 
-/** Returns undefined for a malformed record. */
 export function decodeVote(bytes: Uint8Array): Vote | undefined {
   return tryDecode(bytes, (reader) => {
     if (reader.u8() !== recordVersion) return undefined;

@@ -21,7 +21,7 @@ export const gossipDefaults = {
   heartbeatsMax: 128,
   /** Number of peers that are asked whether they can reach a suspect. */
   indirectProbes: 2,
-  /** A tick gap above this limit means that this node stalled, so no peer is suspected. */
+  /** A longer gap between ticks means that this node stalled, so peers' timeouts restart. */
   stallMs: 500,
 } as const;
 
@@ -30,11 +30,11 @@ const pendingProbesPerPeerMax = 8;
 
 export interface GossipDeps extends NodeContext {
   readonly liveness: Liveness;
-  /** Returns the hint and rebuild counts for this node's heartbeat. */
+  /** Returns the number of hints and of rebuilding replicas, to publish in the heartbeat. */
   report(): { readonly hints: number; readonly rebuilding: number };
-  /** Returns the highest heartbeat that may be sent, or 0 if none may be sent yet. */
+  /** Returns the highest heartbeat counter that this node may publish; 0 means none yet. */
   heartbeatMax(): number;
-  /** Called for each newer heartbeat of a member, whether direct or relayed. */
+  /** Called when a member's new heartbeat arrives, either directly or through another node. */
   onHeartbeat(heartbeat: Heartbeat, now: Millis): void;
 }
 
@@ -49,7 +49,7 @@ export class Gossip {
   /** Unanswered probes by peer. Several can be in flight on a slow link. */
   readonly #pendingProbes = new Map<NodeId, { sequence: number; at: Millis }[]>();
   readonly #indirectProbes = new Map<NodeId, IndirectProbe>();
-  /** The last ring from which members were registered with `Liveness`. */
+  /** The ring that `registerPeers` processed last. */
   #registeredRing: RingState | undefined;
   #probeSequence = 0;
   #heartbeatCounter = 0;
@@ -203,7 +203,7 @@ export class Gossip {
     }
   }
 
-  /** Returns the nodes that live peers suspect. Reports from other peers are stale and ignored. */
+  /** Returns the nodes that live peers suspect. Ignores the stale reports of unreachable peers. */
   #reportedSuspects(): ReadonlySet<NodeId> {
     const { liveness } = this.#deps;
     const reported = new Set<NodeId>();

@@ -1,13 +1,13 @@
 /**
- * Stores the latest heartbeat of each member and selects the heartbeats for a gossip message. If
- * they do not all fit, recent changes (a restart, an epoch, a suspicion) have priority for enough
- * rounds to reach every node. The rest are sent round-robin. Message size is therefore bounded in a
- * cluster of any size.
+ * Stores the latest heartbeat of each member and selects the heartbeats for a gossip message, which
+ * has a fixed size limit. If they do not all fit, heartbeats that report a change go first, for
+ * enough rounds to reach every node. Examples of changes are a restart, a new epoch and a new
+ * suspect. The other heartbeats are sent round-robin.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Heartbeat } from "../messages.ts";
 
-/** A changed heartbeat is gossiped first for log2(cluster size) rounds plus this margin. */
+/** A changed heartbeat has priority for log2(cluster size) gossip rounds plus this many. */
 const extraPriorityRounds = 4;
 /** Limit on superseded incarnations remembered per node. */
 const supersededStartTimesMax = 8;
@@ -16,11 +16,11 @@ export class Heartbeats {
   readonly #heartbeatsPerMessageMax: number;
   readonly #latestByNode = new Map<NodeId, Heartbeat>();
   /**
-   * Per node, the start times of earlier process runs that appear newer than the current run
-   * because the node's clock was set back. Relayed heartbeats of those runs are ignored.
+   * Start times of each node's earlier runs, recorded when its clock is set back. Heartbeats from
+   * those runs would look newer than current heartbeats, so relayed copies are ignored.
    */
   readonly #supersededStartTimes = new Map<NodeId, readonly Millis[]>();
-  /** Remaining priority rounds for each recently changed node, oldest change first. */
+  /** For each recently changed heartbeat, the number of gossip rounds it still has priority. */
   readonly #priorityRounds = new Map<NodeId, number>();
   /** Round-robin positions in the changed and the unchanged heartbeats. */
   readonly #cursors = { changed: 0, unchanged: 0 };
@@ -78,8 +78,9 @@ export class Heartbeats {
   }
 
   /**
-   * Returns the heartbeats that the peer lacks, given the list `theirs` that it sent. A list at the
-   * size limit may be truncated, so nodes absent from it are sent only if they changed recently.
+   * Returns the heartbeats that the peer lacks. `theirs` is the list that the peer sent. A full
+   * list may have been truncated, so the reply then adds unlisted nodes only if they changed
+   * recently.
    */
   selectForReply(theirs: readonly Heartbeat[], own: Heartbeat | undefined): readonly Heartbeat[] {
     const received = new Map(theirs.map((heartbeat) => [heartbeat.node, heartbeat]));
@@ -124,7 +125,7 @@ function isNewer(a: Heartbeat, b: Heartbeat): boolean {
   return a.started !== b.started ? a.started > b.started : a.heartbeat > b.heartbeat;
 }
 
-/** True if two heartbeats differ only in their counter or in non-zero hint or rebuild counts. */
+/** Compares heartbeats, ignoring the counter and treating all non-zero counts as equal. */
 function hasSameStatus(a: Heartbeat, b: Heartbeat): boolean {
   return (
     a.started === b.started &&

@@ -2,17 +2,17 @@
  * Detects a data directory that was rolled back, for example to a backup or a VM snapshot. Such a
  * node has lost acknowledged writes and votes, and only its peers can tell.
  *
- * An incarnation is one run of the process, identified by its start time. A node durably records
- * each incarnation with a heartbeat ceiling before it publishes any heartbeat up to that ceiling.
+ * An incarnation is one run of the process, identified by its start time. A node saves each
+ * incarnation to disk with a ceiling, and never publishes a heartbeat counter above that ceiling.
  * Peers record the incarnations that they see. After starting, the node sends its record to every
- * member, and each replies with the incarnations that the record does not cover. Any such
- * incarnation proves a rollback, even if the reply arrives days later.
+ * member. Each member replies with any incarnations or heartbeats missing from the record. A
+ * missing entry proves a rollback, even if the reply arrives days later.
  *
  * The node adds lost incarnations to its record only after rebuilding all its replicas, so a
- * restart during the rebuild detects the rollback again. A rollback within one heartbeat
- * reservation (one to two minutes) of the same incarnation is not detected.
+ * restart during the rebuild detects the rollback again. A rollback goes undetected if the restored
+ * ceiling covers all heartbeats that peers saw. The ceiling is one to two minutes ahead.
  *
- * Both records are a version byte followed by varints:
+ * There are two stored records. Each is a version byte followed by varints:
  * - `lives`: a count, then the start time and heartbeat ceiling of each local incarnation.
  * - `lives-seen`: a node count, then each node's ID and its incarnations in the same form, with the
  *   last heartbeat seen in place of the ceiling.
@@ -37,7 +37,6 @@ const tuning = {
 } as const;
 
 export interface IncarnationsDeps extends NodeContext {
-  /** Returns this node's current heartbeat counter. */
   heartbeat(): number;
   /** True if no local replica is rebuilding. */
   isRebuilt(): boolean;
@@ -51,13 +50,13 @@ const queriesMax = 32;
 
 export class Incarnations {
   readonly #deps: IncarnationsDeps;
-  /** This directory's incarnations, ordered by start time. Undefined until loaded. */
+  /** This node's recorded incarnations, ordered by start time. Undefined until loaded. */
   #ownIncarnations: readonly Incarnation[] | undefined;
   /** The incarnations of each peer that this node has seen. Undefined until loaded. */
   #peerIncarnations: Map<NodeId, readonly Incarnation[]> | undefined;
   #heartbeatCeiling = 0;
   readonly #answeredPeers = new Set<NodeId>();
-  /** Incarnations that peers reported and the local record lacks. Cleared after the rebuild. */
+  /** This node's incarnations that only peers remember. Cleared after the rebuild. */
   #lostIncarnations: readonly Incarnation[] = [];
   #isRollbackDetected = false;
   #isSavingOwnRecord = false;
@@ -88,7 +87,7 @@ export class Incarnations {
     });
   }
 
-  /** The highest heartbeat that may be published; 0 until the first reservation is durable. */
+  /** The highest heartbeat counter that this node may publish; 0 until a limit is saved. */
   get heartbeatMax(): number {
     return this.#heartbeatCeiling;
   }
@@ -138,8 +137,8 @@ export class Incarnations {
   }
 
   /**
-   * Answers a peer's rollback check with the peer's incarnations that this node saw but the peer's
-   * record lacks. Forgets older incarnations that the record does list.
+   * Answers a peer's rollback check. The reply lists the peer's past incarnations that are missing
+   * from its own record. This node then stops tracking the other past incarnations of that peer.
    */
   #onQuery(from: NodeId, { started, lives: incarnations }: MessageOf<"lives-ask">): void {
     if (this.#peerIncarnations === undefined) return;
@@ -171,8 +170,8 @@ export class Incarnations {
         ownIncarnationsMax,
       );
     this.#deps.effects.notice({ kind: "forgotten", teller: from, started: first.started });
-    // Start only one rebuild. All data was lost before this process started, so the first rebuild
-    // also restores the losses that other peers report later.
+    // Start only one rebuild. The rollback happened before this process started, so one rebuild
+    // restores all lost data, even if more peers report the rollback later.
     if (this.#isRollbackDetected) return;
     this.#isRollbackDetected = true;
     this.#deps.onRollback(now);
@@ -266,8 +265,8 @@ export function decodePeerIncarnations(
 }
 
 /**
- * True if the record `past` lists the incarnation `seen` with at least its heartbeat. Also true if
- * the record is full and `seen` is older than every entry, because it may have been evicted.
+ * True if `past` contains the incarnation `seen` with an equal or higher heartbeat counter. Also
+ * true if `seen` may have been evicted: `past` is full and all its entries are newer.
  */
 export function isIncarnationCovered(seen: Incarnation, past: readonly Incarnation[]): boolean {
   const { started, heartbeat } = seen;
@@ -277,7 +276,7 @@ export function isIncarnationCovered(seen: Incarnation, past: readonly Incarnati
   return oldest !== undefined && past.length >= ownIncarnationsMax && started < oldest.started;
 }
 
-/** Adds or updates an incarnation, and keeps the newest `max` in order of start time. */
+/** Adds or updates an incarnation. Returns the newest `max` entries, sorted by start time. */
 export function withIncarnation(
   incarnations: readonly Incarnation[],
   incarnation: Incarnation,

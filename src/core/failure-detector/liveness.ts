@@ -1,7 +1,8 @@
 /**
- * Tracks which peers are reachable, from this node's own probes, requests and connections. Liveness
- * affects request routing, never ownership. Silence counts only after a request, because most pairs
- * of nodes in a large cluster rarely talk. A suspect is marked down once a second observer agrees.
+ * Tracks which peers are reachable, using this node's own probes, requests and connections.
+ * Liveness affects request routing, never ownership. A silent peer is suspected only if a reply is
+ * outstanding, because most pairs of nodes in a large cluster rarely exchange messages. A suspect
+ * is marked down once a second node cannot reach it either.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { LivenessView } from "../node-context.ts";
@@ -11,13 +12,13 @@ const tuning = {
   /** A peer becomes suspect when phi exceeds this value and its silence exceeds `silenceMs`. */
   phiMax: 8,
   /**
-   * Minimum time without a message before a peer becomes suspect, long enough to tolerate an
-   * event-loop stall. Slow links add `latencyFactor` times their mean latency, which at most
-   * doubles the time.
+   * Minimum time without a message before a peer becomes suspect. It is long enough to tolerate an
+   * event-loop stall. The timeout grows by `latencyFactor` times the peer's mean latency, up to
+   * twice this value.
    */
   silenceMs: 3_000,
   latencyFactor: 4,
-  /** A peer's silence is timed from at most this long before the first unanswered request. */
+  /** Maximum idle time before a request that counts towards the peer's suspicion timeout. */
   priorSilenceMs: 1_000,
   /** Replaces `priorSilenceMs` if other nodes already suspect the peer. */
   reportedSilenceMs: 2_000,
@@ -42,7 +43,7 @@ const rebuildingPenaltyMs = 500;
 class Peer {
   state: PeerState = "suspect";
   lastMessageAt: Millis = 0;
-  /** Start of the current silence; undefined if no reply is outstanding. */
+  /** Time from which the suspicion timeout is measured; undefined if no reply is outstanding. */
   silentSince: Millis | undefined;
   consecutiveTimeouts = 0;
   /** A reply is overdue, and the peer has sent nothing since the request. */
@@ -87,7 +88,7 @@ export class Liveness implements LivenessView {
 
   latencyMs(node: NodeId): number {
     const peer = this.#peers.get(node);
-    // The local node needs no network round trip. Unknown peers tie at 1 ms.
+    // The local node needs no network round trip. Assume 1 ms for an unknown peer.
     if (peer === undefined) return node === this.#self ? 0 : 1;
     const isRebuilding = node !== this.#self && this.#rebuildingNodes.has(node);
     const estimate = isRebuilding ? peer.latencyMs + rebuildingPenaltyMs : peer.latencyMs;
@@ -95,14 +96,14 @@ export class Liveness implements LivenessView {
   }
 
   /**
-   * Marks a node as rebuilding when it lacks more than half of its partitions, and clears the mark
-   * below one eighth. Returns true if the mark changed.
+   * Marks a node as rebuilding when it lacks more than half of its partitions. Clears the mark when
+   * it lacks fewer than one eighth. Returns true if the mark changed.
    *
-   * Coordinators and clients query marked nodes last. This lowers latency during a join: requests
-   * avoid a node that is busy with transfers, and the extra round trip to a complete replica.
+   * Coordinators and clients query marked nodes last, which lowers latency during a join. A marked
+   * node is busy with transfers, and querying it often costs a second request to another replica.
    *
-   * The threshold excludes nodes that take over a few partitions during a leave. Marking them all
-   * would send every request to the leaving node.
+   * During a leave, each remaining node takes over only a few partitions and so is not marked.
+   * Marking all those nodes would send every request to the leaving node.
    */
   updateRebuilding(node: NodeId, missing: number, held: () => number): boolean {
     if (missing === 0 || 8 * missing < held()) return this.#rebuildingNodes.delete(node);
@@ -136,7 +137,7 @@ export class Liveness implements LivenessView {
     this.#getOrAddPeer(node).consecutiveTimeouts += 1;
   }
 
-  /** Starts timing the peer's silence, unless a reply is already outstanding. */
+  /** Starts the peer's suspicion timeout, unless a reply is already outstanding. */
   onRequestSent(node: NodeId, now: Millis): void {
     const peer = this.#getOrAddPeer(node);
     if (peer.silentSince !== undefined) return;
@@ -145,14 +146,14 @@ export class Liveness implements LivenessView {
     peer.phi.resetSilence(now - tuning.priorSilenceMs);
   }
 
-  /** Backdates the silence of a peer that other nodes suspect, so that it times out sooner. */
+  /** Shortens the suspicion timeout of a peer that other nodes already suspect. */
   onSuspectReported(node: NodeId, now: Millis): void {
     const peer = this.#getOrAddPeer(node);
     const since = Math.max(peer.lastMessageAt, now - tuning.reportedSilenceMs);
     peer.silentSince = Math.min(peer.silentSince ?? since, since);
   }
 
-  /** Returns the peers that have sent nothing since a probe or request to them. */
+  /** Returns the peers from which this node is waiting for a reply. */
   awaitedPeers(): readonly NodeId[] {
     const found: NodeId[] = [];
     for (const [node, peer] of this.#peers) if (peer.silentSince !== undefined) found.push(node);
@@ -169,7 +170,7 @@ export class Liveness implements LivenessView {
     if (peer.state !== "live") this.#markLive(peer, now);
   }
 
-  /** Only probe replies feed the phi detector, because they arrive at regular intervals. */
+  /** Records a probe reply. The phi detector samples only probes, because they are periodic. */
   onProbeReply(node: NodeId, now: Millis, tookMs: number): void {
     this.#getOrAddPeer(node).phi.recordArrival(now);
     this.recordReply(node, now, tookMs);
@@ -200,7 +201,7 @@ export class Liveness implements LivenessView {
     }
   }
 
-  /** Restarts peers' silence timers after this node stalled, since replies may be unread. */
+  /** Restarts all suspicion timeouts after a local stall, which may have left replies unread. */
   resetSilence(now: Millis): void {
     for (const peer of this.#peers.values()) {
       peer.lastMessageAt = Math.max(peer.lastMessageAt, now);

@@ -5,7 +5,7 @@
  */
 
 const windowLength = 64;
-/** Lower bound on the standard deviation, so that very regular replies still tolerate jitter. */
+/** Minimum standard deviation. Without it, slight jitter would make a very regular peer suspect. */
 const deviationMsMin = 100;
 
 export class PhiAccrualDetector {
@@ -54,7 +54,7 @@ export class PhiAccrualDetector {
 
 /** Returns -log10 P(X > deviations) for a standard normal variable X. */
 function phiOf(deviations: number): number {
-  // Logistic approximation of the normal CDF. The far tail skips exp, which could underflow.
+  // Logistic approximation of the normal CDF. Avoid `Math.exp` where it could underflow.
   const exponent = -deviations * (1.5976 + 0.070566 * deviations * deviations);
   if (exponent < -200) return -exponent / Math.LN10;
   const e = Math.exp(exponent);

@@ -1,8 +1,8 @@
 /**
- * Hands over and then deletes partitions that this node no longer holds. The handover sends an
- * owner any keys it lacks, because a coordinator with the old ring may have written only to this
- * node. The data is deleted after a grace period, in case the move was a mistake, and only if every
- * owner reports a complete replica.
+ * Hands over and then deletes partitions that this node no longer holds. The handover copies
+ * missing keys to a current owner, because a coordinator with the old ring may have written only to
+ * this node. The data is kept for a grace period, in case the move was a mistake. It is then
+ * deleted once every owner reports a complete replica.
  */
 
 import type { ExchangePair } from "../anti-entropy/schedule.ts";
@@ -24,7 +24,7 @@ export type FormerOwnerTuning = Readonly<typeof formerOwnerDefaults>;
 
 export interface FormerOwnerCleanupDeps extends NodeContext, CompletenessView {
   readonly tuning: FormerOwnerTuning;
-  /** Sends the peer the local keys that it lacks. */
+  /** Copies to the peer any keys of the partition that the peer lacks. */
   handOver(pair: ExchangePair, done: (isHandedOver: boolean) => void): void;
 }
 
@@ -38,13 +38,13 @@ interface FormerReplica {
 
 /** Limit on concurrent handovers. */
 const handoversMax = 16;
-/** Minimum interval between completeness queries to the owners. */
+/** Minimum interval between asking the owners whether their replicas are complete. */
 const queryIntervalMs = 2_000;
 
 export class FormerOwnerCleanup {
   readonly #deps: FormerOwnerCleanupDeps;
   #nextCheckAt: Millis = 0;
-  /** Partitions to hand over and delete. After a restart: all that this node does not hold. */
+  /** Partitions to hand over and delete. At startup, every partition not assigned to this node. */
   readonly #formerReplicas = new Map<Partition, FormerReplica>();
   readonly #droppedPartitions = new Set<Partition>();
   #handoverQueue: [Partition, FormerReplica][] = [];
@@ -112,7 +112,7 @@ export class FormerOwnerCleanup {
       replica.isHandingOver = false;
       replica.isHandedOver ||= isHandedOver;
       this.#activeHandoverCount -= 1;
-      // After a failure, wait for the next check instead of continuing at once.
+      // After a failure, leave the next handover to the periodic check.
       if (isHandedOver) this.#startHandovers();
     };
     this.#deps.effects.store(rootQuery(partition), (outcome) => {

@@ -16,9 +16,9 @@ import type { Entry } from "../versions/versions.ts";
 import { countSetLeaves } from "./leaves.ts";
 
 /**
- * The outcome of an inbound transfer or of its initial check. `skipped`: the local replica is
- * nearly complete. `differs`: the data must be streamed. `busy`, `refused` and `timeout` are
- * failures of the source, and `store` is a local failure.
+ * The outcome of an inbound transfer or of its initial check. `skipped`: no stream is needed,
+ * because the local replica is nearly complete. `differs`: the data must be streamed. `busy`,
+ * `refused` and `timeout` are failures of the source node, and `store` is a local failure.
  */
 export type InboundResult = "streamed" | "skipped" | "differs" | InboundFailure;
 type InboundFailure = "busy" | "refused" | "timeout" | "store";
@@ -28,8 +28,8 @@ export interface InboundTuning {
   readonly chunks: number;
   readonly timeoutMs: Millis;
   /**
-   * Maximum fraction of time that a transfer may work, even on an idle node. The pauses lower
-   * request latency during a join: requests wait behind one chunk instead of a continuous stream.
+   * Maximum fraction of time that a transfer may be active, even on an idle node. Because the
+   * transfer pauses, a client request waits behind one chunk instead of a continuous stream.
    */
   readonly shareMax: number;
 }
@@ -46,14 +46,14 @@ type CloseMessage = MessageOf<"transfer-close">;
 
 interface ChunkRequest {
   readonly requestId: number;
-  /** Time of the request or of its latest chunk. */
+  /** When the request was sent, or when a chunk was last received or merged. */
   lastActivityAt: Millis;
   /** Index of the next chunk to merge. */
   nextChunkIndex: number;
   readonly bufferedChunks: Map<number, Chunk>;
 }
 
-/** Minimum number of empty Merkle leaves for which streaming is cheaper than anti-entropy. */
+/** With fewer empty Merkle leaves than this, anti-entropy is cheaper than streaming. */
 const emptyLeavesMin = leavesPerTree / 4;
 const attemptsMax = 3;
 /** Limit on the pause after a chunk, so that the source does not time out the transfer. */
@@ -67,7 +67,7 @@ export class InboundTransfer {
   startedAt: Millis | undefined;
   /** The resume position: all keys up to and including this key are durable locally. */
   resumeAfterKey: Key | undefined;
-  /** Number of received keys that changed local data. `bytes` also includes unchanged keys. */
+  /** Number of received keys that changed local data. */
   changedKeyCount = 0;
   unchangedKeyCount = 0;
   bytes = 0;
@@ -77,7 +77,7 @@ export class InboundTransfer {
   #request: ChunkRequest | undefined;
   #isMerging = false;
   #timeoutCount = 0;
-  /** Start of the work on the current chunk. The first chunk includes the request's round trip. */
+  /** When work on the current chunk began. For the first chunk, when the request was sent. */
   #busySince: Millis = 0;
   #resumeAt: Millis | undefined;
 
@@ -86,7 +86,7 @@ export class InboundTransfer {
     this.partition = deps.partition;
   }
 
-  /** Checks whether the partition needs a stream, without fetching keys. */
+  /** Checks whether the partition must be streamed. The check fetches no keys. */
   probe(source: NodeId): void {
     this.source = source;
     this.#timeoutCount = 0;
@@ -205,7 +205,7 @@ export class InboundTransfer {
         this.bytes += bytesOf(entries);
       }
       if (this.#request !== request) {
-        // A newer request replaced this one during the merge. Continue with its chunks.
+        // A new request was sent during the merge. Continue with the new request's chunks.
         if (this.#request !== undefined) this.#mergeNext(later, this.#request);
       } else if (outcome.kind === "merged") this.#onMerged(later, request, chunk);
       else this.#end(later, "store");

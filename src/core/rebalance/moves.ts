@@ -1,10 +1,10 @@
 /**
- * Completes moves. The live voter with the lowest ID polls the pending owners and proposes an epoch
- * that promotes those with complete replicas, which also activates the next moves. If two nodes
- * propose, the second proposal is a no-op. Moves are batched to limit the number of epochs.
+ * Completes partition moves. The live voter with the lowest ID polls the pending owners. When their
+ * replicas are complete, it proposes an epoch that makes them owners and activates the next moves.
+ * A duplicate proposal from another node has no effect. One epoch completes a batch of moves.
  *
- * If a leaving node's move targets a node that stays down, the move is redirected until that node
- * returns. A leaving node is marked as left once it owns nothing and has handed over all its data.
+ * If a leaving node's partition is moving to a node that stays down, the move gets another target.
+ * A leaving node is marked as left once it owns nothing and has handed over all its data.
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
@@ -22,10 +22,10 @@ import { groupByNode } from "./peer-completeness.ts";
 
 const tuning = {
   checkIntervalMs: 250,
-  /** Minimum interval between epochs that complete moves, unless all active moves are ready. */
+  /** Minimum interval between commits of finished moves, unless all active moves have finished. */
   batchIntervalMs: 3_000,
   proposalTimeoutMs: 10_000,
-  /** Downtime after which a move's target is replaced. Long enough to allow for a restart. */
+  /** A move gets a new target node if its target is down this long. Allows time for a restart. */
   redirectAfterMs: 60_000,
   /** Logs `moves-stuck` after this time without progress. */
   stuckWarningMs: 30 * 60_000,
@@ -41,7 +41,7 @@ export class MoveCoordinator {
   #isProposing = false;
   #lastCompletionAt: Millis = Number.NEGATIVE_INFINITY;
   readonly #downSince = new Map<NodeId, Millis>();
-  /** Nodes that were down when their moves were redirected. */
+  /** Nodes that were replaced as move targets because they were down. */
   readonly #bypassedNodes = new Set<NodeId>();
   #nextRedirectAt: Millis = 0;
   /** The number of remaining moves, and when it last changed. */
@@ -116,13 +116,13 @@ export class MoveCoordinator {
     const downTargets = state.moves.flatMap(leaveTargetsFor(state)).filter(isLongDown);
     if (downTargets.length === 0) return;
     for (const node of downTargets) this.#bypassedNodes.add(node);
-    // Back off, in case no other node can take the partitions.
+    // Delay the next redirect attempt, in case no other node can take the partitions.
     this.#nextRedirectAt = now + tuning.redirectAfterMs;
     const down = [...this.#downSince.keys()].filter(isLongDown);
     this.#proposeChange(now, (current) => redirectMoves(current, down));
   }
 
-  /** Rebalances once a node that was skipped for being down is live again and no moves remain. */
+  /** Rebalances the ring when a node in `#bypassedNodes` is live again and no moves remain. */
   #replanForReturnedNodes(now: Millis): void {
     const { state } = this.#deps.ring();
     if (this.#isProposing || state.moves.length > 0) return;

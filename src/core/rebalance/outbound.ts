@@ -1,6 +1,7 @@
 /**
- * The sending side of partition transfers. Answers each request with one store page per chunk, and
- * keeps only a lease between requests. Requests beyond `outboundMax` leases get `busy`.
+ * The sending side of partition transfers. Each chunk is one page read from the store. The only
+ * state kept between requests is a lease for each transfer. When `outboundMax` leases are in use,
+ * new transfers are refused with `busy`.
  */
 
 import { leafMapBytes, MerkleTree } from "../anti-entropy/merkle.ts";
@@ -148,7 +149,7 @@ export class OutboundTransfers {
     this.#deps.effects.send(task.to, { kind: "transfer-chunk", ...header, entries, next });
   }
 
-  /** Delays the next chunk according to the background budget, at least until the next tick. */
+  /** Pauses before the next chunk to stay within the time budget for background work. */
   #throttle(now: Millis, elapsedMs: Millis, task: SendTask): void {
     const pause = elapsedMs * (1 / Math.max(timeShareMin, this.#deps.share()) - 1);
     task.notBefore = now + Math.min(pause, pauseMsMax);

@@ -1,6 +1,6 @@
 /**
- * Asks peers which of their replicas are complete. Completing a move and dropping a former replica
- * both depend on the answers. An answer is valid for 3 seconds, and only in its own epoch.
+ * Asks peers which of their replicas are complete. A node needs the answers before it completes a
+ * move or drops a former replica. An answer expires after 3 seconds or when the ring changes.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -69,7 +69,7 @@ export class PeerCompleteness {
   }
 }
 
-/** Groups partitions by the nodes to query about them. */
+/** Maps each node to its partitions. `nodesOf` returns the nodes for one partition. */
 export function groupByNode(
   partitions: Iterable<Partition>,
   nodesOf: (partition: Partition) => readonly NodeId[],

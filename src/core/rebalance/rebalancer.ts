@@ -19,7 +19,6 @@ export interface RebalancerDeps extends NodeContext {
   readonly replicaState: RebuildView;
   readonly propose: Propose;
   readonly handOver: FormerOwnerCleanupDeps["handOver"];
-  /** True if this node stores no hints. */
   hasNoHints(): boolean;
 }
 
@@ -28,7 +27,7 @@ export class Rebalancer {
   readonly completeness: PeerCompleteness;
   readonly formerOwnerCleanup: FormerOwnerCleanup;
   readonly #moves: MoveCoordinator;
-  /** The view for anti-entropy. It lists only rebuilds that have finished streaming. */
+  /** The replica state that anti-entropy sees. It omits rebuilds that have yet to be streamed. */
   readonly rebuildView: RebuildView;
 
   constructor({ propose, handOver, hasNoHints, replicaState, ...context }: RebalancerDeps) {

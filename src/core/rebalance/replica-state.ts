@@ -29,8 +29,8 @@ import { groupByNode } from "./peer-completeness.ts";
 import { decodeReplicaState, encodeReplicaState } from "./replica-state-record.ts";
 
 /**
- * Exchanges count toward a rebuild only after this delay following an epoch change. Until then,
- * coordinators with the old ring may omit the new owner from writes.
+ * After a ring change, a rebuild ignores exchanges that start within this delay. During the delay,
+ * coordinators may still use the old ring and not send writes to the new owner.
  */
 const ringPropagationDelayMs = 1_000;
 
@@ -44,25 +44,25 @@ export interface MembersView extends CompletenessView {
 }
 
 interface RebuildProgress {
-  /** Only exchanges that started at or after this time count. */
+  /** The rebuild ignores exchanges that started before this time. */
   readonly since: Millis;
-  /** Peers must have reached this epoch, or their writes may still omit this node. */
+  /** The epoch that peers must reach before syncing, so that their writes include this node. */
   readonly epoch: number;
   readonly syncedPeers: Set<NodeId>;
   /** When each peer was first known to have a complete replica. */
   readonly completeSince: Map<NodeId, Millis>;
-  /** Peers that were known to be complete when their exchange started. */
+  /** Synced peers that were known to have a complete replica when the sync started. */
   readonly syncedCompletePeers: Set<NodeId>;
 }
 
 export const replicaStateRecordName = "standing";
 const saveRetryMs = 1_000;
 /**
- * Minimum interval between saves of completed rebuilds. Each save costs an fsync, and losing one
- * only repeats the exchanges after a restart.
+ * Minimum interval between saves of completed rebuilds. Each save costs an fsync. If the node
+ * crashes before a save, it only has to repeat those rebuilds.
  */
 const saveIntervalMs = 500;
-/** Interval between checks for rebuilds that can finish because an owner went down. */
+/** Interval between checks of whether a rebuild can finish without an owner that went down. */
 const checkIntervalMs = 100;
 const queryIntervalMs = 1_000;
 
@@ -113,11 +113,11 @@ export class ReplicaState implements ReplicaStateView {
     return isAligned ? this.#rebuilds.size : Math.max(1, this.#rebuilds.size);
   }
 
-  /** Yields each rebuild with the peers that it still needs, preferring the local data centre. */
+  /** Yields each rebuild with the peers that it must still sync with. Prefers local peers. */
   *pendingRebuilds(): IterableIterator<PendingRebuild> {
     for (const [partition, progress] of this.#rebuilds) {
       const missing = (): readonly NodeId[] => this.#peersToSync(partition, progress);
-      // `peers` is lazy, because this runs many times a second and most callers do not read it.
+      // Compute `peers` lazily: this loop runs many times a second, and few callers need them.
       yield {
         partition,
         since: progress.since,
@@ -152,7 +152,7 @@ export class ReplicaState implements ReplicaStateView {
     if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
   }
 
-  /** Records that a member has no more hints for the incarnation that started at `since`. */
+  /** Records that a member has delivered all its hints. `since` must be this node's start time. */
   onHintsDelivered(now: Millis, from: NodeId, since: Millis): void {
     if (since !== this.#deps.started) return;
     this.#catchUp.hintsDelivered(from);
@@ -187,7 +187,6 @@ export class ReplicaState implements ReplicaStateView {
     if (now >= this.#nextCheckAt) {
       this.#nextCheckAt = now + checkIntervalMs;
       this.#queryPeerCompleteness(now);
-      // A rebuild may be able to finish because an unsynced owner went down.
       for (const [partition, progress] of this.#rebuilds) {
         this.#trackCompleteness(now, partition, progress);
         if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
@@ -202,7 +201,7 @@ export class ReplicaState implements ReplicaStateView {
     const record = decodeReplicaState(bytes, partitions);
     this.#completeFlags = record?.complete ?? new Uint8Array(partitions);
     for (const partition of this.#partitionsLostBeforeLoad) this.#completeFlags[partition] = 0;
-    // Wait at startup too, because peers may not yet have the epoch that added this node.
+    // Delay rebuilds at startup too, because peers may not yet know that this node has joined.
     this.#syncWithRing(record?.epoch ?? state.epoch, now + ringPropagationDelayMs);
     this.#checkCatchUp(now);
     this.#save(now);
@@ -223,9 +222,9 @@ export class ReplicaState implements ReplicaStateView {
     const epochGap = (ring.state.epoch - epoch) % epochsPerGeneration;
     const held = new Set(ring.heldPartitions());
     for (let partition = 0; partition < ring.partitions; partition++) {
-      // If this node skipped epochs, it may have lost and regained the partition, and must rebuild
-      // it. A gap of two epochs is safe for an owner with no planned move, because losing and
-      // regaining takes three: plan the move, complete it, and regain ownership.
+      // If this node skipped epochs, it may have lost and regained the partition, so it must
+      // rebuild. An owner with no planned move can safely advance by two epochs, because losing and
+      // regaining a partition takes three: plan the move, complete it, and regain ownership.
       const isOwner = ring.owners(partition).includes(ring.self);
       const wasHeldThroughout =
         epochGap <= 1 ||
@@ -265,10 +264,10 @@ export class ReplicaState implements ReplicaStateView {
 
   /**
    * True if the rebuild has synced with every live owner, and with enough owners to have every
-   * acknowledged write. Of P owners in a data centre, ceil(P / 2) complete peers suffice, because
-   * they intersect every write majority. Syncing with all owners also suffices, so rebuilds finish
-   * even if every owner lost its data. If the local data centre has no other owner, a remote data
-   * centre is used.
+   * acknowledged write. If a data centre has P owners, ceil(P / 2) complete replicas are enough,
+   * because they intersect every write majority. Syncing with all owners is also enough, so a
+   * rebuild finishes even if every owner lost its data. If the local data centre has no other
+   * owner, the rule applies to a remote data centre instead.
    */
   #canFinishRebuild(partition: Partition, progress: RebuildProgress): boolean {
     const { syncedPeers, syncedCompletePeers } = progress;
@@ -347,7 +346,7 @@ export class ReplicaState implements ReplicaStateView {
   }
 }
 
-/** True if the node owned the partition and no planned move removed it. */
+/** True if the node owns the partition in `ring` and will still own it after any planned move. */
 function wasStableOwner(ring: RingState | undefined, partition: Partition, self: NodeId): boolean {
   const move = ring?.moves.find((one) => one.partition === partition);
   const isOwner = ring?.owners[partition]?.includes(self) ?? false;

@@ -1,8 +1,8 @@
 /**
- * Schedules inbound transfers for rebuilding partitions. A few run at a time, each from one live
- * owner, preferring the local data centre and then the source with the fewest streams to this node.
- * The anti-entropy exchanges that follow make the replica complete, so a stream can safely be
- * interrupted, repeated or skipped.
+ * Schedules inbound transfers for rebuilding partitions. A few transfers run at a time, each from
+ * one live owner. The scheduler prefers a source in the local data centre, then the source with the
+ * fewest streams to this node. Anti-entropy fetches any missing keys afterwards, so a stream can
+ * safely be interrupted, repeated or skipped.
  */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
@@ -16,7 +16,7 @@ import { OutboundTransfers, type OutboundTuning } from "./outbound.ts";
 export interface TransferTuning extends InboundTuning, OutboundTuning {
   /** Limit on concurrent inbound streams. */
   readonly inboundMax: number;
-  /** Mean backoff from a source that is busy or timed out. */
+  /** Mean delay before retrying a source node that was busy or timed out. */
   readonly retryMs: Millis;
   /**
    * Delay before a new transfer starts. It lowers the latency spike at each epoch of a join: every
@@ -62,7 +62,7 @@ type StreamMessage = Exclude<TransferMessage, { readonly kind: "filled-ask" | "f
 
 interface TransferTask {
   readonly inbound: InboundTransfer;
-  /** Owners that recently refused. If all refuse, anti-entropy fetches the whole partition. */
+  /** Owners that recently refused the transfer. If all refuse, anti-entropy copies the data. */
   readonly refusedBy: Map<NodeId, Millis>;
   /** True once the Merkle root comparison has shown that the partition must be streamed. */
   needsStream: boolean;
@@ -74,14 +74,16 @@ interface TransferTask {
 const checkIntervalMs = 50;
 /** Limit on concurrent checks of whether a partition must be streamed. */
 const probesMax = 8;
-/** Backoff from an owner that refused, usually because it is rebuilding too. */
+/** Delay before retrying an owner that refused a transfer. Such an owner is usually rebuilding. */
 const refusalBackoffMs = 2_000;
 
 export class Transfers {
   readonly #deps: TransferDeps;
   readonly #outbound: OutboundTransfers;
   readonly #tasks = new Map<Partition, TransferTask>();
-  /** Times until which finished streams still count towards `inboundMax`, for throttling. */
+  /**
+   * A finished stream counts towards `inboundMax` until its cooldown ends at one of these times.
+   */
   #cooldownEndTimes: Millis[] = [];
   readonly #backoffUntil = new Map<NodeId, Millis>();
   #lastRequestId: number;
@@ -90,7 +92,7 @@ export class Transfers {
 
   constructor(deps: TransferDeps) {
     this.#deps = deps;
-    // Start at a random ID, so that late replies from before a restart match no new request.
+    // Start at a random ID, so that a reply from before a restart does not match a new request.
     this.#lastRequestId = deps.random.below(2 ** 30);
     this.#outbound = new OutboundTransfers(deps);
   }

@@ -1,11 +1,11 @@
 /**
- * Selects the planned moves that are active. A moving partition adds load: writes go to both owner
- * sets, and the new owner reads all its data. With all moves active at once, p99 latency in `npm
- * run changes` was two to three times higher. The limit does not slow a join, and slows a leave
- * slightly.
+ * Limits how many planned moves run at a time. A moving partition adds load: writes go to both the
+ * old and the new owners, and the whole partition is copied. Without the limit, p99 latency was two
+ * to three times higher, as measured by `npm run changes`. The limit does not slow a join, and
+ * slows a leave slightly.
  *
- * The selection depends only on the ring, so all members agree on it. Completing moves activates
- * the next ones.
+ * The selection depends only on the ring, so all members select the same moves. When those moves
+ * complete, the next moves become active.
  */
 import type { NodeId } from "../base/ids.ts";
 import { currentMemberIds, type Move, type RingState } from "./ring-state.ts";
@@ -19,8 +19,8 @@ export function selectActiveMoves(state: RingState): readonly Move[] {
   const newOwnersKey = ({ partition, to }: Move): string =>
     to.filter((node) => !ownersOf(partition).includes(node)).join();
   const countsByGroup = new Map(moves.map((move) => [newOwnersKey(move), 0]));
-  // Split the limit evenly between the groups of moves that have the same new owners, so that moves
-  // to a down node cannot block the other moves.
+  // Group the moves by their new owners, and split the limit evenly between the groups. Moves to a
+  // down node then cannot block the other moves.
   const movesPerGroupMax = Math.ceil(
     (activeMovesPerMember * currentMemberIds(state).length) / countsByGroup.size,
   );

@@ -1,7 +1,7 @@
 /**
- * Pure ring changes that create and update buckets. A bucket without a record has the default
- * properties. Records are never removed, because the remaining keys would lose their resolver and
- * TTL.
+ * Pure functions that create and update bucket records in the ring. A bucket without a record has
+ * the default properties. Records are never removed, because the bucket's keys would lose their
+ * resolver and TTL.
  */
 import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax, bucketsMax, ttlMsMax } from "../base/limits.ts";

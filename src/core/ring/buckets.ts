@@ -2,10 +2,10 @@
 import { bucketBytesMax } from "../base/limits.ts";
 import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
 
-/** The index of a resolver is its code on the wire and on disk. */
+/** Do not reorder: a resolver is encoded as its index in this list, on the wire and on disk. */
 export const resolverNames: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
 
-/** Finds a bucket's record. The default bucket and buckets that were never created have none. */
+/** Finds a bucket's record by binary search. Only explicitly created buckets have a record. */
 export function findBucket(
   { buckets }: Pick<RingState, "buckets">,
   name: string,

@@ -91,7 +91,7 @@ function checkMembers({ members, moves, staged }: RingState, problems: string[])
     problems.push(`${members.length} members exceed the limit of ${membersMax}`);
   const ids = new Set<NodeId>();
   const addresses = new Set<string>();
-  // A staged replacement may share the address of the member that it replaces.
+  // A node that is staged to replace a member may use that member's address.
   const replacing = new Set(
     staged.flatMap((one) => (one.kind === "join" && one.replaces !== undefined ? [one.node] : [])),
   );
@@ -164,7 +164,7 @@ function checkStagedChanges({ members, staged }: RingState, problems: string[]):
     const isStateValid =
       kind === "join" ? state === "joining" : state === "member" || state === "leaving";
     if (!isStateValid || touched.has(node))
-      problems.push(`staged ${kind} of node ${node} conflicts with its state or another change`);
+      problems.push(`staged "${kind}" of node ${node} conflicts with its state or another change`);
     touched.add(node);
     if (kind !== "join" || change.replaces === undefined) continue;
     const replaced = stateOf.get(change.replaces);

@@ -66,7 +66,7 @@ export function withCandidate(
   return { ...state, members: [...state.members, member] };
 }
 
-/** Transfers ownership for the `finished` moves, except moves that now have another target. */
+/** Transfers ownership for the `finished` moves. Skips a move if its target has since changed. */
 export function finishMoves(state: RingState, finished: readonly Move[]): RingState {
   const targets = new Map(finished.map(({ partition, to }) => [partition, to]));
   const isFinished = ({ partition, to }: Move): boolean =>
@@ -87,8 +87,8 @@ export function finishLeaves(state: RingState, nodes: readonly NodeId[]): RingSt
 }
 
 /**
- * Removes the lost nodes and starts a new generation, which fences off any epochs that they agree
- * on among themselves.
+ * Removes the lost nodes and starts a new generation. If the lost nodes keep running and agree on
+ * further epochs, the survivors reject those epochs.
  */
 export function forceGeneration(state: RingState, lost: readonly NodeId[]): RingState | Failed {
   const removals = [...new Set(lost)].map((node): StagedChange => ({ kind: "remove", node }));
@@ -99,8 +99,8 @@ export function forceGeneration(state: RingState, lost: readonly NodeId[]): Ring
 }
 
 /**
- * Applies all changes in one epoch with one plan, so that no partition moves twice. A leave or
- * remove of a `joining` node cancels its join.
+ * Applies all changes in one epoch with one plan, so that no partition moves twice. For a `joining`
+ * node, a `leave` or `remove` change cancels the join.
  */
 export function applyChanges(
   state: RingState,
@@ -143,7 +143,7 @@ function applyChange(state: RingState, change: StagedChange): RingState | Failed
     const replaced = replaces === undefined ? undefined : owningMember(state, replaces);
     if (replaced === undefined) return withMember(state, { ...joiner, state: "member" });
     if ("kind" in replaced) return replaced;
-    // The replacement inherits the weight, so that losing a disk does not change the balance.
+    // The new node inherits the replaced node's weight, so the ring stays balanced as before.
     const { address, dc, rack } = joiner;
     const replacement: Member = { ...replaced, id: node, address, dc, rack, state: "member" };
     const next = replaceOwner(withMember(state, replacement), replaced.id, node);
@@ -163,7 +163,9 @@ function applyChange(state: RingState, change: StagedChange): RingState | Failed
   return withMember(state, withWeight(member, change.weight));
 }
 
-/** Keeps the original weight in `weightBefore`, so that `abort` can restore it. */
+/**
+ * Sets a member's weight. Saves the original in `weightBefore`, so that an abort can restore it.
+ */
 function withWeight(member: Member, weight: number): Member {
   const { weightBefore = member.weight, ...rest } = member;
   return weight === weightBefore ? { ...rest, weight } : { ...rest, weight, weightBefore };

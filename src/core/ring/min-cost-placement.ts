@@ -1,8 +1,8 @@
 /**
- * Computes an optimal replica placement as a minimum-cost flow. Each partition supplies one unit
- * per replica, through racks with a capacity, to nodes that each take their share. The solver
- * starts with the replicas that can stay, at zero cost, and adds units by successive shortest
- * paths. Rack capacities are fair shares rounded up, so a complete flow always exists.
+ * Computes an optimal replica placement as a minimum-cost flow. Each replica is one unit of flow
+ * from a partition, through a rack, to a node. A node's capacity is its target replica count. The
+ * solver first keeps existing replicas in place, at zero cost, and then places the rest by
+ * successive shortest paths. Rack capacities are rounded up, so a complete flow always exists.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 
@@ -15,7 +15,7 @@ export interface PlacementProblem {
   readonly shares: readonly number[];
   /** The rack of each node. */
   readonly racks: readonly number[];
-  /** Each rack's limit on replicas of one partition. */
+  /** For each rack, the maximum number of replicas of a single partition. */
   readonly rackMax: readonly number[];
   /** The current owners of each partition. `pending` lists the targets of planned moves. */
   readonly present: readonly (readonly number[])[];
@@ -53,7 +53,7 @@ class PlacementSolver {
   readonly #costs: Int32Array;
   /** Replica count for each pair of partition and rack. */
   readonly #replicasInRack: Uint8Array;
-  /** Number of replicas still to place for each partition, and still to assign to each node. */
+  /** Number of replicas still to place, for each partition. */
   readonly #unplacedReplicas: Int32Array;
   readonly #nodeDeficit: Int32Array;
   readonly #nodesOfRack: readonly (readonly number[])[];
@@ -153,7 +153,7 @@ class PlacementSolver {
     return best;
   }
 
-  /** Ranks nodes for partition `p`: least used rack first, then furthest below its share. */
+  /** Compares two nodes for partition `p`. Prefers the emptier rack, then the larger deficit. */
   #isBetterNode(p: number, node: number, other: number): boolean {
     const rackLoad =
       this.#replicasInRack[this.#rackIndex(p, node)]! -
@@ -191,7 +191,9 @@ class PlacementSolver {
     return p * this.#rackCount + this.#problem.racks[node]!;
   }
 
-  /** Adds one unit of flow along the cheapest path. Returns false if it costs over `costMax`. */
+  /**
+   * Adds one unit of flow along the cheapest path. Returns false if no path is within `costMax`.
+   */
   #augment(costMax: number): boolean {
     this.#findShortestPaths();
     let end: number | undefined;

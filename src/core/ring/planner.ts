@@ -1,11 +1,11 @@
 /**
  * Computes target owners from the members and the current owners, deterministically.
  *
- * Each data centre is planned independently and holds n replicas of each partition on distinct
- * members, or one per member if it has fewer than n. A member's share is proportional to its
- * weight. A rack holds at most its proportional share of a partition's replicas, rounded up, which
- * is one replica with n or more equal racks. Within these constraints the plan moves as few
- * replicas as possible and balances the primaries.
+ * Each data centre is planned independently. It holds n replicas of each partition on distinct
+ * members. With fewer than n members, every member holds one replica. A member's share of the
+ * replicas is proportional to its weight. A rack holds at most its proportional share of a
+ * partition's replicas, rounded up. With n or more equal racks, that limit is one replica. Within
+ * these constraints the plan moves as few replicas as possible and balances the primaries.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
@@ -17,8 +17,8 @@ import type { Member, Move } from "./ring-state.ts";
 export type Owners = readonly (readonly NodeId[])[];
 
 /**
- * Returns each partition's owners, grouped by data centre in name order. Among equally cheap plans,
- * prefers the one that keeps the most of `moves`.
+ * Returns each partition's owners, grouped by data centre in name order. If several plans cost the
+ * same, prefers the plan that preserves most of the existing `moves`.
  */
 export function planOwners(
   members: readonly Member[],
@@ -99,8 +99,8 @@ function orderOwners(row: number[], present: number[], partition: number): numbe
 const tolerance = 1e-6;
 
 /**
- * Rounds each member's fair share by largest remainder. `held` is its current replica count.
- * Ties favour the member that already holds more, so that breaking a tie moves no data.
+ * Rounds the fair shares to integers by the largest remainder method. `held` lists each member's
+ * current replica count. A tie favours the member that already holds more, to avoid moving data.
  */
 function roundShares(fair: number[], held: number[], partitions: number, replicas: number) {
   const shares = fair.map((share) => Math.floor(share + tolerance));
@@ -116,7 +116,7 @@ function roundShares(fair: number[], held: number[], partitions: number, replica
   return shares;
 }
 
-/** Splits the replicas between members by weight, with at most one per member and partition. */
+/** Splits the replicas between members by weight. Caps each share at the number of partitions. */
 function fairShares(members: readonly Member[], partitions: number, replicas: number): number[] {
   const fair = members.map(() => 0);
   let uncapped = members.map((_, i) => i);

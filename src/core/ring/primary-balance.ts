@@ -1,19 +1,19 @@
 /**
  * Balances how often each node is the primary, the first owner in a preference list. The primary
- * serves most reads and coordinates most writes, and reordering a list moves no data. A node in t
- * lists of length k should be primary of t/k of them, rounded either way. This is a bounded
- * bipartite matching, which augmenting paths always solve.
+ * serves most reads and coordinates most writes. Reordering a list moves no data. If a node appears
+ * in t lists of length k, it should be first in t/k of them, rounded up or down. This is a
+ * bipartite matching with bounds, solved by augmenting paths.
  */
 import type { NodeId } from "../base/ids.ts";
 
-/** Reorders each partition's owner list in place, so that each node is first in its fair share. */
+/** Reorders the owner lists in place, so that each node is primary for its share of partitions. */
 export function balancePrimaries(rows: NodeId[][]): void {
   const balancer = new PrimaryBalancer(rows);
   for (const node of balancer.nodes) balancer.balance(node, "shed");
   for (const node of balancer.nodes) balancer.balance(node, "gain");
 }
 
-/** Whether the node is the primary of too many partitions or too few. */
+/** `shed`: the node is the primary of too many partitions. `gain`: of too few. */
 type Direction = "shed" | "gain";
 
 interface PrimaryCountBounds {

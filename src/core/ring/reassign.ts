@@ -1,14 +1,14 @@
 /**
  * Derives owners and moves from a new member list. Current owners stay until the pending owners
- * have all the data. Only a removed owner is replaced immediately, by a node that rebuilds while it
- * is already an owner. Staged changes are kept if they still apply.
+ * have all the data. The exception is a removed node: its successor becomes an owner immediately
+ * and rebuilds the data afterwards. Staged changes are kept if they still apply.
  */
 import type { NodeId } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
 import { type Owners, planOwners } from "./planner.ts";
 import type { Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
-/** Returns the next epoch for these members. Members in state `left` lose their partitions. */
+/** Returns the next ring for the given members. Members in state `left` lose their partitions. */
 export function reassignOwners(state: RingState, members: readonly Member[]): RingState {
   const present = new Map(
     members.filter((member) => member.state !== "left").map(({ id, dc }) => [id, dc]),
@@ -32,7 +32,7 @@ export function replicaRestoringMoves({ owners, members, n, moves }: RingState):
   });
 }
 
-/** Returns a function that lists a move's new owners, but only if a current owner is leaving. */
+/** Returns a function that lists a move's new owners. The list is empty if no owner is leaving. */
 export function leaveTargetsFor({ members, owners }: RingState): (move: Move) => readonly NodeId[] {
   const leaving = members.filter((one) => one.state === "leaving").map(({ id }) => id);
   return ({ partition, to }) => {
@@ -102,7 +102,10 @@ function withFinalWeight(member: Member, { owners, moves }: RingState): Member {
   return isMoved ? member : rest;
 }
 
-/** Drops changes to departed members. A replacement for a departed member becomes a plain join. */
+/**
+ * Drops the staged changes of members that have left. If a node was staged to replace such a
+ * member, it joins as an ordinary new member instead.
+ */
 function pruneStagedChanges(
   staged: readonly StagedChange[],
   members: readonly Member[],

@@ -12,7 +12,7 @@ export interface Member {
   readonly rack: string;
   /** Relative share of partitions, greater than 0 and at most 100. The default is 1. */
   readonly weight: number;
-  /** The previous weight while a weight change is moving partitions. An abort restores it. */
+  /** The previous weight, kept until the rebalance finishes so that an abort can restore it. */
   readonly weightBefore?: number;
   /**
    * A `joining` member has a staged join, owns nothing and does not vote. A `leaving` member owns
@@ -45,7 +45,7 @@ export type Resolver = "siblings" | "lww" | "union" | "counter";
 
 /** A membership change that awaits a commit or an abort. */
 export type StagedChange =
-  /** The node is already listed as `joining`. It inherits the partitions of `replaces`, if set. */
+  /** Admits a `joining` node. If `replaces` is set, the node takes that member's partitions. */
   | { readonly kind: "join"; readonly node: NodeId; readonly replaces: NodeId | undefined }
   | { readonly kind: "leave"; readonly node: NodeId }
   | { readonly kind: "remove"; readonly node: NodeId }
@@ -63,8 +63,8 @@ export interface RingState {
   /** The owners of each partition, in preference order. */
   readonly owners: readonly (readonly NodeId[])[];
   /**
-   * Planned moves. During a move, writes and strict reads use both owner sets, and other reads use
-   * the current owners.
+   * Planned moves. During a move, writes and strict reads go to both the current and the pending
+   * owners. Other reads go only to the current owners.
    */
   readonly moves: readonly Move[];
   /** The buckets that have been created, sorted by name. */

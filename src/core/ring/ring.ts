@@ -20,7 +20,7 @@ interface FallbackCandidates {
   readonly distinctPrimaries: ReadonlySet<NodeId>;
 }
 
-/** The installed ring. Each epoch replaces the whole view. */
+/** A read-only view of the installed ring. A new view is created for each epoch. */
 export type RingView = Readonly<Ring>;
 
 export class Ring {
@@ -74,7 +74,7 @@ export class Ring {
     return this.state.owners[partition] ?? noNodes;
   }
 
-  /** Returns the owners after the partition's active move, or undefined if it has none. */
+  /** Returns the owners that the partition is moving to, or undefined if no move is active. */
   pendingOwners(partition: Partition): readonly NodeId[] | undefined {
     return this.#pendingOwners.get(partition);
   }
@@ -91,7 +91,7 @@ export class Ring {
     return this.#localOwners[partition];
   }
 
-  /** Returns the local owners after the active move, or undefined if they will not change. */
+  /** Like `pendingOwners`, for the local data centre. Undefined if its owners will not change. */
   localPendingOwners(partition: Partition): readonly NodeId[] | undefined {
     const pending = this.pendingOwners(partition);
     if (pending === undefined) return undefined;

@@ -23,8 +23,8 @@ export function stageJoin(
 }
 
 /**
- * Stages a change, replacing any earlier one for the same node. A leave or remove of a `joining`
- * node applies immediately, because that node owns nothing.
+ * Stages a change, replacing any earlier change for the same node. For a `joining` node, `leave`
+ * and `remove` apply immediately, because that node owns nothing.
  */
 export function stageChange(
   state: RingState,

@@ -1,11 +1,11 @@
 /**
- * Tombstone GC. Removes tombstones and version metadata once every owner of a partition is known to
- * have the writes that they describe. A timeout would be unsafe, because a node can be down for any
- * length of time.
+ * Tombstone GC. Removes a tombstone or version metadata once every owner of the partition is known
+ * to have the corresponding write. A fixed grace period would be unsafe, because a node can be down
+ * for any length of time.
  *
- * The owner with the lowest ID leads a partition's rounds (round.ts). A GC watermark never becomes
- * invalid, so a node can adopt it from any peer (watermark-sync.ts). A node that did not take part
- * in the round must then rebuild the partition.
+ * The owner with the lowest ID leads a partition's GC rounds (round.ts). Each round produces a
+ * watermark, which stays valid forever, so a node can adopt it from any peer (watermark-sync.ts).
+ * If that node did not take part in the round, it must rebuild the partition.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -21,7 +21,7 @@ export interface GcTuning extends GcRoundTuning {
   readonly retryMs: Millis;
   /** Interval between polls of the store for partitions that need a GC round. */
   readonly surveyMs: Millis;
-  /** Assumed bound on clock skew. A value is collected only this long after it expires. */
+  /** Maximum expected clock skew. GC keeps an expired value for at least this long. */
   readonly skewMs: Millis;
   /**
    * Limit on GC rounds that are checking or syncing replicas. `attemptsMax` limits all concurrent
@@ -51,12 +51,12 @@ export interface TombstoneGcDeps extends WatermarkSyncDeps {
   readonly exchanges: {
     exchangeNow(done: (counts: { partitions: number }) => void, partitions: Partition[]): void;
   };
-  /** Reports whether the owners have all local data of a partition that this node gave up. */
+  /** Reports whether this node has handed a former replica over to the current owners. */
   readonly formerOwnerCleanup: { isHandedOver(partition: Partition): boolean };
   readonly tuning: GcTuning;
 }
 
-/** Counts of this node's keys that await GC, and of the GC rounds it has led since it started. */
+/** This node's tombstone GC statistics. Round counts cover the rounds it has led since startup. */
 export interface GcReport {
   /** Number of keys with a tombstone or version metadata that GC could remove. */
   readonly reapable: number;
@@ -75,8 +75,8 @@ export class TombstoneGc {
   readonly #runningRounds = new Map<Partition, GcRound>();
   /**
    * Per partition, the GC round that last requested this node's actor counters. The node confirms
-   * only that round. The map is not persisted, because a restart may use an older data directory
-   * that lacks the data synced in the round.
+   * only that round. The map is deliberately not persisted: after a restart, the data directory may
+   * be an older copy without the data that the round synced.
    */
   readonly #lastCounterRequests = new Map<
     Partition,
@@ -119,7 +119,7 @@ export class TombstoneGc {
     }
   }
 
-  /** Requests the peer's watermark if its write carries a newer round. */
+  /** Requests the peer's GC watermark if the write shows that the peer is in a newer GC round. */
   onPeerWrite(
     now: Millis,
     peer: NodeId,
@@ -130,7 +130,7 @@ export class TombstoneGc {
     this.#watermarks.onPeerRound(now, peer, { partition, round });
   }
 
-  /** Called when anti-entropy finds that a peer is in a different round. */
+  /** Called when anti-entropy finds that a peer is in a different GC round. */
   onRoundMismatch(now: Millis, peer: NodeId, theirs: PartitionRound): void {
     this.#watermarks.reconcile(now, peer, theirs);
   }
@@ -139,7 +139,7 @@ export class TombstoneGc {
     this.#watermarks.onPeerConnected(peer);
   }
 
-  /** True if the partition's watermark is as new as the peers', as far as this node knows. */
+  /** True if this node has checked with its peers that the partition's GC watermark is current. */
   isWatermarkCurrent(partition: Partition): boolean {
     return this.#watermarks.isCurrent(partition);
   }
@@ -193,12 +193,12 @@ export class TombstoneGc {
     if (this.#runningRounds.has(partition) || !this.#canLeadRound(partition)) return false;
     const nextAt = this.#nextRoundAt.get(partition);
     if (nextAt !== undefined) return now >= nextAt;
-    // Delay each partition's first round at random, or all written partitions would start at once.
+    // Delay each partition's first round by a random time, so that rounds do not all start at once.
     this.#nextRoundAt.set(partition, now + this.#deps.random.below(intervalMs + 1));
     return false;
   }
 
-  /** True if the partition is stable, this node is its lowest owner, and all members are live. */
+  /** True if this node is the lowest-ID owner of a stable partition and all members are live. */
   #canLeadRound(partition: Partition): boolean {
     const { self, liveness } = this.#deps;
     const ring = this.#deps.ring();
@@ -257,7 +257,7 @@ export class TombstoneGc {
     const { partition, attempt, epoch, expiredBefore } = message;
     const { effects } = this.#deps;
     const isSameEpoch = epoch === this.#deps.ring().state.epoch;
-    // Reject a cutoff in the future: a leader with a fast clock would expire values early.
+    // Refuse if `expiredBefore` is in the future, or a leader's fast clock would expire live data.
     const canTakePart = isSameEpoch && this.#isPartitionStable(partition) && expiredBefore <= now;
     const header = { kind: "cut", partition, attempt } as const;
     const round = this.#watermarks.roundOf(partition);

@@ -1,16 +1,16 @@
 /**
- * The leader's side of one GC round for one partition. The result is a GC watermark: every owner
- * has stored or superseded every write at or below it.
+ * The leader's side of one GC round for one partition. The result is a GC watermark. Every owner
+ * has each write up to the watermark, or a newer write that supersedes it.
  *
- * 1. `cut`: each owner reports the newest counter of every actor. The watermark is fixed now,
- *    because later writes may not reach every owner during the round.
- * 2. `rest`: wait until clients can no longer retry those writes, since retries need their
- *    operation IDs.
- * 3. `strays`: confirm that no member has hints or a former replica to hand over. This follows the
- *    cut, so every write in the cut is then on an owner.
+ * 1. `cut`: each owner reports the newest counter of every actor. These counters become the
+ *    watermark. Later writes are excluded, since they may not reach every owner during the round.
+ * 2. `rest`: the leader waits until clients can no longer retry the covered writes. GC removes the
+ *    operation IDs that deduplicate retries.
+ * 3. `strays`: the leader checks that no member has hints or a former replica to hand over. Every
+ *    covered write is then on at least one owner.
  * 4. `compare`: the leader syncs with all owners to collect their writes.
- * 5. `spread`: once that is durable, the leader syncs again to distribute the writes.
- * 6. `seal`: each owner makes its data durable and promises the round.
+ * 5. `spread`: the leader makes those writes durable, then syncs again to distribute them.
+ * 6. `seal`: each owner makes its data durable and records that it took part in the round.
  *
  * A refusal, timeout, node failure or ring change aborts the round without removing anything.
  */
@@ -27,7 +27,7 @@ export interface GcRoundTuning {
   readonly restMs: Millis;
   /** Timeout for the owners to report their actor counters, and to confirm the round. */
   readonly answerMs: Millis;
-  /** Poll interval while members have hints or data to hand over. `looseMsMax` is the timeout. */
+  /** Interval between polls of members that still have hints or data to hand over. */
   readonly looseAgainMs: Millis;
   /** Timeout for all members to deliver their hints and hand over former replicas. */
   readonly looseMsMax: Millis;
@@ -45,7 +45,7 @@ export interface GcRoundDeps extends NodeContext {
   /** Runs a two-way exchange with every other owner, and reports whether all succeeded. */
   compare(done: (succeeded: boolean) => void): void;
   onEnd(now: Millis, end: GcRoundResult): void;
-  /** Called when an owner may have a different watermark, which must be synced first. */
+  /** Called when an owner may have a different GC watermark, so that the two nodes can sync it. */
   onRoundMismatch(now: Millis, peer: NodeId, round: number): void;
 }
 
@@ -125,7 +125,7 @@ export class GcRound {
     }
   }
 
-  /** Advances the round. Syncing starts only if `hasFreeSlot`: fewer than `busyMax` are busy. */
+  /** Advances the round. The round stays in its `rest` step until `hasFreeSlot` is true. */
   tick(now: Millis, hasFreeSlot: boolean): void {
     const { tuning, liveness, self } = this.#deps;
     if (this.#step === "done") return;
@@ -159,7 +159,7 @@ export class GcRound {
     }
     if (this.#awaitedNodes.size > 0) return;
     const own = this.#roundsByOwner.get(this.#deps.self)?.round;
-    // Number this round above all rounds of earlier epochs, which former owners may have confirmed.
+    // Start above the round numbers of earlier epochs, because former owners may have used them.
     this.#roundNumber = this.#ring.state.epoch * roundsPerEpoch + 1;
     for (const [owner, cut] of this.#roundsByOwner) {
       this.#roundNumber = Math.max(this.#roundNumber, cut.round + 1, cut.promised + 1);
@@ -271,7 +271,7 @@ export class GcRound {
   }
 }
 
-/** Returns the members that may store replicas or hints, which excludes `joining` members. */
+/** Returns the members that may store replicas or hints. `joining` members store neither. */
 export function dataBearingMembers({ state }: RingView): readonly NodeId[] {
   const present = state.members.filter((one) => one.state === "member" || one.state === "leaving");
   return present.map(({ id }) => id);

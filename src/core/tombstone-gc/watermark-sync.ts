@@ -1,11 +1,11 @@
 /**
- * Keeps this node's GC watermarks as new as its peers'. Nodes exchange round numbers when they
- * connect, and messages about a partition carry its round.
+ * Keeps this node's GC watermarks up to date. Nodes exchange GC round numbers when they connect,
+ * and each message about a partition carries that partition's round number.
  *
- * If the local store never promised a watermark's round, the node did not take part: it was rolled
- * back or acquired the partition later. Its data below the watermark may have been deleted
- * everywhere else, so the store discards that data. The node then rebuilds the partition and
- * promises the round.
+ * The store records the last round in which this node took part (`promised`). A watermark from a
+ * later round means that the node was rolled back or acquired the partition afterwards. Local data
+ * below that watermark may have been deleted everywhere else, so the store discards it. The node
+ * then rebuilds the partition and updates `promised`.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -26,7 +26,7 @@ export interface GcReplicaState extends ReplicaStateView {
 
 /** Retry interval for watermark requests and round announcements. */
 const retryMs = 1_000;
-/** After this time, the node serves a partition even if a live owner has not reported its round. */
+/** How long to wait for live owners to report their GC round before serving a partition anyway. */
 const roundCheckTimeoutMs = 10_000;
 
 interface PendingRoundCheck {
@@ -36,14 +36,14 @@ interface PendingRoundCheck {
 
 export class WatermarkSync {
   readonly #deps: WatermarkSyncDeps;
-  /** The round of each partition's installed watermark. */
+  /** For each partition, the GC round that produced its installed watermark. */
   readonly #installedRounds = new Map<Partition, number>();
   /** Rounds of the watermarks that are being written to the store. */
   readonly #installingRounds = new Map<Partition, number>();
   readonly #partitionsWithMissedRound = new Set<Partition>();
   readonly #confirmingPartitions = new Set<Partition>();
   readonly #requestedAt = new Map<Partition, Millis>();
-  /** Peers to which this node has sent its rounds in the current epoch. */
+  /** Peers that have been sent this node's GC round numbers in the current epoch. */
   readonly #notifiedPeers = new Set<NodeId>();
   #announcedRing: RingView | undefined;
   #reannounceAt: Millis = 0;
@@ -62,7 +62,7 @@ export class WatermarkSync {
     return this.#installedRounds.get(partition) ?? 0;
   }
 
-  /** True if the node missed the watermark's round and has not finished the resulting rebuild. */
+  /** True if this node missed a GC round of the partition and is still rebuilding as a result. */
   hasMissedRound(partition: Partition): boolean {
     return this.#partitionsWithMissedRound.has(partition);
   }
@@ -80,8 +80,8 @@ export class WatermarkSync {
   }
 
   /**
-   * False until the partition's round has been checked with its owners. A rolled-back node, or one
-   * that regains a partition, could otherwise serve values after their tombstones were collected.
+   * False until this node has compared the partition's GC round with the other owners. Without the
+   * check, a node could serve deleted values after a rollback or after regaining a partition.
    */
   isCurrent(partition: Partition): boolean {
     if (!this.#isLoaded || this.#installingRounds.has(partition)) return false;
@@ -93,7 +93,7 @@ export class WatermarkSync {
     this.#notifiedPeers.delete(peer);
   }
 
-  /** Requests the peer's watermark if its message carries a newer round. */
+  /** Requests the peer's GC watermark if the peer is in a newer GC round. */
   onPeerRound(now: Millis, peer: NodeId, { partition, round }: PartitionRound): void {
     if (round > this.roundOf(partition)) this.#requestWatermark(now, peer, partition);
   }
@@ -126,7 +126,7 @@ export class WatermarkSync {
           this.#installingRounds.delete(partition);
         if (kind === "durable") this.#advanceRound(partition, watermark.round);
         this.#pendingChecks.delete(partition);
-        // Restart the rebuild: exchanges made before the store discarded the data do not count.
+        // Restart the rebuild, because the store may just have discarded data that was synced.
         const isHeld = this.#deps.ring().heldPartitions().includes(partition);
         if (hasMissed && isHeld) this.#deps.replicaState.markLost(at, partition);
       });
@@ -152,7 +152,7 @@ export class WatermarkSync {
     const ring = this.#deps.ring();
     this.#updatePendingChecks(now, ring);
     if (!this.#isLoaded) return;
-    // Resend while owners have not reported, because messages may have been lost.
+    // Resend the round numbers until the owners report theirs, in case a message was lost.
     const isRetryDue = this.#pendingChecks.size > 0 && now >= this.#reannounceAt;
     if (this.#announcedRing !== ring || isRetryDue) {
       this.#notifiedPeers.clear();
@@ -174,7 +174,7 @@ export class WatermarkSync {
     }
   }
 
-  /** Starts a GC round check for each newly held partition; at startup, for all held partitions. */
+  /** Starts waiting for the owners' GC round numbers for each partition that this node gained. */
   #trackGainedPartitions(now: Millis, ring: RingView): void {
     const before = this.#heldPartitions;
     this.#lastRing = ring;
@@ -222,7 +222,7 @@ export class WatermarkSync {
     if (isHeld) replicaState.markLost(now, partition);
   }
 
-  /** Records that the store has all data up to the round's watermark, once the rebuild is done. */
+  /** After the rebuild finishes, records that the store has all data up to the GC watermark. */
   #confirmRoundIfRebuilt(partition: Partition, round: number, promised: number): void {
     const { replicaState, effects } = this.#deps;
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);
