@@ -4,5 +4,5 @@ import { expect } from "vitest";
 import "./byte-equality.ts";
 
 // Node 20 parses this bundle at every process start. Only isolated tests that run npm need it.
-const runsNpm = /\/(package|mixed-versions)\.test\.ts$/.test(expect.getState().testPath ?? "");
+const runsNpm = /\/(package|mixed-versions|lock)\.test\.ts$/.test(expect.getState().testPath ?? "");
 if (!runsNpm) process.env["NODE_EXTRA_CA_CERTS"] = "";
