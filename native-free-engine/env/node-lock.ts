@@ -4,9 +4,9 @@
  * 1. Take a kernel lock, which is released when the process dies. macOS and Windows can open a
  *    file exclusively. Linux has abstract sockets, which cover only one network namespace.
  * 2. On Linux, listen on a uniquely named liveness socket in the directory, then probe all others.
- *    Of two contenders, the one that listens later always finds the other, in any container.
- * 3. Create the LOCK file, replacing that of a dead holder. Its record names the holder in errors.
- *    It also excludes 0.1.0, other hosts, and processes that could not take steps 1 and 2.
+ *    If two processes compete, the later one always finds the other, even across containers.
+ * 3. Create the LOCK file, or replace it if its holder is dead. The file identifies the holder.
+ *    It also locks out release 0.1.0, other hosts, and processes that had to skip steps 1 and 2.
  *
  * process.exit() leaves the lock files behind, as a crash does. An "exit" listener must not remove
  * them: later listeners, compaction threads and queued file operations can still write, and a
@@ -83,7 +83,7 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
     if (cause instanceof EngineError) throw cause;
     const isReadOnly = hasCode(cause, "EACCES", "EPERM", "EROFS");
     const isInvalid = isReadOnly || hasCode(cause, "ENOENT", "ENOTDIR", "ELOOP", "ENAMETOOLONG");
-    const advice = isReadOnly ? "; open it readOnly, or make the directory writable" : "";
+    const advice = isReadOnly ? "; make it writable, or open it with `readOnly: true`" : "";
     const message = `${directory} cannot be locked: ${errorMessage(cause)}${advice}`;
     if (hasCode(cause, "ENOSPC", "EDQUOT")) throw new EngineError("DISK_FULL", message, { cause });
     throw new EngineError(isInvalid ? "DIRECTORY_INVALID" : "IO", message, { cause });

@@ -139,7 +139,7 @@ function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
   }
   const { firstSequence, previousNumber, previousEnd } = result.header;
   if (firstSequence < nextSequence) {
-    const problem = `log begins at sequence ${firstSequence}, before ${nextSequence}`;
+    const problem = `log begins at sequence ${firstSequence}, expected at least ${nextSequence}`;
     return { ...empty, firstSequence: nextSequence, end: 0, problem };
   }
   let at = fileHeaderBytes;
@@ -177,7 +177,7 @@ function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
 function describeMissingPredecessor(oldestNeeded: number, first?: LoadedLog): string | undefined {
   const result = first?.header;
   if (result?.kind !== "header" || result.header.previousNumber < oldestNeeded) return undefined;
-  return `log continues ${logName(result.header.previousNumber)}, which is missing`;
+  return `the previous log, ${logName(result.header.previousNumber)}, is missing`;
 }
 
 /** Returns a message if this WAL does not start where the previous one ends. */
@@ -186,7 +186,7 @@ function describeGap(parsed: ParsedLog, previous: SealedLog | undefined): string
   if (parsed.previousNumber === previous.number && parsed.previousEnd === previous.end) {
     return undefined;
   }
-  const expected = `log continues ${logName(parsed.previousNumber)} at byte ${parsed.previousEnd}`;
+  const expected = `${logName(parsed.previousNumber)} should end at byte ${parsed.previousEnd}`;
   return `${expected}, but ${logName(previous.number)} ends at byte ${previous.end}`;
 }
 

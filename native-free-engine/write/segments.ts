@@ -23,7 +23,7 @@ export interface SegmentManagerDeps {
   readonly descriptorCache: DescriptorCache;
   readonly allocateFileNumber: () => number;
   readonly getScheduler: () => { scheduleFlush(): void; readonly stallMsPerByte: number };
-  readonly commit: () => GroupCommit;
+  readonly getGroupCommit: () => GroupCommit;
   /** Called after each group of writes is appended to the WAL. */
   readonly onWritten: () => void;
   /** Called once, ahead of the first flush, so that a worker thread can start early. */
@@ -72,10 +72,10 @@ export class SegmentManager implements GroupCommitHost {
    * space for `bytes`. Returns false if the WAL has failed.
    */
   sealActive(bytes: number): boolean {
-    const { tree, commit, getScheduler } = this.#deps;
+    const { tree, getGroupCommit, getScheduler } = this.#deps;
     const full = tree.activeSegment;
-    commit().seal(full);
-    if (commit().failure !== undefined) return false;
+    getGroupCommit().seal(full);
+    if (getGroupCommit().failure !== undefined) return false;
     this.#sealedLogBytes += full.log.writtenBytes;
     tree.activeSegment = this.#createSegment(full, bytes);
     tree.sealedSegments = [full, ...tree.sealedSegments];

@@ -242,7 +242,7 @@ describe("between processes and threads", () => {
     fs.chmodSync(directory, 0o555);
     const { code, message } = await child.send("open", directory);
     expect(code).toBe("DIRECTORY_INVALID");
-    expect(message).toMatch(/EACCES.*open it readOnly/);
+    expect(message).toMatch(/EACCES.*open it with `readOnly: true`/);
   });
 });
 
