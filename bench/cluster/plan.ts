@@ -14,6 +14,7 @@ export interface ClientPlan {
   readonly store: string;
   readonly round: number;
   readonly endpoints: readonly string[];
+  /** Process IDs of the servers. */
   readonly pids: readonly number[];
   /** The servers' data directory. */
   readonly directory: string;

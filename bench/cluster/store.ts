@@ -6,6 +6,7 @@
 export interface RunningStore {
   /** Client addresses as HOST:PORT. */
   readonly endpoints: readonly string[];
+  /** Process IDs of the servers. */
   readonly pids: readonly number[];
   /** Stops all server processes. Idempotent. */
   stop(): Promise<void>;

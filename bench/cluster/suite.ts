@@ -64,6 +64,7 @@ interface RunContext {
   readonly output: BenchOutput;
   /** All selected stores, including the unavailable ones. */
   readonly stores: readonly StoreAdapter[];
+  /** Maps a store name to the reason why the store cannot run. */
   readonly unavailable: ReadonlyMap<string, string>;
 }
 

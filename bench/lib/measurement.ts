@@ -51,6 +51,7 @@ export interface EngineRow {
 
 export interface ReportRow extends RowKey {
   readonly durability: DurabilityClass;
+  /** Description of the workload. */
   readonly what: string;
   readonly engines: readonly EngineRow[];
 }

@@ -35,6 +35,7 @@ export interface YcsbMix {
 
 export interface Workload {
   readonly name: string;
+  /** Description of the workload. */
   readonly what: string;
   readonly plan: PlanKind;
   readonly operation: WorkloadOperation;

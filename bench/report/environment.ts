@@ -9,7 +9,9 @@ export interface BenchEnvironment {
   readonly processor: string;
   readonly processors: number;
   readonly memoryBytes: number;
+  /** One-minute load average at the start of the run. */
   readonly load: number;
+  /** Start time of the run, in ISO 8601 format. */
   readonly at: string;
 }
 

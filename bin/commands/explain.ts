@@ -16,6 +16,7 @@ export const explainCommand: CommandSpec = {
 
 interface Explanation {
   readonly code: string;
+  /** The exit code of kvctl for this error. */
   readonly exit: number;
   /** Whether the failed write took effect. An individual error can override this default. */
   readonly applied: "no" | "maybe" | "yes";

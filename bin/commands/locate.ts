@@ -20,6 +20,7 @@ interface NodeInfo {
 }
 
 interface LocateReply {
+  /** The key's position on the ring. */
   readonly token: string;
   readonly partition: number;
   readonly partitions: number;

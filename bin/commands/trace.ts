@@ -32,6 +32,7 @@ export const traceCommand: CommandSpec = {
 interface TraceStep {
   readonly atMs: number;
   readonly node: number;
+  /** Description of the step. */
   readonly what: string;
 }
 

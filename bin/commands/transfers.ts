@@ -25,6 +25,7 @@ interface Transfer {
 }
 
 interface TransfersReply {
+  /** Number of pending partition moves. */
   readonly moves: number;
   readonly timeLeftMs: number | null;
   readonly transfers: readonly Transfer[];

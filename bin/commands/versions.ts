@@ -22,6 +22,7 @@ interface VersionsReply {
   readonly replicas: readonly {
     readonly node: number;
     readonly isOwner: boolean;
+    /** The state of the node's replica of the partition. */
     readonly standing: string;
     readonly versions: DescribedVersions;
   }[];

@@ -38,8 +38,8 @@ export const globalOptions: readonly OptionSpec[] = [
 /** Options that several commands share. */
 export const flags = {
   encodings: [
-    ["--hex", "read and print keys and values as hex"],
-    ["--base64", "read and print keys and values as base64"],
+    ["--hex", "use hex for keys and values in arguments, scans, imports and exports"],
+    ["--base64", "use base64 for keys and values in arguments, scans, imports and exports"],
   ],
   sync: ["--sync", "--db only: fsync the write before returning"],
   bucket: ["--bucket <name>", "cluster only: bucket to use"],

@@ -19,6 +19,7 @@ export const exitCodes = {
 } as const;
 
 export interface CommandErrorOptions {
+  /** The process exit code. */
   readonly exit?: number;
   /** The remedy, as one sentence without a full stop. */
   readonly hint?: string | undefined;
@@ -45,6 +46,7 @@ export const commandCodes = {
 export class CommandError extends Error {
   override readonly name = "CommandError";
   readonly code: string;
+  /** The process exit code. */
   readonly exit: number;
   readonly hint: string | undefined;
 
@@ -65,6 +67,7 @@ export function usageError(message: string, hint?: string): CommandError {
 }
 
 export interface CommandFailure {
+  /** The process exit code. */
   readonly exit: number;
   readonly code: string;
   readonly message: string;

@@ -144,7 +144,6 @@ class ClusterDemo {
       fail:
         `${count(stats.mismatches)} reads returned a wrong value and ` +
         `${count(stats.errors)} reads failed; ` +
-        stats.errorSamples.join("; ") +
         stats.errorSamples.join("; "),
     });
   }
@@ -170,7 +169,6 @@ class ClusterDemo {
       fail:
         `${count(stats.errors)} requests failed and ` +
         `${count(stats.mismatches)} reads returned a wrong value; ` +
-        stats.errorSamples.join("; ") +
         stats.errorSamples.join("; "),
     });
   }
