@@ -228,7 +228,7 @@ export class Node implements EffectSink {
     if (state === undefined || state === "left") {
       answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));
     } else if (state === "joining") {
-      const message = `node ${this.#self} is waiting to join; run "kvctl cluster commit" on a member`;
+      const message = `node ${this.#self} is waiting to join; run "kvctl commit" on a member`;
       answer(failed("NOT_READY", message));
     } else if (versionRequiredByCommand(command) > clusterProtocolOf(this.#ring.state)) {
       const problem = `the request needs a newer protocol version than node ${this.#self} uses`;

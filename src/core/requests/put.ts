@@ -153,7 +153,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     } else if (outcome.kind === "durable") {
       replicas.acknowledge(now, this.deps.self, undefined);
     } else if (outcome.kind === "too-many-siblings") {
-      const problem = `key would have ${outcome.siblings} siblings totalling ${outcome.bytes} bytes`;
+      const problem = `key would have ${outcome.siblings} siblings (${outcome.bytes} bytes)`;
       const reason = `${problem}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes`;
       this.#fail(failed("TOO_MANY_SIBLINGS", `${reason}; read the key and resolve its siblings`));
       return;

@@ -185,9 +185,9 @@ describe("the decoder rejects", () => {
     const vector = [1, ...actor, 1, 0];
     expect(decodeOutcome(...push, ...vector, 1, 1, 2, 0, 0)).toBe("taken");
     expect(decodeOutcome(...push, ...vector, 1, 0, ...actor, 2, 0, 0)).toMatch(
-      "already in the vector",
+      "actor ID in the vector",
     );
-    expect(decodeOutcome(...push, ...vector, 1, 2, 2, 0, 0)).toMatch("already in the vector");
+    expect(decodeOutcome(...push, ...vector, 1, 2, 2, 0, 0)).toMatch("actor ID in the vector");
   });
 
   test("invalid UTF-8, an empty key and a bucket name with a zero byte", () => {
