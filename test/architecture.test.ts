@@ -13,8 +13,8 @@ const engine = sources.filter(({ path }) => path.startsWith("native-free-engine/
 const shipped = sources.filter(({ path }) => /^(bin|src|native-free-engine)\//.test(path));
 
 /**
- * For each external package, the only files or folders that may import it. The restriction keeps
- * the replacement of a package a local change.
+ * For each external package, the only files or folders that may import it. Replacing a package then
+ * affects only those files.
  */
 const importersOf: Readonly<Record<string, readonly string[]>> = {
   "xxhash-wasm": ["native-free-engine/base/hash.ts"],
@@ -255,10 +255,7 @@ function offendingNames(banned: readonly string[], among: readonly Source[]): st
   );
 }
 
-/**
- * Returns the lines that match `pattern` in the files tracked by Git, including documents and
- * scripts.
- */
+/** Searches every file that Git tracks, and returns the lines that match `pattern`. */
 function offendingLines(pattern: RegExp): string[] {
   return (trackedFiles() ?? [])
     .filter((path) => path !== "package-lock.json")

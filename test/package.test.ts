@@ -63,7 +63,7 @@ describe("the tarball", () => {
     const unexpected = packed.filter((path) => {
       if (path === "bench/package.json" || path.startsWith("docs/")) return false;
       if (!path.startsWith("dist/")) return !/^(package\.json|LICENSE|[A-Z]+\.md)$/.test(path);
-      // The build deletes stale .js files, so only declarations can be stale.
+      // The build deletes .js files whose source is gone, so check only for leftover .d.ts files.
       if (path.endsWith(".js")) return false;
       return !existsSync(join(root, path.replace(/^dist\//, "").replace(/\.d\.ts$/, ".ts")));
     });
@@ -283,7 +283,8 @@ describe("an installation without optional dependencies", () => {
     const language = ["--target", "es2023", "--lib", "es2023,esnext.disposable"];
     const strict = ["--strict", "--exactOptionalPropertyTypes", "--noEmit", "--types", "node"];
     const roots = ["--typeRoots", join(root, "node_modules", "@types")];
-    // The declarations are the same in both modes, so `npm test` checks their contents once.
+    // Both module resolution modes use the same .d.ts files, so short test runs type-check those
+    // files in only one mode.
     const skip =
       resolution === "bundler" && !isLongRun ? "--skipLibCheck" : "--skipDefaultLibCheck";
     const args = [compiler, skip, ...modules, ...language, ...strict, ...roots, "consumer.ts"];

@@ -72,8 +72,8 @@ describe.runIf(process.platform === "linux")("process state", () => {
     '"$0" --import ./preload.cjs',
     'env NODE_OPTIONS="-r ./preload.cjs" "$0"',
   ])("workers skip the preload in %s", async (node) => {
-    // The preload calls process.chdir, which throws in a worker thread, so a worker that runs the
-    // preload fails.
+    // The preloaded module calls process.chdir, which throws in a worker thread. The test therefore
+    // fails if a worker loads that module.
     writeFileSync(join(cwd, "preload.cjs"), 'process.chdir(".");');
     expect(await run(`exec ${node} "$1" flush`)).toBe("ok\n");
   });

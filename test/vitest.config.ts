@@ -33,8 +33,8 @@ class SlowFirst extends BaseSequencer {
 }
 
 /**
- * Returns a test file's sort rank, lowest first. Isolated files run before all shared files,
- * because Vitest reuses a worker only for consecutive shared files.
+ * Returns a test file's position in the run order, lowest first. Files that need their own process
+ * run first, because Vitest reuses a worker only if the files that share it are consecutive.
  */
 function rankOf({ moduleId, project }: TestSpecification): number {
   return (project.config.isolate ? 0 : 2) + (slow.test(moduleId) ? 0 : 1);
@@ -42,8 +42,8 @@ function rankOf({ moduleId, project }: TestSpecification): number {
 
 /**
  * Vitest compiles every use of an import to a getter call, which is slow in hot loops. This plugin
- * replaces a module's getters with values after it has run. It skips modules with `export let`, and
- * re-exports that are still undefined because of an import cycle.
+ * replaces the getters with values once the module has loaded. The plugin skips modules with
+ * `export let`. It also skips any re-export that is still undefined because of an import cycle.
  */
 const plainExports: Plugin = {
   name: "plain-exports",

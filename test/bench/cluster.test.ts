@@ -57,7 +57,7 @@ describe("load", () => {
     expect(failures).toBe(0);
     expect(operations).toBeGreaterThanOrEqual(990);
     expect(operations).toBeLessThanOrEqual(1010);
-    // The stall affects 10 % of the requests, so p99 is close to its full duration.
+    // The 100 ms stall delays 10 % of the requests, so the p99 latency is close to 100 ms.
     expect(latency.p50Ms).toBeLessThan(3);
     expect(latency.p99Ms).toBeGreaterThan(85);
   });

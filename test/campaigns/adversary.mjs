@@ -71,8 +71,8 @@ async function run() {
       });
       byAttack.get(attack).push(await runLoad(client, seconds));
       attacker.kill("SIGKILL");
-      // Run unmeasured load while the node closes the attacker's 1,000 sockets, so that this work
-      // does not affect the next baseline.
+      // Do not measure latency while the node closes the attacker's 1,000 sockets, because that
+      // work would distort the next baseline.
       await runLoad(client, cooldownSeconds);
     }
   }

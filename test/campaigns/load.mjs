@@ -61,8 +61,8 @@ async function runPhase(name, work) {
     `  excluding ${(waitedMs / 1000).toFixed(1)} s of waiting for a CPU: ${formatDelay(own)}`,
   );
   if (peak >= memoryBytesMax) failures.push(`memory during ${name}`);
-  // If the process waited for a CPU for more than 2 % of the run (20 ms per second), the machine is
-  // busy. Check the event-loop delay without those waits in that case.
+  // On a busy machine, exclude the time spent waiting for a CPU from the event-loop delay. The
+  // machine counts as busy if that time exceeds 2 % of the run (20 ms per second).
   const delay = waitedMs > 20 * seconds ? own : total;
   if (delay.p99 >= delayMsMax) failures.push(`loop delay during ${name}`);
 }

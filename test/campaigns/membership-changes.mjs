@@ -38,8 +38,8 @@ const valueBytes = 100;
 const settleMsMax = 600_000;
 const rollbackDetectionMsMax = 60_000;
 /**
- * Wait after starting a node. All nodes share the CPUs, so startup work would otherwise distort the
- * measured latency.
+ * Time to wait after starting a node. All nodes share the CPUs, so startup work would otherwise
+ * distort the measured latency.
  */
 const startupMs = 2_000;
 /** Extra writes that force flushes and compactions: 16 MiB in 10 s. */
@@ -55,7 +55,10 @@ const pauses = fileURLToPath(new URL("../support/pauses.mjs", import.meta.url));
 /** Running nodes, oldest first. */
 let nodes = [];
 let started = 0;
-/** Streamed keys, repaired keys and pauses that the nodes logged in the current phase. */
+/**
+ * Statistics from the nodes' logs for the current phase: keys streamed, keys repaired and
+ * event-loop pauses.
+ */
 let logStats = emptyLogStats();
 let isRollbackDetected = false;
 
@@ -102,8 +105,8 @@ async function run() {
         await wait(1_000);
         await waitForStatus(client, isFullyReplicated);
       });
-      // Compare the streamed keys with the minimum that a join or leave must move: one node's
-      // share, which is 3/4 of the records with three replicas on four nodes.
+      // Compare the number of streamed keys with the minimum for a join or leave, which is one
+      // node's share. With three replicas on four nodes, each node holds 3/4 of the records.
       const isMoving = scenario === "join" || scenario === "leave";
       const movedRatio = isMoving ? changed.logStats.streamed / ((records * 3) / 4) : undefined;
       print(name, changed, movedRatio);
@@ -129,7 +132,7 @@ function print(name, { p50, p99, p999, max, failed, errors, tookMs, logStats: st
   if (perNode.length > 0 || repaired !== "") console.log(`  ${perNode.join("; ")}${repaired}`);
 }
 
-/** Formats the number of pauses and the three longest. */
+/** Formats the number of event-loop pauses and the durations of the three longest pauses. */
 function formatPauses(label, times) {
   if (times.length === 0) return [];
   const longest = times.sort((a, b) => b - a).slice(0, 3);

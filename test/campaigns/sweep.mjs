@@ -1,6 +1,6 @@
 /**
- * `npm run sweep [-- SEED]` corrupts every block of every file of one node in three ways and checks
- * the replies of all three nodes. See test/simulator/sweep.test.ts.
+ * `npm run sweep [-- SEED]` corrupts the files of one node in a three-node cluster and checks the
+ * replies of all nodes. Each block is corrupted in three ways. See test/simulator/sweep.test.ts.
  */
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";

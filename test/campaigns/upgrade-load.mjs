@@ -1,4 +1,6 @@
-/** The workload of `npm run upgrade`, and the model that it checks the cluster against. */
+/**
+ * Generates the workload of `npm run upgrade` and tracks the data that the cluster must contain.
+ */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 
@@ -29,11 +31,17 @@ export class Load {
   #sequence = 0;
   /** Maps a key to its last acknowledged values. Each key has one writer at a time. */
   #expected = new Map();
-  /** For each key with a failed last write, the values before and after that write. */
+  /**
+   * Keys whose last write failed and may or may not have been applied. Maps each key to its values
+   * before and after that write.
+   */
   #uncertain = new Map();
   /** Maps a key with a long TTL to the earliest and latest possible expiry time. */
   #expiries = new Map();
-  /** Acknowledged items of the sets that both clients update concurrently. */
+  /**
+   * Both clients add items to the same sets concurrently. This map holds the acknowledged items of
+   * each set.
+   */
   #sets = new Map();
   #increments = { attempted: 0, acknowledged: 0 };
 
@@ -190,7 +198,10 @@ export class Load {
   }
 }
 
-/** Returns the expiry time of a key on each of the three replicas; 0 means none. */
+/**
+ * Returns the expiry time of a key on each of the three replicas. 0 means that the key never
+ * expires.
+ */
 export async function expiryTimes(client, bucket, key) {
   const request = { bucket, key: Buffer.from(key).toString("hex") };
   const { replicas } = await client.admin("versions", request);

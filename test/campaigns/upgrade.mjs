@@ -1,6 +1,6 @@
 /**
- * `npm run upgrade`: upgrades three released nodes one at a time under load from old and new
- * clients, rolls one back on the way, and verifies every acknowledged write.
+ * `npm run upgrade` tests a rolling upgrade of three nodes from release 0.1.0, under load from old
+ * and new clients. It also rolls one node back, and verifies every acknowledged write.
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -105,7 +105,7 @@ function kvctl(version, ...args) {
   return builds[version].output(["-e", addresses.join(), ...args]);
 }
 
-/** Waits, as an operator would, until the next node can be stopped. */
+/** Waits until the cluster is healthy, as an operator would before stopping the next node. */
 function waitUntilHealthy() {
   return kvctl("new", "status", "--wait", "2m");
 }

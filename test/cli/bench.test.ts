@@ -1,4 +1,7 @@
-/** Tests `kvctl bench` against an existing cluster and against clusters that it starts. */
+/**
+ * Tests `kvctl bench` against an existing cluster and against temporary clusters that the command
+ * starts itself.
+ */
 import { spawn } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";

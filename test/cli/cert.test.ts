@@ -1,4 +1,7 @@
-/** Checks generated certificates by parsing them with node:crypto and in real TLS handshakes. */
+/**
+ * Checks that node:crypto can parse the generated certificates, and that they work in real TLS
+ * handshakes.
+ */
 import { createPublicKey, X509Certificate } from "node:crypto";
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";

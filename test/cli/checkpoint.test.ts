@@ -70,8 +70,8 @@ test("a rolled-back data directory is detected through peers and rebuilt", async
   await second?.end("SIGTERM");
   cpSync(data, copy, { recursive: true });
   const again = await serve(["--data", data]);
-  // Write with w=2 so that a peer learns of the restart. Rollback detection needs that peer's
-  // record after the older directory copy is put back below.
+  // Write with w=2, so that a peer learns that this node has restarted. The test then restores an
+  // older copy of the node's directory, and the node needs that peer to detect the rollback.
   await vi.waitUntil(
     async () => (await run("put", "since", "1", "--w", "2")).code === 0,
     waitOptions,

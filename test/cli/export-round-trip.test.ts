@@ -1,6 +1,6 @@
 /**
  * Tests that `kvctl import` restores the output of `kvctl export`. The source and the target may
- * each be a cluster or an embedded database.
+ * each be a cluster or a local database (`--db`).
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -16,7 +16,7 @@ export interface KvctlResult {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
-  /** Raw stdout. */
+  /** Stdout as undecoded bytes. */
   readonly bytes: Buffer;
 }
 
@@ -76,8 +76,9 @@ export async function kvctlInProcess(
 }
 
 /**
- * Runs kvctl with `input` on stdin. `npm test` runs imports in this process, so calls must not
- * overlap. Other commands are spawned, because `put` inspects file descriptor 0.
+ * Runs kvctl with `input` on stdin. In short test runs, `kvctl import` runs in this process with a
+ * mocked stdin, so calls must not overlap. Other commands run in a child process, because `kvctl
+ * put` inspects file descriptor 0.
  */
 export function feedKvctl(
   args: readonly string[],

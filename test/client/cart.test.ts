@@ -1,6 +1,6 @@
 /**
- * Tests Dynamo's shopping cart on two partitioned replicas. Removed items reappear in a list merged
- * by union, but not in an OR-Set.
+ * Tests Dynamo's shopping cart example on two replicas during a network partition. Removed items
+ * reappear if the cart is a list merged by union, but not if it is an OR-Set.
  */
 import { expect, test } from "vitest";
 import { fromSiblings } from "../../src/client/crdt/crdt.ts";

@@ -102,8 +102,8 @@ describe("CRDT semantics", () => {
   test("an OR-Set contains an item if and only if one of its adds was not observed by a remove", () => {
     const property = fc.property(steps, (history) => {
       const states: OrSet[] = Array.from({ length: replicas }, () => orSet.empty);
-      // Reference model: for each replica, a map from the unique tag of each known add to its item
-      // and whether it was removed.
+      // The reference model has one map per replica. Each entry describes an add operation, keyed
+      // by its unique tag: the item, and whether the item has since been removed.
       const seen = states.map(() => new Map<string, { item: string; isRemoved: boolean }>());
       for (const [number, [action, replica, choice]] of history.entries()) {
         const item = items[choice] ?? "";

@@ -72,9 +72,9 @@ export function page(bucket: string, keys: readonly string[], next?: string): Re
 export class FakeNode {
   readonly address: string;
   readonly requests: RequestMessage[] = [];
-  /** Total connections accepted. */
+  /** Number of connections that the node has admitted. */
   admitted = 0;
-  /** Total connections rejected. */
+  /** Number of connections that the node has refused. */
   refused = 0;
   readonly #port: Awaited<ReturnType<typeof openPort>>;
   readonly #sockets = new Set<Socket>();

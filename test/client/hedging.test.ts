@@ -1,4 +1,4 @@
-/** Tests client-side hedging and failover from a silent node. */
+/** Tests that the client hedges slow requests and fails over from an unresponsive node. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import {
   adminCommand,
@@ -71,15 +71,15 @@ describe("hedging", () => {
     await advanceTime(490);
     expect(connections[1].sent.length).toBe(0);
     await advanceTime(20);
-    // Until the second node responds, both nodes may be overloaded, so the hedge budget limits
-    // failover. The budget allows 9 requests: 1 initially, 3 earned by the 60 calls and 5 earned by
-    // elapsed time.
+    // Until the second node responds, the client cannot rule out overload, so it resends only as
+    // many requests as the hedge budget allows. The budget is 9: it starts at 1, the 60 calls add
+    // 3, and the elapsed time adds 5.
     expect(connections[1].sent.length).toBe(9);
     connections[1].markResponsive();
     await advanceTime(25);
     expect(connections[1].sent.length).toBe(60);
     expect(connections[0].avoidUntil).toBeGreaterThan(performance.now() + 900);
-    // New calls avoid the silent node.
+    // New calls avoid the unresponsive node.
     trackOutcome(calls.run(requestFor(getCommand)));
     expect([connections[0].sent.length, connections[1].sent.length]).toEqual([60, 61]);
   });

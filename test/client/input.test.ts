@@ -107,8 +107,8 @@ describe("keys and values", () => {
 });
 
 describe("numeric options", () => {
-  // "100" must be rejected by type. It would pass the range check, and adding it to the current
-  // time would concatenate strings.
+  // The string "100" must be rejected because it is not a number. It would pass the range check,
+  // and adding it to the current time would concatenate strings.
   test.each([9, 60_001, Number.NaN, -1, "100", {}, true])("timeoutMs rejects %j", (value) => {
     expect(thrownBy(() => input.checkedTimeout(value as never))).toMatchObject({
       code: "DEADLINE_INVALID",

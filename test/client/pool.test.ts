@@ -220,8 +220,8 @@ describe("routing", () => {
 
   test("a node is tried last only if a majority reports it as down", async () => {
     const { client, a, b, c } = await startWithThirdDown({ hedge: false });
-    // A write prefers the node that its causal context names as `fastest`. Setting that field makes
-    // the number of writes per node deterministic.
+    // The client prefers to send a write to the node that the preceding read reported as `fastest`.
+    // Setting that field makes the number of writes per node deterministic.
     const putPreferring = async (fastest: number): Promise<void> => {
       for (const node of [a, b, c]) {
         node.answer = ({ kind }) =>
@@ -298,7 +298,7 @@ describe("a connection", () => {
     await roundTripTo(client, [a]);
     const before = a.requests.length;
     await Promise.all(keys.map((key) => client.get(key)));
-    // One request may still reach the silent node.
+    // The client may still send one request to the unresponsive node.
     expect(a.requests.length).toBeLessThanOrEqual(before + 1);
     a.answer = () => found("value");
     a.broadcastRing({}, []);

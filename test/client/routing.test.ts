@@ -94,8 +94,8 @@ test("a node is down if a majority of reports says so", () => {
   expect([...downByMajority([[1], [1], []])]).toEqual([1]);
   expect([...downByMajority([[1], []])]).toEqual([]);
   expect([...downByMajority([[4]])]).toEqual([4]);
-  // Node 1 is isolated and reports all other nodes as down. The two reports against node 1 outvote
-  // it.
+  // Node 1 is isolated and reports all other nodes as down. Two other nodes report node 1 as down,
+  // so only node 1 is down by majority.
   expect([...downByMajority([[2, 3, 4, 5], [1], [1]])]).toEqual([1]);
   expect([...downByMajority([])]).toEqual([]);
 });

@@ -91,7 +91,11 @@ describe("over TLS", () => {
       object,
       RegExp,
     ])[] = [
-      [{ from: untrustedAuthority }, {}, /not signed by a trusted CA; pass the cluster's CA as ca/],
+      [
+        { from: untrustedAuthority },
+        {},
+        /not signed by a trusted CA; set "ca" to the cluster's CA/,
+      ],
       [{ validity: expiredValidity }, {}, /server certificate has expired/],
       [{}, { minVersion: "TLSv1.2", maxVersion: "TLSv1.2" }, /does not support TLS 1\.3/],
     ];
@@ -152,7 +156,7 @@ describe("TLS on only one side", () => {
     const toTls = await connectError(proxy.address, {});
     expect([toTls.code, toTls.message]).toEqual([
       "NO_ENDPOINT",
-      expect.stringContaining("if it requires TLS, connect with tls"),
+      expect.stringContaining('if it requires TLS, set the "tls" option'),
     ]);
   });
 
@@ -189,7 +193,8 @@ describe("authentication failure", () => {
     await until(() => node.requests.length === 1);
     node.dropConnections();
     const began = performance.now();
-    // The write was sent, so it may have been applied. The error still mentions the revocation.
+    // The write was sent, so it may have been applied. The error message must still say that the
+    // credentials were revoked.
     await expect(waiting).rejects.toMatchObject({
       code: "CONNECTION_LOST",
       applied: "maybe",

@@ -1,4 +1,7 @@
-/** Runs a built checkout, current or released, through the entry points in its package.json. */
+/**
+ * Runs a build of the current code or of release 0.1.0, using the entry points in the build's
+ * package.json.
+ */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

@@ -1,6 +1,6 @@
 /**
- * Tests that the current build opens the data that write-fixtures.mjs wrote with the released
- * commit.
+ * Tests that the current build can open data from release 0.1.0. write-fixtures.mjs generates the
+ * data.
  */
 import { chmodSync, cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import net from "node:net";
@@ -68,7 +68,8 @@ describe.each(dates)("on $date", ({ date, expired }) => {
     await expectBucket(client, { ...kept, hinted: ["written while node 3 was down"] });
     await expectNamedBuckets(client, expired);
 
-    // A session token and a causal context issued by the released version must still be valid.
+    // The session token and the causal context were issued by release 0.1.0 and must still be
+    // valid.
     const session = client.session(readFileSync(join(fixtures, "session.txt"), "utf8"));
     expect(texts((await session.get("siblings")).values)).toEqual(["left", "right"]);
     const context = everwrite.Context.parse(readFileSync(join(fixtures, "context.txt"), "utf8"));
@@ -100,8 +101,7 @@ test("a cluster checkpoint restores at new addresses", async () => {
   await expectNamedBuckets(client, false);
 });
 
-// Export files from the released version contain no expiry times, so the import tests need no
-// mocked clock.
+// Release 0.1.0 did not export expiry times, so the import tests need no mocked clock.
 test.each([
   ["engine.ndjson", []],
   ["engine.tsv", ["--format", "tsv", "--hex"]],

@@ -1,4 +1,4 @@
-/** Tests that the current build interoperates with a node and a client of the released version. */
+/** Tests that the current build interoperates with a node and a client of release 0.1.0. */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";

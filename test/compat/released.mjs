@@ -1,4 +1,6 @@
-/** Builds the released commit, so that tests can run it beside the current code. */
+/**
+ * Builds release 0.1.0 from the Git history, so that tests can run it alongside the current code.
+ */
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,9 +10,9 @@ const releasedCommit = "29279353b3f0fe89986fac443a7cc0c6d68049fd";
 const repository = join(import.meta.dirname, "../..");
 
 /**
- * Returns the path of a built checkout of the released commit, with its own dependencies and
- * without type declarations. The checkout is cached in the temporary directory: do not modify it.
- * Concurrent callers each build in a private directory, and the first rename wins.
+ * Builds release 0.1.0 and returns the path of the checkout. The checkout has its own dependencies
+ * and no type declarations. It is cached in the temporary directory, so do not modify it.
+ * Concurrent callers build in separate directories, and the first finished build is kept.
  */
 export function buildReleased() {
   const name = `everwrite-released-${releasedCommit.slice(0, 12)}-${process.getuid?.() ?? "user"}`;

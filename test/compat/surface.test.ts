@@ -1,7 +1,6 @@
 /**
- * Tests that every public API and CLI name of the released version still exists. surface.txt is
- * generated from the release: if this test fails, restore the missing name instead of editing that
- * file.
+ * Tests that every public API and CLI name of release 0.1.0 still exists. surface.txt is generated
+ * from that release. If this test fails, restore the missing name instead of editing the file.
  */
 import { readFileSync } from "node:fs";
 import { expect, test, vi } from "vitest";
@@ -12,7 +11,10 @@ import { collectSurface, sections } from "./surface.mjs";
 
 const snapshot = readFileSync(new URL("surface.txt", import.meta.url), "utf8").split("\n");
 
-/** Runs help, `status` and embedded commands in this process, which is cheaper than spawning. */
+/**
+ * Runs `kvctl --help`, `kvctl status` and commands on a local database in this process, which is
+ * cheaper than spawning kvctl.
+ */
 class InProcessBuild extends Build {
   async kvctl(args: string[], options: { cwd?: string; env?: Record<string, string> } = {}) {
     const { cwd = ".", env = {} } = options;

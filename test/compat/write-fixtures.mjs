@@ -1,5 +1,5 @@
 /**
- * Regenerates fixtures/ by running the released version: `node test/compat/write-fixtures.mjs`.
+ * `node test/compat/write-fixtures.mjs` regenerates fixtures/ by running release 0.1.0.
  * fixtures.test.ts has its own copy of the expected data.
  */
 import assert from "node:assert/strict";
@@ -52,7 +52,10 @@ async function writeEngines() {
   await writeExport("engine.tsv", ["--db", "engine-closed", "export", "--format", "tsv", "--hex"]);
 }
 
-/** Writes one SSTable per codec and leaves more writes in the WAL. Returns the open engine. */
+/**
+ * Writes one SSTable with each compression setting, then writes entries that stay in the WAL.
+ * Returns the open engine.
+ */
 async function writeEngine(directory) {
   const options = { memtableBytes: 65_536, workers: false };
   for (const compression of ["none", "values", "deflate"]) {

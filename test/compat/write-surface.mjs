@@ -1,4 +1,7 @@
-/** Writes surface.txt from the released commit: `node test/compat/write-surface.mjs`. */
+/**
+ * `node test/compat/write-surface.mjs` writes the public API and CLI names of release 0.1.0 to
+ * surface.txt.
+ */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Build } from "./build.mjs";

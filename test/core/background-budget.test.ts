@@ -1,6 +1,6 @@
 /**
- * Tests that the background work budget shrinks when ticks are late, regardless of the tick
- * interval.
+ * Tests that a node reduces its budget for background work when timer ticks arrive late, regardless
+ * of the tick interval.
  */
 import { expect, test } from "vitest";
 import { BackgroundBudget } from "../../src/core/background-budget.ts";

@@ -1,7 +1,8 @@
 /**
- * Reference model of causality without version vectors. An event is a client operation plus the set
- * of operations that the client had seen. A value is a sibling if and only if no known operation
- * has seen it. Replicas, lossy messages and retrying clients run alongside the model.
+ * A reference model of causality that uses no version vectors. For each write, the model records
+ * the set of writes that the client had seen. A value remains a sibling until the replica learns of
+ * a write whose client had seen that value. The model also simulates replicas, message loss and
+ * client retries.
  */
 import type { Operation } from "../../src/core/versions/operations.ts";
 import {
@@ -23,8 +24,8 @@ export interface Copy {
 }
 
 /**
- * A write in the model. Its client had seen every operation in `least`, and no operation outside
- * `most`.
+ * A write in the model. `least` and `most` are the lower and upper bounds on the set of operations
+ * that the client had seen.
  */
 interface Event {
   readonly hasValue: boolean;
@@ -160,9 +161,9 @@ export class CausalModel {
     client.context = written.context;
     const { least, most } = this.events.get(id)!;
     client.least = new Set(least).add(id);
-    // The context that a write returns may also cover writes already superseded at the coordinator,
-    // so add those to the upper bound. It must not cover a live sibling that the client has not
-    // seen.
+    // A write returns a causal context. That context may cover writes that were already superseded
+    // on the coordinator, so add those writes to the upper bound. The context must not cover a live
+    // sibling that the client has not seen.
     const superseded = [...this.#closure(known).least].filter((old) =>
       [...known].some((other) => this.#saw(other, old, "least")),
     );

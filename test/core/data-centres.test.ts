@@ -75,8 +75,7 @@ describe("a plan", () => {
           members.filter((member) => member.dc === dc),
         ),
       ).toBeLessThanOrEqual(1);
-      // Within a data centre, each node is first in the owner list of about the same number of
-      // partitions.
+      // Within a data centre, each node is the first owner of about the same number of partitions.
       const leads = rows.map((row) => row.slice(0, 1));
       expect(
         spreadOf(
@@ -207,8 +206,8 @@ describe("a node", () => {
     expect(view.localPendingOwners(0)).toEqual([...row, 9]);
     expect(view.remoteReplicas(0)).toEqual([]);
     expect(new Set(view.preferenceList(0)).size).toBe(9);
-    // For node 1, the new node 9 forms a second group of remote replicas, because it is in a third
-    // data centre.
+    // Node 1 groups remote replicas by data centre. The new node 9 is in a third data centre, so it
+    // forms its own group.
     const east = new Ring(stateOf(south, owners, { moves }), 1);
     expect(east.remoteReplicas(0)).toEqual([[5, 6, 7], [9]]);
   });

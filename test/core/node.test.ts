@@ -48,7 +48,7 @@ function startNode(third: Partial<Member>): Node {
   return node;
 }
 
-/** Returns the lists of rebuilding nodes published to clients, oldest first. */
+/** Returns each list of rebuilding nodes that the node published to its clients, oldest first. */
 function rebuildingUpdates(effects: readonly Effect[]): readonly (readonly number[])[] {
   return effects.flatMap((effect) => (effect.kind === "down" ? [effect.rebuilding] : []));
 }

@@ -1,6 +1,7 @@
 /**
  * Simulates a power cut before each disk operation of scripted workloads. After each crash, the
- * database must open and contain a prefix of the issued writes that includes every synced write.
+ * database must open and contain a prefix of the issued writes. That prefix must include every
+ * synced write.
  */
 import { afterAll, describe, expect, test } from "vitest";
 import {
@@ -34,8 +35,8 @@ interface Progress {
 }
 
 /**
- * Checks recovery from crashes in the `windowOperations` disk operations that start at index
- * `from`. Returns true if the script has further operations.
+ * Simulates crashes within a window of `windowOperations` disk operations, starting at index
+ * `from`, and checks recovery. Returns true if the script continues past the window.
  */
 async function checkWindow(script: Script, from: number): Promise<boolean> {
   let driver: ScriptDriver | undefined;

@@ -21,8 +21,8 @@ import { sized } from "../support/test-size.ts";
 
 const faults = ["EIO", "EIO-sticky", "ENOSPC", "ENOSPC-sticky", "short"] as const;
 /**
- * Seeds of scripts that always run. With seed 3201, a directory sync succeeds after an earlier
- * directory sync failed.
+ * Seeds that run every time as regression tests. With seed 3201, a directory sync succeeds after an
+ * earlier directory sync failed.
  */
 const regressionSeeds = [3201];
 const generatedSeeds = Array.from({ length: scale }, (_, i) => firstSeed + 200 + i);

@@ -8,7 +8,7 @@ import { openEngine, ScriptDriver, type Setup } from "../support/script-driver.t
 const setup: Setup = { options: { memtableBytes: 4096 }, tuning: { reserveBytes: 0 } };
 const cutsMax = 5;
 
-/** Returns an open database with data in both tables and the WAL. */
+/** Returns an open database that has some data in SSTables and some in the WAL. */
 async function createUnclosedDatabase(seed: number): Promise<ScriptDriver> {
   const driver = new ScriptDriver(new MemoryDisk(), setup, seed);
   await driver.open();

@@ -1,6 +1,7 @@
 /**
- * Simulates a second power cut before each disk operation of recovery, later writes and close. Data
- * that survived the first crash must also survive the second.
+ * After a first power cut, the database recovers, takes more writes and closes. These tests
+ * simulate a second power cut before each disk operation of that sequence. Data that survived the
+ * first crash must also survive the second.
  */
 import { afterAll, describe, expect, test } from "vitest";
 import { afterPowerCut, checkRecovery } from "../support/crash-checker.ts";

@@ -93,7 +93,7 @@ function reference(exported) {
   ];
 }
 
-/** Finds the types that public declarations use but the entry point does not export. */
+/** Returns the unexported types that appear in public declarations. */
 function referencedTypes(exported) {
   const symbols = new Set(exported.values());
   const exportCount = symbols.size;

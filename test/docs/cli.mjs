@@ -1,4 +1,4 @@
-/** Builds the command and error references from the output of the built kvctl. */
+/** Generates the reference pages for commands and errors from the output of kvctl. */
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { code, codeBlock, linksTo, page, table } from "./markdown.mjs";

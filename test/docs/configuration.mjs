@@ -43,8 +43,8 @@ export async function configurationPage({ startNode }) {
   );
   const options = kvctl("serve", "--help").matchAll(/^ {2}(--[\w-]+).*? {2,}(.+(?:\n {3,}.+)*)/gm);
   const flags = new Map([...options].map(([, flag, help]) => [flag, help]));
-  // Set every setting to null, which is always invalid, to get a validation error that lists each
-  // setting's accepted values.
+  // Pass null, which is always invalid, for every setting. The resulting validation error lists the
+  // values that each setting accepts.
   const invalid = Object.fromEntries(settings.map(({ name }) => [name, null]));
   const { message } = await startNode(invalid).catch((error) => error);
   const rows = settings.map(({ name, type, comment }) => {

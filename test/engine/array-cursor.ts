@@ -1,8 +1,8 @@
 /**
- * A test cursor over a sorted array that exercises the edge cases of the `Cursor` contract. Any
- * move may report `blocked`, as if waiting for a disk read, which invalidates the cursor's fields.
- * Keys are split into prefix and suffix at random. Exposed buffers are never overwritten, because
- * merging iterators rely on their contents.
+ * A test cursor over a sorted array. It exercises the edge cases of the `Cursor` contract. Any move
+ * may report `blocked`, as if waiting for a disk read, and the cursor's fields are then invalid.
+ * Keys are split into prefix and suffix at random. The cursor never overwrites a buffer that it has
+ * exposed, because merging iterators rely on the contents.
  */
 import { compare, keyHead } from "../../native-free-engine/base/bytes.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../../native-free-engine/base/cursor.ts";
@@ -13,7 +13,7 @@ export interface ArrayCursorOptions {
   readonly skip: number;
   /** Returns an integer in [0, below). */
   readonly random: (below: number) => number;
-  /** Each move blocks with probability 1 / blocksOnceIn. 0 disables blocking. */
+  /** Each cursor move reports `blocked` with probability 1 / blocksOnceIn. 0 disables blocking. */
   readonly blocksOnceIn: number;
 }
 

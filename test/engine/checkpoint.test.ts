@@ -1,4 +1,6 @@
-/** Tests that a checkpoint that fails at any step removes its files and can be retried. */
+/**
+ * Makes a checkpoint fail at each step. The engine must remove the partial copy and allow a retry.
+ */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";

@@ -85,8 +85,8 @@ test("no subcompaction starts after close is called", async () => {
 test("a full disk does not hang close or a pending flush", async () => {
   const engine = await open();
   for (let i = 0; i < 3; i++) await engine.put(`key-${i}`, value);
-  // Leave 700 bytes free: enough for the WAL's closing seal record and the manifest, but not for an
-  // SSTable.
+  // Leave 700 bytes free. That is enough to close the WAL and update the manifest, but not to write
+  // an SSTable.
   disk.capacityBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 700);
   const flush = engine.flush();
   await nextTurn();
@@ -104,8 +104,8 @@ test("a full disk does not hang close or a pending flush", async () => {
 test("close on a full disk rejects stalled writes and persists accepted writes", async () => {
   const engine = await open();
   await engine.put("fills a log", new Uint8Array(850));
-  // Leave 800 bytes free: enough for a short second WAL, its closing seal record and the manifest,
-  // but not for an SSTable.
+  // Leave 800 bytes free. That is enough to write and close a short second WAL and to update the
+  // manifest, but not to write an SSTable.
   disk.capacityBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 800);
   await engine.put("taken", "value");
   const waiting = Promise.allSettled([

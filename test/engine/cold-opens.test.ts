@@ -37,8 +37,8 @@ test.each([
   expect(values.map((value) => Buffer.from(value!).toString())).toEqual(
     mapEntries((i) => `value ${i}`),
   );
-  // Only the first table open may block. It takes two reads: the footer, then the remaining
-  // metadata.
+  // Only the first table may be opened with blocking reads. Opening takes two reads: the footer,
+  // then the remaining metadata.
   expect(counters.blocking).toBeLessThanOrEqual(2);
   expect(counters.awaited).toBeGreaterThanOrEqual(tables);
   await engine.close();

@@ -1,7 +1,7 @@
 /**
  * Sends SIGKILL at random times to a process that writes, flushes and compacts. The recovered
- * database must contain a prefix of the issued writes that includes every acknowledged write. KILLS
- * sets the number of kills.
+ * database must contain a prefix of the issued writes, and that prefix must include every
+ * acknowledged write. The environment variable KILLS sets the number of kills.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -33,7 +33,8 @@ test(
       let killsDuringOpen = 0;
       for (let i = 0; i < kills; i++) {
         const workers = pick(random, 2) === 0 ? "on" : "off";
-        // One kill in six is timed from process start, so it may interrupt recovery.
+        // In one run out of six, the kill timer starts when the process starts, so the kill may
+        // interrupt recovery.
         const isEarly = pick(random, 6) === 0;
         const killDelayMs = pick(random, killDelayMsMax);
         const result = await runAndKill([directory, String(acknowledged), "1e9", workers], {

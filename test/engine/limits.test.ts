@@ -1,6 +1,6 @@
 /**
- * Tests input validation and limits. Errors report the value and the limit, and leave the engine
- * unchanged. Accepted writes copy the caller's buffers during the call.
+ * Tests input validation and limits. A rejected call must report the value and the limit, and must
+ * leave the engine unchanged. A write must copy the caller's buffers before it returns.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Engine, EngineOptions } from "../../native-free-engine/api.ts";

@@ -68,8 +68,8 @@ export function readTestManifest(disk: MemoryDisk) {
 }
 
 /**
- * Builds a manifest file from arbitrary record payloads, with valid checksums and seal (completion)
- * records.
+ * Builds a manifest file from arbitrary record payloads. Adds valid checksums, and the seals that
+ * mark the records as complete.
  */
 export function encodeRawManifest(payloads: readonly string[]): Uint8Array {
   const file: number[] = [];

@@ -1,4 +1,4 @@
-/** Table descriptions without files, for tests of versions and compaction picking. */
+/** Builds SSTable metadata without real files, for tests of `Version` and the compaction picker. */
 
 import {
   type AddedTable,

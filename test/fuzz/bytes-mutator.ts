@@ -43,7 +43,7 @@ const varints = [
   Number.MAX_SAFE_INTEGER - 1,
   2 ** 53,
 ].map(encodeVarint);
-/** Overlong or out-of-range encodings. */
+/** Varints that are too long or out of range. */
 const invalidVarints = [
   [0x80, 0x00],
   [0xff, 0x80, 0x00],
@@ -134,8 +134,8 @@ function swapSectors(random: () => number, original: Uint8Array): Uint8Array {
   const a = size * pick(random, count);
   const b = size * pick(random, count);
   bytes.set(original.subarray(b, b + size), a);
-  // Complete the swap in 70 % of cases. Otherwise sector `b` stays duplicated at `a`, as after a
-  // misdirected write.
+  // Swap the two sectors in 70 % of cases. Otherwise only copy sector `b` over sector `a`, as a
+  // misdirected write would.
   if (random() < 0.7) bytes.set(original.subarray(a, a + size), b);
   return bytes;
 }

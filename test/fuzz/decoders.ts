@@ -16,7 +16,7 @@ export const decoders: readonly FuzzTarget[] = [
   ...kvctlDecoders,
 ];
 
-/** Returns the decoder's share of `total` inputs. */
+/** Returns how many of the `total` fuzz inputs go to `decoder`, in proportion to its weight. */
 export function inputCountOf(decoder: FuzzTarget, total: number): number {
   const sum = decoders.reduce((subtotal, { weight }) => subtotal + weight, 0);
   return Math.max(1, Math.ceil((total * decoder.weight) / sum));

@@ -1,7 +1,7 @@
 /**
- * Fuzz targets for the engine's files. Half of the mutated files get valid checksums. A decoder
- * must return a result or throw a coded error that names the file. The "checkpoints" target
- * verifies, opens and reads a whole database with one mutated file.
+ * Fuzz targets for the engine's files. The checksums are recomputed for half of the mutated files.
+ * A decoder must return a result, or throw an error with an error code and the file name. The
+ * "checkpoints" target verifies, opens and reads a whole database in which one file is mutated.
  */
 
 import { parseFileName } from "../../native-free-engine/base/file-names.ts";
@@ -86,7 +86,9 @@ async function fileCases(
   };
 }
 
-/** Recomputes the checksums, so that decoding gets past them. */
+/**
+ * Recomputes the checksums of a mutated file, so that the decoder goes on to parse the contents.
+ */
 function fixChecksums(bytes: Uint8Array, { kind, number }: SampleFile): void {
   if (kind === "table") fixMetadataChecksums(bytes, number);
   else if (kind === "log" || kind === "manifest") fixRecordChecksums(bytes, number);
@@ -174,8 +176,8 @@ async function blockCases(): Promise<CaseGenerator> {
 }
 
 /**
- * Returns whether a block with compressed values unpacks to a valid body, both when all values are
- * decompressed and when some may stay compressed.
+ * Unpacks a block of compressed values twice: once decompressing every value, and once allowing
+ * values to stay compressed. Returns true if both results are valid.
  */
 function checkPackedBlock(bytes: Uint8Array, columns: BlockColumns): boolean {
   const bodies = [false, true].map((keeps) => unpackBody(bytes, 0, bytes.length, keeps)?.slice());

@@ -1,4 +1,7 @@
-/** Locates the lengths, counts and offsets in the engine's files for the mutator. */
+/**
+ * Locates the numeric fields (lengths, counts and offsets) in the engine's files, so that the
+ * fuzzer can mutate them.
+ */
 import { readU32, readU64 } from "../../native-free-engine/base/bytes.ts";
 import { footerBytes } from "../../native-free-engine/sstable/format.ts";
 import {
@@ -13,7 +16,10 @@ import {
 } from "../../native-free-engine/wal/record.ts";
 import type { NumericField } from "./bytes-mutator.ts";
 
-/** Returns the fields in the file, record and operation headers of a WAL or manifest. */
+/**
+ * Returns the positions of the numeric header fields in a WAL or manifest. Covers the file header,
+ * each record header and each operation header.
+ */
 export function fieldsOfRecords(bytes: Uint8Array): readonly NumericField[] {
   if (bytes.length < fileHeaderBytes) return [];
   const fields = [8, 12].map(u32).concat([16, 24, 32, 40].map(u64));
@@ -37,7 +43,10 @@ function fieldsOfOperations(bytes: Uint8Array, record: number, end: number): Num
   return fields;
 }
 
-/** Returns the footer fields and the block offsets at the start of the index. */
+/**
+ * Returns the positions of an SSTable's numeric fields: the block offsets in the index, and the
+ * fields of the footer.
+ */
 export function fieldsOfTable(bytes: Uint8Array): readonly NumericField[] {
   const footer = bytes.length - footerBytes;
   const indexAt = readU64(bytes, footer + 16);

@@ -1,7 +1,7 @@
 /**
- * The fuzz loop. A decoder must accept each mutated input or reject it with a documented error,
- * within 250 ms and with at most 16 MiB plus four times the input size in memory. An input depends
- * only on the seed and its index, so it can be replayed alone.
+ * The fuzz loop. A decoder must accept each mutated input or reject it with a documented error. The
+ * time limit is 250 ms, and the memory limit is 16 MiB plus four times the input size. An input
+ * depends only on the seed and the input's index, so it can be replayed alone.
  */
 import { getHeapStatistics } from "node:v8";
 import { randomFrom } from "../support/random.ts";
@@ -36,7 +36,10 @@ export interface FuzzStats {
   readonly inputs: number;
   readonly accepted: number;
   readonly slowestMs: number;
-  /** Largest memory growth for one input, beyond the allowance of four times the input size. */
+  /**
+   * The largest memory growth that any input caused, after subtracting four times the size of that
+   * input.
+   */
   readonly grownBytesMax: number;
 }
 
@@ -116,8 +119,8 @@ function replayCommand({ name }: FuzzTarget, seed: number, input: number): strin
 }
 
 /**
- * Reruns a case and returns its lowest CPU time and memory growth. This separates a slow decoder
- * from a busy machine or a JIT compilation.
+ * Reruns a case and returns the lowest CPU time and memory growth measured. Taking the minimum
+ * filters out noise from a busy machine or JIT compilation.
  */
 async function remeasure(
   fuzzCase: FuzzCase,

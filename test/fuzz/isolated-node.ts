@@ -1,5 +1,6 @@
 /**
- * One node of a four-node ring with an in-memory store. Messages to its peers are only recorded.
+ * Runs one node of a four-node ring on an in-memory store. Messages to the other nodes are recorded
+ * but not delivered.
  */
 
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -14,7 +15,10 @@ import { MemoryStore } from "../support/memory-store.ts";
 import { memberOf } from "../support/replica-cluster.ts";
 
 export const partitions = 2;
-/** Limit on the effects that one event may cause, to detect infinite loops. */
+/**
+ * Maximum number of effects (such as sends and store operations) that one event may cause. The
+ * limit detects infinite loops.
+ */
 const stepsMax = 20_000;
 const ownerIds = [1, 2, 3];
 export const ring: RingState = {
@@ -53,8 +57,8 @@ export class IsolatedNode {
   }
 
   /**
-   * Delivers the event, then a timer tick. Returns whether the node did anything in response to the
-   * event other than emit a notice for the log.
+   * Delivers the event, then a timer tick. Returns true if the event made the node do anything
+   * other than log.
    */
   deliver(event: InputEvent): boolean {
     this.#now = Math.max(this.#now, event.now);

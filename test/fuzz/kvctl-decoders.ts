@@ -1,4 +1,4 @@
-/** Fuzz targets for kvctl's import lines and arguments, and for CRDT values. */
+/** Fuzz targets for the input lines of `kvctl import`, command-line arguments and CRDT values. */
 
 import {
   parseKeyArgument as keyArgument,
@@ -77,7 +77,10 @@ function importLineCases(): CaseGenerator {
   };
 }
 
-/** Generates cases that check that a stream yields the same lines however it is chunked. */
+/**
+ * Generates fuzz cases for line splitting. A stream must yield the same lines wherever its chunk
+ * boundaries fall.
+ */
 function streamCases(): CaseGenerator {
   const text = `\ufeff${lineSamples.ndjson.join("\n")}\n\n${lineSamples.tsv.join("\n")}`;
   return (random) => {

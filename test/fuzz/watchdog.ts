@@ -29,7 +29,10 @@ setInterval(() => {
 }, 1000);
 `;
 
-/** On a hang, the watchdog prints `command` with the index of the input. */
+/**
+ * Starts the watchdog. If a decoder hangs, the watchdog prints `command` and the index of the
+ * input, so that the hang can be reproduced.
+ */
 export function startWatchdog(command: string): Watchdog {
   const shared = new SharedArrayBuffer(4);
   const state = new Int32Array(shared);

@@ -61,7 +61,10 @@ function frameCases(version: number): CaseGenerator {
   };
 }
 
-/** Returns a copy of the message with its protocol 2 extension fields, or [] if it has none. */
+/**
+ * Returns a copy of the message with its protocol 2 extension fields set. Returns [] if this kind
+ * of message has no such fields.
+ */
 function withExtensions(message: Message): Message[] {
   const expiresAt = 1_700_000_000_000;
   if (
@@ -123,7 +126,10 @@ function frameSample(messages: readonly Message[], version: number): FuzzSample 
   return annotateSample(bytes, () => decodeFrame(bytes, version), lengths);
 }
 
-/** Corrects the first length prefix that does not fit the frame, so that its message is decoded. */
+/**
+ * Finds the first message whose length prefix does not fit the frame, and corrects the prefix so
+ * that the decoder parses the message.
+ */
 function fixLengthPrefix(bytes: Uint8Array): void {
   for (let at = headerBytes; at + lengthBytes <= bytes.length; ) {
     const rest = bytes.length - at - lengthBytes;

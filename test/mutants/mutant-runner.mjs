@@ -1,6 +1,6 @@
 /**
- * Runs tests against mutants in a copy of the sources. One Vitest instance serves all mutants and
- * reloads only the patched files, so a mutant costs little more than its test.
+ * Runs tests against mutants (patches that introduce a bug) in a copy of the sources. All mutants
+ * share one Vitest instance, which reloads only the patched files to save startup time.
  */
 import { spawn } from "node:child_process";
 import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { createVitest } from "vitest/node";
 import { applyPatch } from "./patches.mjs";
 
-// Mutants are checked against the full-size tests.
+// Run the tests at full size, as `npm run test:long` does.
 process.env.TEST_LONG = "1";
 
 const copiedPaths = [
@@ -21,7 +21,7 @@ const copiedPaths = [
   "README.md",
   "package.json",
 ];
-/** The tests normally take a few seconds. */
+/** Time after which a test counts as hung. The tests normally take a few seconds. */
 const hangTimeoutMs = 20_000;
 
 const standaloneConfig = `/** Runs tests on the mutated sources without a build. */
@@ -119,7 +119,10 @@ export class MutantRunner {
   }
 }
 
-/** `title` has the form "suite > suite > test". */
+/**
+ * Returns a Vitest name pattern that matches only `title`, which has the form "suite > suite >
+ * test".
+ */
 function patternOf(title) {
   const words = title.replaceAll(" > ", " ").replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
   return new RegExp(`^${words}$`);
@@ -134,7 +137,8 @@ function toVerdict({ testModules, unhandledErrors }, specifications) {
   const tests = ran.flatMap((module) => [...module.children.allTests()]);
   const failed = tests.find((test) => test.result().state === "failed");
   const executed = tests.filter((test) => test.result().state !== "skipped").length;
-  // A load error means that the patch is faulty and does not count as a kill.
+  // If the test file fails to load, the patch itself is faulty, so the mutant does not count as
+  // killed.
   if (loadError !== undefined || executed === 0) {
     const detail = loadError === undefined ? "no such test" : `load error: ${loadError.message}`;
     return {

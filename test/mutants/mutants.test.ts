@@ -1,4 +1,7 @@
-/** Checks that every mutant applies to the current sources. `npm run mutants` runs them. */
+/**
+ * Checks that every mutation testing patch still applies to the sources. `npm run mutants` runs the
+ * mutation tests.
+ */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";

@@ -56,7 +56,10 @@ async function runWorker() {
   await runner.close();
 }
 
-/** Tries the named test, then its whole file, then the test files of the set's other mutants. */
+/**
+ * Looks for a test that fails with the patch applied. Tries the test that the patch names, then
+ * that test's whole file, then the test files of the other mutants in the same set.
+ */
 async function findKiller(runner, patch) {
   const others = all.filter(({ set }) => set === patch.set).map(({ killer }) => killer);
   const named = { killer: patch.killer, title: patch.title };

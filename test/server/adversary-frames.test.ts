@@ -1,6 +1,6 @@
 /**
- * Tests invalid frames and forged contexts from authenticated connections. Each must be rejected
- * with the right code, apply nothing and leave other clients unaffected.
+ * Sends invalid frames and forged causal contexts over authenticated connections. The node must
+ * reject each with the right code, change no data and keep serving other clients.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";

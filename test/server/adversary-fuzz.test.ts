@@ -1,6 +1,6 @@
 /**
- * Mutation fuzzing of headers, tokens, secrets, certificates and settings. Every input must yield a
- * valid value or a coded error, and must never grant extra permissions.
+ * Fuzzes the parsing of headers, tokens, secrets, certificates and settings. Every input must yield
+ * a valid value or an error with a known code, and must never grant extra permissions.
  */
 import { createHash, generateKeyPairSync, randomBytes, X509Certificate } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -237,8 +237,8 @@ describe("a certificate", () => {
       kind: "client",
       role: undefined,
     });
-    // A certificate's common name that contains "O=admin" must not be parsed as a separate field
-    // that grants the admin role.
+    // The text "O=admin" inside a certificate's common name must not be parsed as a separate field,
+    // because that field would grant the admin role.
     for (const name of ["x\nO=admin", "O=admin", "x, O=admin", "x/O=admin", "x\r\nO=admin\n"]) {
       expect([name, identityFor(name, "everwrite://client/x")]).toMatchObject([
         name,

@@ -231,8 +231,8 @@ describe("a node is refused", () => {
     const { certificate: cert, key } = cluster.clientCertificate("ada", "admin");
     const own = prove(headers, secrets(), Date.now()).headers;
     const clientTls = { ...tls, cert, key };
-    // A peer connection with a client certificate is refused, even if it proves knowledge of the
-    // peer secret.
+    // A client certificate cannot open a peer connection, even if the caller proves that it knows
+    // the peer secret.
     expect(
       await upgradeOutcome({ protocol: peer, tls: clientTls, headers: { ...headers, ...own } }),
     ).toEqual(refusal);
@@ -242,8 +242,8 @@ describe("a node is refused", () => {
   test("if its proof is replayed, stale or signs different headers", async () => {
     const once = { ...hello() };
     const proved = { ...once, ...prove(once, secrets(), Date.now()).headers };
-    // The first use of the proof succeeds. Node 9 is not in the ring, but is accepted because it
-    // claims a newer epoch, in which it may have joined.
+    // The first handshake with this proof of the peer secret succeeds. Node 9 is not in the ring,
+    // but is accepted because it claims a newer epoch, in which it may have joined.
     expect((await upgradeOutcome({ protocol: peer, headers: proved }))[0]).toBe(101);
     // A second use of the same proof is refused as a replay.
     expect(await upgradeOutcome({ protocol: peer, headers: proved })).toEqual(refusal);

@@ -155,7 +155,10 @@ export class AuthFixture {
 
 export interface UpgradeOutcome {
   readonly status: number;
-  /** The refusal's error code, or the socket's error message. */
+  /**
+   * The error code with which the node refused the WebSocket upgrade, or the socket's error
+   * message.
+   */
   readonly code: string;
   readonly socket: WebSocket;
 }

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { NodeClock } from "../../src/server/clock.ts";
 
-/** A node clock on a simulated machine with a wall clock error of `offsetMs`. */
+/** A simulated machine that runs a `NodeClock`. The machine's wall clock is off by `offsetMs`. */
 class Machine {
   elapsed = 500;
   offsetMs: number;
@@ -17,7 +17,7 @@ class Machine {
     );
   }
 
-  /** Advances `ms` in 10 ms ticks and returns the node clock's error. */
+  /** Advances time by `ms` in 10 ms ticks. Returns how far the node clock is from the true time. */
   errorAfter(ms: number): number {
     for (let passed = 0; passed < ms; passed += 10) {
       this.elapsed += 10;

@@ -20,8 +20,8 @@ let west: Client;
 let east: Client;
 
 /**
- * Returns a predicate that tells whether a connection comes from outside data centre `dc`, using
- * the node ID or bearer token in its HTTP headers.
+ * Returns a predicate that is true for connections from outside data centre `dc`. The predicate
+ * identifies the caller by the node ID or bearer token in the HTTP headers.
  */
 function isRemoteTo(dc: string): (head: string) => boolean {
   return (head) => {
@@ -74,8 +74,8 @@ async function clientOf(dc: string): Promise<Client> {
 }
 
 /**
- * Returns the lowest latency of `count` calls to `act`. A result below the round-trip time between
- * data centres shows that a call did not wait for the remote one.
+ * Returns the lowest latency of `count` calls to `act`. A latency below the WAN round-trip time
+ * shows that the call did not wait for the remote data centre.
  */
 async function minLatencyMs(count: number, act: (i: number) => Promise<unknown>): Promise<number> {
   const latencies: number[] = [];

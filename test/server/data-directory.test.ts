@@ -1,4 +1,4 @@
-/** Tests mapping of engine open errors to node error codes. */
+/** Tests which error code a node reports when its storage engine fails to open. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

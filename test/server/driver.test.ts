@@ -1,4 +1,7 @@
-/** Tests the driver: effect ordering, ticks and isolation of exceptions in the core. */
+/**
+ * Tests the driver, which performs I/O for a node's state machines. Covers the order of I/O, timer
+ * ticks, and exceptions that the state machines throw.
+ */
 import { afterEach, expect, test, vi } from "vitest";
 import type { Result } from "../../src/core/commands.ts";
 import type { Effect, Event, StoreOutcome, StoreWork } from "../../src/core/events.ts";
@@ -125,8 +128,8 @@ test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
     return events.filter(({ kind }) => kind === "tick").length;
   };
   expect(ticksWithin(1_000)).toBe(100);
-  // The link change makes the core send a ping. Pings do not count as activity, so ticks still slow
-  // to the idle interval of 50 ms.
+  // The new connection to node 2 triggers a ping. Pings do not count as activity, so the timer
+  // still slows to its idle interval of 50 ms.
   driver.onLinkChanged(2, true);
   expect(ticksWithin(1_000)).toBe(20);
   expect(events.at(-1)).toMatchObject({ everyMs: 50 });

@@ -25,7 +25,7 @@ export const allowAllAuth: ClientAuthenticator & PeerAuthenticator = {
   revalidateClient: (grant) => grant,
 };
 
-/** Builds a ring with node IDs from 1, in which every member owns every partition. */
+/** Builds a ring in which every member owns every partition. Node IDs start at 1. */
 export function ringOf(
   addresses: readonly string[],
   overrides: Partial<RingState> = {},
@@ -57,7 +57,7 @@ export async function until(isTrue: () => boolean, timeout = 10_000): Promise<vo
   await expect.poll(isTrue, { timeout, interval: 5 }).toBe(true);
 }
 
-/** Opens a listener that refuses with NOT_READY until `admit` is replaced. */
+/** Opens a listener that refuses connections with NOT_READY until the test replaces `admit`. */
 export async function openPort(port = 0): Promise<{
   readonly listener: Listener;
   readonly address: string;

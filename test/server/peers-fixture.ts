@@ -48,7 +48,7 @@ export interface TestPeer {
   /** For each received message, the sender's ring epoch from the frame header. */
   readonly epochs: number[];
   readonly links: string[];
-  /** Peers that refused this node with NODE_UNKNOWN. */
+  /** Peers that refused this node's connection with NODE_UNKNOWN. */
   readonly refusedBy: number[];
   readonly claims: ForeignClaim[];
 }
@@ -98,7 +98,9 @@ export function startPeer(
   return { peers, received, epochs, links, refusedBy, claims };
 }
 
-/** Attempts a raw peer upgrade. The status is 101 on success. */
+/**
+ * Attempts a WebSocket upgrade as a peer, without using `Peers`. The HTTP status is 101 on success.
+ */
 export function tryPeerUpgrade(
   address: string,
   hello: Partial<Parameters<typeof encodeHello>[0]> = {},

@@ -161,7 +161,7 @@ describe("three nodes", () => {
     const { context, acks } = await a.put("cart", "milk");
     expect(acks).toBeGreaterThanOrEqual(2);
     expect(text((await b.get("cart")).value)).toBe("milk");
-    // A context signed by one node verifies on another.
+    // A causal context that one node signed must be accepted by another node.
     await c.put("cart", "bread", { context });
     expect((await b.get("cart")).values.map(text)).toEqual(["bread"]);
   });
@@ -237,8 +237,8 @@ describe("startup fails with a specific error", () => {
     const engine = await openEngine(fixture.path("a"));
     await engine.put("key", "value");
     await engine.close();
-    // Make the directory owner-only, which an embedded engine does not do. Otherwise startup would
-    // fail on permissions before it checks the contents.
+    // Restrict the directory to its owner, because the engine alone does not. Otherwise the node
+    // would reject the permissions before it checks the contents.
     const { chmodSync } = await import("node:fs");
     chmodSync(fixture.path("a"), 0o700);
     expect(await startupError({ data: "a" })).toMatchObject({ code: "DATA_DIR_INVALID" });

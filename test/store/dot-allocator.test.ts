@@ -1,7 +1,7 @@
 /**
- * Tests the allocation of dots (an actor ID and a counter that identify a write). A dot implies
- * that all earlier writes of its actor to the key are known, so the store must switch to a new
- * actor ID whenever it may have lost a write.
+ * Tests the allocation of dots. A dot identifies a write by an actor ID and a counter. Issuing a
+ * dot implies that the store knows all of that actor's earlier writes to the key. The store must
+ * therefore switch to a new actor ID whenever it may have lost a write.
  */
 import { expect, test } from "vitest";
 import { EngineError } from "../../native-free-engine/errors.ts";

@@ -1,4 +1,7 @@
-/** Tests dropping a partition, and regaining it during the drop. */
+/**
+ * Tests deleting a partition's data, including when the node becomes an owner again during the
+ * deletion.
+ */
 import { expect, test } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import {

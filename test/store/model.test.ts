@@ -1,7 +1,8 @@
 /**
- * Runs random store operations against a model, with crashes, restarts and failed writes. Checks
- * that acknowledged writes survive, trees and counts match the data, and no dot is reused or
- * supersedes an unseen write. SEED sets the first seed and SEEDS the number of runs.
+ * Runs random store operations against a model, with crashes, restarts and failed writes.
+ * Acknowledged writes must survive, and Merkle trees and counts must match the data. No dot may be
+ * reused, and a write may supersede only the writes that it has seen. SEED sets the first seed, and
+ * SEEDS sets the number of runs.
  */
 import { describe, test } from "vitest";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -60,7 +61,7 @@ async function runSeed(modelSeed: number, { faultRate }: { faultRate: number }):
   }
 }
 
-/** Runs one random action. Returns true after a full check, a restart or a crash. */
+/** Runs one random action. Returns true if the action was a full check, a restart or a crash. */
 async function runRandomAction(
   model: StoreModel,
   step: number,

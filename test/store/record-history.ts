@@ -1,4 +1,7 @@
-/** The store model's history of one record: its last verified state and the steps since then. */
+/**
+ * Tracks one record for `StoreModel`: the last verified state of the record, and the updates
+ * (steps) since then.
+ */
 import { type Engine, EngineError } from "../../native-free-engine/index.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Key } from "../../src/core/base/key.ts";
@@ -26,8 +29,8 @@ export function replaySteps(
 }
 
 /**
- * Returns every sequence of steps that the stored record may reflect. Each failed step may be
- * present or absent, because a later write may have stored its effect.
+ * Returns every sequence of steps that could have produced the stored record. A failed step may or
+ * may not be included, because a later write may have persisted the failed step's change.
  */
 export function possibleStepSequences(steps: readonly RecordStep[]): (readonly RecordStep[])[] {
   let choices: (readonly RecordStep[])[] = [[]];

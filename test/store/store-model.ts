@@ -1,9 +1,10 @@
 /**
- * A store paired with a reference model. The model logs the steps applied to each data or hint
- * record. The stored state must match a prefix of those steps that includes every acknowledged one.
+ * A store paired with a reference model. The model logs the updates (steps) to each data record and
+ * hint. The stored state must match a prefix of that log, and the prefix must include every
+ * acknowledged step.
  *
- * A simulated peer merges all versions that the store emits. Its siblings must be exactly the
- * values that no later write has seen, which shows that no dot supersedes an unseen write.
+ * A simulated peer merges all versions that the store emits. The peer's siblings must be exactly
+ * the values that no later write has seen. This shows that no write supersedes a concurrent write.
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
@@ -369,9 +370,9 @@ export class StoreModel {
   }
 
   /**
-   * Checks each stored record against its history, of which at least `stepsMin` steps must have
-   * been applied. Resets the histories only after all checks, because a step may read another
-   * record's history.
+   * Checks each stored record against its history. The record must reflect at least `stepsMin`
+   * steps. Resets the histories only after all checks, because a step may read another record's
+   * history.
    */
   async #verifyAndReset(
     copies: readonly { readonly history: RecordHistory; readonly stepsMin: number }[],

@@ -149,7 +149,7 @@ describe("a write", () => {
     let context: CausalContext = emptyContext;
     const partition = partitionOf(cart, partitions);
     for (const text of ["a", "b", "c", "d"]) {
-      // Use a new actor for each write, as membership changes would.
+      // Use a new actor ID for each write, as if the membership changed between writes.
       await runWork(store, { kind: "renew-actor", partition });
       const written = await writeDurably(store, cart, change(text), { context });
       context = contextOf(written.versions);

@@ -207,8 +207,8 @@ describe("GC watermark", () => {
     const disk: MemoryDisk = new MemoryDisk({ watch });
     const opened = await openStore(disk);
     await writeDurably(opened.store, cart, change("milk", { expiresAt: 5_000 }));
-    // GC round 1 strips the causal metadata just before the value expires. In round 2, only the
-    // expiry can make the store scan the partition again.
+    // GC round 1 strips the causal metadata just before the value expires. In round 2, the expired
+    // value is the store's only reason to scan the partition again.
     await runGcRound(opened.store, 1, 4_999);
     isWatched = true;
     await runGcRound(opened.store, 2, 5_000);

@@ -84,7 +84,10 @@ async function until(isTrue: () => boolean): Promise<void> {
   await expect.poll(isTrue, { timeout: 120_000, interval: 5 }).toBe(true);
 }
 
-/** Runs `act` on a raw WebSocket. Resolves with the close code or the refusal's HTTP status. */
+/**
+ * Runs `act` on a raw WebSocket. Resolves with the close code, or with the HTTP status if the
+ * server refuses the upgrade.
+ */
 function withRawSocket(address: string, protocol: string, act: (socket: WebSocket) => void) {
   return new Promise<number>((resolve, reject) => {
     const socket = new WebSocket(`ws://${address}/`, protocol, { perMessageDeflate: false });

@@ -1,4 +1,7 @@
-/** The campaigns of a soak test. Their seeds do not overlap those of `npm test`. */
+/**
+ * Defines the campaigns (long-running tests) that `npm run soak` runs. They use different random
+ * seeds from `npm test`.
+ */
 import { join } from "node:path";
 import { readPatches } from "../../mutants/patches.mjs";
 import { compiledPath } from "../../support/run-compiled.mjs";

@@ -100,8 +100,8 @@ function nextCampaign() {
 }
 
 /**
- * Returns the fraction of its goal that a campaign has reached. Running tasks count as done, so
- * that workers do not all pick the same campaign.
+ * Returns a campaign's progress as a fraction of its goal. Running tasks count as done, so that
+ * workers do not all pick the same campaign.
  */
 function progressOf(kind) {
   const active = [...running].filter((entry) => entry.kind === kind);

@@ -1,4 +1,7 @@
-/** Soak progress. The state file is replaced atomically, so a soak can resume after any stop. */
+/**
+ * Stores the progress of a soak test. The state file is replaced atomically, so the test can resume
+ * after any interruption.
+ */
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 

@@ -33,8 +33,8 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
     expect(largest.entries).toBeGreaterThan(64);
     expect(largest.entries).toBeLessThanOrEqual(128);
     expect(largest.digests).toBeGreaterThan(512);
-    // Allow some overshoot of the limit on digests per message, because the number of keys in a
-    // Merkle leaf is estimated from earlier leaves.
+    // A message may contain somewhat more digests than the limit, because the number of keys in a
+    // Merkle leaf is only estimated from earlier leaves.
     expect(largest.digests).toBeLessThan(1_300);
   });
 

@@ -95,7 +95,8 @@ describe("replicas that differ", () => {
     const notices = cluster.notices.flatMap(({ notice }) =>
       notice.kind === "exchanged" ? [notice] : [],
     );
-    // Node 1 initiates. It pulls 20 newer keys, pushes 10, and 5 concurrent keys go both ways.
+    // Node 1 starts the exchange. It pulls 20 keys and pushes 10. Another 5 keys have concurrent
+    // versions and are sent in both directions.
     expect(notices.reduce((sum, { received }) => sum + received, 0)).toBe(25);
     expect(notices.reduce((sum, { sent }) => sum + sent, 0)).toBe(15);
     const carried = cluster.sent.flatMap(({ message }) =>

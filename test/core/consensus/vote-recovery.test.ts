@@ -57,7 +57,7 @@ function decideWithoutNode2(): {
   for (let i = 0; i < 50 && proposal.outcome === undefined; i++) cluster.run(10);
   expect(isDecided(proposal.outcome)).toBe(true);
   cluster.crash(1);
-  // Drop node 1's in-flight messages before the network heals.
+  // Let node 1's in-flight messages be dropped before the network partition ends.
   cluster.run(50);
   cluster.isCut = () => false;
   return { cluster, rollBack };
@@ -201,7 +201,7 @@ describe("a forced ring", () => {
       [2, "left"],
       [3, "member"],
     ]);
-    // The lost node returns and learns that it was removed.
+    // Node 2, which was forced out of the ring, restarts and learns of its removal.
     cluster.start(2);
     cluster.run(3_000);
     expect(cluster.nodes.get(2)!.state.generation).toBe(2);
@@ -217,8 +217,8 @@ describe("a forced ring", () => {
     cluster.run(1_500);
     expect(isDecided(proposal.outcome)).toBe(true);
     expect(cluster.nodes.get(5)!.state.generation).toBe(2);
-    // The cut-off majority decides seven more epochs in generation 1. The forced ring of generation
-    // 2 must replace them all.
+    // The isolated majority decides seven more epochs in generation 1. The ring from `ring force`
+    // has generation 2, so it must supersede all of those epochs.
     for (let weight = 2; weight < 9; weight++) {
       cluster.propose(1, weightChange(1, weight));
       cluster.run(500);

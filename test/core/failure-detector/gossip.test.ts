@@ -43,8 +43,8 @@ class GossipCluster {
   /** Returns the one-way network delay between two nodes. Jitter can double the delay. */
   delayMs: (from: NodeId, to: NodeId) => number = () => 5;
   /**
-   * Running total of suspicions. Each liveness change adds the number of peers that the node then
-   * suspects.
+   * Running total of suspected peers. Whenever a node's view of liveness changes, the total grows
+   * by the number of peers that the node suspects to be down.
    */
   suspicions = 0;
 

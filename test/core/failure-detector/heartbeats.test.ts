@@ -39,8 +39,8 @@ test("all heartbeats are sent if they fit in one message", () => {
 
 test("changed heartbeats are sent first and the rest round-robin", () => {
   const heartbeats = createTable(30, 8);
-  // A heartbeat counts as changed if it suspects a new peer (node 21), but not if only its counter
-  // increased (nodes 1 to 20).
+  // Node 21's heartbeat counts as changed, because it lists a newly suspected peer. The heartbeats
+  // of nodes 1 to 20 do not count, because only their counters increase.
   for (let node = 1; node <= 20; node++)
     heartbeats.merge(heartbeatOf(node, { heartbeat: 2 }), relayNode);
   heartbeats.merge(heartbeatOf(21, { heartbeat: 2, suspects: [3] }), relayNode);

@@ -1,6 +1,6 @@
 /**
- * Tests that a node detects a rolled-back data directory whenever a peer has seen its newer state,
- * and never reports a rollback falsely.
+ * Tests that a node detects when its data directory was replaced by an older copy, provided that a
+ * peer has seen the newer state. There must be no false positives.
  */
 
 import { describe, expect, test } from "vitest";

@@ -200,8 +200,9 @@ describe("hints", () => {
       }));
       cluster.run(8_000);
       const kept = [1, 3, 4].map((holder) => hintCount(cluster, holder, 2));
-      // Node 4 must pass on all 50 hints. Node 3 owns the partition, so it may take them only if
-      // their target, node 2, is in another data centre.
+      // The leaving node 4 must transfer all 50 hints to other nodes. Node 3 is an owner of the
+      // partition, so it may store the hints only if their target (node 2) is in another data
+      // centre.
       expect([dc, kept[2], kept[0]! + kept[1]!]).toEqual([dc, 0, 50]);
       if (dc === "dc1") expect(kept[0]).toBe(50);
     }

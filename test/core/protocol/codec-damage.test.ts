@@ -42,8 +42,7 @@ function checkDecode(bytes: Uint8Array): Frame {
   const writer = new FrameWriter(1, () => frame);
   for (const message of frame.messages) writer.add(message);
   const [again = bytes.subarray(0, headerBytes)] = writer.take();
-  // Re-encoding must reproduce the input, because each message has only one valid encoding:
-  // commands omit the derivable key hash, and text has one valid form.
+  // Re-encoding must reproduce the input, because each message has only one valid encoding.
   expect(hex(again)).toBe(hex(bytes));
   return frame;
 }
@@ -55,8 +54,7 @@ test("every kind has a sample", () => {
 test.each(samples)("$kind is rejected when truncated at any offset", ({ frame }) => {
   for (let length = 0; length < frame.length; length++) {
     const cut = checkDecode(frame.subarray(0, length));
-    // Every truncation is invalid except at the end of the header, which leaves a valid empty
-    // frame.
+    // A truncated frame is invalid, with one exception: the header alone is a valid empty frame.
     if (length !== headerBytes) expect(cut.kind).toBe("invalid");
   }
 });

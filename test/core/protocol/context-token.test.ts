@@ -1,6 +1,6 @@
 /**
- * Tests that a signed causal context verifies only if it is unmodified and used with its key and
- * cluster.
+ * Tests that a signed causal context is accepted only if it is unmodified, and only for the data
+ * key and the cluster for which it was issued.
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";

@@ -1,4 +1,7 @@
-/** Tests protocol version 2: extension fields, and what a version 1 connection receives instead. */
+/**
+ * Tests the extension fields of protocol version 2, and how messages with those fields are encoded
+ * for version 1 connections.
+ */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";

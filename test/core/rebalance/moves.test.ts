@@ -21,7 +21,10 @@ const graceMs = 60_000;
 class MoveHarness {
   now = 1_000;
   ring: Ring;
-  /** Nodes with complete replicas, except for the "node/partition" pairs in `incomplete`. */
+  /**
+   * Nodes that hold all the data of their partitions. `incomplete` lists the exceptions, as
+   * "node/partition".
+   */
   complete = new Set<number>();
   readonly incomplete = new Set<string>();
   down = new Set<number>();

@@ -1,6 +1,6 @@
 /**
- * Tests how a node learns which peers hold all of a partition's data. Finishing a move and deleting
- * the old replica both depend on these reports.
+ * Tests how a node learns which peers hold all of a partition's data. The node needs that
+ * information to finish a partition move and to delete the old replica.
  */
 
 import { expect, test } from "vitest";

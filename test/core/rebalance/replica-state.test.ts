@@ -381,8 +381,9 @@ describe("a new owner", () => {
       moves: [{ partition: 0, to: [2, 3, 4] }],
     }));
     expect(areCurrent(cluster, 1, 2, 3)).toBe(true);
-    // Skip an epoch in which node 1 could have lost partition 0 to node 4. Node 1 is an owner in
-    // the new ring, but must rebuild because it may have missed writes.
+    // Make the nodes miss an epoch, in which partition 0 could have moved from node 1 to node 4.
+    // Node 1 is an owner in the new ring, but must rebuild the partition because it may have missed
+    // writes.
     cluster.change(({ members }) => ({
       members: members.slice(0, 3),
       moves: [],

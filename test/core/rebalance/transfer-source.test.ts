@@ -1,4 +1,4 @@
-/** Tests that only a complete replica can be the source of a transfer. */
+/** Tests that a node serves a partition transfer only if it holds all of the partition's data. */
 
 import { expect, test } from "vitest";
 import type { StoreWork } from "../../../src/core/events.ts";

@@ -179,8 +179,8 @@ describe("an interrupted transfer", () => {
     }
     runUntilRebuilt(cluster);
     expect(cluster.store(4).data.size).toBe(keys);
-    // Allow for resent keys: each of 3 restarts loses at most 2 in-flight chunks of 50 keys for
-    // each of 2 partitions.
+    // Allow for resent keys: 3 restarts × 2 concurrent partitions × 2 in-flight chunks × 50 keys
+    // per chunk.
     expect(keysSent(cluster)).toBeLessThanOrEqual(keys + 3 * 2 * 2 * 50 + 100);
   });
 

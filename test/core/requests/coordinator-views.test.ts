@@ -1,4 +1,7 @@
-/** Tests request traces, scans, and reads on a rebuilding coordinator. */
+/**
+ * Tests request tracing and scans. Also tests reads whose coordinator is rebuilding its own
+ * replica.
+ */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import {

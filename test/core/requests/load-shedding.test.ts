@@ -1,4 +1,4 @@
-/** Tests that a node sheds requests that it could not answer before their deadline. */
+/** Tests load shedding: a node rejects a request if it cannot answer before the deadline. */
 import { describe, expect, test } from "vitest";
 import { LoadShedder } from "../../../src/core/requests/load-shedding.ts";
 import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";

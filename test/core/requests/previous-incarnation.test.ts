@@ -1,6 +1,6 @@
 /**
- * Tests that a delayed forwarded write is not applied if its sender or receiver has restarted since
- * it was sent.
+ * Tests that a node ignores a forwarded write if the sender or the receiver restarted while the
+ * message was in flight.
  */
 import { expect, test } from "vitest";
 import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";

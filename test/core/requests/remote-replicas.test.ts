@@ -222,8 +222,9 @@ describe("the anti-entropy schedule", () => {
     const all = [4, 5, 6].flatMap((self) => [...countExchanges(self, 20_010)]);
     const local = all.filter(([peer]) => peer > 3).reduce((sum, [, count]) => sum + count, 0);
     const remote = all.filter(([peer]) => peer <= 3).reduce((sum, [, count]) => sum + count, 0);
-    // Expected exchanges per partition: 3 in each of 20 rounds within the data centre (one per pair
-    // of owners), and 1 in each of 2 rounds across data centres.
+    // Within the data centre, each partition needs 3 exchanges per round (one per pair of owners),
+    // and 20 rounds run. Across data centres, each partition needs 1 exchange per round, and 2
+    // rounds run.
     expect(Math.abs(local - 3 * partitions * 20)).toBeLessThanOrEqual(3);
     expect(Math.abs(remote - partitions * 2)).toBeLessThanOrEqual(3);
   });

@@ -1,6 +1,6 @@
 /**
- * Tests that a replica reports writes older than its tombstone GC watermark as stale, so that the
- * sender does not count them as stored.
+ * Tests writes that are older than a replica's tombstone GC watermark. The replica must report them
+ * as stale, so that the sender does not count them as stored.
  */
 
 import { expect, test } from "vitest";

@@ -1,4 +1,4 @@
-/** Tests that expired values are hidden from reads but covered by the returned context. */
+/** Tests that a read omits expired values, but returns a causal context that still covers them. */
 import { expect, test } from "vitest";
 import { toFoundResult } from "../../../src/core/requests/visible.ts";
 import { coversDot, noVersions, type Versions } from "../../../src/core/versions/versions.ts";

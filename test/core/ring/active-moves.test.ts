@@ -1,4 +1,4 @@
-/** Tests selection of the planned moves that run concurrently. */
+/** Tests which of the planned partition moves are selected to run at the same time. */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { selectActiveMoves } from "../../../src/core/ring/active-moves.ts";

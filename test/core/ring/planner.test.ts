@@ -1,6 +1,7 @@
 /**
- * Checks the planner on random membership histories for balance, distinct owners, rack spread and
- * minimal moves. The lower bound on moves is computed independently of the planner.
+ * Runs the ring planner on random sequences of membership changes. Each plan must be balanced, put
+ * a partition's replicas on distinct nodes, spread them over racks and move as few replicas as
+ * possible. The test computes the minimum number of moves independently of the planner.
  */
 import { describe, expect, test } from "vitest";
 import { findRackConflicts, type Owners, planOwners } from "../../../src/core/ring/planner.ts";
@@ -223,8 +224,8 @@ describe("racks", () => {
 });
 
 /**
- * Returns the fewest moves from `before` to any assignment that has the per-node replica counts of
- * `after` and keeps each rack within its share. Uses exhaustive search.
+ * Finds the minimum number of moves from `before` by exhaustive search. A candidate assignment must
+ * give each node as many replicas as `after` does, and must keep each rack within its share.
  */
 function bruteForceMinMoves(
   before: Owners,

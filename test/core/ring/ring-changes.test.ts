@@ -75,12 +75,13 @@ describe("a joining node", () => {
     expect(two.moves.map(({ to }) => [...to].sort())).toEqual(
       Array.from({ length: 8 }, () => [1, 2]),
     );
-    // Node 3 joins before node 2's moves complete. Both will own every partition.
+    // Node 3 joins while partitions are still moving to node 2. Both nodes will own every
+    // partition.
     const both = unwrap(admitNode(two, candidateOf(3)));
     expect(both.owners).toEqual(founder.owners);
     const all = finishAllMoves(both);
     for (const row of all.owners) expect([...row].sort()).toEqual([1, 2, 3]);
-    // Every node is first in the owner list of the same number of partitions, give or take one.
+    // Every node is the first owner of the same number of partitions, plus or minus one.
     const leads = [1, 2, 3].map((node) => all.owners.filter((row) => row[0] === node).length);
     expect(Math.max(...leads) - Math.min(...leads)).toBeLessThanOrEqual(1);
   });

@@ -36,7 +36,7 @@ class History {
   readonly random: () => number;
   readonly dcs: number;
   state: RingState;
-  /** Per partition, the nodes that have a complete replica. */
+  /** For each partition, the nodes that hold all of its data. */
   readonly complete: Set<number>[];
   step = 0;
   #lastAddress = 1;
@@ -142,7 +142,8 @@ class History {
         before.filter((node) => !gone.has(node)),
         `${why}, partition ${partition}`,
       ).toEqual([]);
-      // The partition restarts empty, so its new owners count as complete.
+      // The partition's data is lost, so the new owners have nothing to fetch and count as
+      // complete.
       for (const node of owners) complete.add(node);
     }
     this.state = next;

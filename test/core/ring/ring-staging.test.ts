@@ -189,7 +189,7 @@ describe("aborting a weight change", () => {
     expect([weightOf(committed, 3), committed.moves.length > 0]).toEqual([4, true]);
     const after = unwrap(abortChanges(withWeight(committed, 3, 5)));
     expect([weightOf(after, 3), after.moves]).toEqual([1, []]);
-    // Later changes must not reintroduce the aborted weight.
+    // Later ring changes must not reapply the weight change that was aborted.
     expect(withWeight(after, 1, 1)).toBe(after);
     expect(unwrap(admitNode(after, candidateOf(9))).moves).toEqual(
       unwrap(admitNode(fourNodeRing(), candidateOf(9))).moves,

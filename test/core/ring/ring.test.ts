@@ -125,8 +125,8 @@ describe("partitions as virtual nodes", () => {
       for (const node of ring.owners(p)) if (node !== 4) add(asOwner, node);
       add(asFallback, ring.preferenceList(p)[3]!);
     }
-    // Node 4 owns about 19 of 64 partitions, each with two other owners and one first fallback
-    // node. Those 38 owner and 19 fallback positions must be spread over the other 9 nodes.
+    // Node 4 owns about 19 of the 64 partitions. If it fails, each partition's load goes to two
+    // other owners and one fallback node. Both roles must be spread over the other 9 nodes.
     expect(asOwner.size).toBe(9);
     expect(Math.max(...asOwner.values())).toBeLessThanOrEqual(9);
     expect(asFallback.size).toBeGreaterThanOrEqual(6);

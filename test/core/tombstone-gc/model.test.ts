@@ -69,8 +69,8 @@ test("a disk rollback between a round's cut and its seal loses no data", () => {
 });
 
 /**
- * A broken GC rule that removes version vector entries below the watermark even if the key has
- * other entries above the watermark.
+ * A deliberately broken GC rule. It removes the version vector entries below the watermark even if
+ * the key also has entries above the watermark.
  */
 const entryStrip: Mutant = {
   rules: {

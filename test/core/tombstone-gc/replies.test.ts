@@ -1,4 +1,4 @@
-/** Tests an owner's replies to the leader of a tombstone GC round. */
+/** Tests how a partition owner replies to the node that leads a tombstone GC round. */
 
 import { describe, expect, test } from "vitest";
 import { seededRandom } from "../../../src/core/base/random.ts";

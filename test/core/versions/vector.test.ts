@@ -1,4 +1,7 @@
-/** Checks version vectors against sets of events: join is union and order is set inclusion. */
+/**
+ * Checks version vectors against a model that uses sets of events. Joining two vectors must match
+ * set union, and comparing them must match set inclusion.
+ */
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -16,7 +19,9 @@ import { type CausalOrder, compareVectors } from "../../support/vector-order.ts"
 const seed = 20251121;
 const actors = ["a", "b", "c", "d"];
 
-/** Counters are at most 3, so that equal and ordered vectors are common. */
+/**
+ * Counters are at most 3, so that two random vectors are often equal or one dominates the other.
+ */
 const anyVector: fc.Arbitrary<Vector> = fc
   .array(fc.nat({ max: 3 }), { minLength: 4, maxLength: 4 })
   .map((counters) =>

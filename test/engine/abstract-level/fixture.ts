@@ -30,7 +30,10 @@ export async function openLevel<K = string, V = string>(
   return db;
 }
 
-/** Returns the rejection's error code, followed by the cause's code for a failed open. */
+/**
+ * Returns the error code with which `failing` rejects. If the database failed to open, appends the
+ * code of the error's `cause`.
+ */
 export async function levelErrorCode(failing: Promise<unknown>): Promise<string> {
   try {
     await failing;

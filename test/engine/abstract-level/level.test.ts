@@ -1,6 +1,6 @@
 /**
- * Tests EverwriteLevel extensions, and classic-level behaviour that the abstract-level conformance
- * suite (run.mjs) does not cover.
+ * Tests behaviour that the abstract-level conformance suite (run.mjs) does not cover: the
+ * extensions of EverwriteLevel, and compatibility with classic-level.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,7 +1,7 @@
 /**
- * Checks version retention against a reference model of reads. Keys are independent, so one key is
- * enough. Covers short histories exhaustively, then long random sequences of writes, snapshots,
- * flushes and compactions.
+ * Tests that flushes and compactions keep every version that a read can see. Keys are independent,
+ * so one key is enough. The tests cover short histories exhaustively, then long random sequences of
+ * writes, snapshots, flushes and compactions.
  */
 
 import { describe, expect, test } from "vitest";
@@ -27,7 +27,10 @@ interface Version {
  */
 type Sources = readonly (readonly Version[])[];
 
-/** Reference read: the newest version at or below the read sequence, unless deleted or expired. */
+/**
+ * Reference implementation of a read. Returns the ID of the newest version that is visible at
+ * `readPoint`, or undefined if that version is a tombstone or has expired.
+ */
 function referenceRead(readPoint: SnapshotMark, sources: Sources): number | undefined {
   for (const source of sources) {
     const newest = source.find((version) => version.sequence <= readPoint.sequence);
@@ -69,7 +72,7 @@ const forms = [
 const times = [1, 3, 5];
 const latestSequence = Number.MAX_SAFE_INTEGER;
 
-/** All histories of one to three versions, at sequences 10, 20 and 30. */
+/** Returns every history of one to three versions, with sequence numbers 10, 20 and 30. */
 function histories(): Version[][] {
   const all: Version[][] = [];
   let shorter: Version[][] = [[]];
@@ -82,7 +85,10 @@ function histories(): Version[][] {
   return all;
 }
 
-/** Returns all sets of up to two snapshots before, at and between sequences 10, 20 and 30. */
+/**
+ * Returns every set of up to two snapshots. The snapshots lie before, at and between the versions'
+ * sequence numbers (10, 20 and 30).
+ */
 function snapshotSets(): SnapshotMark[][] {
   const marks = [3, 7, 10, 15, 20, 30].flatMap((sequence) =>
     times.map((time) => ({ sequence, time })),

@@ -28,8 +28,8 @@ test("idle compaction starts after writes stop, not in the gap between two flush
   const clock = new ModelClock();
   const engine = await open(new MemoryDisk(), clock);
   const compactionCount = () => engine.stats().compactions + engine.stats().trivialMoves;
-  // Write steadily. Flushes are about 60 puts, or 3 × `idleMs`, apart, and the engine must not
-  // treat the time between them as idle.
+  // Write steadily. A flush happens about every 60 puts, which take 3 × `idleMs`. The engine must
+  // not treat the time between flushes as idle.
   for (let i = 0; i < 200; i++) {
     await engine.put(`key-${i % 50}`, value);
     await clock.sleep(idleMs / 20);

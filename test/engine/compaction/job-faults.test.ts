@@ -1,6 +1,6 @@
 /**
- * Tests that a failed flush or compaction leaks no files or descriptors, names any corrupt file,
- * and can be retried.
+ * Tests failed flushes and compactions. A failed job must not leak files or descriptors, and a
+ * retry must be possible. If a file is corrupt, the error must name it.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
@@ -24,7 +24,9 @@ beforeAll(async () => {
 describe("a failed job", () => {
   const operations = Array.from({ length: 400 }, (_, i) => put(`key ${1000 + i}`, `value ${i}`));
 
-  /** Returns a disk with two tables and a job that compacts them into several outputs. */
+  /**
+   * Writes two tables. Returns the disk, and a job that compacts the tables into several outputs.
+   */
   function setUpCompaction() {
     const disk = newCountingDisk();
     const older = runJobSync(disk, flushJob(operations));

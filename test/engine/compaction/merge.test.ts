@@ -1,6 +1,7 @@
 /**
- * Checks the compaction merge and the merging iterators against sorted arrays. Any cursor move may
- * block. Keys may be empty, share their leading bytes, or be prefixes of other keys.
+ * Checks the compaction merge and the merging iterators against sorted arrays. The test cursors
+ * randomly simulate waiting for a disk read. Keys may be empty, share their leading bytes, or be
+ * prefixes of other keys.
  */
 import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";

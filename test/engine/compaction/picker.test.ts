@@ -62,7 +62,10 @@ describe("a plan on any tree", () => {
     return versionOf(...levels);
   }
 
-  /** Returns the size-triggered, idle and manual compaction plans for a version. */
+  /**
+   * Returns the plans that size-triggered, idle and manual compaction would pick for the tables in
+   * `version`.
+   */
   function plansFor(version: Version, random: () => number): CompactionPlan[] {
     const low = digits(pick(random, 9000));
     const bounds = pick(random, 3) === 0 ? unbounded : { low: key(low), high: key(`${low}~`) };

@@ -188,8 +188,8 @@ describe("a job in a thread", () => {
     const workers = open();
     await workers.run(flushInto(1));
     const running = workers.run(flushInto(2)).catch((error) => error);
-    // Wait one microtask, so that the job has been posted to the thread but cannot have replied
-    // when the thread is terminated.
+    // Wait one microtask before terminating the thread. By then the job has been posted, but its
+    // result cannot have arrived.
     await Promise.resolve();
     await threads.at(-1)!.terminate();
     const failure = await running;

@@ -1,6 +1,6 @@
 /**
- * Tests that all directory syncs fail after the first failure, and that flush and compaction jobs
- * sync the directory entries of their output files.
+ * Tests that once a directory sync fails, all later syncs of that directory fail too. Also tests
+ * that flushes and compactions sync the directory entries of their output files.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";

@@ -1,6 +1,6 @@
 /**
- * Engine calls must not starve the event loop. Calls served from memory yield after 1 ms, long work
- * runs in slices, and only the first read from a slow disk blocks.
+ * Tests that engine calls do not starve the event loop. Calls served from memory yield after 1 ms,
+ * and long work runs in slices. On a slow disk, only the first read may be synchronous.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -196,8 +196,9 @@ test("concurrent low-priority scans sort the memtable serially and pause between
     for (const scan of scans) await scan.close();
     return clock.elapsed() - before;
   };
-  // Sorting pauses for 2 ms after each slice of 1,024 keys. If the four scans sorted in parallel,
-  // their pauses would overlap and average 0.5 ms per slice, so require more than 1 ms per slice.
+  // Sorting pauses for 2 ms after each slice of 1,024 keys. Require more than 1 ms per slice to
+  // show that the four scans do not sort in parallel. If they did, their pauses would overlap and
+  // average 0.5 ms per slice.
   expect(await measureScansMs()).toBeGreaterThan(entries / 1024);
   expect(await measureScansMs()).toBeLessThan(10);
   await db.close();
@@ -250,7 +251,10 @@ async function openWithFullMemtable() {
   return { db, clock };
 }
 
-/** Opens an uncached engine on a disk that can be slowed, and measures time in blocking reads. */
+/**
+ * Opens an engine without a block cache, on a disk that the test can slow down. Measures the time
+ * spent in blocking reads.
+ */
 async function openOnSlowDisk() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();

@@ -1,6 +1,6 @@
 /**
- * Tests the encoding of the directory lock's owner record, and the rules for taking over a stale
- * lock.
+ * Tests the encoding of the lock record, which identifies the process that holds a directory lock.
+ * Also tests the rules for taking over a stale lock.
  */
 import { expect, test } from "vitest";
 import {

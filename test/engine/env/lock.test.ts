@@ -347,8 +347,8 @@ describe.runIf(hasContainers)("between containers", () => {
 
 describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () => {
   /**
-   * Starts a child process for each Node version on the host and, if containers are available,
-   * another in a container.
+   * For each Node version, starts one child process on the host and, if containers are available,
+   * one in a container.
    */
   function startAll(isReleased: boolean) {
     return versions.flatMap((version) => [
@@ -363,8 +363,8 @@ describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () 
     const all = [...current, ...released];
     for (const holder of all) {
       expect(await holder.open(), holder.name).toBe("OK");
-      // Two processes of release 0.1.0 on different Node versions do not lock each other out, so
-      // test a 0.1.0 holder only against the current build.
+      // In release 0.1.0, the lock does not work between different Node versions. If a 0.1.0
+      // process holds the lock, use only the current build as a contender.
       const contenders = released.includes(holder) ? current : all;
       for (const contender of contenders) {
         expect(await contender.open(), `${contender.name} against ${holder.name}`).toBe("LOCKED");

@@ -60,8 +60,8 @@ describe("file contents after a crash", () => {
       while (sectors.length < 8) sectors.push(0);
       seen.add(sectors.join(""));
     }
-    // The 8 sectors have 256 equally likely survival patterns. Allow a few to be absent, because
-    // about 10% of seeds miss a pattern in 2,000 trials.
+    // Each of the 8 sectors may survive or be lost, which gives 256 equally likely outcomes. Do not
+    // require all of them, because about 10% of seeds miss an outcome in 2,000 trials.
     expect(seen.size).toBeGreaterThan(250);
   });
 

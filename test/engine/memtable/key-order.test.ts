@@ -16,8 +16,8 @@ type Random = () => number;
 type KeyMaker = (random: Random, i: number) => Uint8Array;
 
 /**
- * Key generators that stress the memtable's sorted index: its bucket boundaries, common key
- * prefixes and keys with equal leading bytes.
+ * Key generators for the edge cases of the memtable's sorted index: bucket boundaries, a prefix
+ * common to all keys, and keys with equal leading bytes.
  */
 const keyDistributions: Readonly<Record<string, KeyMaker>> = {
   "random bytes": (random) => randomBytes(random, pick(random, 9)),

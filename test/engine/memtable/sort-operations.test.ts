@@ -16,7 +16,8 @@ test.each<[string, (i: number) => Buffer]>([
   ["hexadecimal digits", () => Buffer.from(randomInt(2 ** 31).toString(16))],
   ["random bytes", () => bytes(1 + randomInt(20), () => randomInt(256))],
   ["bytes of one or two values", () => bytes(randomInt(24) + 1, () => 0x80 * randomInt(2))],
-  // A key sorts before any longer key that it prefixes, even if the extra bytes are zeros.
+  // If one key is a prefix of another, the shorter key sorts first, even if the extra bytes are
+  // zeros.
   ["trailing zeros", () => Buffer.concat([Buffer.from("k"), bytes(randomInt(60), () => 0)])],
   ["zeros and ones", () => bytes(1 + randomInt(12), () => randomInt(2))],
   ["identical keys", () => Buffer.from("the same")],

@@ -23,7 +23,10 @@ function open(disk: MemoryDisk, memtableBytes: number, overrides: Partial<Worker
 
 const isLog = (path: string): boolean => path.endsWith(".log");
 
-/** Writes `keys` keys, overwrites every tenth, and returns the disk as a kill would leave it. */
+/**
+ * Writes `keys` keys and overwrites every tenth key. Returns the state of the disk as if the
+ * process had been killed.
+ */
 async function diskAfterKill(keys: number, overrides: Partial<Workers> = {}): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   const engine = await open(disk, 64 << 10, overrides);

@@ -1,7 +1,8 @@
 /**
- * Corrupts each byte of each database file in turn. Every read must return the correct result or an
- * error with the file and offset. The exception is the WAL tail of a killed database, after the
- * last offset known to be durable: corruption there may yield a prefix of the writes.
+ * Corrupts each byte of each database file in turn. Every read must return the correct result, or
+ * an error that names the file and offset. There is one exception: after an unclean shutdown, the
+ * end of the WAL is not known to be durable, so corruption there may silently drop the newest
+ * writes.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Corruption, checkCorruption } from "../../support/corruption-checker.ts";
@@ -38,8 +39,9 @@ const readOnlyOneBit = { readOnly: true, mask: oneBit };
 const readOnlyAllBits = { readOnly: true, mask: allBits };
 const writableAllBits = { readOnly: false, mask: allBits };
 /**
- * Returns modes that open the database read-only if the corrupted offset has the given parity, and
- * writable otherwise. Running parities 0 and 1 tests each offset in both modes.
+ * Returns test modes that alternate by corrupted offset: the database opens read-only if `offset %
+ * 2` equals `parity`, and writable otherwise. Running parities 0 and 1 tests each offset in both
+ * modes.
  */
 const alternatingModes = (parity: number): Sweep["kinds"] => {
   const modes = [

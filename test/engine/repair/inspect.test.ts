@@ -1,5 +1,6 @@
 /**
- * Tests that inspection describes the contents of intact and corrupt files and locates corruption.
+ * Tests file inspection. It must describe the contents of both intact and corrupt files, and report
+ * where a file is corrupt.
  */
 import { expect, test } from "vitest";
 import { describeFileOn, type FileDescription } from "../../../native-free-engine/inspect.ts";

@@ -1,6 +1,6 @@
 /**
- * Without a manifest, salvage must order tables by age. It must recover the latest value of each
- * key unless it reports `orderInferred`.
+ * Tests that salvage orders tables by age when the manifest is lost. Salvage must recover the
+ * latest value of each key, or report that it had to guess the order (`orderInferred`).
  */
 import { expect, test } from "vitest";
 import type { LsmEngine } from "../../../native-free-engine/engine.ts";

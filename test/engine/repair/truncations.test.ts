@@ -1,7 +1,7 @@
 /**
- * Truncates each database file to each length. Every read must return the correct result or an
- * error with the file and offset. Truncating the newest WAL files of a killed database may also
- * yield a prefix of the writes.
+ * Truncates each database file to each possible length. Every read must return the correct result,
+ * or an error that names the file and offset. After an unclean shutdown, truncating the newest WAL
+ * files may instead silently drop the newest writes.
  */
 import { expect, test } from "vitest";
 import { checkCorruption } from "../../support/corruption-checker.ts";
@@ -21,8 +21,8 @@ const stride = sized({ short: 17, long: 1 });
 const common = ["log", "manifest", "current"];
 const samples = [
   { name: "closed", closes: true, syncs: "never", logs: true, kinds: ["table", ...common] },
-  // Skip the killed database's SSTables. They are identical to the closed database's SSTables, as
-  // bit-flips.test.ts checks.
+  // Skip the SSTables of the "killed" sample. They are identical to those of the "closed" sample,
+  // as bit-flips.test.ts checks.
   { name: "killed", closes: false, syncs: "often", logs: true, kinds: common },
   { name: "closed, with a sync", closes: true, syncs: "once", logs: true, kinds: ["log"] },
   { name: "killed, without syncs", closes: false, syncs: "never", logs: true, kinds: ["log"] },

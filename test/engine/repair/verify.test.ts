@@ -105,8 +105,8 @@ test("verify and read-only open succeed while a writer repeatedly replaces the W
 });
 
 /**
- * Returns a disk that simulates a concurrent writer. Just before each WAL open, it switches to the
- * next disk image in `states`, in which that WAL no longer exists.
+ * Returns a disk that simulates a concurrent writer deleting WAL files. Just before a WAL is
+ * opened, the disk switches to the next image in `states`, which no longer contains that WAL.
  */
 function createRacingDisk(states: readonly MemoryDisk[]): MemoryDisk {
   let [current, ...later] = states;

@@ -99,8 +99,8 @@ test("a full cache admits a block on its second recent miss", () => {
   expect([miss(50), miss(51), miss(50)]).toEqual([false, false, true]);
   put(cache, slots, 50, 4096);
   expect(slots[50]).toBeGreaterThan(0);
-  // The cache forgets that a block was missed after twice its capacity (in blocks) of other misses,
-  // so block 51 is not admitted on its next miss.
+  // The cache holds 8 blocks and remembers twice as many misses. After 16 misses on other blocks,
+  // it has forgotten the miss on block 51 and does not admit that block.
   for (let block = 60; block < 76; block++) expect(miss(block)).toBe(false);
   expect(miss(51)).toBe(false);
 });

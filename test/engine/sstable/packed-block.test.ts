@@ -1,6 +1,7 @@
 /**
- * Tests that per-value compression (packing) round-trips for whole blocks, single values and values
- * copied by compaction. Corrupt input must not cause out-of-bounds access.
+ * Tests per-value compression (packing). Values must round-trip when a whole block is read, when a
+ * single value is read, and after compaction has copied them. Corrupt input must not cause
+ * out-of-bounds access.
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { writeU32 } from "../../../native-free-engine/base/bytes.ts";

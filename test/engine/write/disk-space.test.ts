@@ -1,4 +1,7 @@
-/** Tests free-space monitoring and use of the disk reserve. */
+/**
+ * Tests how the engine monitors free disk space, and when it may use the space that it keeps in
+ * reserve.
+ */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
@@ -140,8 +143,8 @@ test("opening and useReservedSpace writes succeed while half of the reserve is f
   await engine.close();
 
   setFreeBytes(10);
-  // Opening the database needs free space of half the disk reserve plus the size of the WAL, 0.6
-  // MiB here.
+  // Opening the database needs 0.6 MiB of free space here: the size of the WAL plus half of the
+  // reserved disk space.
   const expectedMessage = expect.stringMatching(
     /^cannot open \/db: the disk is full; 0\.6 MiB must be f/,
   );

@@ -1,5 +1,6 @@
 /**
- * Tests that stalled writes always settle, even if the flush or WAL write that they wait for fails.
+ * Tests that a stalled write always resolves or rejects, even if it is waiting for a flush or WAL
+ * write that fails.
  */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
@@ -7,7 +8,7 @@ import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
-/** Number of disk operations at which a fault is injected, one per run. */
+/** Number of runs. Each run injects a fault at a different disk operation. */
 const faultPoints = 40;
 const writes = 30;
 const value = new Uint8Array(300);

@@ -1,6 +1,6 @@
 /**
- * Checks every combination of role, operation and prefix over real sockets against a model of the
- * documented rules. Refused operations must have no effect.
+ * Tries every combination of role, operation and key prefix over real sockets, and compares the
+ * outcome with a model of the documented rules. Refused operations must have no effect.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Bucket, Client } from "../../../src/client/api.ts";

@@ -1,4 +1,4 @@
-/** Tests rotation, persistence and propagation of context signing keys. */
+/** Tests rotation, persistence and propagation of the keys that sign causal contexts. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Status } from "../../../src/core/admin/status.ts";
 import { keyOf } from "../../../src/core/base/key.ts";

@@ -1,5 +1,6 @@
 /**
- * Tests reloading credential files on a running node. Invalid files leave the old ones in effect.
+ * Tests reloading credential files on a running node. If a new file is invalid, the node keeps its
+ * previous credentials.
  */
 import { createHash } from "node:crypto";
 import { rmSync, utimesSync } from "node:fs";

@@ -265,7 +265,7 @@ test("the token file overrides the role in a client certificate", async () => {
   await ada.get("a/1");
   await expect(ada.get("b/1")).rejects.toMatchObject(forbidden);
   await expect(ada.put("a/1", "x")).rejects.toMatchObject(forbidden);
-  // Without an entry in the token file, the certificate's role applies.
+  // The token file has no entry for "bob", so this client gets the role in its certificate.
   const bob = await cluster.connect(node, { tls: cluster.clientTls("bob", "write") });
   await bob.put("b/1", "x");
   await expect(bob.admin("repair")).rejects.toMatchObject(forbidden);

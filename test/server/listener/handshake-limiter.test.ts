@@ -1,4 +1,4 @@
-/** Tests rate and fairness of the handshake token bucket. */
+/** Tests that the handshake rate limiter (a token bucket) enforces its rate and is fair. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { HandshakeLimiter } from "../../../src/server/listener/handshake-limiter.ts";
 

@@ -227,8 +227,8 @@ test("a restored node catches up on writes and deletes since its checkpoint", as
   await withClient(first, async (client) => {
     for (let i = 0; i < 10; i++) expect(await readFromAll(client, `key ${i}`)).toBeUndefined();
     for (let i = 10; i < 20; i++) expect(await readFromAll(client, `key ${i}`)).toBe("new");
-    // Creating a bucket needs consensus, so it shows that ring changes still work after the
-    // restored node has recovered its Paxos votes.
+    // Create a bucket to check that consensus still works after the restored node has recovered its
+    // Paxos votes.
     await client.createBucket("last");
   });
 });
