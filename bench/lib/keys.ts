@@ -134,10 +134,10 @@ export class ValuePool {
   readonly bytes: number;
   readonly #pool: Buffer;
 
-  constructor(bytes: number) {
-    this.bytes = bytes;
+  constructor(valueBytes: number) {
+    this.bytes = valueBytes;
     const random = new Xorshift32(301);
-    this.#pool = Buffer.alloc((1 << 20) + bytes);
+    this.#pool = Buffer.alloc((1 << 20) + valueBytes);
     for (let at = 0; at < this.#pool.length; at += 100) {
       for (let i = 0; i < 50 && at + i < this.#pool.length; i++) {
         this.#pool[at + i] = 32 + random.below(95);

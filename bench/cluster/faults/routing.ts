@@ -30,8 +30,8 @@ type RequestKind = (typeof kinds)[number];
 interface RoutingSample {
   readonly p50Ms: number;
   readonly p99Ms: number;
-  readonly nodeMicros: number;
-  readonly messages: number;
+  readonly cpuMicrosPerRequest: number;
+  readonly messagesPerRequest: number;
   readonly failures: number;
 }
 
@@ -107,8 +107,8 @@ async function takeSample(
     p50Ms: latency.p50Ms,
     p99Ms: latency.p99Ms,
     failures,
-    nodeMicros: (1000 * cpuMs) / operations,
-    messages: messagesPerOperation(counts, operations),
+    cpuMicrosPerRequest: (1000 * cpuMs) / operations,
+    messagesPerRequest: messagesPerOperation(counts, operations),
   };
 }
 
@@ -144,8 +144,12 @@ function toMetrics(
   const p99 = compareModes("p99", "ms", ({ p99Ms }) => p99Ms);
   const failed = [...aware, ...any].reduce((sum, { failures }) => sum + failures, 0);
   return [
-    ...compareModes("messages", "", ({ messages }) => messages),
-    ...compareModes("processor time of the nodes", "µs", ({ nodeMicros }) => nodeMicros),
+    ...compareModes("messages", "", ({ messagesPerRequest }) => messagesPerRequest),
+    ...compareModes(
+      "processor time of the nodes",
+      "µs",
+      ({ cpuMicrosPerRequest }) => cpuMicrosPerRequest,
+    ),
     ...compareModes("p50", "ms", ({ p50Ms }) => p50Ms),
     ...p99.slice(0, 2),
     ...p99.slice(2).map((ratio) => ({ ...ratio, goal: { most: p99RatioMax } })),
