@@ -552,5 +552,5 @@ class CompactionSpaceLimiter {
 function diskFullError(bytes: number, freeBytes: number): EngineError {
   const left = formatMebibytes(Math.max(0, freeBytes));
   const problem = `cannot compact ${formatMebibytes(bytes)} of tables: only ${left} is free`;
-  return new EngineError("DISK_FULL", `${problem} beyond the reserve; free some disk space`);
+  return new EngineError("DISK_FULL", `${problem}, excluding reserved space; free some disk space`);
 }

@@ -178,13 +178,15 @@ function readKey(value: unknown): Uint8Array | undefined {
 
 function readRemovedTable(item: unknown): RemovedTable | string {
   const { level, number } = (item ?? {}) as { level?: unknown; number?: unknown };
-  if (!isUint(level) || !isUint(number)) return "level or number is not a non-negative integer";
+  if (!isUint(level) || !isUint(number))
+    return 'field "level" or "number" is not a non-negative integer';
   return { level, number };
 }
 
 function readSealedLog(item: unknown): SealedLog | string {
   const { number, end } = (item ?? {}) as { number?: unknown; end?: unknown };
-  if (!isUint(number) || !isUint(end)) return "number or end is not a non-negative integer";
+  if (!isUint(number) || !isUint(end))
+    return 'field "number" or "end" is not a non-negative integer';
   return { number, end };
 }
 

@@ -75,12 +75,12 @@ export function tryApplyEdit(version: Version, edit: VersionEdit): EditResult {
     if (numbers.size === 0) continue;
     levels[level] = levels[level]!.filter((table) => !numbers.delete(table.number));
     for (const number of numbers) {
-      return invalidEdit(`removes table ${number}, which is not at level ${level}`);
+      return invalidEdit(`the edit removes table ${number}, which is not at level ${level}`);
     }
   }
   const duplicate = findDuplicateNumber(levels, edit.added);
   if (duplicate !== undefined)
-    return invalidEdit(`adds table ${duplicate}, which is in the version already`);
+    return invalidEdit(`the edit adds table ${duplicate}, which is already in the manifest`);
   for (const level of touched) {
     const added = edit.added.filter((entry) => entry.level === level).map((entry) => entry.table);
     if (added.length === 0) continue;

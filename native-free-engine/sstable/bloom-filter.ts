@@ -100,7 +100,7 @@ export function readFilter(bytes: Uint8Array, at: number, length: number): Table
   const bitCount = readU32(bytes, at);
   const probes = readU32(bytes, at + 4);
   if (bitCount === 0 || Math.ceil(bitCount / 8) !== length - filterHeaderBytes) {
-    return `Bloom filter of ${bitCount} bits does not match its length of ${length} bytes`;
+    return `Bloom filter size (${length} bytes) does not match its bit count (${bitCount})`;
   }
   if (probes === 0 || probes > probesMax)
     return `Bloom filter has ${probes} probes, expected 1 to ${probesMax}`;

@@ -79,12 +79,12 @@ export function validateBlock(
   const raw = readU32(bytes, end + 1);
   const stored = length - trailerBytes;
   if (codec === codecNone)
-    return raw === stored ? undefined : `raw length ${raw} does not match stored length ${stored}`;
+    return raw === stored ? undefined : `block has ${stored} bytes, but its trailer says ${raw}`;
   if (codec > codecValues) return `unknown codec ${codec}`;
   const rawLimit =
     codec === codecValues ? packableBytesMax : Math.min(rawBytesMax, stored * deflateRatioMax);
   const isPlausible = raw > 0 && raw <= rawLimit;
-  return isPlausible ? undefined : `raw length ${raw} is impossible for ${stored} compressed bytes`;
+  return isPlausible ? undefined : `a block of ${stored} bytes cannot decompress to ${raw} bytes`;
 }
 
 /** Encodes the footer at `bytes[at]`. `offset` is its file offset. Only tests set `version`. */
@@ -112,7 +112,7 @@ export function readFooter(bytes: Uint8Array, at: number, number: number, offset
   const location = { file: tableName(number), offset };
   for (let i = 0; i < 8; i++) {
     if (bytes[at + 68 + i] !== tableMagic.charCodeAt(i)) {
-      throw corruptionError(location, `the table does not end with ${tableMagic}`);
+      throw corruptionError(location, `the table footer lacks the magic bytes "${tableMagic}"`);
     }
   }
   const seed = locationSeed(number, offset);
@@ -122,8 +122,8 @@ export function readFooter(bytes: Uint8Array, at: number, number: number, offset
   const version = readU32(bytes, at + 64);
   if (version > tableVersion) {
     const message =
-      `${location.file}: table format ${version} is newer than ${tableVersion}; ` +
-      "upgrade Everwrite";
+      `${location.file}: table format ${version} is newer than the supported format ` +
+      `${tableVersion}; upgrade Everwrite`;
     throw new EngineError("FORMAT_TOO_NEW", message, { place: location });
   }
   const footer: Footer = {

@@ -57,7 +57,7 @@ export class KeyIndex {
     const prefixLength = readU32(bytes, at + 4);
     const keyBytes = readU32(bytes, at + 8);
     if (headerBytes + 4 * count + prefixLength + keyBytes !== length) {
-      return `index of ${count} keys does not match its length of ${length} bytes`;
+      return `index size (${length} bytes) does not match the index header (${count} keys)`;
     }
     const suffixEndOffsets = new Int32Array(count);
     let last = 0;

@@ -78,7 +78,7 @@ export function decodeProperties(
   const smallest = fields.get("smallest");
   const largest = fields.get("largest");
   if (typeof smallest !== "string" || typeof largest !== "string")
-    return "property smallest or largest is missing";
+    return 'table property "smallest" or "largest" is missing';
   return {
     ...numbers,
     smallest: new Uint8Array(Buffer.from(smallest, "base64")),

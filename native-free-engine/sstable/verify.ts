@@ -31,7 +31,7 @@ export function verifyTable(metadata: TableMetadata, reader: BlockReader, number
   for (const name of Object.keys(counts) as (keyof typeof counts)[]) {
     if (counts[name] === properties[name]) continue;
     throw mismatchError(
-      `property ${name} is ${properties[name]}, but the blocks give ${counts[name]}`,
+      `table property ${name} is ${properties[name]}, but the actual value is ${counts[name]}`,
     );
   }
   if (metadata.filter.keys !== counts.keys)
