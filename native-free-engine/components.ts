@@ -87,7 +87,7 @@ export function createComponents(
       directory,
       rollBytes: settings.tuning.manifestRollBytes,
       allocateFileNumber,
-      state: () => manifestState(state),
+      getState: () => manifestState(state),
     });
   const writePath = createWritePath(state, manifest);
   const { hashSeed } = recovered.identity;
@@ -168,7 +168,7 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
   const commit: GroupCommit = new GroupCommit({ host: segments, clock, budget });
   const scheduler: JobScheduler = new JobScheduler({
     hashSeed,
-    commit: () => commit,
+    getGroupCommit: () => commit,
     manifest,
     onFlushed: (segment) => segments.onFlushed(segment),
     ...state,

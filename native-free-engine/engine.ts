@@ -277,7 +277,7 @@ function collectEngineStats(components: EngineComponents): EngineStats {
     compactions: counters.compactions,
     trivialMoves: counters.trivialMoves,
     backgroundJobs: scheduler.pendingJobCount,
-    cacheBytes: cache.bytes,
+    cacheBytes: cache.usedBytes,
     cacheBytesMax: settings.cacheBytes,
     cacheHits: cache.hits,
     cacheMisses: cache.misses,

@@ -33,7 +33,7 @@ export class CompactionInputs {
     const { runs } = this.#job;
     const skip = commonPrefixLength(runs.flat().flatMap((info) => [info.smallest, info.largest]));
     const options: RunOptions = {
-      open: (info) => this.#openTable(info),
+      openTable: (info) => this.#openTable(info),
       buffers: this.buffers,
       skip,
       keyRange: this.#keyRange(),
@@ -95,7 +95,7 @@ export class CompactionInputs {
 }
 
 interface RunOptions extends BlockStreamOptions {
-  readonly open: (info: TableInfo) => Table;
+  readonly openTable: (info: TableInfo) => Table;
   /** Length of the prefix common to all input keys. */
   readonly skip: number;
 }
@@ -115,12 +115,12 @@ class InputRun implements MergeSource {
   }
 
   nextBlock(): boolean {
-    const { open, skip } = this.#options;
+    const { openTable, skip } = this.#options;
     while (this.#blockStream?.read(this.columns, skip) !== true) {
       this.close();
       const info = this.#tables[this.#nextTableIndex++];
       if (info === undefined) return false;
-      const table = open(info);
+      const table = openTable(info);
       this.#blockStream = table.streamBlocks(this.#options);
       table.release();
     }

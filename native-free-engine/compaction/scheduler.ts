@@ -60,7 +60,7 @@ export interface JobSchedulerDeps {
   readonly workers: Workers;
   readonly tree: LsmTree;
   readonly diskSpace: DiskSpaceMonitor;
-  readonly commit: () => GroupCommit;
+  readonly getGroupCommit: () => GroupCommit;
   readonly tableCache: TableCache;
   readonly descriptorCache: DescriptorCache;
   /** Undefined in read-only mode, where no background jobs run. */
@@ -163,7 +163,7 @@ export class JobScheduler {
       this.#runningFlush = undefined;
       if (this.#pauseErrorByJobKind.has("flush")) {
         this.#deps
-          .commit()
+          .getGroupCommit()
           .rejectStalledWrites(resourceShortageError(this.#pauseErrorByJobKind.get("flush")));
         return;
       }
@@ -267,7 +267,7 @@ export class JobScheduler {
   }
 
   async #flushSegment(segment: Segment): Promise<void> {
-    const { tree, commit, onFlushed } = this.#deps;
+    const { tree, getGroupCommit, onFlushed } = this.#deps;
     const { memtable } = segment;
     const newer =
       tree.sealedSegments[tree.sealedSegments.indexOf(segment) - 1] ?? tree.activeSegment;
@@ -293,8 +293,8 @@ export class JobScheduler {
     this.counters.flushBytesWritten += result.bytesWritten;
     tree.sealedSegments = tree.sealedSegments.filter((other) => other !== segment);
     onFlushed(segment);
-    commit().onSegmentFlushed(segment);
-    commit().resumeStalledWrites();
+    getGroupCommit().onSegmentFlushed(segment);
+    getGroupCommit().resumeStalledWrites();
     this.scheduleCompaction();
   }
 
@@ -448,7 +448,7 @@ export class JobScheduler {
         ? error
         : new EngineError("IO", `background work failed: ${errorMessage(error)}`, { cause: error });
     this.#failure = failure;
-    this.#deps.commit().fail(failure);
+    this.#deps.getGroupCommit().fail(failure);
   }
 
   /** Schedules a check that runs idle compactions and frees spare buffers once writes stop. */

@@ -119,7 +119,7 @@ export class ManifestWriter {
     return this.#failure;
   }
 
-  get bytes(): number {
+  get fileBytes(): number {
     return this.#fileBytes;
   }
 
@@ -360,7 +360,7 @@ interface RollingManifestOptions {
   readonly rollBytes: number;
   readonly allocateFileNumber: () => number;
   /** Returns the current state, before the pending edit is applied. */
-  readonly state: () => ManifestState;
+  readonly getState: () => ManifestState;
 }
 
 /** Appends edits to the manifest. Starts a new manifest when the current one grows too large. */
@@ -398,7 +398,7 @@ export class RollingManifest {
     const number = this.#options.allocateFileNumber();
     let next: ManifestWriter | undefined;
     try {
-      next = await ManifestWriter.create(disk, directory, number, this.#options.state());
+      next = await ManifestWriter.create(disk, directory, number, this.#options.getState());
       await switchCurrent(disk, directory, number);
     } catch (error) {
       next?.close();

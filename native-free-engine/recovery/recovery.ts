@@ -61,7 +61,7 @@ export interface RecoveryResult {
 }
 
 export interface DirectoryState {
-  readonly names: readonly string[];
+  readonly fileNames: readonly string[];
   readonly state: ManifestState | undefined;
 }
 
@@ -71,7 +71,7 @@ export function readDirectoryState(
   directory: string,
   settings: EngineSettings,
 ): DirectoryState {
-  const names = listDirectory(disk, directory);
+  const fileNames = listDirectory(disk, directory);
   const current = readCurrent(disk, directory);
   switch (current.kind) {
     case "damaged":
@@ -81,8 +81,8 @@ export function readDirectoryState(
         `${current.what}; ${salvageAdvice}`,
       );
     case "missing":
-      rejectOrphanedData(names);
-      if (settings.createIfMissing) return { names, state: undefined };
+      rejectOrphanedData(fileNames);
+      if (settings.createIfMissing) return { fileNames, state: undefined };
       throw new EngineError("DATABASE_MISSING", `${directory} does not exist or holds no database`);
   }
   if (settings.errorIfExists) {
@@ -92,7 +92,7 @@ export function readDirectoryState(
   const file = manifestName(current.number);
   switch (found.kind) {
     case "ok":
-      return { names, state: found.state };
+      return { fileNames, state: found.state };
     case "missing":
       throw corruptionError({ file }, "the manifest named by CURRENT is missing");
     case "damaged":
@@ -105,12 +105,12 @@ export function readDirectoryState(
 /** Recovers the database for writing. The caller must hold the directory lock. */
 export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   const { disk, directory, settings } = deps;
-  const { names, state } = readDirectoryState(disk, directory, settings);
+  const { fileNames, state } = readDirectoryState(disk, directory, settings);
   const start = state ?? initialState(deps.newIdentity());
-  let nextFile = Math.max(start.nextFile, highestFileNumber(names) + 1);
+  let nextFile = Math.max(start.nextFile, highestFileNumber(fileNames) + 1);
   const allocateFileNumber = (): number => nextFile++;
   checkTables(disk, directory, start.version);
-  const replay = replayUnflushedLogs(disk, directory, names, start);
+  const replay = replayUnflushedLogs(disk, directory, fileNames, start);
   const rewritten = await rewriteLogs(deps, start, replay, allocateFileNumber);
   const { version, metadataByTable } = rewritten;
   const activeSegment =
@@ -138,7 +138,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
     activeSegment.log.close();
     throw error;
   }
-  removeObsoleteFiles(disk, directory, names, { version, logNumber, manifestNumber: number });
+  removeObsoleteFiles(disk, directory, fileNames, { version, logNumber, manifestNumber: number });
   return {
     identity: { databaseId: start.databaseId, hashSeed: start.hashSeed },
     version,
@@ -156,10 +156,10 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
 /** Opens read-only, without writing any file or taking the lock. */
 export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
   const { disk, directory, settings } = deps;
-  const { names, state } = readDirectoryState(disk, directory, settings);
+  const { fileNames, state } = readDirectoryState(disk, directory, settings);
   assert(state !== undefined, "a read-only open must not create a database");
   checkTables(disk, directory, state.version);
-  const replay = replayUnflushedLogs(disk, directory, names, state);
+  const replay = replayUnflushedLogs(disk, directory, fileNames, state);
   const { databaseId, hashSeed } = state;
   const sealed = replay.logs.map((log) => {
     const { number, firstSequence } = log;

@@ -86,7 +86,7 @@ function verifyFiles(
     entries += tableEntries;
   }
   const replay = runCheck(problems, "the commit logs", () =>
-    replayUnflushedLogs(disk, directory, found.names, state),
+    replayUnflushedLogs(disk, directory, found.fileNames, state),
   );
   return buildReport(problems, tables.length, entries, replay);
 }
@@ -102,7 +102,7 @@ function tryReadDirectoryState(disk: Disk, directory: string): DirectoryState | 
 /** Returns a string that changes when the directory listing or the set of live tables changes. */
 function fingerprint(found: DirectoryState | undefined): string {
   const numbers = found?.state?.version.levels.map((tables) => tables.map(({ number }) => number));
-  return JSON.stringify([found?.names, numbers, found?.state?.logNumber]);
+  return JSON.stringify([found?.fileNames, numbers, found?.state?.logNumber]);
 }
 
 function verifyTable(disk: Disk, directory: string, state: ManifestState, info: TableInfo): number {

@@ -63,7 +63,7 @@ export class BlockCache {
     this.#missesPerAdmissionRound = Math.max(1, Math.floor(bytesMax / typicalBlockBytes));
   }
 
-  get bytes(): number {
+  get usedBytes(): number {
     return this.#usedBytes;
   }
 

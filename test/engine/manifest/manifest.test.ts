@@ -48,7 +48,7 @@ describe("writing", () => {
     await writer.append({ added: [], removed: [], sealedLogs: [{ number: 9, end: 4096 }] });
     const sealedLogs = [{ number: 9, end: 4096 }];
     expect(readTestManifest(disk)).toMatchObject({ state: { ...stateAfter(edits), sealedLogs } });
-    expect(disk.bytesOf(path)).toHaveLength(writer.bytes);
+    expect(disk.bytesOf(path)).toHaveLength(writer.fileBytes);
   });
 
   test("concurrent appends are stored in call order", async () => {
@@ -86,7 +86,7 @@ describe("writing", () => {
     const writer = await createTestManifest(await newManifestDisk());
     expect(writer.shouldRoll(1)).toBe(false);
     for (let k = 1; !writer.shouldRoll(1); k++) await writer.append(numberedEdit(k));
-    expect(writer.bytes).toBeGreaterThan(5 * 512);
+    expect(writer.fileBytes).toBeGreaterThan(5 * 512);
     expect(writer.shouldRoll(1 << 20)).toBe(false);
   });
 });

@@ -44,12 +44,12 @@ describe("random operations match a map", () => {
           cache.insert(slots, block, body(table, block, length), 0, length);
           lengths.set(name, length);
         }
-        expect(cache.bytes).toBeLessThanOrEqual(bytesMax);
+        expect(cache.usedBytes).toBeLessThanOrEqual(bytesMax);
       }
       if (bytesMax < 512)
         expect(tables.flatMap((slots) => [...slots]).some((s) => s > 0)).toBe(false);
       for (const slots of tables) cache.evictTable(slots);
-      expect(cache.bytes).toBe(0);
+      expect(cache.usedBytes).toBe(0);
     });
   }
 });
@@ -58,7 +58,7 @@ test("eviction keeps recently read blocks", () => {
   const cache = new BlockCache(64 << 10);
   const slots = new Int32Array(1000);
   for (let block = 0; block < 16; block++) put(cache, slots, block, 4096);
-  expect(cache.bytes).toBe(64 << 10);
+  expect(cache.usedBytes).toBe(64 << 10);
   for (let block = 16; block < 1000; block++) {
     for (const hot of [3, 7, 11]) cache.touch(slots[hot] ?? 0);
     put(cache, slots, block, 4096);
