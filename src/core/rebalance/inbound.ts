@@ -70,7 +70,7 @@ export class InboundTransfer {
   /** Number of received keys that changed local data. */
   changedKeyCount = 0;
   unchangedKeyCount = 0;
-  bytes = 0;
+  receivedBytes = 0;
   #localMerkleRoot: Hash = { high: 0, low: 0 };
   #occupiedLeaves: Uint8Array = new Uint8Array(0);
   #hasStartedStream = false;
@@ -202,7 +202,7 @@ export class InboundTransfer {
       if (outcome.kind === "merged") {
         this.changedKeyCount += outcome.changed;
         this.unchangedKeyCount += entries.length - outcome.changed;
-        this.bytes += bytesOf(entries);
+        this.receivedBytes += bytesOf(entries);
       }
       if (this.#request !== request) {
         // A new request was sent during the merge. Continue with the new request's chunks.

@@ -214,7 +214,7 @@ export class Transfers {
 
   #onEnd(now: Millis, task: TransferTask, end: InboundResult): void {
     const { inbound } = task;
-    const { partition, source, changedKeyCount, bytes } = inbound;
+    const { partition, source, changedKeyCount, receivedBytes } = inbound;
     inbound.stop();
     if (source === undefined) return;
     if (task.needsStream) this.#cooldownEndTimes.push(now + inbound.pauseMs(now));
@@ -230,7 +230,7 @@ export class Transfers {
           partition,
           source,
           keys: changedKeyCount,
-          bytes,
+          bytes: receivedBytes,
         });
         break;
       case "differs":
@@ -262,7 +262,7 @@ export class Transfers {
       startedAt,
       changedKeyCount,
       unchangedKeyCount,
-      bytes,
+      receivedBytes,
       resumeAfterKey,
     } = inbound;
     const covered = resumeAfterKey
@@ -280,7 +280,7 @@ export class Transfers {
       phase: isStreamed ? "verifying" : isStreaming ? "streaming" : "waiting",
       keysDone,
       keysTotal: hasEstimate ? Math.round(keysDone / fraction) : undefined,
-      bytesDone: bytes,
+      bytesDone: receivedBytes,
       startedAt,
       etaMs: hasEstimate ? Math.round((tookMs * (1 - fraction)) / fraction) : undefined,
     };

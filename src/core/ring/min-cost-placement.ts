@@ -99,16 +99,16 @@ class PlacementSolver {
     for (let node = 0; node < this.#nodeCount; node++) {
       const surplus = -this.#nodeDeficit[node]!;
       if (surplus <= 0) continue;
-      const ownersByPartition: number[] = [];
-      for (let p = 0; p < partitions; p++) if (this.#isAssigned(p, node)) ownersByPartition.push(p);
+      const heldPartitions: number[] = [];
+      for (let p = 0; p < partitions; p++) if (this.#isAssigned(p, node)) heldPartitions.push(p);
       const rackLoad = (p: number): number => this.#replicasInRack[this.#rackIndex(p, node)]!;
-      ownersByPartition.sort(
+      heldPartitions.sort(
         (a, b) =>
           this.#unplacedReplicas[a]! - this.#unplacedReplicas[b]! ||
           rackLoad(b) - rackLoad(a) ||
           tieBreakHash(a, node) - tieBreakHash(b, node),
       );
-      for (const p of ownersByPartition.slice(0, surplus)) this.#release(p, node);
+      for (const p of heldPartitions.slice(0, surplus)) this.#release(p, node);
     }
   }
 
