@@ -131,6 +131,7 @@ export class Zipf {
 
 /** Fixed-size values sliced from a 1 MiB pool that compresses to about half, as in db_bench. */
 export class ValuePool {
+  /** Size of each value. */
   readonly bytes: number;
   readonly #pool: Buffer;
 

@@ -21,6 +21,7 @@ export interface BenchNodesOptions {
 export interface StartedNode {
   readonly server: ServerProcess;
   readonly address: string;
+  /** Path of the node's data directory. */
   readonly data: string;
 }
 
