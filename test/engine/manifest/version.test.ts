@@ -51,7 +51,7 @@ describe("an edit", () => {
 
   test("is rejected if it removes a table that is not in the level", () => {
     const version = versionOf([fakeTable(1, "a", "b")]);
-    const what = "removes table 2, which is not at level 0";
+    const what = "the edit removes table 2, which is not at level 0";
     expect(rejectionReason(version, { removed: [{ level: 0, number: 2 }] })).toBe(what);
     expect(rejectionReason(version, { removed: [{ level: 1, number: 1 }] })).toMatch(
       /not at level 1/,
