@@ -1,4 +1,4 @@
-/** The faults that --only and --without select from. */
+/** All nemesis faults. The `--only` and `--without` flags select faults from this list. */
 import { fullDisk, fullRack, powerCut, slowDisk } from "./disk-faults.ts";
 import type { NemesisFault } from "./fault.ts";
 import { join, leave, wipe } from "./membership-faults.ts";

@@ -1,4 +1,7 @@
-/** Checks the client history against exports of the stopped nodes, using the simulator's rules. */
+/**
+ * Checks the client history against the data exported from the stopped nodes. The simulator uses
+ * the same history checker.
+ */
 import { spawn } from "node:child_process";
 import { keyOf, partitionOf } from "../../src/core/base/key.ts";
 import type { RingState } from "../../src/index.ts";
@@ -59,8 +62,8 @@ export function checkFinalState({ api, writes, ring, contents, reads }: CheckerI
 }
 
 /**
- * Makes replicas comparable when tombstone GC has stripped the version metadata from only some of
- * them. In that case, reduces each replica's versions to the dots of its values.
+ * Makes replicas comparable. Tombstone GC may have stripped the version metadata from only some
+ * replicas. In that case, this function keeps only the values and their dots for every replica.
  */
 function normalizeVersions(replicas: readonly StoredKey[]): readonly StoredKey[] {
   const isStripped = ({ versions }: StoredKey): boolean =>

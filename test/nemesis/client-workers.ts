@@ -1,4 +1,4 @@
-/** Client workers that each repeat one workload until stopped. */
+/** Generates client load. Each worker repeats one workload until the test stops it. */
 import type { NemesisCluster, PackageApi } from "./cluster.ts";
 import type { ClientHistory } from "./history.ts";
 import { namedRandomStream } from "./schedule.ts";

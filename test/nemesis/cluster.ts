@@ -32,7 +32,10 @@ export interface NemesisClusterOptions {
   volumeOf(hostId: HostId): string | undefined;
 }
 
-/** Small memtables and short intervals make compaction and tombstone GC happen within a run. */
+/**
+ * Node configuration. Small memtables and short GC intervals ensure that compaction and tombstone
+ * GC occur during the test.
+ */
 const settings = {
   memtableBytes: 1 << 18,
   durability: "sync",
@@ -151,8 +154,8 @@ export class NemesisCluster {
   }
 
   /**
-   * Connects a client, with up to 10 attempts, because the first TLS handshakes can exceed the call
-   * timeout on a busy machine.
+   * Connects a client to the cluster. Makes up to 10 attempts, because the first TLS handshakes can
+   * time out on a busy machine.
    */
   async connect(options: { readonly routing: "aware" | "any"; readonly timeoutMs: number }) {
     const tls = this.#certificates?.client;
@@ -165,7 +168,10 @@ export class NemesisCluster {
     }
   }
 
-  /** Polls the status until `condition` holds. The timeout error includes the last result. */
+  /**
+   * Polls the cluster status until `condition` holds. On timeout, throws an error that includes the
+   * last status.
+   */
   async waitForStatus(
     client: Client,
     { timeoutMs, condition }: { readonly timeoutMs: number; condition(status: Status): boolean },

@@ -1,5 +1,6 @@
 /**
- * Finds the node that opened a loopback connection, using /proc. Other sources count as clients.
+ * Uses /proc to find which node opened a loopback connection. If no node opened the connection, it
+ * is attributed to the clients.
  */
 import { existsSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { clientHostId, type HostId } from "./links.ts";
@@ -12,8 +13,8 @@ export function canResolveSources(): boolean {
 }
 
 /**
- * Returns a function that identifies the node that opened a connection, by finding the process that
- * owns the socket. `processes` returns the PID of each running node.
+ * Returns a function that maps a connection to its source node. The function looks up which process
+ * owns the connecting socket. `processes` returns the PID of each running node.
  */
 export function procSourceResolver(processes: () => ReadonlyMap<HostId, number>): SourceResolver {
   return (remote, local) => {

@@ -4,11 +4,14 @@ import { wait } from "./client-workers.ts";
 import { areMostReady, isOnVolume, type NemesisFault, pickTarget } from "./fault.ts";
 import { between } from "./schedule.ts";
 
-/** Time for a node to notice a full disk. It checks free space when a WAL file fills. */
+/**
+ * Time allowed for a node to detect a full disk. A node checks its free space each time a WAL file
+ * fills up.
+ */
 const fullDiskDetectionMs = 5_000;
 /**
- * How long the disks stay full after the nodes resume. This is long enough for fallback nodes to
- * attempt hint delivery and be rejected.
+ * How long the disks stay full after the paused nodes resume. During this time, fallback nodes try
+ * to deliver hints, and the full nodes reject them.
  */
 const hintRejectionMs = 5_000;
 /** Maximum time for which syncs stall before a power cut. */
@@ -95,7 +98,8 @@ export const powerCut: NemesisFault = {
     const syncStallMs = Math.max(0, between(random, -syncStallMsMax, syncStallMsMax));
     const nodes = cluster.nodes.filter((node) => isOnVolume(node, image));
     if (image === undefined || nodes.length === 0 || !areMostReady(context)) return "";
-    // Stalled syncs expose a node that acknowledges writes before syncing them.
+    // Stall syncs before the power cut. If a node acknowledges writes before syncing them, the
+    // power cut then loses those writes.
     if (syncStallMs > 0) for (const node of nodes) node.syncs.setDelay(syncStallMsMax);
     await wait(syncStallMs);
     // Freeze the nodes first, because a node without power cannot report disk errors to peers.

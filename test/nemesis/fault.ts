@@ -31,14 +31,14 @@ export interface NemesisFault {
 }
 
 /**
- * Minimum number of ready nodes, not counting the fault's target. Three is a majority of the
- * default five-node cluster.
+ * A fault may target a node only if at least this number of other nodes are ready. Three nodes are
+ * a majority of the default five-node cluster.
  */
 const readyMin = 3;
 
 /**
- * Picks a running node if enough other nodes are ready. Starting nodes do not count as ready, so
- * faults cannot outpace restarts on a slow machine.
+ * Picks a running node as the target of a fault. Returns undefined if too few other nodes are
+ * ready. A node that is still starting is not ready, so faults wait for restarts on a slow machine.
  */
 export function pickTarget({ cluster }: FaultContext, random: Random): NodeProcess | undefined {
   const node = pick(cluster.live, random);

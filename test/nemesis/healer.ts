@@ -1,4 +1,7 @@
-/** Schedules the actions that undo faults. Each runs once, after its delay or when the run ends. */
+/**
+ * Schedules the actions that undo faults. Each action runs once, either after its delay or at the
+ * end of the test.
+ */
 
 interface HealAction {
   readonly timer: NodeJS.Timeout;
@@ -24,7 +27,10 @@ export class Healer {
     this.#pending.add(action);
   }
 
-  /** Runs all pending actions now, including those that they schedule. */
+  /**
+   * Runs all pending heal actions immediately. If an action schedules another action, that one runs
+   * too.
+   */
   async healAll(): Promise<void> {
     this.#isDraining = true;
     while (this.#pending.size + this.#running.size > 0) {

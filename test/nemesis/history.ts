@@ -82,7 +82,10 @@ export class ClientHistory {
     this.append({ write: write.key, value: write.value, knew: write.knew, outcome });
   }
 
-  /** Checks that each value comes from a write to `key` that was not rejected. */
+  /**
+   * Checks the values that a read returned. Each value must have been written to `key`, and the
+   * write must not have been rejected.
+   */
   checkRead(key: string, values: readonly string[]): void {
     const known = this.#writesByKey.get(key);
     for (const value of values) {

@@ -1,6 +1,7 @@
 /**
- * The state of the directed links between hosts. Host 0 is the clients, and the others are nodes.
- * As in TCP, a cut link delays bytes and never drops them from the middle of a stream.
+ * The state of the directed network links between hosts. Host 0 represents all clients, and every
+ * other host is a node. A cut link holds bytes back until it heals. As in TCP, bytes are never lost
+ * from the middle of a stream.
  */
 
 export type HostId = number;

@@ -24,7 +24,7 @@ const { values } = parseArgs({
     without: { type: "string", multiple: true, default: [] },
     only: { type: "string", multiple: true, default: [] },
     pace: { type: "string", default: "1" },
-    /** "yes" or "no". By default, odd seeds use TLS. */
+    /** Whether to use TLS: "yes" or "no". By default, runs with an odd seed use TLS. */
     tls: { type: "string" },
     keep: { type: "string" },
     hub: { type: "string" },

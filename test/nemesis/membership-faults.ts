@@ -33,7 +33,7 @@ export const leave: NemesisFault = {
     try {
       await client.admin("leave", { node: cluster.addressOf(node.hostId) }, { timeoutMs: 3_000 });
     } catch (error) {
-      // The leave may still commit despite the error.
+      // The cluster may still commit the leave request, even though the command returned an error.
       return `leave of node ${node.hostId} returned ${(error as { code?: string }).code}`;
     }
     return `node ${node.hostId} leaves`;

@@ -1,6 +1,7 @@
 /**
- * An isolated network: one namespace per node, and a hub namespace with the bridge and the test
- * process. Blackhole routes drop packets silently, like a faulty switch.
+ * An isolated test network. Each node has its own network namespace. A hub namespace contains the
+ * test process and the bridge that connects the nodes. Blackhole routes drop packets silently, like
+ * a faulty switch.
  */
 import { runSystemCommand } from "./commands.ts";
 import type { HostId } from "./links.ts";

@@ -1,4 +1,4 @@
-/** One nemesis run on real processes. */
+/** Runs the nemesis fault injector once against a cluster of real processes. */
 import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,6 +1,7 @@
 /**
- * One nemesis run: injects seeded faults into a cluster of real processes under load, heals it,
- * waits for convergence and checks the result. Processes and mounts are removed even on failure.
+ * One nemesis run. It injects seeded random faults into a cluster of real processes under load. It
+ * then heals the faults, waits for the replicas to converge and checks the data. Processes and
+ * mounts are cleaned up even if the run fails.
  */
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -46,9 +47,9 @@ export interface NemesisOptions {
 export interface NemesisResult {
   readonly seed: number;
   readonly findings: readonly ProbeResult[];
-  /** Violations. Empty if the run passed. */
+  /** One message for each correctness violation. Empty if the run passed. */
   readonly wrongs: readonly string[];
-  /** Number of injections, by fault name. */
+  /** How many times each fault was injected, by fault name. */
   readonly strikes: Readonly<Record<string, number>>;
   /** Faults that this machine does not support. */
   readonly skipped: readonly string[];
@@ -210,7 +211,8 @@ class NemesisRun {
     try {
       for (const { atMs, kind, random } of schedule) {
         await wait(startedAt + atMs - performance.now());
-        // Injection can fall behind on a slow machine. Skip the faults left at the deadline.
+        // Fault injection can fall behind schedule on a slow machine. Once the fault phase is over,
+        // skip the remaining faults.
         if (performance.now() > endsAt) break;
         const description = await this.#inject(context, kind, random);
         if (description === "") continue;

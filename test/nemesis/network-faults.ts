@@ -10,7 +10,10 @@ import {
 } from "./links.ts";
 import { between, pick } from "./schedule.ts";
 
-/** A one-way or two-way partition, an isolated host, or two sides bridged by one node. */
+/**
+ * Blocks traffic in one of four patterns: from one group of hosts to another, both ways between two
+ * groups, to and from a single host, or between two groups that can both reach one node.
+ */
 export const networkPartition: NemesisFault = {
   name: "cut",
   meanIntervalMs: 8_000,
@@ -101,8 +104,8 @@ export const halfOpen: NemesisFault = {
 };
 
 /**
- * Flips bits in network traffic. Applies only with TLS, because plaintext frames rely on TCP
- * checksums, which cannot detect changes made by the proxy.
+ * Flips bits in network traffic. This fault requires TLS. Without TLS, nodes rely on TCP checksums,
+ * and those cannot detect changes made by the proxy.
  */
 export const corruption: NemesisFault = {
   name: "corruption",

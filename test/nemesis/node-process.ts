@@ -50,7 +50,10 @@ export class NodeProcess {
   #isReady = false;
   #isRestartBlocked = false;
   #hasRun = false;
-  /** Set when the test stops the process. "clean" requires exit code 0. */
+  /**
+   * Set when the test stops the process on purpose. "clean" requires exit code 0, and "any" accepts
+   * every exit status.
+   */
   #requestedExit: "any" | "clean" | undefined;
   #partialLine = "";
   #failure = { code: "", logLine: "" };
@@ -77,7 +80,10 @@ export class NodeProcess {
     return this.state === "down" && this.#hasRun && this.#requestedExit === undefined;
   }
 
-  /** Tolerates exits for `cause`, across restarts, until `disallowExit` is called. */
+  /**
+   * Allows the process to exit because of `cause` without failing the test. The allowance lasts
+   * across restarts, until `disallowExit` is called.
+   */
   allowExit(cause: ExitCause): void {
     this.#allowedExits.add(cause);
   }
@@ -119,7 +125,10 @@ export class NodeProcess {
     await this.#exited;
   }
 
-  /** Sends SIGTERM. After `timeoutMs`, records a violation and sends SIGKILL. */
+  /**
+   * Stops the process with SIGTERM. If it is still running after `timeoutMs`, records a violation
+   * and sends SIGKILL.
+   */
   async stop(timeoutMs: number): Promise<void> {
     const child = this.#child;
     if (child === undefined) return;
@@ -158,7 +167,7 @@ export class NodeProcess {
     this.#isRestartBlocked = false;
   }
 
-  /** Kills the process without waiting and blocks restarts. */
+  /** Kills the process and prevents any restart. Does not wait for the process to exit. */
   destroy(): void {
     this.#isRestartBlocked = true;
     this.#requestedExit = "any";

@@ -1,4 +1,7 @@
-/** The proxy injects each link fault, and the fault schedule is deterministic. */
+/**
+ * Tests that the proxy injects each kind of link fault, and that the fault schedule is
+ * deterministic.
+ */
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, expect, test, vi } from "vitest";
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -12,7 +15,9 @@ afterEach(() => {
   for (const close of closers.splice(0).reverse()) close();
 });
 
-/** Starts a server that echoes in upper case, behind the proxy of host 1. */
+/**
+ * Starts an echo server behind a proxy, as host 1. The server converts its replies to upper case.
+ */
 async function open() {
   const received: string[] = [];
   const server = createServer((socket) => {

@@ -1,7 +1,8 @@
 /**
- * A TCP proxy in front of each node, which advertises the proxy's address. The proxy identifies the
- * source of each connection and applies the faults of that link (links.ts). It buffers up to 4 MiB
- * per direction, then applies backpressure.
+ * A TCP proxy that runs in front of a node. The node advertises the proxy's address, so all its
+ * inbound connections pass through the proxy. The proxy identifies the source of each connection
+ * and applies the faults of that link (links.ts). It buffers up to 4 MiB per direction, then
+ * applies backpressure.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Random } from "../../src/core/base/random.ts";
@@ -153,8 +154,8 @@ class Relay implements ProxiedConnection {
   }
 
   /**
-   * Called when either socket closes. Releases the relay once both are closed. `Pipe` forwards a
-   * close to the other socket, so link faults delay a close as they delay data.
+   * Called when either socket closes. Releases the connection once both sockets are closed. `Pipe`
+   * closes the other socket, so link faults delay the close in the same way as data.
    */
   #onSocketClose(): void {
     const { downstream, onClose } = this.#options;

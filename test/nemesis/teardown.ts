@@ -17,7 +17,7 @@ export class Teardown {
     process.on("exit", this.#atExit);
   }
 
-  /** Registers a cleanup step. Returns a function that runs the step before the final teardown. */
+  /** Registers a cleanup step. The caller can use the returned function to run the step early. */
   add(description: string, undo: () => void): () => void {
     const step: Step = { description, undo };
     this.#steps.add(step);

@@ -1,6 +1,7 @@
 /**
- * File systems for disk faults: a small tmpfs, and an ext4 image that simulates power cuts with
- * FS_IOC_SHUTDOWN, without flushing the journal. Both require root.
+ * File systems for disk faults: a small tmpfs and an ext4 image. To simulate a power cut,
+ * FS_IOC_SHUTDOWN shuts down the ext4 file system without flushing its journal. Mounting either one
+ * requires root.
  */
 import {
   closeSync,
@@ -98,8 +99,8 @@ export function mountImage(path: string, bytes: number, teardown: Teardown): Ima
       runSystemCommand("umount", path);
       mount();
       isOff = false;
-      // Delete the file that filled the volume again, because the power cut may have undone its
-      // earlier deletion.
+      // The power cut may have undone the deletion of the ballast file, which fills the volume.
+      // Delete the file again.
       if (!isFull) clear();
     },
   };

@@ -46,7 +46,7 @@ const writesPerPile = 2;
 const pilesMax = 200;
 const paddingBytesMax = 400;
 const pileBytesMax = 10_000;
-/** Characters of a corrupt value to include in a message. */
+/** Maximum number of characters of a corrupt value that an error message shows. */
 const previewLengthMax = 600;
 const items = ["milk", "bread", "apples", "tea"];
 
@@ -248,7 +248,10 @@ function counter(deps: WorkloadDeps): () => Promise<void> {
   const { pnCounter } = api;
   const key = "counter/0";
   let count = 0;
-  /** The last acknowledged write and all later attempts. The next write supersedes them. */
+  /**
+   * IDs of the last acknowledged write and of all writes attempted since. The next write supersedes
+   * all of them.
+   */
   let before: string[] = [];
   return async () => {
     // Track the count locally, because a read may return a stale count for this writer.
@@ -266,7 +269,10 @@ function counter(deps: WorkloadDeps): () => Promise<void> {
   };
 }
 
-/** Returns the write ID plus padding derived from it, which makes corruption detectable. */
+/**
+ * Builds the value for a write: the write ID followed by padding. The padding is derived from the
+ * ID, so the checker can detect corruption.
+ */
 export function valueForWrite(name: string): string {
   return pad(name, paddingBytesMax);
 }

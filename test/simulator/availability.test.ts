@@ -29,7 +29,8 @@ test("every subset of four nodes that forms a quorum serves all keys", async () 
       for (const [i, key] of keys.entries()) {
         const at = cluster.live[i % cluster.live.length] ?? 1;
         const where = `${key} at node ${at} without ${down.join(" ")}, w ${w}`;
-        // An empty result must be marked as degraded.
+        // Every key has been written, so a read that returns no value must have the `degraded`
+        // flag.
         const { values, context, degraded } = await get(cluster, at, key, r);
         expect(values.length > 0 || degraded, where).toBe(true);
         expect(await put(cluster, at, key, `${where}`, { w, context }), where).toMatchObject({

@@ -160,8 +160,8 @@ describe("a last-write-wins bucket", () => {
     for (const id of cluster.ids) {
       expect(await valuesAt(cluster, id, 3)).toEqual(["logged in", "logged out"]);
     }
-    // The newer value has to keep hiding the older value after it expires. Tombstone GC must finish
-    // without making the older value visible.
+    // After the newer value expires, reads must not return the older value. This must still hold
+    // after tombstone GC has finished.
     for (let i = 0; i < 5; i++) {
       await cluster.run(10_000);
       for (const id of cluster.ids) expect(await valuesAt(cluster, id), `${i}`).toEqual([]);

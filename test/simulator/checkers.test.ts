@@ -1,4 +1,7 @@
-/** Verifies that each of the simulator's checkers detects the violations that it is built for. */
+/**
+ * Gives known violations to each of the simulator's checkers, and verifies that the checker reports
+ * them.
+ */
 import { describe, expect, test } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";

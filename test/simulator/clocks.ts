@@ -55,7 +55,7 @@ export class EngineClock implements Clock {
    * budgets make progress within one simulated event.
    */
   #readings = 0;
-  /** Set on a crash. Pending sleeps then never resolve. */
+  /** Set when the process crashes. After that, pending `sleep` calls never resolve. */
   isStopped = false;
 
   constructor(timeline: Timeline, machine: MachineClock) {

@@ -17,7 +17,7 @@ export interface SimClusterOptions {
   readonly r?: number;
   readonly w?: number;
   readonly partitions?: number;
-  /** The cluster protocol at the start. Default: the newest. */
+  /** The protocol version that the cluster starts with. Default: the newest version. */
   readonly protocol?: number;
   readonly conditions?: NetworkConditions;
   /** Maximum duration of a disk sync. */

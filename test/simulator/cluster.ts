@@ -92,7 +92,10 @@ export class SimCluster {
     return this.ids.filter((id) => this.#host(id).incarnation !== undefined);
   }
 
-  /** Running nodes that accept client requests: their own ring lists them as member or leaving. */
+  /**
+   * The running nodes that accept client requests. A node accepts requests if its state is "member"
+   * or "leaving" in its own copy of the ring.
+   */
   get serving(): readonly NodeId[] {
     return this.live.filter((id) => {
       const { state } = this.ringOf(id).members.find((member) => member.id === id) ?? {};
@@ -104,7 +107,10 @@ export class SimCluster {
     return this.ids.filter((id) => this.#host(id).incarnation === undefined);
   }
 
-  /** Loads dependencies. This does real I/O, so call it before installing the determinism guard. */
+  /**
+   * Loads the hash and filter libraries. Loading reads real files, so call this before
+   * `withDeterminismGuard`, which forbids file access.
+   */
   async prepare(): Promise<void> {
     await Promise.all([loadHash(), loadFilterPackage()]);
   }
@@ -169,7 +175,7 @@ export class SimCluster {
     for (const callback of waiting) this.timeline.after(0, callback);
   }
 
-  /** Limits the size of the node's disk until its next crash. */
+  /** Limits the size of the node's disk. The limit is removed when the node crashes. */
   setCapacity(id: NodeId, bytes: number): void {
     this.#host(id).image.disk.capacityBytes = bytes;
   }
@@ -230,7 +236,10 @@ export class SimCluster {
     this.#setLinks(id, true);
   }
 
-  /** Adds a node through member `via`, starts it and returns its ID. */
+  /**
+   * Adds a new node by sending a join request to member `via`. Starts the new node and returns its
+   * ID.
+   */
   async join(
     via: NodeId,
     overrides: Partial<JoinCandidate> & { stage?: boolean } = {},
@@ -332,7 +341,7 @@ export class SimCluster {
     return moves.length === 0 && this.#liveMembers.every(hasNewestRing) && this.isRebuilt;
   }
 
-  /** Live nodes that have not left. */
+  /** The running nodes that have not left the cluster. */
   get #liveMembers(): readonly NodeId[] {
     const { members } = this.ring;
     const left = new Set(members.filter(({ state }) => state === "left").map(({ id }) => id));
@@ -389,8 +398,8 @@ export class SimCluster {
   }
 
   /**
-   * Tells the running peers that their connection to node `id` is up or down. If it is up, also
-   * tells node `id`.
+   * Notifies each running peer that its connection to node `id` is up or down. When the connections
+   * come up, also notifies node `id`.
    */
   #setLinks(id: NodeId, up: boolean): void {
     for (const other of this.ids) {

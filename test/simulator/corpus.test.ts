@@ -1,4 +1,7 @@
-/** Replays the saved runs in corpus/. Each file states why it is kept. */
+/**
+ * Replays the simulator runs saved in corpus/. The `why` field of each file explains what the run
+ * tests.
+ */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";

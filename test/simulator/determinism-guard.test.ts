@@ -1,4 +1,7 @@
-/** The determinism guard rejects calls from project code only. */
+/**
+ * Tests that the determinism guard rejects nondeterministic calls from project code, but allows
+ * them from test files.
+ */
 import { expect, test } from "vitest";
 import { systemClock } from "../../native-free-engine/env/system-clock.ts";
 import { newActor } from "../../src/server/clock.ts";

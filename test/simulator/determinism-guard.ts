@@ -1,7 +1,7 @@
 /**
- * Makes real clocks, randomness, timers and file access throw when project code calls them during a
- * simulation. Calls from Node and the test runner are allowed. The timeline needs no exemption,
- * because it captures `setImmediate` before the guard is installed.
+ * Keeps simulations deterministic. While the guard is installed, project code gets an exception if
+ * it uses a real clock, timer, random source or file. Node.js and the test runner may still use
+ * them. `Timeline` is unaffected, because it saves `setImmediate` before the guard is installed.
  */
 import crypto from "node:crypto";
 import fs from "node:fs";
@@ -22,7 +22,9 @@ const projectFrame = /[/\\](?:src|native-free-engine|test[/\\]simulator)[/\\][\w
 const frameMax = 24;
 const compiledDirectory = /everwrite-programs/;
 
-/** Calls `run` with the guard installed. Calls must not overlap. */
+/**
+ * Installs the determinism guard for the duration of `run`. Do not call this function concurrently.
+ */
 export async function withDeterminismGuard<T>(run: () => Promise<T>): Promise<T> {
   const restore: (() => void)[] = [];
   const trap = (holder: object, name: string): void => {

@@ -1,4 +1,4 @@
-/** Limits on the disks that a run may destroy. */
+/** Tests the limit on how many disks a simulator run may destroy. */
 import { expect, test } from "vitest";
 import type { Member } from "../../src/core/ring/ring-state.ts";
 import { buildInitialRing, resolveSimOptions } from "./cluster-options.ts";

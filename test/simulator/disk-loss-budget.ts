@@ -1,14 +1,15 @@
 /**
- * Limits the disks that a run may destroy. An acknowledged write is on w disks and must survive the
- * loss of w - 1 of them, so a normal run with w = 2 destroys at most one. A run that allows data
- * loss destroys more, but must still never return a value that was not written.
+ * Limits how many disks a simulator run may destroy. An acknowledged write is on w disks and must
+ * survive the loss of w - 1 of them. A normal run has w = 2, so it destroys at most one disk. A run
+ * with `allowsDataLoss` destroys more disks; even then, reads must return only values that were
+ * written.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { SimCluster } from "./cluster.ts";
 
 export class DiskLossBudget {
   readonly allowsDataLoss: boolean;
-  /** Nodes with a damaged disk that have not been replaced yet. */
+  /** Nodes that have a damaged disk and are waiting to be replaced. */
   readonly damaged = new Set<NodeId>();
   #destroyed = 0;
 
@@ -17,8 +18,8 @@ export class DiskLossBudget {
   }
 
   /**
-   * Whether a node may leave the cluster. Leaves are blocked while a disk is damaged, because that
-   * disk could become the only replica in its data centre.
+   * Whether a node may leave the cluster. No node may leave while a disk is damaged, because that
+   * disk could end up with the only replica in its data centre.
    */
   get mayLeave(): boolean {
     return this.allowsDataLoss || this.damaged.size === 0;
@@ -44,9 +45,9 @@ function hasNoLeavingMember({ ring }: SimCluster): boolean {
 }
 
 /**
- * Whether every acknowledged write has at least w copies. The write quorum shrinks when a partition
- * has fewer than w owners in a data centre: the data centre is small, its nodes are leaving, or a
- * leave was aborted after partitions had moved.
+ * Whether every acknowledged write has at least w copies. A write needs fewer copies if its
+ * partition has fewer than w owners in a data centre. This happens if the data centre is small, if
+ * its nodes are leaving, or if a leave was aborted after partitions had moved.
  */
 export function guaranteesWCopies({ ring, w }: Pick<SimCluster, "ring" | "w">): boolean {
   const { members, owners } = ring;

@@ -1,7 +1,8 @@
 /**
- * Tracks where each write is durable, using only store results. An acknowledged write must have and
- * keep the reported number of copies, apart from disks that a fault destroyed. A hint may be
- * dropped only after delivery. Tracking ends when the GC watermark passes the write.
+ * Watches store results to track which nodes have a durable copy of each write. An acknowledged
+ * write must keep as many copies as the client was told, unless an injected fault destroys them. A
+ * node may delete a hint only after delivering it. Writes below the GC watermark are no longer
+ * tracked.
  */
 
 import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
@@ -22,13 +23,18 @@ export interface TrackedWrite {
   readonly partition: Partition;
   readonly dot: Dot;
   readonly value: string;
-  /** For each node, where it stores this write or a superseding write: its replica or its hints. */
+  /**
+   * Where each node stores this write: in its replica, in hints, or both. A newer write that
+   * supersedes this write also counts as a copy.
+   */
   readonly locations: Map<NodeId, Set<Slot>>;
   /** Number of durable copies that must remain. 0 until the write is acknowledged. */
   requiredCopies: number;
   /** Number of copies of this write that injected faults destroyed. */
   lost: number;
-  /** Number of hints for this write that were delivered and deleted before the client's reply. */
+  /**
+   * How many hints for this write were delivered and deleted before the client received its reply.
+   */
   delivered: number;
 }
 
@@ -37,8 +43,9 @@ class TrackedKey {
   readonly #all: TrackedWrite[] = [];
   readonly #byValue = new Map<string, TrackedWrite[]>();
   /**
-   * Cache for `recordStored`, keyed by node and slot (replica or hint target). `missing` lists the
-   * writes that are not stored there, among the first `scanned` entries of `all`.
+   * Cache for `recordStored`, keyed by node and slot (replica or hint target). `scanned` is the
+   * number of writes in `all` that have been checked. `missing` lists the checked writes that the
+   * slot does not store.
    */
   readonly #missingBySlot = new Map<
     string,
@@ -95,7 +102,10 @@ export class DurabilityChecker {
   readonly #partitions: number;
   readonly #ownersOf: (partition: Partition) => number;
   readonly #byKey = new Map<string, TrackedKey>();
-  /** Hints that were read for delivery, by holder, target, key and digest. */
+  /**
+   * Hints that are being delivered. The map key combines the holding node, the target node, the key
+   * and the digest.
+   */
   readonly #hintsInFlight = new Map<string, Versions>();
   /**
    * The versions of each write that is applied but not yet durable. The store reports versions in
@@ -117,8 +127,8 @@ export class DurabilityChecker {
         if (outcome.kind === "durable") this.#onWriteDurable(node, work);
         break;
       case "merge":
-        // Do not count a merge in which the store skipped stale entries (from an older GC round),
-        // because the result does not say which entries were stored.
+        // The store skips stale entries from an older GC round, but does not report which ones. If
+        // it skipped any, count none of the merged entries as durable.
         if (outcome.kind !== "merged" || outcome.stale > 0) break;
         for (const { key, versions } of work.entries)
           this.#recordStored(node, "own", key, versions);
@@ -148,7 +158,10 @@ export class DurabilityChecker {
     }
   }
 
-  /** Records an acknowledged put. The history checker covers deletes. */
+  /**
+   * Records an acknowledged put and checks that it has `acks` durable copies. Deletes are checked
+   * by `checkHistory` instead.
+   */
   onAcknowledged(key: Key, value: string, acks: number): void {
     const attempts = this.#byKey.get(toMapKey(key))?.attemptsOf(value) ?? [];
     const [first] = attempts;
@@ -184,7 +197,7 @@ export class DurabilityChecker {
     }
   }
 
-  /** Acknowledged writes to the key that are above the GC watermark. */
+  /** Returns the key's acknowledged writes, except those below the GC watermark. */
   acknowledgedWrites(key: Key): readonly TrackedWrite[] {
     return this.#writesOf(key).filter(({ requiredCopies }) => requiredCopies > 0);
   }
@@ -274,14 +287,18 @@ function isSameDot(a: Dot, b: Dot): boolean {
   return a.actor === b.actor && a.counter === b.counter;
 }
 
-/** Returns the owners that a node stores a write for: itself, the targets of its hints, or both. */
+/**
+ * Returns the owners for which a node holds a write. These are the node itself if the write is in
+ * its replica, and the target of each hint.
+ */
 function ownersIn([node, slots]: readonly [NodeId, ReadonlySet<Slot>]): readonly NodeId[] {
   return [...slots].map((slot) => (slot === "own" ? node : slot));
 }
 
 /**
- * Counts the copies that stay on separate nodes in any order of hint delivery: the largest matching
- * of copies to distinct owners. Each element of `copies` lists the owners that one node covers.
+ * Returns how many copies of a write are certain to remain after hints are delivered. Two copies
+ * for the same owner merge into one, so the result is the size of a maximum matching between copies
+ * and owners. Each element of `copies` lists the owners for which one node holds the write.
  */
 export function lastingCopies(copies: readonly (readonly NodeId[])[]): number {
   const [first, ...rest] = copies;

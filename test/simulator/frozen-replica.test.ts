@@ -1,4 +1,4 @@
-/** Read latency while one replica is frozen with its connections open. */
+/** Tests read latency while one replica's process is paused but its connections stay open. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { SimCluster } from "./cluster.ts";
@@ -7,7 +7,10 @@ import { get, put } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 50 }, (_, i) => `key ${i}`);
 
-/** Sends one read per millisecond, round-robin. Returns the sorted latencies in milliseconds. */
+/**
+ * Sends one read per millisecond, rotating through the nodes in `at`. Returns the sorted latencies
+ * in milliseconds.
+ */
 async function measureReads(
   cluster: SimCluster,
   at: readonly NodeId[],
@@ -30,7 +33,8 @@ async function measureReads(
 }
 
 test.each([1, 2, 3])("hedging keeps reads under 50 ms with node %i frozen", async (frozen) => {
-  // Hedged requests are sent on ticks, so use the tick interval of a real node.
+  // A node sends hedged requests only on timer ticks, so use the 10 ms tick interval of a real
+  // node.
   const cluster = new SimCluster({ seed: 7, nodes: 3, conditions: healthyNetwork, tickMs: 10 });
   await cluster.start();
   for (const key of keys) await put(cluster, frozen, key, "value");

@@ -14,7 +14,7 @@ export async function readGcStates(
     if (outcome.kind === "rounds") rounds = outcome.rounds;
   });
   await cluster.timeline.runUntil(cluster.timeline.now + 10_000, () => rounds !== undefined);
-  // Ignore partitions that have moved away and await removal.
+  // Ignore partitions that this node no longer owns but has not deleted yet.
   const ring = new Ring(cluster.ring, node);
   return (rounds ?? []).filter(({ partition }) => ring.replicas(partition).includes(node));
 }

@@ -1,10 +1,11 @@
 /**
  * Checks the converged replicas against the client history: no acknowledged write is lost, no
  * superseded value reappears, and all siblings are concurrent. The check does not use version
- * vectors. A write supersedes the values that its client had read, transitively.
+ * vectors. Instead, a write supersedes the values that its client had read, and everything that
+ * those values superseded.
  */
 
-/** One write as its client saw it. Values are unique. */
+/** One write, as observed by the client. Every put writes a different value. */
 export interface ObservedWrite {
   readonly key: string;
   /** The written value, or undefined for a delete. */
@@ -22,15 +23,21 @@ export interface ObservedWrite {
   expiresAt?: number;
 }
 
-/** Whether any store applied the operation. Return true if that is unknown. */
+/**
+ * Returns whether any node applied the operation. An implementation must return true if it cannot
+ * tell.
+ */
 export type IsApplied = (operation: string) => boolean;
 
-/** The final state of a key at one owner. `versions` is canonical text, for comparison. */
+/**
+ * The final state of a key on one replica. `versions` is the version metadata as canonical text, so
+ * that replicas can be compared.
+ */
 export interface StoredKey {
   readonly values: readonly string[];
   /**
-   * Expired values that stay stored so that an older, unexpired sibling does not become the
-   * last-write-wins result.
+   * Expired values that are still stored to mask an older, unexpired sibling. Without them,
+   * last-write-wins would return the older sibling.
    */
   readonly masking?: readonly string[];
   readonly versions: string;
@@ -116,8 +123,8 @@ class KeyHistory {
   }
 
   /**
-   * Whether the value was not lost: it is still stored, has expired, was deleted, or was
-   * overwritten by another value that was not lost.
+   * Whether the final state explains what happened to the value. The value must be stored, expired,
+   * deleted or overwritten. An overwriting value must pass the same check.
    */
   #isAccountedFor(value: string): boolean {
     const known = this.#accountedFor.get(value);

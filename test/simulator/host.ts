@@ -1,6 +1,7 @@
 /**
- * A simulated machine. Its disk, clocks and node ID survive a crash; all other state belongs to one
- * incarnation. Startup opens the data directory as the server does, but without sockets.
+ * A simulated machine. Its disk, clocks and node ID survive a crash. All other state is lost with
+ * the process. A simulated node opens its data directory as the real server does, but opens no
+ * sockets.
  */
 
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
@@ -41,7 +42,7 @@ export interface Host {
   readonly slowdown: DiskSlowdown;
   image: HostImage;
   incarnation: SimIncarnation | undefined;
-  /** Queued events. Defined only while the process is frozen. */
+  /** Events that arrived while the process was frozen. Undefined if the process is not frozen. */
   backlog: (() => void)[] | undefined;
 }
 
@@ -82,8 +83,8 @@ export function newHost(id: NodeId, timeline: Timeline, newDisk: DiskFactory): H
 export type DiskFactory = (slowdown: DiskSlowdown) => MemoryDisk;
 
 /**
- * Creates disks on which a sync takes up to `diskMsMax`. The delay lets a power cut fall between a
- * write and its sync. With 0, syncs are instant.
+ * Returns a factory for simulated disks. Each sync takes up to `diskMsMax`, so a power cut can
+ * occur between a write and its sync. If `diskMsMax` is 0, syncs are instant.
  */
 export function createDiskFactory(
   timeline: Timeline,
@@ -159,7 +160,10 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   return { node, store, engine, engineClock, clock, pendingReplies: new Map() };
 }
 
-/** A core event before the driver adds the receiving node's time. */
+/**
+ * An event without its `now` timestamp. The driver adds the timestamp from the receiving node's
+ * clock.
+ */
 export type UntimedEvent = Event extends infer Each
   ? Each extends Event
     ? Omit<Each, "now">

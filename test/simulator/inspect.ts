@@ -58,8 +58,8 @@ function toStoredKey({ vector, dots, siblings }: Versions): StoredKey {
 }
 
 /**
- * Whether the sibling must stay stored after it expires. This is the case if an older sibling
- * outlives it, because the older sibling would otherwise become the last-write-wins result.
+ * Whether `sibling` must stay stored after it expires. It must stay if an older sibling expires
+ * later or never. Otherwise, last-write-wins would return that older sibling.
  */
 function isMasking(sibling: Sibling, siblings: readonly Sibling[]): boolean {
   const { expiresAt } = sibling;

@@ -1,7 +1,7 @@
 /**
- * Observes messages and store results to check the invariants that hold under any fault: a dot
- * identifies one write, and an epoch has one ring state. Also feeds `DurabilityChecker` and
- * `ReplyChecker`.
+ * Watches messages and store results to check two invariants that must hold under any fault. Each
+ * dot identifies only one write, and all nodes install the same ring for an epoch. The monitor also
+ * passes events to `DurabilityChecker` and `ReplyChecker`.
  */
 
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
@@ -69,7 +69,10 @@ export class InvariantMonitor {
     };
   }
 
-  /** Relaxes the durability and strict read checks after a disk is lost, rolled back or damaged. */
+  /**
+   * Called when a disk is lost, rolled back or damaged. Stops counting the copies on that disk, and
+   * disables the check for stale strict reads.
+   */
   onDiskLost(node: NodeId): void {
     this.durability.onDiskLost(node);
     this.replies.checksStrictReads = false;
@@ -82,7 +85,8 @@ export class InvariantMonitor {
     this.replies.onStoreResult(node, work, outcome);
     this.durability.onStoreResult(node, work, outcome);
     if (work.kind !== "drop-partition" || outcome.kind !== "durable") return;
-    // The node keeps the data if the partition was assigned to it again during the drop.
+    // If the ring reassigned the partition to this node while the node was dropping it, the node
+    // keeps the data.
     const { owners = [], moves = [] } = this.#rings.get(node) ?? {};
     const isPendingOwner = moves.some(({ partition, to }) => {
       return partition === work.partition && to.includes(node);
@@ -129,8 +133,8 @@ export class InvariantMonitor {
   }
 
   onRingInstalled(node: NodeId, state: RingState): void {
-    // Remove partitions that the node no longer holds from its rebuilding set, because the node
-    // will never report the end of those rebuilds.
+    // The node may have lost ownership of partitions that it was rebuilding. Stop tracking those
+    // rebuilds, because the node will never report them as finished.
     const isHeld = (partition: Partition): boolean =>
       state.owners[partition]?.includes(node) === true ||
       state.moves.some((move) => move.partition === partition && move.to.includes(node));

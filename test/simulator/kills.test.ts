@@ -1,6 +1,7 @@
 /**
- * Kills the sender, receiver or proposer at a sample of the steps of a ring change under load. The
- * change must resume or succeed on retry, without data loss. `npm run kills` covers every step.
+ * Kills a node during a ring change under load. The killed node is the sender or receiver of a
+ * message, or the Paxos proposer. The change must resume or succeed on retry, without data loss.
+ * This test samples the protocol steps; `npm run kills` covers every step.
  */
 import { expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
@@ -10,8 +11,8 @@ import { type Kill, type KillPoint, runRingChange } from "./kills/run.ts";
 const seed = Number(process.env["SEED"] ?? 1);
 
 /**
- * Picks one kill for each kind of protocol step. Successive kills vary the node that is killed, and
- * use the first, middle or last occurrence of their step in turn.
+ * Picks one kill for each kind of protocol step. The kills rotate through the participating nodes.
+ * They also rotate through the first, middle and last occurrence of a step.
  */
 function sampleKills(killPoints: readonly KillPoint[]): readonly Kill[] {
   const steps = [...new Set(killPoints.map(({ step }) => step))];

@@ -10,7 +10,7 @@ interface Hints {
   readonly hints: readonly { readonly holder: number; readonly target: number }[];
 }
 
-/** Starts a leave of node 4 and runs until all its partitions have moved. */
+/** Asks node 4 to leave the cluster, and runs until all its partitions have moved. */
 async function startLeave(): Promise<SimCluster> {
   const cluster = new SimCluster({ seed: 77, nodes: 4 });
   await cluster.start();
@@ -63,7 +63,8 @@ async function startAndGrow(seed: number) {
   const cluster = new SimCluster({ seed, nodes: 3, gcTuning, diskMsMax: 5 });
   await cluster.start();
   for (const name of names) await put(cluster, 1, name, `of ${name}`);
-  // Let tombstone GC finish on every partition. No writes follow, so no further round starts.
+  // Let tombstone GC finish on every partition. The test sends no more writes, so no further GC
+  // round starts.
   await cluster.run(20_000);
   const newcomer = await cluster.join(1);
   expect(await cluster.runUntil(() => cluster.isStable)).toBe(true);
@@ -95,7 +96,8 @@ test("a leave returns all data to a node that crashed while dropping the partiti
     const isDrop = effect.kind === "store" && effect.work.kind === "drop-partition";
     if (!isDrop || node === newcomer || victim !== undefined) return;
     victim = node;
-    // Crash in the middle of the drop. Each sync takes up to 5 ms.
+    // Crash the node while it is deleting the partition. After 4 ms the deletion is still running,
+    // because each sync takes up to 5 ms.
     cluster.timeline.after(4, () => cluster.crash(node));
   };
   expect(await cluster.runUntil(() => cluster.stopped.length > 0, 620_000)).toBe(true);

@@ -1,7 +1,7 @@
 /**
- * A seeded network that delays, drops, duplicates and reorders frames. Each fault has its own
- * random stream, advanced for every frame, so disabling one fault does not affect the others. Links
- * are cut per direction, which allows any partition topology.
+ * A simulated network that delays, drops, duplicates and reorders frames. Each kind of fault draws
+ * from its own seeded random stream for every frame, so disabling one kind does not affect the
+ * others. Each direction of a link can be cut separately, so tests can build any network partition.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
@@ -17,7 +17,8 @@ export interface NetworkConditions {
   readonly loss: number;
   readonly repeat: number;
   /**
-   * Probability of a duplicate that arrives seconds later, possibly after the receiver restarts.
+   * Probability that a frame is delivered again 0.5 to 10 s later. The receiver may have restarted
+   * by then.
    */
   readonly echo: number;
 }
@@ -42,8 +43,8 @@ const echoMsMax = 10_000;
 /** Maximum number of recent frames kept per sender, for redelivery by `replay`. */
 const recordedFramesMax = 48;
 /**
- * Maximum queueing delay at a throttled receiver. A frame that would wait longer is dropped, as by
- * a full queue.
+ * Maximum queueing delay at a throttled receiver. To simulate a full queue, the network drops any
+ * frame that would wait longer.
  */
 const queueMsMax = 4_000;
 
@@ -69,7 +70,10 @@ export class Network {
   crossDcConditions: NetworkConditions | undefined;
   readonly #timeline: Timeline;
   readonly #streams: Readonly<Record<"delay" | "loss" | "repeat" | "echo", Random>>;
-  /** The cut links, grouped by a tag that names the fault, so that each fault heals separately. */
+  /**
+   * The links that are currently cut, grouped by tag. Each fault uses its own tag, so it can be
+   * healed separately.
+   */
   readonly #cuts = new Map<string, Set<number>>();
   readonly #throttles = new Map<NodeId, Throttle>();
   readonly #recentFrames = new Map<NodeId, SentFrame[]>();
@@ -122,7 +126,7 @@ export class Network {
     }
   }
 
-  /** Restores the links that were cut with `tag`, or all links. */
+  /** Restores the links that were cut with `tag`. Without a tag, restores all links. */
   heal(tag?: string): void {
     if (tag === undefined) this.#cuts.clear();
     else this.#cuts.delete(tag);

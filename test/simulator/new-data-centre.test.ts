@@ -42,7 +42,8 @@ async function startAndAddDataCentre(
 test("a new data centre receives all data and then serves requests locally", async () => {
   const { cluster, east } = await startAndAddDataCentre(41);
   const [first = 0, second = 0] = east;
-  // During the transfer, the new nodes must read remotely instead of reporting keys as missing.
+  // Until the new nodes have their data, they must read from the old data centre. They must not
+  // report keys as missing.
   for (const key of keys.slice(0, 20)) {
     const { values, context, degraded } = await get(cluster, first, key);
     expect([values, degraded], key).toEqual([["before"], false]);
@@ -76,7 +77,7 @@ test("decommissioning a data centre loses no write", async () => {
   const { cluster, east } = await startAndAddDataCentre(42);
   const [first = 0] = east;
   await waitForTransfers(cluster, first);
-  // Acknowledge writes in the old data centre that the new one has not received.
+  // Disconnect the data centres, so that the next acknowledged writes exist only in the old one.
   cluster.network.partition([1, 2, 3], east);
   await cluster.run(6_000);
   for (const key of keys.slice(0, 10)) {

@@ -20,7 +20,7 @@ export class Operator {
     this.lossBudget = lossBudget;
   }
 
-  /** An unfinished join, to be retried before any new one. */
+  /** A join that has not succeeded yet. It must be retried before another node joins. */
   get pendingJoin(): NodeLocation | undefined {
     for (const [address, dc] of this.#pendingJoins) return { address, dc };
     return undefined;
@@ -47,7 +47,7 @@ export class Operator {
     }
   }
 
-  /** Destroys the node and its disk, and queues a join at the same address. */
+  /** Destroys the node and its disk. A replacement node will later join at the same address. */
   replace(cluster: SimCluster, node: NodeId): void {
     const member = cluster.ring.members.find(({ id }) => id === node);
     cluster.destroy(node);
@@ -101,9 +101,9 @@ export class Operator {
         const proposers = votersOf(cluster.ring).filter((voter) => cluster.serving.includes(voter));
         await cluster.admin(proposers[0] ?? 1, "remove", { node: id });
       } catch (error) {
-        // Force the ring if a run that allows data loss has no quorum. A node that lost its Paxos
-        // votes must recover them from all other voters, which is impossible if a voter is
-        // destroyed.
+        // In a run that allows data loss, the cluster may lose its Paxos quorum permanently, so use
+        // `ring force`. A node that lost its votes must recover them from all other voters, which
+        // is impossible if one voter is destroyed.
         if (!this.lossBudget.allowsDataLoss || !reasonOf(error).includes("QUORUM_UNAVAILABLE"))
           throw error;
         await this.#forceRing(cluster);

@@ -1,4 +1,7 @@
-/** The switch to protocol 2, and the writes that it enables, in a simulated cluster. */
+/**
+ * Tests the upgrade of a simulated cluster to protocol version 2. Also tests puts with several
+ * siblings, which require that version.
+ */
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
 import { SimCluster } from "./cluster.ts";

@@ -44,7 +44,10 @@ export async function checkQuiescence(cluster: SimCluster): Promise<string[]> {
   return reasons;
 }
 
-/** Reports unfinished moves and missing, duplicate or departed owners. */
+/**
+ * Checks a ring. Reports unfinished moves, partitions with too few owners, duplicate owners, and
+ * owners that have left the cluster.
+ */
 export function findRingViolations({ owners, members, moves, n }: RingState): string[] {
   const violations: string[] = [];
   if (moves.length > 0) violations.push(`${moves.length} partitions have yet to move`);
@@ -75,7 +78,10 @@ async function checkHints(cluster: SimCluster, id: NodeId): Promise<string[]> {
     .map(({ target, keys }) => `node ${id} keeps ${keys} hints for ${target}`);
 }
 
-/** Checks the Merkle trees of the node's replicas, and that it stores no other partitions. */
+/**
+ * Checks that each of the node's Merkle trees matches its stored data. Also checks that the node
+ * has no data for partitions that it does not own.
+ */
 async function checkPartitions(
   cluster: SimCluster,
   id: NodeId,

@@ -16,7 +16,7 @@ import type { DurabilityChecker, TrackedWrite } from "./durability-checker.ts";
 
 interface Attempts {
   sent: number;
-  /** Attempts that failed with `applied: "no"`. */
+  /** Number of attempts that the cluster refused with `applied: "no"`. */
   refused: number;
   appliedBy: NodeId | undefined;
 }
@@ -78,8 +78,8 @@ export class ReplyChecker {
   }
 
   /**
-   * Violations for writes that were reported as not applied, but that a store applied. Read this at
-   * the end of a run, because a store may apply a write after the reply.
+   * One violation for each write that was applied although the client received `applied: "no"`.
+   * Check this at the end of a run, because a node may apply a write after the reply.
    */
   get falseRejections(): readonly string[] {
     return [...this.#attempts].flatMap(([name, { sent, refused, appliedBy }]) =>
@@ -147,7 +147,10 @@ export class ReplyChecker {
     if (command.strict) this.#strictWrites.set(`${toMapKey(key)}=${text}`, node);
   }
 
-  /** Strict writes of the key that were already acknowledged in the data centre of `node`. */
+  /**
+   * Returns the writes that a strict read must see: all acknowledged strict writes to the same key
+   * in the same data centre.
+   */
   #priorStrictWrites(node: NodeId, command: Command): readonly TrackedWrite[] {
     if (command.kind !== "get" || !command.strict) return [];
     const all = this.#durability.acknowledgedWrites(command.key);

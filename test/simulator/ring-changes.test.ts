@@ -25,7 +25,10 @@ function spreadOf({ owners, members }: RingState): number {
   return Math.max(...owned) - Math.min(...owned);
 }
 
-/** Keys that nodes own after the change and did not own before. */
+/**
+ * Returns the minimum number of key copies that a ring change must transfer. Each key counts once
+ * for each new owner.
+ */
 function movedKeys(before: RingState, after: RingState, names: readonly string[]): number {
   const [oldRing, newRing] = [new Ring(before, 0), new Ring(after, 0)];
   return names.reduce((sum, name) => {
@@ -178,7 +181,7 @@ describe("a permanently lost node", () => {
     const id = await cluster.join(1, { address: "n2:7400" });
     await cluster.run(30_000);
     expect(cluster.isStable).toBe(true);
-    // The lost node restarts and learns that it is fenced off.
+    // The lost node restarts and learns that `ring force` removed it from the cluster.
     await cluster.restart(2);
     await cluster.run(10_000);
     expect(cluster.ringOf(2).members.find((member) => member.id === 2)?.state).toBe("left");

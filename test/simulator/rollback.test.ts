@@ -1,4 +1,7 @@
-/** A node restarts from an old copy of its data directory and detects that through its peers. */
+/**
+ * Tests rollback detection. A node restarts from an old copy of its data directory, and learns from
+ * its peers that the copy is outdated.
+ */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { SimCluster } from "./cluster.ts";
@@ -38,7 +41,8 @@ function hasDetectedRollback(cluster: SimCluster, id: NodeId): boolean {
 }
 
 /**
- * Returns a cluster in which the `old` nodes are stopped and rolled back to before a ring change.
+ * Starts a cluster and makes a ring change. Then stops the nodes in `old` and restores their disks
+ * to the state before that change.
  */
 async function startAndRollBack(seed: number, old: readonly NodeId[]): Promise<SimCluster> {
   const cluster = new SimCluster({ seed, nodes: 3 });

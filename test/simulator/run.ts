@@ -17,7 +17,10 @@ import { SimClient } from "./workload.ts";
 
 export interface RunOptions {
   readonly seed: number;
-  /** Nodes in a single data centre. Default: 5, or two data centres of 3 for every third seed. */
+  /**
+   * Number of nodes, all in one data centre. Default: 5, except that every third seed uses two data
+   * centres with 3 nodes each.
+   */
   readonly nodes?: number | undefined;
   /** Duration of the fault phase. */
   readonly seconds?: number | undefined;
@@ -38,7 +41,7 @@ export interface SimResult {
   readonly injected: readonly string[];
   /** Whether the run may destroy all acknowledged copies of a write. */
   readonly allowsDataLoss: boolean;
-  /** Duration of the convergence phase. */
+  /** Time that the replicas took to converge, or undefined if they did not converge. */
   readonly convergedMs: number | undefined;
   /** The fault log and final ring state, as text. */
   readonly report: string;

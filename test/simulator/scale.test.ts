@@ -13,7 +13,7 @@ import { get, ownersOf, put } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 240 }, (_, i) => `key ${i}`);
 
-/** Size of a hedged read plus its reply with the full record. */
+/** Total bytes of a hedged read request and its reply. The reply contains the full record. */
 const hedgeBytes = 167;
 
 async function startCluster(nodes: number, conditions = healthyNetwork): Promise<SimCluster> {
@@ -119,7 +119,7 @@ test("request cost and gossip per node do not grow with cluster size", async () 
   }
   const unhedgedMessages = { put: 6, get: 4 };
   for (const kind of ["put", "get"] as const) {
-    // Subtract hedged reads, which occur at random.
+    // Subtract the bytes of hedged reads, because their number varies at random.
     const [small = 0, large = 0] = costs.map((cost) => {
       return cost[kind].bytes - (hedgeBytes * (cost[kind].messages - unhedgedMessages[kind])) / 2;
     });

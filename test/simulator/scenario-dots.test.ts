@@ -1,6 +1,6 @@
 /**
- * A node that lost state never reuses a dot. Replicas would treat two writes with the same dot as
- * one, and lose an acknowledged write.
+ * Tests that a node never reuses a dot after losing data. If two writes had the same dot, replicas
+ * would treat them as one write and lose the other.
  */
 import { expect, test } from "vitest";
 import { SimCluster } from "./cluster.ts";

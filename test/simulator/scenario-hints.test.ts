@@ -1,4 +1,4 @@
-/** Hints are delivered even if their holder or target crashes or freezes. */
+/** Tests that hints are delivered even if the sending or receiving node crashes or freezes. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { SimCluster } from "./cluster.ts";
@@ -44,7 +44,8 @@ test("a restarted node delivers its hints to a target that is already up", async
 });
 
 /**
- * Crashes the victim before the nth handoff message. Returns false if there were fewer messages.
+ * Crashes the sender or the receiver of hints just before the nth hinted handoff message. Returns
+ * false if the handoff needed fewer messages.
  */
 async function crashDuringHandoff(victim: "holder" | "target", nth: number): Promise<boolean> {
   const cluster = new SimCluster({ seed: 412, nodes: 4, partitions: 8, diskMsMax: 3 });
@@ -88,7 +89,7 @@ test("a node frozen for two minutes loses no hint and sends no late acknowledgem
   await cluster.run(6_000);
   expect(await put(cluster, first, "a", "kept")).toMatchObject({ kind: "stored" });
   const [holder = 0] = hintHoldersFor(cluster, absent).filter((node) => node !== first);
-  // Freeze the holder while it has a pending request.
+  // Freeze the node that holds the hint while it is coordinating another write.
   const pending = put(cluster, holder, "b", "late");
   cluster.freeze(holder);
   const result = await pending;

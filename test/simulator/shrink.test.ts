@@ -6,7 +6,10 @@ import { shrink, type Trial } from "./shrink.ts";
 
 const all = Array.from({ length: 40 }, (_, i) => `${i % 2 === 0 ? "crash" : "cut"} ${i}`);
 
-/** A fake run that fails if it has all `needed` faults and at least `nodesMin` nodes. */
+/**
+ * Returns a fake simulator. A run fails if it injects all faults in `needed` and has at least
+ * `nodesMin` nodes.
+ */
 function failsWith(needed: readonly string[], nodesMin: number) {
   return async (options: RunOptions): Promise<Trial> => {
     const { script = all, without = [], nodes = 5 } = options;

@@ -110,7 +110,10 @@ function kindOf(fault: string): string {
   return fault.replace(/ \d+$/, "");
 }
 
-/** Strips keys, values and numbers from a violation, so that failures compare across runs. */
+/**
+ * Removes keys, values and numbers from a violation message, so that the same failure can be
+ * recognized in different runs.
+ */
 function failureSignature(violation: string): string {
   const [line = ""] = violation.split("\n");
   return line

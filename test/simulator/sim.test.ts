@@ -1,4 +1,7 @@
-/** Random simulator runs. Every tenth seed runs twice. SEED and SEEDS select other seeds. */
+/**
+ * Randomized simulator runs. Every tenth seed runs twice, to check determinism. The environment
+ * variables SEED and SEEDS set the first seed and the number of seeds.
+ */
 import { describe, expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
 import { reproCommand } from "./reproduce.ts";

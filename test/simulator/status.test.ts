@@ -38,7 +38,8 @@ test("status reports rootsAgree once each partition has matched in some poll", a
   }
   expect(found).toMatchObject({ rootsAgree: true, differing: [] });
   expect(polls).toBeGreaterThan(0);
-  // Poll results from an older epoch are discarded.
+  // The `status` command must ignore an earlier poll result if that result is from an older ring
+  // epoch.
   const stale = { epoch: found.epoch - 1, differing: [] };
   expect(await poll(stale)).toMatchObject({ rootsAgree: false });
 });

@@ -1,4 +1,7 @@
-/** Strict reads and writes while partitions move, including at nodes with an outdated ring. */
+/**
+ * Tests strict reads and writes while partitions move. Some tests use a coordinator that has an
+ * outdated ring.
+ */
 import { assert, describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
@@ -72,7 +75,10 @@ test.each([
 });
 
 describe("a coordinator that missed the whole move", () => {
-  /** Moves a partition away from node 2, then connects node 2 to one remaining owner only. */
+  /**
+   * Moves a partition away from node 2 without telling node 2. Afterwards, node 2 can reach only
+   * one node, which still owns the partition.
+   */
   async function missMove() {
     const cluster = new SimCluster({ seed: 2, nodes: 6, partitions });
     await cluster.start();

@@ -41,7 +41,8 @@ async function readAndMaybeWrite(
 
 /** Starts five nodes and four clients that send strict requests for 20 s. */
 async function startWorkload(runSeed: number) {
-  // Disable tombstone GC. It strips dots from contexts, which would look like missed writes.
+  // Disable tombstone GC. GC removes dots from causal contexts, so the checker would wrongly report
+  // that reads missed writes.
   const gcTuning = { intervalMs: 1e9 };
   const cluster = new SimCluster({ seed: runSeed, nodes: 5, diskMsMax: 3, gcTuning });
   await cluster.start();

@@ -34,7 +34,7 @@ export interface BlockFault {
 export interface SweepResult {
   /** The node refused to start. */
   readonly isRefused: boolean;
-  /** The node started and marked a replica as rebuilding. */
+  /** The node started and reported the damage by marking a replica as rebuilding. */
   readonly isReported: boolean;
   readonly violations: readonly string[];
 }
@@ -156,7 +156,10 @@ export class CorruptionSweep {
     }
   }
 
-  /** Starts the victim and returns the error, if any. A second attempt must fail the same way. */
+  /**
+   * Starts the corrupted node and returns the startup error, if any. After a failure, checks that a
+   * second start fails with the same error.
+   */
   async #startVictim(): Promise<unknown> {
     const tryStart = async (): Promise<unknown> => {
       try {
@@ -200,7 +203,10 @@ export class CorruptionSweep {
     return new EngineClock(this.#cluster.timeline, this.#cluster.clockOf(id));
   }
 
-  /** Advances virtual time until `work` settles, because the engine sleeps on the timeline. */
+  /**
+   * Advances virtual time until the promise `work` settles. The engine's timers fire only when
+   * virtual time advances.
+   */
   async #runToCompletion(work: Promise<unknown>): Promise<void> {
     let isDone = false;
     const end = (): void => {
@@ -260,7 +266,10 @@ export class CorruptionSweep {
     return violations;
   }
 
-  /** Finds wrong values and unreported data loss on the victim. */
+  /**
+   * Checks the corrupted node's store. It must hold no wrong value, and it may lack a key only if
+   * the node reported the damage.
+   */
   async #checkVictim(isReported: boolean): Promise<string[]> {
     const violations: string[] = [];
     if (!this.#cluster.live.includes(victim)) return violations;
@@ -282,7 +291,10 @@ export class CorruptionSweep {
   }
 }
 
-/** The blocks up to the last nonzero byte, plus one block of preallocated space. */
+/**
+ * Returns the numbers of the file's blocks up to its last nonzero byte, plus one block of
+ * preallocated space.
+ */
 function usedBlocks(disk: MemoryDisk, path: string): readonly number[] {
   const bytes = disk.bytesOf(path);
   const used = bytes.findLastIndex((byte) => byte !== 0) + 1;

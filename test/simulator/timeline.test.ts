@@ -1,4 +1,7 @@
-/** The order of events and microtasks in both modes of `Timeline`. */
+/**
+ * Tests the order in which `Timeline` runs events and microtasks. Each test runs with inline
+ * microtask draining and with the real event loop.
+ */
 import { describe, expect, test } from "vitest";
 import { Timeline } from "./timeline.ts";
 

@@ -1,9 +1,10 @@
 /**
- * A discrete-event scheduler. Events run in order of virtual time, then insertion. Microtasks are
- * drained after each event, except after the synchronous events that dominate an idle cluster.
+ * A discrete-event scheduler. Events run in order of virtual time, and ties run in insertion order.
+ * The scheduler drains the microtask queue after each event. For speed, it skips this step for
+ * events scheduled with `afterSync`, which are most of the events in an idle cluster.
  *
- * Draining uses `process._tickCallback`. Without it, the scheduler yields to the real event loop,
- * which is many times slower. timeline.test.ts covers both modes.
+ * Draining uses `process._tickCallback`. If that function is missing, the scheduler yields to the
+ * real event loop, which is many times slower. timeline.test.ts covers both modes.
  */
 
 type DrainMicrotasks = () => void;

@@ -37,7 +37,10 @@ const gcTuning = {
   looseAgainMs: 300,
   skewMs: 500,
 };
-/** Half of the values have a TTL, short enough that most expire during the fault phase. */
+/**
+ * Picks the TTL of a write. Half of the writes get none. The other TTLs are short, so most of those
+ * values expire during the fault phase.
+ */
 const ttlMsOf = (random: Random): number => [0, 0, 0, 500, 3_000, 10_000][random.below(6)] ?? 0;
 
 /** Rolls back the disk of one node by a few seconds, once per run. */
@@ -86,7 +89,10 @@ function startClients(cluster: SimCluster, seed: number, history: ObservedWrite[
   });
 }
 
-/** Makes a fault four times rarer. Frequent ring changes would block GC, which waits for moves. */
+/**
+ * Makes a fault occur a quarter as often. This is used for ring changes, because tombstone GC
+ * cannot run while partitions move.
+ */
 function rare(kind: SimFaultKind): SimFaultKind {
   return { ...kind, everyMs: 4 * kind.everyMs };
 }

@@ -13,7 +13,9 @@ import { convergedValues, get, ownersOf, put } from "./scenario-steps.ts";
 const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const keys = Array.from({ length: 24 }, (_, i) => `key ${i}`);
 
-/** Counts the keys with collectable version metadata on all live nodes. */
+/**
+ * Counts the keys that still have version metadata for GC to remove, summed over all live nodes.
+ */
 async function countCollectable(cluster: SimCluster): Promise<number> {
   let reapable = 0;
   for (const id of cluster.live) {

@@ -1,6 +1,7 @@
 /**
- * A SHA-256 hash of every frame and notice in a run, with times and node IDs. Different hashes for
- * one seed reveal nondeterminism. The last trace lines can be kept for `--until-event`.
+ * Computes one SHA-256 hash over all network frames and node notices in a run, including their
+ * times and node IDs. If two runs with the same seed have different hashes, the simulation is not
+ * deterministic. For `--until-event`, the trace also keeps its last lines as text.
  */
 import { createHash } from "node:crypto";
 import type { NodeId } from "../../src/core/base/ids.ts";

@@ -38,7 +38,10 @@ const avoidMs = 2_000;
 export class SimClient {
   readonly #options: SimClientOptions;
   readonly #avoidUntil = new Map<NodeId, number>();
-  /** An index of `history` by value, extended on each read. */
+  /**
+   * The writes in `history`, indexed by value. New writes are added to the index when a read is
+   * checked.
+   */
   readonly #writesByValue = new Map<string, ObservedWrite[]>();
   #indexedCount = 0;
   #writes = 0;
@@ -111,7 +114,10 @@ export class SimClient {
     }
   }
 
-  /** Overwrites the values in `seen`, or writes blindly if it is undefined. */
+  /**
+   * Writes a new value that supersedes the values in `seen`. If `seen` is undefined, writes without
+   * a causal context.
+   */
   async write(key: string, seen: ReadResult | undefined): Promise<ObservedWrite> {
     const value = `${this.#options.name}.${++this.#writes}`;
     return this.#put(key, value, seen);
@@ -157,8 +163,8 @@ export class SimClient {
         this.violations.push(`${key}: ${value} was acknowledged with ${result.acks} copies`);
       }
     }
-    // A rejection is definite only without retries, because an earlier attempt may have been
-    // applied.
+    // Mark the write as failed only if it had a single attempt. After a retry, an earlier attempt
+    // may have been applied.
     else if (result?.kind === "failed" && result.applied === "no" && attempts === 1) {
       write.outcome = "failed";
     }

@@ -1,4 +1,7 @@
-/** A fast path for `toEqual` on equal byte arrays, which Vitest compares one element at a time. */
+/**
+ * Speeds up `toEqual` for byte arrays that are equal. By default, Vitest compares them one element
+ * at a time.
+ */
 import { expect } from "vitest";
 
 expect.addEqualityTesters([

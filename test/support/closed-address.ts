@@ -1,7 +1,10 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 
-/** The address of a server that this test started and stopped, so connections are refused. */
+/**
+ * Returns a local address that refuses connections. Obtains the port by starting a server and
+ * stopping it again.
+ */
 export async function closedAddress(): Promise<string> {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");

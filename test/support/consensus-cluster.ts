@@ -1,7 +1,7 @@
 /**
- * Runs epoch consensus on a simulated network and disks. Messages are dropped, duplicated and
- * reordered, and a crash loses unfinished saves. Checks that all installed rings and durable votes
- * agree on one ring per epoch.
+ * Runs the Paxos protocol for ring changes on a simulated network and simulated disks. The network
+ * drops, duplicates and reorders messages, and a crash loses unfinished disk writes. The harness
+ * checks that only one ring is decided for each epoch.
  */
 
 import type { Failed } from "../../src/core/base/failure.ts";
@@ -50,7 +50,7 @@ interface ConsensusNode {
   state: RingState;
   epochs: Epochs | undefined;
   incarnation: number;
-  /** Completion time of the last queued save. Saves complete in order. */
+  /** Time at which the last queued disk write completes. Disk writes complete in order. */
   savedUntil: number;
 }
 
@@ -61,7 +61,7 @@ export interface ConsensusClusterOptions {
   readonly repeat?: number;
   readonly delayMsMax?: number;
   readonly saveMsMax?: number;
-  /** Whether to start a node for each member that an epoch adds. Default: true. */
+  /** Whether to start a node automatically when a ring change adds a member. Default: true. */
   readonly startsNewMembers?: boolean;
 }
 

@@ -11,7 +11,7 @@ import { type Contents, type LogRecord, type Sample, sortedPairs } from "./corru
 import { directory, openFrozen } from "./frozen-env.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";
 
-/** Corrupted replacement contents for one file of a sample. */
+/** The corrupted contents of one file in a sample database. */
 export interface Corruption {
   readonly file: string;
   readonly bytes: Uint8Array;
@@ -76,9 +76,9 @@ async function verify(
 }
 
 /**
- * Returns the database contents that are acceptable after recovery. The complete contents always
- * are. The state before a corrupted WAL record is also acceptable if recovery cannot tell that
- * record from a torn final write.
+ * Returns the acceptable database contents after recovery. The complete contents are always
+ * acceptable. If a corrupted WAL record looks like a torn final write, the contents before that
+ * record are also acceptable.
  */
 function allowedContents(
   sample: Sample,
@@ -188,8 +188,8 @@ function checkError(what: string, error: unknown): readonly string[] {
 }
 
 /**
- * Whether an error location is usable: it must have the base name of a database file, and an offset
- * unless the file is missing.
+ * Whether an error identifies where the corruption is. The error must give the base name of a
+ * database file. It must also give an offset, unless the file is missing.
  */
 function isValidLocation(file: string, offset: number | undefined, what: string): boolean {
   const { kind } = parseFileName(file);

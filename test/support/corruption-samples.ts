@@ -1,6 +1,7 @@
 /**
- * Small databases for corruption tests, either closed cleanly or killed. Each contains every file
- * type and records its contents after every write.
+ * Builds small sample databases for corruption tests. A sample is either closed cleanly or left as
+ * after a process kill. Together, the samples contain every type of database file. Each sample also
+ * lists the expected keys and values after every write.
  */
 import { compare } from "../../native-free-engine/base/bytes.ts";
 import { type FileKind, parseFileName } from "../../native-free-engine/base/file-names.ts";
@@ -15,7 +16,7 @@ import {
 import { BlockableWorkers, directory, openFrozen } from "./frozen-env.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
 
-/** ASCII keys and values. */
+/** The keys and values of a database, as ASCII strings. */
 export type Contents = ReadonlyMap<string, string>;
 
 export interface Sample {
@@ -71,7 +72,10 @@ export async function buildSample(shape: SampleShape): Promise<Sample> {
   return { name: shape.name, disk: image, states, keys, isClosed: shape.closes };
 }
 
-/** Writes tables on two levels, covering all codecs, multiple versions, tombstones and TTLs. */
+/**
+ * Writes SSTables on two levels. The tables use all compression codecs, and contain overwritten
+ * keys, tombstones and values with a TTL.
+ */
 async function writeTables(writer: RecordingWriter, engine: LsmEngine): Promise<void> {
   for (let i = 0; i < 12; i++) await writer.put(`deep/${i}`, `${"lorem ipsum ".repeat(4)}${i}`);
   await engine.compact();
@@ -88,7 +92,7 @@ async function writeTables(writer: RecordingWriter, engine: LsmEngine): Promise<
   await snapshot.close();
 }
 
-/** Writes several WAL files with multiple records each, including one batch. */
+/** Writes several WAL files, each with several records. One of the records is a batch. */
 async function writeLogs(writer: RecordingWriter): Promise<void> {
   for (let i = 0; i < 14; i++) await writer.put(`log/${i}`, `${"x".repeat(60)}${i}`);
   await writer.delete("log/1");

@@ -1,9 +1,10 @@
 /**
- * Checks crash recovery: the database must open and contain a prefix of the issued writes that
- * includes every write guaranteed to survive.
+ * Checks crash recovery. The database must open and contain a prefix of the issued writes. That
+ * prefix must include every write that was guaranteed to survive.
  *
- * Recovery is deterministic, and many crash points leave identical disks. Recovered contents are
- * therefore cached by disk digest, then checked against the bounds of each crash point.
+ * Recovery is deterministic, and many crash points leave identical disks. The checker therefore
+ * caches the recovered contents by disk digest. It still checks the number of recovered writes for
+ * each crash point.
  */
 
 import { checksum, loadHash } from "../../native-free-engine/base/hash.ts";
@@ -45,8 +46,8 @@ interface Recovered {
 const recoveryCache = new WeakMap<Setup, Map<string, Recovered>>();
 
 /**
- * Only every 16th recovered disk is compacted and read again. Compacting all of them takes three
- * quarters of the test time.
+ * The checker compacts and rereads only one in 16 recovered databases. Compacting all of them would
+ * take three quarters of the test time.
  */
 const compactionStride = 16;
 const noCompactionLimits: LevelLimits = {
@@ -96,13 +97,17 @@ export async function checkRecoveryWithCheckpoint(
   }
 }
 
-/** Returns how many writes may be recovered after a power failure: at least all durable writes. */
+/**
+ * Returns the allowed range for the number of writes recovered after a power failure. All durable
+ * writes must survive.
+ */
 export function afterPowerCut(counts: WriteCounts): Bounds {
   return { from: counts.durable, to: counts.issued };
 }
 
 /**
- * Returns how many writes may be recovered after a process kill: at least all acknowledged writes.
+ * Returns the allowed range for the number of writes recovered after a process kill. All
+ * acknowledged writes must survive.
  */
 export function afterKill(counts: WriteCounts): Bounds {
   return { from: counts.acked, to: counts.issued };

@@ -1,6 +1,7 @@
 /**
- * Seeded workloads for crash and I/O error tests. Tiny limits make WAL rotation, flush, compaction,
- * manifest rollover, checkpoint, close and reopen all occur within a few hundred disk operations.
+ * Seeded workloads for crash and I/O error tests. The engine's size limits are tiny, so a script
+ * needs only a few hundred disk operations. It covers WAL rotation, flush, compaction, manifest
+ * rollover, checkpoint, close and reopen.
  */
 import type { Durability } from "../../native-free-engine/api.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
@@ -11,7 +12,10 @@ export interface Script {
   readonly name: string;
   readonly seed: number;
   readonly setup: Setup;
-  /** Defers asynchronous disk calls to the next event-loop turn instead of a microtask. */
+  /**
+   * If true, asynchronous disk calls run on the next event-loop turn. Otherwise they run in a
+   * microtask.
+   */
   readonly slowCalls: boolean;
   run(driver: ScriptDriver): Promise<void>;
 }

@@ -1,7 +1,7 @@
 /**
  * Generates the disk states that a power failure can leave. The disk is cloned before each
- * operation, and `MemoryDisk.crash` derives several states from each clone. To bound memory, a long
- * script is run once per window of operations.
+ * operation, and `MemoryDisk.crash` derives several states from each clone. To limit memory use, a
+ * long script runs several times, and each run clones the disk for a different range of operations.
  */
 import { appendFileSync } from "node:fs";
 import type { CrashOptions, MemoryDisk } from "./memory-disk/disk.ts";
@@ -10,7 +10,10 @@ import { sized } from "./test-size.ts";
 
 /** A clone of the disk before an operation, with caller-defined state in `extra`. */
 export interface CrashPoint<T> {
-  /** 1-based operation number. The end of the run is the operation count plus 1. */
+  /**
+   * Number of the disk operation, starting at 1. The crash point after the last operation gets the
+   * next number.
+   */
   readonly operation: number;
   readonly disk: MemoryDisk;
   readonly extra: T;
@@ -75,9 +78,9 @@ export interface CrashState {
 }
 
 /**
- * Yields the disk states after a crash at `point`, in which none, all or a random half of the
- * unsynced data survives. `coins` is the number of random states. If the operation is a write, also
- * yields two states with that write torn.
+ * Yields possible disk states after a crash at `point`. One state keeps no unsynced data, and one
+ * keeps all of it. Another `options.coins` states each keep a random half. If the next operation is
+ * a write, two more states contain a torn version of that write.
  */
 export function* crashStatesAt(
   point: CrashPoint<unknown>,
@@ -132,21 +135,23 @@ export function countState({ isNew } = { isNew: true }): void {
 }
 
 /**
- * Returns the minimum number of crash states that a test file must check. `states` is the file's
- * share of the 20,000 states in `npm run test:long`; short runs need a twentieth of that. With
- * another CRASH_SEED the minimum is 1, because scripts may be shorter.
+ * Returns the minimum number of crash states that a test file must check. `npm run test:long`
+ * checks 20,000 states in total, and `states` is this file's share. Short runs need a twentieth of
+ * `states`. If CRASH_SEED is not the default, the minimum is 1, because the scripts may be shorter.
  */
 export function requiredStates(states: number): number {
   return firstSeed === 1 ? states / sized({ short: 20, long: 1 }) : 1;
 }
 
-/** Workload multiplier for campaigns, relative to `npm run test:long`. */
+/**
+ * Multiplies the size of the crash tests, relative to `npm run test:long`. Set with CRASH_SCALE.
+ */
 export const scale = Math.max(1, Number(process.env["CRASH_SCALE"] ?? 1));
 
 /** Timeout of one crash test, sized for a busy machine. */
 export const crashTestTimeoutMs = 300_000 * scale;
 
-/** The first script seed. Campaigns set it through CRASH_SEED. */
+/** Random seed of the first generated script. Set with CRASH_SEED. */
 export const firstSeed = Number(process.env["CRASH_SEED"] ?? 1);
 
 /** Prints the number of checked states and appends it to the CRASH_TALLY file, if set. */

@@ -76,8 +76,9 @@ export async function recoveredCount(engine, { acknowledged, issued }) {
     const difference = firstDifference(state, found);
     if (difference === undefined) break;
     const next = operationAt(count);
-    // `count` comes from the operation indexes in the stored values, which deletes do not leave
-    // behind. If the next operation is a delete, apply it and compare again.
+    // `count` was derived from the operation indexes in the stored values. A delete stores no
+    // value, so `count` may be too low. If the next operation is a delete, apply it and compare
+    // again.
     if (next[0].type !== "del" || count >= issued) {
       const counts = `${acknowledged} acknowledged, ${issued} issued, newest ${newest}`;
       throw new Error(`not a prefix: ${counts}; ${difference}`);

@@ -2,8 +2,9 @@
 import { readFileSync } from "node:fs";
 
 /**
- * Concatenates the bytes of all code blocks called `name`. A hex line starts with its offset; a `*`
- * line repeats the previous byte up to the next offset. JSON blocks are minified.
+ * Returns the concatenated bytes of all code blocks labelled `name` in a Markdown file. In a hex
+ * block, each line starts with its offset, and a `*` line repeats the previous byte up to the next
+ * offset. A JSON block is minified first.
  */
 export function bytesInPage(name: string, path = "docs/formats/engine.md"): Uint8Array {
   const bytes: number[] = [];

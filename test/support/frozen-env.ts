@@ -14,7 +14,10 @@ export const directory = "/db";
 export const now = 1_700_000_000_000;
 export const hashSeed = 7;
 
-/** Time never advances. Sleeps under 1 s take one event-loop turn; longer sleeps never finish. */
+/**
+ * A clock that never advances. A sleep shorter than 1 s finishes on the next event-loop turn. A
+ * longer sleep never finishes.
+ */
 export const frozenClock: Clock = {
   now: () => now,
   elapsed: () => 0,

@@ -1,6 +1,6 @@
 /**
- * Mutates real files and recomputes their checksums, so that fuzzing reaches the parsers behind
- * checksum verification.
+ * Mutates valid database files for fuzz tests. Recomputes the checksums afterwards, so that the
+ * mutated bytes pass verification and reach the parsers.
  */
 import { readU32, readU64, writeU32 } from "../../native-free-engine/base/bytes.ts";
 import { checksum, hash32, locationSeed } from "../../native-free-engine/base/hash.ts";
@@ -12,8 +12,8 @@ import { pick } from "./random.ts";
 const boundaryValues = [0, 1, 2, 7, 8, 0x7f, 0x80, 0xff, 0xffff, 0x10000, 0x7fffffff, 0xffffffff];
 
 /**
- * Applies 1 to 4 mutations: bit flip, random byte, boundary value, copied or zeroed range,
- * truncation or adjusted integer.
+ * Applies 1 to 4 random mutations. A mutation flips a bit, writes a random byte or a boundary
+ * value, copies or zeroes a range, truncates the data, or adjusts an integer.
  */
 export function mutate(random: () => number, original: Uint8Array): Uint8Array {
   let bytes = original.slice();
@@ -49,7 +49,10 @@ export function mutate(random: () => number, original: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Recomputes the checksums of a WAL or manifest header and of every reachable record. */
+/**
+ * Recomputes the checksums in a WAL or manifest file: first the file header, then each record.
+ * Stops at a record that extends past the end of the file.
+ */
 export function fixRecordChecksums(bytes: Uint8Array, number: number): void {
   if (bytes.length < fileHeaderBytes) return;
   writeU32(bytes, 60, hash32(bytes, 0, 60, number));
@@ -78,7 +81,10 @@ export function fixMetadataChecksums(bytes: Uint8Array, number: number): void {
   writeU32(bytes, footerAt + 76, checksum(bytes, footerAt, 76, seed));
 }
 
-/** True for FORMAT_TOO_NEW, or CORRUPTION with a file name. */
+/**
+ * Whether the error is an acceptable result for a malformed file: either FORMAT_TOO_NEW, or a
+ * CORRUPTION error that names the file.
+ */
 export function isFormatError(error: unknown): boolean {
   if (!(error instanceof EngineError)) return false;
   if (error.code === "FORMAT_TOO_NEW") return true;

@@ -1,6 +1,7 @@
 /**
- * Connects the nodes of the tombstone GC model, each running a real `TombstoneGc`. Simulates
- * anti-entropy, hinted handoff and a network that drops, duplicates and reorders messages.
+ * The simulated cluster of the tombstone GC model test. Each node runs the real `TombstoneGc`.
+ * Anti-entropy, hinted handoff and the network are simulated. The network drops, duplicates and
+ * reorders messages.
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -58,7 +59,10 @@ export class GcCluster {
   readonly #deps: GcClusterDeps;
   readonly nodes = new Map<NodeId, ModelNode>();
   readonly collectors = new Map<NodeId, TombstoneGc>();
-  /** Rebuilding owners, each with the peers it has already synced from. */
+  /**
+   * Maps each owner that is rebuilding its replica to the peers from which it has already copied
+   * data.
+   */
   readonly rebuilding = new Map<NodeId, Set<NodeId>>();
   /** Former owners that have handed over their data. */
   readonly handedOver = new Set<NodeId>();
@@ -236,7 +240,10 @@ export class GcCluster {
     return true;
   }
 
-  /** Runs anti-entropy for GC one key at a time, so that other events can interleave. */
+  /**
+   * Runs the anti-entropy exchange that tombstone GC requested. Syncs one key per step, so that
+   * other events can occur in between.
+   */
   #exchange(self: NodeId, done: (counts: { readonly partitions: number }) => void): void {
     const holders = this.#deps.ringOf(self).replicas(0);
     const peers = holders.filter((id) => id !== self);

@@ -25,9 +25,9 @@ export interface ClientWrite {
 }
 
 export interface Violations {
-  /** Acknowledged writes that are missing although no write superseded them. */
+  /** Number of acknowledged writes that are missing although no write superseded them. */
   readonly lost: number;
-  /** Values that are present although an acknowledged write superseded them. */
+  /** Number of values that are still present although an acknowledged write superseded them. */
   readonly resurrected: number;
 }
 

@@ -26,9 +26,12 @@ import { ModelRing } from "./gc-ring.ts";
 /** A deliberate bug that the model must detect. */
 export interface Mutant extends Partial<Omit<NodeBehaviour, "rules" | "lateCut" | "newActor">> {
   readonly rules?: Partial<WatermarkRules>;
-  /** Computes the watermark at the end of the round instead of the start. */
+  /** Injects a bug: the GC watermark is computed at the end of a GC round instead of the start. */
   readonly lateCut?: boolean;
-  /** Drops tombstones or fully expired keys without waiting for a GC round. */
+  /**
+   * Injects a bug: nodes remove tombstones ("deleted") or expired keys ("expired") without waiting
+   * for a GC round.
+   */
   readonly dropsByTime?: "deleted" | "expired";
 }
 
@@ -40,14 +43,17 @@ export interface GcScenario {
   readonly moves: boolean;
   /** Uses four owners in two data centres, with occasional network partitions between them. */
   readonly hasTwoDcs: boolean;
-  /** Gives some values a TTL, which ends either within a second or after the run. */
+  /** If true, some values get a TTL. They expire either within 1 s or after the test has ended. */
   readonly expiry: boolean;
 }
 
 export interface GcOutcome {
   readonly lost: number;
   readonly resurrected: number;
-  /** Expired values left on owners after GC and the delivery of delayed messages. */
+  /**
+   * Number of expired values that owners still store after GC has finished and all delayed messages
+   * have arrived.
+   */
   readonly expired: number;
   /**
    * Number of keys on which the owners disagree. `uncollected` is the number of keys that still
@@ -298,8 +304,8 @@ export class GcModel {
   }
 
   /**
-   * Counts the stored values that GC could remove as expired within `shortTtlMsMax` from now.
-   * Excludes expired values that GC must keep to hide an older sibling that expires later.
+   * Counts the stored values that have expired or will expire within `shortTtlMsMax`. A value is
+   * not counted if GC must keep it to hide an older, longer-lived sibling.
    */
   #countExpired(): number {
     const now = this.#cluster.now + shortTtlMsMax;

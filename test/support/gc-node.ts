@@ -1,6 +1,7 @@
 /**
- * A node of the tombstone GC model: an in-memory store that uses the real version and watermark
- * rules. A restart loses unsynced data. Mutants inject bugs through `NodeBehaviour`.
+ * A node of the tombstone GC model test. Its in-memory store uses the production code for versions
+ * and GC watermarks. A restart loses unsynced data. Tests inject deliberate bugs through
+ * `NodeBehaviour`.
  */
 
 import type { Actor, NodeId } from "../../src/core/base/ids.ts";
@@ -201,7 +202,10 @@ export class ModelNode {
     this.#fallbackActor = this.behaviour.newActor();
   }
 
-  /** Takes a new actor ID, as required when ownership of the partition was interrupted. */
+  /**
+   * Switches to a new actor ID. A node must do this after any gap in its ownership of the
+   * partition.
+   */
   renewActor(): void {
     this.#actor = this.behaviour.newActor();
   }

@@ -18,8 +18,8 @@ export class ModelRing {
   readonly #rings = new Map<NodeId, Ring>();
 
   /**
-   * Creates three owners and two fallback nodes, or two owners and one fallback node per data
-   * centre.
+   * Creates a ring with three owners and two fallback nodes. With `hasTwoDcs`, each data centre
+   * instead has two owners and one fallback node.
    */
   constructor(random: Random, cluster: GcCluster, hasTwoDcs: boolean) {
     this.#random = random;
@@ -94,7 +94,7 @@ export class ModelRing {
     this.#commitEpoch(pendingOwners, []);
   }
 
-  /** Replaces a node that lost its disk with a new member. */
+  /** Removes node `id`, which has lost its disk, and gives its partition to a new member. */
   replace(id: NodeId): void {
     const newId = Math.max(...this.#state.members.map((member) => member.id)) + 1;
     const members = this.#state.members.map((member) =>
@@ -157,7 +157,10 @@ export class ModelRing {
       syncedPeers.add(peer);
   }
 
-  /** Hands a former owner's data to a current owner, then deletes it on a later tick. */
+  /**
+   * Copies a former owner's data to a current owner. On a later tick, deletes the former owner's
+   * copy.
+   */
   #cleanUpFormerOwner(id: NodeId): void {
     const { handedOver } = this.#cluster;
     const node = this.#cluster.node(id);

@@ -1,7 +1,7 @@
 /**
- * Records the writes that a script issued and which of them were acknowledged or durable. A write
- * is one atomic put, delete or batch. The full contents after each write are stored as one string
- * for exact comparison.
+ * Records the writes that a test script issued, and tracks which are acknowledged or durable. A
+ * write is one atomic put, delete or batch. After each write, the history saves the expected
+ * database contents as one string, for exact comparison.
  */
 
 export interface Change {
@@ -13,7 +13,10 @@ export interface Change {
 /** Write counts at one point in time. */
 export interface WriteCounts {
   readonly issued: number;
-  /** `durable` writes must survive a power failure; `acked` writes must survive a process kill. */
+  /**
+   * Number of writes that must survive a power failure. `acked` is the number that must survive a
+   * process kill.
+   */
   readonly durable: number;
   readonly acked: number;
 }
@@ -79,7 +82,10 @@ export class History {
     return this.#contents[writeCount];
   }
 
-  /** Returns the largest write count within `bounds` that yields `contents`, or -1. */
+  /**
+   * Returns the largest k within `bounds` such that the first k writes produce `contents`. Returns
+   * -1 if there is none.
+   */
   findPrefix(contents: string, bounds: { readonly from: number; readonly to: number }): number {
     for (let writeCount = bounds.to; writeCount >= bounds.from; writeCount--) {
       if (this.#contents[writeCount] === contents) return writeCount;

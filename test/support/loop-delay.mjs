@@ -1,4 +1,7 @@
-/** Measures event-loop delay. On Linux, separates out the time spent waiting for a CPU. */
+/**
+ * Measures event-loop delay. On Linux, also reports the delay without the time that the process
+ * waited for a CPU.
+ */
 import { readFileSync } from "node:fs";
 
 const sampleIntervalMs = 1;

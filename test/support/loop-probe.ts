@@ -1,6 +1,7 @@
 /**
- * Measures event-loop delay under a workload. To tolerate busy machines, it subtracts CPU run-queue
- * time where available and allows retries. A workload that blocks the loop fails every attempt.
+ * Measures event-loop delay under a workload. On Linux, time spent waiting for a CPU is subtracted,
+ * so that a busy machine does not fail the test. The measurement can also be retried. Retries hide
+ * no bugs, because a workload that blocks the event loop fails every attempt.
  */
 import { readFileSync } from "node:fs";
 
@@ -37,7 +38,10 @@ function runQueueWaitMs(): number {
   }
 }
 
-/** Returns the lowest delay of several attempts. Stops at the first attempt within the bound. */
+/**
+ * Measures the event-loop delay up to `bound.tries` times and returns the lowest result. Stops
+ * early once a result is at most `bound.ms`.
+ */
 export async function bestLoopDelay(
   load: () => Promise<void>,
   bound: { readonly ms: number; readonly tries: number },

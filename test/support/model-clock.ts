@@ -1,7 +1,7 @@
 /**
- * Virtual clock for the model test. Wall time controls expiry and advances only on request.
- * Monotonic time advances on every read, and on every event-loop turn while a sleep is pending, so
- * sleeps finish in order without real delays.
+ * Virtual clock for the engine's model test. Wall time controls TTL expiry, and only `advanceWall`
+ * changes it. Monotonic time advances on every call to `elapsed`, and on every event-loop turn
+ * while a sleep is pending. Sleeps therefore finish in order, without real delays.
  */
 import type { AdvanceableClock } from "./memory-disk/disk.ts";
 

@@ -1,6 +1,6 @@
 /**
- * Holds the engine under test, the oracle state and the snapshots, scans and readers that stay open
- * between operations. See model-operations.ts.
+ * The state of a model test: the engine under test and its expected contents (the oracle). Also
+ * tracks open snapshots, scans and read-only engines. See model-operations.ts.
  */
 import type { Engine, Pair, Scan, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
@@ -29,9 +29,12 @@ const openHandlesMax = 4;
 export interface OpenScan {
   readonly scan: Scan;
   readonly bounds: OracleBounds;
-  /** Entries not yet returned, in scan order, ignoring the limit. */
+  /**
+   * The entries that the scan has not returned yet, in scan order. The scan's limit is not applied
+   * to this list.
+   */
   rest: readonly [string, Uint8Array][];
-  /** All entries within the scan's bounds, for seeks. */
+  /** All entries within the scan's bounds. A seek recomputes `rest` from this list. */
   readonly all: readonly [string, Uint8Array][];
   left: number;
 }
@@ -86,7 +89,7 @@ export class ModelDriver {
     );
   }
 
-  /** The expected view of a read without a snapshot. */
+  /** The state that a read should see if it does not use a snapshot. */
   get currentView(): OracleView {
     return { state: this.state, time: this.clock.now() };
   }
@@ -126,8 +129,9 @@ export class ModelDriver {
   }
 
   /**
-   * Simulates a process kill or power failure. Recovery must yield all guaranteed writes plus a
-   * prefix of the others, including the `unacked` writes in flight.
+   * Simulates a process kill or power failure, then reopens the engine. Recovery must keep every
+   * write that was guaranteed to survive. It may also keep a prefix of the later writes, including
+   * the in-flight writes in `unacked`.
    */
   async crash(
     options: { readonly survival: number; readonly random: () => number },
@@ -252,7 +256,10 @@ export class ModelDriver {
     }
   }
 
-  /** Retains a returned buffer so that `compareAll` can check that it was not overwritten. */
+  /**
+   * Keeps a buffer that the engine returned. `compareAll` later checks that the engine has not
+   * overwritten the buffer.
+   */
   retain(actual: Uint8Array, expected: Uint8Array): void {
     this.#retained.push([actual, expected]);
     if (this.#retained.length > 200) this.#retained = this.#retained.slice(-100);

@@ -1,6 +1,7 @@
 /**
- * Operations of the model test. Each applies to both the engine and the oracle and compares the
- * results. Each has its own seed, so shrinking can remove steps without changing the others.
+ * Operations of the engine's model test. An operation runs on both the engine and the reference
+ * model, and compares the results. Each step has its own random seed, so removing a step from a
+ * failing sequence does not change the other steps.
  */
 import { destroyDatabase } from "../../native-free-engine/destroy.ts";
 import type { ModelDriver } from "./model-driver.ts";
@@ -113,7 +114,8 @@ export const operations: Readonly<Record<string, Operation>> = {
 };
 
 /**
- * Issues concurrent writes. A read during them must return the old value or one of the new values.
+ * Issues concurrent writes and reads one key while they are in flight. The read must return the old
+ * value or one of the new values.
  */
 async function burst(driver: ModelDriver, random: Random): Promise<void> {
   const issued = issueBurst(driver, random);

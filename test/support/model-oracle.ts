@@ -12,7 +12,7 @@ export interface Stored {
 /** The expected contents of the database. The map is immutable, so snapshots can share it. */
 export type State = ReadonlyMap<string, Stored>;
 
-/** A state and the time used to evaluate expiry. */
+/** The expected database contents, and the time that determines which values have expired. */
 export interface OracleView {
   readonly state: State;
   readonly time: number;

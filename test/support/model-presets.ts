@@ -13,9 +13,9 @@ export interface Preset {
   /** Returns a random key as a Latin-1 string. */
   readonly key: (random: () => number) => string;
   readonly valueBytes: (random: () => number) => number;
-  /** Fills half of the values with one repeated byte. */
+  /** If true, half of the values consist of one repeated byte, so they compress well. */
   readonly compressible?: boolean;
-  /** Latency of each disk read, which forces iterators to wait. */
+  /** Latency of each disk read. A slow read makes iterators wait for I/O. */
   readonly slowReadMs?: number;
   /** Overrides of `defaultWeights`. */
   readonly weights?: Readonly<Record<string, number>>;
@@ -39,8 +39,8 @@ const numbered = (count: number) => (random: () => number) =>
 const upTo = (bytes: number) => (random: () => number) => pick(random, bytes + 1);
 
 /**
- * Key lengths at the size limits, and around the lengths at which the engine changes how it copies
- * bytes.
+ * Boundary key lengths. They cover the minimum and maximum key size, and the thresholds at which
+ * the engine switches its method of copying bytes.
  */
 const longLengths = [0, 1, 2, 39, 40, 41, 255, 256, 4095, 4096, 65535, 65536];
 

@@ -137,8 +137,8 @@ function randomView(driver: ModelDriver, random: Random) {
 }
 
 /**
- * Returns a random key to read: usually a key that the preset writes, sometimes a prefix or
- * extension of such a key, or an extreme key.
+ * Returns a random key to read. Usually the key comes from the same generator as written keys.
+ * Sometimes it is truncated, extended by one byte, or replaced by a very low or very high key.
  */
 function randomReadKey(driver: ModelDriver, random: Random): string {
   const key = driver.preset.key(random);

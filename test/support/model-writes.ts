@@ -65,7 +65,10 @@ export function issueBurst(driver: ModelDriver, random: Random): IssuedWrite[] {
   });
 }
 
-/** Issues writes and yields for a random number of ticks without awaiting them. */
+/**
+ * Starts several writes and lets a random number of microtasks run. The writes may still be in
+ * flight when this function returns.
+ */
 export async function issueInFlight(driver: ModelDriver, random: Random): Promise<IssuedWrite[]> {
   const issued = issueBurst(driver, random);
   for (let ticks = pick(random, 6); ticks > 0; ticks--) await undefined;
@@ -82,7 +85,10 @@ export function randomTtl(random: Random): number {
   return pick(random, 3) === 0 ? 1 + pick(random, 5) : 1 + pick(random, 2000);
 }
 
-/** Returns the key as bytes, or for half of the ASCII keys as a string. */
+/**
+ * Converts a key to an engine argument. An ASCII key is passed as a string half of the time. In all
+ * other cases, the key is passed as bytes.
+ */
 export function keyInput(key: string, random: Random): BytesInput {
   const isAscii = !/[\x80-\xff]/.test(key);
   return isAscii && pick(random, 2) === 0 ? key : bytesOf(key);

@@ -1,4 +1,4 @@
-/** Defaults for the fields of a NodeContext that a test does not use. */
+/** Stub values for a `NodeContext`, so that a test sets only the fields that it needs. */
 
 import { seededRandom } from "../../src/core/base/random.ts";
 import { Liveness } from "../../src/core/failure-detector/liveness.ts";

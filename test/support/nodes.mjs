@@ -17,7 +17,10 @@ import { join } from "node:path";
 
 export const supportedNodeMajors = ["20", "22", "24", "26"];
 
-/** The Node major versions that compete for one database lock in the lock tests. */
+/**
+ * The lock tests run one process on each of these Node.js major versions. The processes compete for
+ * one database lock.
+ */
 export const lockTestVersions = ["20", "22", "24"];
 
 /** The oldest supported Node version. The manual's examples are tested with it. */

@@ -1,6 +1,7 @@
 /**
- * Preload with `node --import` to log event-loop and GC pauses to stderr as JSON lines. Each loop
- * pause includes its CPU time, which separates the process's own work from waits on a busy machine.
+ * Logs event-loop pauses and garbage collection pauses to stderr as JSON lines. Load this module
+ * with `node --import`. Each event-loop pause is logged with its CPU time, which shows whether the
+ * process was working or waiting for a CPU.
  */
 import { PerformanceObserver } from "node:perf_hooks";
 import { isMainThread } from "node:worker_threads";
@@ -13,7 +14,8 @@ const majorGcKind = 4;
 // which includes worker threads.
 const usage = (process.threadCpuUsage ?? process.cpuUsage).bind(process);
 
-// Worker threads also load this module, but their pauses do not delay requests.
+// Watch only the main thread. Worker threads also load this module, but their pauses do not delay
+// requests.
 if (isMainThread) watch();
 
 function watch() {

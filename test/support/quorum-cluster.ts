@@ -44,12 +44,18 @@ export class QuorumNode {
   readonly latencies = new Map<NodeId, number>();
   readonly replies: { node: NodeId; tookMs: number }[] = [];
   readonly timeouts: NodeId[] = [];
-  /** Peers that the liveness stub reports as unresponsive when a request to them is slow. */
+  /**
+   * Peers that this node's failure detector treats as unresponsive. `recordSlowRequest` returns
+   * true for them.
+   */
   readonly silentPeers = new Set<NodeId>();
   /** Peers for which this node does not know the current incarnation (process start time). */
   readonly unknownIncarnations = new Set<NodeId>();
   replicaState: ReplicaStatus = "current";
-  /** While true, the GC watermark is not synced with peers and the replica serves no data. */
+  /**
+   * Simulates a node that is starting. While true, the node has not synced its GC watermark with
+   * its peers, so its replica serves no data.
+   */
   isStarting = false;
   readonly coordinator: Coordinator;
   readonly replica: ReplicaHandler;
@@ -121,7 +127,7 @@ export class QuorumCluster {
     return node;
   }
 
-  /** Marks the node dead on all peers and drops its messages in both directions. */
+  /** Takes a node down. All peers consider it dead, and all messages to or from it are dropped. */
   down(id: NodeId): void {
     this.#nodes.forEach((node, i) => {
       if (i + 1 !== id) node.dead.add(id);

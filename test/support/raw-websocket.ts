@@ -30,7 +30,7 @@ export interface RawUpgradeResponse {
   readonly closed: Promise<number | undefined>;
 }
 
-/** Encodes a WebSocket frame. The overrides can make it invalid. */
+/** Encodes a WebSocket frame. Use `overrides` to build an invalid frame. */
 export function rawFrame(
   payload: Uint8Array,
   overrides: {
@@ -53,8 +53,8 @@ export function rawFrame(
 let addressCounter = 0;
 
 /**
- * Returns a new loopback source address (Linux only), so that tests do not share per-address
- * failure limits.
+ * Returns a new loopback source address (Linux only). A node limits failed attempts per source
+ * address, so separate addresses keep tests independent.
  */
 export function nextSourceAddress(): string | undefined {
   addressCounter = (addressCounter + 1) % 60_000;

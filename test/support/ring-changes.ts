@@ -9,7 +9,10 @@ export function leave(state: RingState, node: NodeId): RingState | Failed {
   return applyChanges(state, [{ kind: "leave", node }]);
 }
 
-/** Removes a lost node. Its replacements become owners immediately and then rebuild. */
+/**
+ * Removes a lost node. Other nodes immediately become owners of its partitions, and then rebuild
+ * the data.
+ */
 export function remove(state: RingState, node: NodeId): RingState | Failed {
   return applyChanges(state, [{ kind: "remove", node }]);
 }

@@ -1,4 +1,7 @@
 import { fileURLToPath } from "node:url";
 
-/** The repository root. Kept apart from sources.ts, which loads the TypeScript compiler. */
+/**
+ * Path of the repository root. It has its own module because importing sources.ts loads the
+ * TypeScript compiler.
+ */
 export const root = fileURLToPath(new URL("../..", import.meta.url));

@@ -1,10 +1,14 @@
 /**
- * Virtual clock for scripts. A sleep finishes on the next event-loop turn and advances the clock,
- * so idle compactions and stalls need no real waiting. Sleeps of `foreverMs` or more never finish.
+ * Virtual clock for the crash test scripts. A sleep finishes on the next event-loop turn and
+ * advances the clock. Tests therefore spend no real time waiting for idle compactions or write
+ * stalls. A sleep of `foreverMs` or longer never finishes.
  */
 import type { Clock } from "../../native-free-engine/env/clock.ts";
 
-/** Time added per call to `elapsed`. Small enough that the engine measures syncs as fast. */
+/**
+ * Time added per call to `elapsed`. The step is small, so that the engine does not consider the
+ * disk slow when it times a sync.
+ */
 const stepMs = 0.01;
 const foreverMs = 1e9;
 

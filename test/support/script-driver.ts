@@ -1,5 +1,6 @@
 /**
- * Runs a script against an engine and records each issued and acknowledged write in a `History`.
+ * Runs a test script against an engine. A `History` records when each write is issued and when it
+ * is acknowledged.
  */
 import type { EngineOptions, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
@@ -100,7 +101,10 @@ export class ScriptDriver {
     });
   }
 
-  /** Builds a value prefixed with the script seed and write number, to identify its origin. */
+  /**
+   * Builds the value for the next write. The value starts with the script's seed and the write
+   * number, which identify the write.
+   */
   nextValue(length: number): Buffer {
     const write = this.history.issued + 1;
     const random = randomFrom(this.seed * 7919 + write);
@@ -176,7 +180,10 @@ export class ScriptDriver {
     this.#snapshots = [];
   }
 
-  /** Checks that reads return a prefix of the issued writes that includes all acknowledged ones. */
+  /**
+   * Checks that the database contents match a prefix of the issued writes. The prefix must include
+   * all acknowledged writes.
+   */
   async checkReads(): Promise<void> {
     if (!this.hasEngine) return;
     await this.#attempt(async () => {
@@ -198,7 +205,8 @@ export class ScriptDriver {
   }
 
   /**
-   * Determines after a reopen which failed writes took effect, and truncates the history to match.
+   * Called after the engine is reopened. Finds out which of the failed writes took effect, and
+   * removes the others from the history.
    */
   async #reconcileHistory(engine: LsmEngine): Promise<void> {
     const { acked, issued } = this.history.counts;
@@ -220,7 +228,10 @@ export class ScriptDriver {
     this.#pending.push(pending);
   }
 
-  /** Runs a call that, on success, makes all earlier writes durable. */
+  /**
+   * Runs a flush, compaction or close. If no error has occurred, marks all earlier writes as
+   * durable.
+   */
   async #runSyncBarrier(call: () => Promise<void>): Promise<void> {
     const { issued } = this.history;
     const hadErrors = this.errors.length > 0;

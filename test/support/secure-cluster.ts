@@ -76,7 +76,10 @@ export class SecureCluster {
     };
   }
 
-  /** Starts a node with 16 partitions and no fsync per write, for speed. */
+  /**
+   * Starts a node. For speed, the cluster has only 16 partitions, and the node does not fsync each
+   * write.
+   */
   async start(name: string, overrides: Partial<NodeConfig> = {}): Promise<RunningNode> {
     const node = await startNode({
       data: join(this.base, name),

@@ -1,8 +1,10 @@
 /** Runs before each test file. */
 import { expect } from "vitest";
-// Imported, so that a shared worker registers the equality tester only once.
+// The equality tester is in a separate module, so that it is registered only once when test files
+// share a worker.
 import "./byte-equality.ts";
 
-// Node 20 parses this bundle at every process start. Only isolated tests that run npm need it.
+// Node 20 parses the certificates in NODE_EXTRA_CA_CERTS whenever a process starts, which is slow.
+// Clear the variable, except for tests that run npm.
 const runsNpm = /\/(package|mixed-versions|lock)\.test\.ts$/.test(expect.getState().testPath ?? "");
 if (!runsNpm) process.env["NODE_EXTRA_CA_CERTS"] = "";

@@ -14,7 +14,10 @@ export interface Source {
   readonly lines: readonly string[];
   /** Imported repository files, relative to the root. */
   readonly imports: readonly string[];
-  /** Imports loaded with the file. Excludes type-only and dynamic imports. */
+  /**
+   * The repository files that are loaded when this file is loaded. Excludes type-only and dynamic
+   * imports.
+   */
   readonly loads: readonly string[];
   /** Names of the imported packages and Node built-in modules, such as "node:fs". */
   readonly packages: readonly string[];
@@ -105,7 +108,10 @@ function describeIdentifier(node: ts.Identifier): string {
   return node.text;
 }
 
-/** Tracked and unignored files, relative to the root. Undefined outside a git checkout. */
+/**
+ * Returns all files that git tracks or does not ignore, relative to the repository root. Returns
+ * undefined outside a git checkout.
+ */
 export function trackedFiles(): string[] | undefined {
   try {
     const listed = execFileSync("git", ["ls-files", "-co", "--exclude-standard", "-z"], {

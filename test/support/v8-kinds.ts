@@ -1,4 +1,7 @@
-/** Inspects V8 element kinds and hidden classes, on which optimized code is specialized. */
+/**
+ * Inspects V8 element kinds and hidden classes. V8 specializes optimized code for both, so a change
+ * in either can cause deoptimization.
+ */
 import { setFlagsFromString } from "node:v8";
 
 export const hasSmiElements = native("HasSmiElements", 1);

@@ -1,6 +1,7 @@
 /**
- * A TCP proxy that simulates a WAN link with latency and network partitions. A predicate classifies
- * each connection by its first bytes; local connections are never delayed or cut.
+ * A TCP proxy that simulates a WAN link with latency and network partitions. A predicate reads the
+ * first bytes of each connection to classify it as local or remote. Only remote connections are
+ * delayed or cut.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 

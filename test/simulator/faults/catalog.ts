@@ -27,7 +27,10 @@ import {
 import { blackouts, clockDrifts, clockJumps, clockOffsets, crashes, freezes } from "./process.ts";
 import { randomStream, type SimFaultKind } from "./schedule.ts";
 
-/** Faults that apply to every frame, with the network conditions that disable each. */
+/**
+ * Network faults that can affect any frame. Each entry maps a fault name to the settings that turn
+ * the fault off.
+ */
 const frameFaults = {
   latency: { delayMsMax: 2 },
   loss: { loss: 0 },

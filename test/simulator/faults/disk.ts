@@ -9,7 +9,7 @@ import type { Operator } from "../operator.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const blockBytes = 4096;
-/** Maximum number of disk operations between injecting an error and its occurrence. */
+/** An injected I/O error occurs within this number of disk operations. */
 const stepsMax = 30;
 const slowdownMax = 100;
 const bitsMax = 8;
@@ -28,7 +28,10 @@ export function fullDisks(liveMin: number): SimFaultKind {
   };
 }
 
-/** Fails a write, sync or read, once or permanently. */
+/**
+ * Makes a disk write, sync or read fail with EIO. A write or sync error may also affect all later
+ * operations.
+ */
 export function failingDisks(liveMin: number): SimFaultKind {
   return {
     name: "disk-error",
@@ -87,7 +90,10 @@ export function diskRollbacks(operator: Operator): SimFaultKind {
   };
 }
 
-/** Checks that a node refuses to start on another node's disk, then restarts it on its own. */
+/**
+ * Checks that a node refuses to start with another node's disk. Then restarts the node with its own
+ * disk.
+ */
 export function foreignDisks(operator: Operator): SimFaultKind {
   return {
     name: "disk-foreign",
@@ -103,7 +109,10 @@ export function foreignDisks(operator: Operator): SimFaultKind {
   };
 }
 
-/** Flips bits, or overwrites a block with another block of the disk. */
+/**
+ * Corrupts a file. Mode "rot" flips bits. Mode "misdirected" overwrites one block with another
+ * block from the same disk.
+ */
 export function diskCorruption(operator: Operator, mode: "rot" | "misdirected"): SimFaultKind {
   return {
     name: mode === "rot" ? "disk-rot" : "disk-misdirected",

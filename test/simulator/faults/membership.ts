@@ -1,6 +1,7 @@
 /**
- * Membership faults: joins, leaves, disk losses, removals, weight changes and aborts. They are
- * attempted whether or not the voters can reach each other.
+ * Membership faults: a node joins, leaves, loses its disk, is removed or changes weight, or a ring
+ * change is aborted. The simulator attempts these changes even when the cluster has no Paxos
+ * quorum.
  */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";

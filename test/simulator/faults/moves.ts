@@ -1,4 +1,7 @@
-/** A network partition timed to the end of a partition move, with strict requests on both sides. */
+/**
+ * A fault that splits the network just as a data partition switches to its new owners. It then
+ * sends strict-quorum requests to both sides of the split.
+ */
 
 import type { NodeId, Partition } from "../../../src/core/base/ids.ts";
 import { partitionOf } from "../../../src/core/base/key.ts";
@@ -26,8 +29,9 @@ const name = "move-cut";
 const probeRounds = 4;
 
 /**
- * Returns the owner changes that `effect` proposes, if it sends a Paxos accept message. The
- * proposer is never chosen as `outgoing` or `staying`, because those nodes will be isolated.
+ * If `effect` sends a Paxos accept message, returns the ownership changes in the proposed ring. The
+ * caller will isolate the `outgoing` and `staying` nodes, so the proposer is never chosen for
+ * either role.
  */
 export function switchesIn(
   cluster: SimCluster,
@@ -65,7 +69,10 @@ export function isolateGroup(cluster: SimCluster, group: readonly NodeId[]): voi
   }
 }
 
-/** Isolates a quorum of the old owners when the next switch of owners is proposed. */
+/**
+ * Waits until a node proposes to switch a partition to new owners. Then cuts off a quorum of the
+ * old owners from the rest of the cluster.
+ */
 export function moveCuts(): SimFaultKind {
   let isActive = false;
   return {

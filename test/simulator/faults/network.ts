@@ -8,7 +8,10 @@ import { pickNode, type SimFaultKind } from "./schedule.ts";
 const flapMsMin = 50;
 const flapMsMax = 500;
 
-/** Splits the nodes into two groups, in one or both directions, or heals the previous split. */
+/**
+ * Heals the previous network partition. Then, in three of four cases, blocks traffic between two
+ * random groups of nodes. Traffic is blocked either one way or both ways.
+ */
 export const networkPartitions: SimFaultKind = {
   name: "cut",
   everyMs: 2_500,
@@ -28,7 +31,7 @@ export const networkPartitions: SimFaultKind = {
   },
 };
 
-/** Splits the nodes into two groups, with one node that stays connected to both. */
+/** Blocks traffic between two groups of nodes. One bridge node can still reach both groups. */
 export const bridgedPartitions: SimFaultKind = {
   name: "bridge",
   everyMs: 7_000,

@@ -52,7 +52,7 @@ export const freezes: SimFaultKind = {
   },
 };
 
-/** Offsets the clock of a node that is down. */
+/** Sets the wall clock of a stopped node up to 20 s ahead or behind. */
 export const clockOffsets: SimFaultKind = {
   name: "clock-offset",
   everyMs: 6_000,

@@ -1,7 +1,7 @@
 /**
- * Schedules and injects faults. Each kind has its own schedule and each fault its own random
- * stream, so removing one does not change the others. A later fault of the same kind, or
- * `healAndSettle`, undoes the damage.
+ * Schedules and injects faults. Each fault kind has its own schedule, and each fault has its own
+ * random stream. Removing one fault therefore does not change the others. A fault is undone by a
+ * later fault of the same kind, or by `healAndSettle`.
  */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../../src/core/base/random.ts";
@@ -22,9 +22,9 @@ export interface FaultPlan {
   readonly seed: number;
   readonly ms: number;
   readonly kinds: readonly SimFaultKind[];
-  /** Receives the time and description of each injected fault. */
+  /** Output array. The time and description of each injected fault are appended to it. */
   readonly faultLog?: string[];
-  /** Receives the names of the faults that took effect. */
+  /** Output array. The name of each fault that took effect is appended to it. */
   readonly injected?: string[];
   /** Names of the faults to inject. Default: all. */
   readonly script?: readonly string[] | undefined;

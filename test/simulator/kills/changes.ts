@@ -1,4 +1,4 @@
-/** The changes to a four-node ring that the kill campaign interrupts. */
+/** The ring changes that `npm run kills` interrupts. Each starts from a four-node cluster. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../cluster.ts";
@@ -7,7 +7,7 @@ export interface RingChange {
   readonly name: string;
   prepare(cluster: SimCluster): Promise<void>;
   request(cluster: SimCluster, via: NodeId): Promise<unknown>;
-  /** Whether the cluster accepted the request, so that no retry is needed. */
+  /** Whether the cluster has accepted the ring change. If not, the test retries the request. */
   hasStarted(cluster: SimCluster): boolean;
   isComplete(after: RingState, before: RingState): boolean;
 }
@@ -38,7 +38,8 @@ export const ringChanges: readonly RingChange[] = [
       members.filter(isMember).length === initialNodes - 1 && spreadOf(owners, members) <= 1,
   },
   {
-    // A node with an empty directory joins at a member's address and takes over its partitions.
+    // A node with an empty data directory joins at the address of a lost member, and takes over
+    // that member's partitions.
     name: "replacement",
     prepare: async (cluster) => {
       cluster.destroy(lostNode);

@@ -10,9 +10,12 @@ const { values } = parseArgs({
     seeds: { type: "string", default: "1" },
     /** Comma-separated names of the ring changes to run. */
     only: { type: "string", default: ringChanges.map(({ name }) => name).join(",") },
-    /** Approximate number of kills to sample per ring change. Default: all. */
+    /**
+     * Approximate number of node deaths to test per ring change. By default, every participant is
+     * killed at every step.
+     */
     deaths: { type: "string", default: "Infinity" },
-    /** Runs a single kill, given as `step,occurrence,victim`. */
+    /** Tests only one node death, given as `step,occurrence,victim`. */
     death: { type: "string" },
   },
 });

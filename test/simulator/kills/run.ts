@@ -1,6 +1,7 @@
 /**
- * Runs one ring change under load, kills a node at one step and restarts it. Runs with the same
- * seed are identical up to the kill, so a run without a kill lists all kill points.
+ * Runs one ring change under load. At a chosen protocol step, kills a node and later restarts it.
+ * Runs with the same seed are identical until the kill. A first run without a kill can therefore
+ * list all the points at which to kill a node.
  */
 
 import type { NodeId } from "../../../src/core/base/ids.ts";

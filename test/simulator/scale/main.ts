@@ -17,7 +17,10 @@ const { values } = parseArgs({
     /** Tick interval in milliseconds. */
     tick: { type: "string" },
     json: { type: "boolean", default: false },
-    /** Comma-separated result files to report instead of measuring. */
+    /**
+     * Comma-separated JSON files from earlier runs. If set, prints their results and measures
+     * nothing.
+     */
     from: { type: "string" },
     /** Output path for the charts. */
     svg: { type: "string" },

@@ -14,7 +14,7 @@ import { gossipKinds, requestKinds } from "./traffic.ts";
 export interface ScaleOptions {
   readonly nodes: number;
   readonly seed: number;
-  /** Number of puts, and of gets, to send per measurement. */
+  /** Number of requests to send in each put or get measurement. */
   readonly requests: number;
   readonly partitions?: number;
   /** Tick interval. Ticks dominate the cost of simulating a large cluster. */
@@ -24,14 +24,16 @@ export interface ScaleOptions {
 /** The cost of one request. `messages` includes the client's request and reply. */
 export interface Cost {
   readonly messages: number;
-  /** Inter-node bytes only. */
+  /** Bytes sent between nodes. Client traffic is not included. */
   readonly bytes: number;
 }
 
 export interface ScaleResult {
   readonly nodes: number;
   readonly partitions: number;
-  /** Ratio of the maximum to the mean number of replicas per node. */
+  /**
+   * Ownership imbalance: the number of replicas on the fullest node, divided by the mean per node.
+   */
   readonly ownership: number;
   readonly put: Cost;
   readonly get: Cost;
@@ -43,9 +45,15 @@ export interface ScaleResult {
   readonly idleBytes: number;
   /** Number of times that a node marked a healthy peer as down while the cluster was idle. */
   readonly suspicions: number;
-  /** Gossip rounds until all nodes learn that one node suspects a peer of being down. */
+  /**
+   * Number of gossip rounds that news takes to reach all nodes. The news is that one node suspects
+   * a peer of being down.
+   */
   readonly newsRounds: number;
-  /** Time until all nodes mark a frozen node as down. Its connections stay open. */
+  /**
+   * Failure detection time: how long until all peers mark a frozen node as down. The frozen node's
+   * connections stay open.
+   */
   readonly absentMs: number;
   /**
    * Time from a join request until the first node installs the new ring. `joinedMs` is the time
@@ -140,7 +148,10 @@ export class ScaleBenchmark {
     };
   }
 
-  /** Cuts the link between two nodes that probe each other, and times the resulting gossip. */
+  /**
+   * Cuts the link between two nodes, so that one suspects the other of being down. Returns the
+   * number of gossip rounds until all nodes know of the suspicion.
+   */
   async measureGossipRounds(): Promise<number> {
     const { cluster, observer } = this;
     const [one = 1, other = 2] = cluster.ids;

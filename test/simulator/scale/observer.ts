@@ -6,7 +6,7 @@ import type { Message } from "../../../src/core/messages.ts";
 import type { SimCluster } from "../cluster.ts";
 import { Traffic } from "./traffic.ts";
 
-/** Store operations that client requests cause on owners and fallback nodes. */
+/** The kinds of store operation that serve client requests, on both owners and fallback nodes. */
 const keyOperations: ReadonlySet<string> = new Set(["read", "write", "merge", "store-hints"]);
 
 export class Observer {
@@ -60,8 +60,8 @@ export class Observer {
   }
 
   /**
-   * Marks `to` as informed if the message carries the tracked suspicion. This is done at send time,
-   * which assumes that the network loses no messages.
+   * Marks node `to` as informed if the message carries the tracked suspicion. The node is marked
+   * when the message is sent, so the result is accurate only without message loss.
    */
   #trackGossip(from: NodeId, to: NodeId, message: Message): void {
     const rumour = this.#rumour;

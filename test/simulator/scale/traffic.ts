@@ -21,7 +21,10 @@ export const gossipKinds: readonly Kind[] = [
   ...(["lives-ask", "lives"] as const),
 ];
 
-/** The frame header is not counted, because a busy node sends many messages per frame. */
+/**
+ * Size of a frame header. The byte totals exclude it, because a busy node sends many messages in
+ * one frame.
+ */
 const frameHeaderBytes = 10;
 
 export class Traffic {

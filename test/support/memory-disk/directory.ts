@@ -1,6 +1,6 @@
 /**
- * A directory of a `MemoryDisk`. Tracks the visible entries, the durable entries and the ordered
- * unsynced changes between them.
+ * A directory of a `MemoryDisk`. It keeps two sets of entries: those visible now and those already
+ * durable. It also lists the unsynced changes in order.
  */
 import type { Inode, SurvivalSampler } from "./inode.ts";
 
@@ -13,7 +13,10 @@ export class Directory {
   #live = new Map<string, Node>();
   #durable = new Map<string, Node>();
   #unsynced: NameChange[] = [];
-  /** Number of directory changes so far. A sync covers only the changes counted when it started. */
+  /**
+   * Number of directory changes so far. A sync persists only the changes made before the sync
+   * started.
+   */
   #changeCount = 0;
 
   get(name: string): Node | undefined {
@@ -89,8 +92,8 @@ function apply(names: Map<string, Node>, change: NameChange): void {
 }
 
 /**
- * Deep-copies directory entries. `copies` maps each file or directory that is already copied to its
- * copy, so that hard links still share one inode.
+ * Deep-copies directory entries. `copies` remembers the copy of each file and directory, so that
+ * hard links still share one inode.
  */
 function copyNames<N extends Node | undefined>(
   names: Map<string, N>,

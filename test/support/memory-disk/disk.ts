@@ -91,7 +91,8 @@ export class MemoryDisk implements Disk {
   }
 
   /**
-   * Fails the given 1-based operation. `torn` is the fraction of a write applied before a crash.
+   * Injects `fault` at the given disk operation, counting from 1. If the fault is a crash during a
+   * write, `torn` is the fraction of the bytes that are written.
    */
   failAt(operation: number, fault: Fault, options: { readonly torn?: number } = {}): void {
     this.#faults.plan(operation, fault, options.torn ?? 0);
@@ -111,7 +112,10 @@ export class MemoryDisk implements Disk {
     this.#readDelay = ms > 0 ? { ms, clock } : undefined;
   }
 
-  /** Returns a new disk in the state after a power failure, without locks or faults. */
+  /**
+   * Returns a new disk with the data that survives a power failure. Locks and injected faults are
+   * not copied.
+   */
   crash(options: CrashOptions): MemoryDisk {
     const crashed = this.#emptyCopy();
     crashed.#root = this.#root.afterCrash(survivalSampler(options), new Map());

@@ -1,6 +1,7 @@
 /**
- * Counts `MemoryDisk` operations and injects scheduled faults. A test runs a script once to count
- * its operations, then once per operation and fault.
+ * Counts `MemoryDisk` operations and injects scheduled faults. A test first runs a script without
+ * faults to count the operations. It then reruns the script for each combination of operation and
+ * fault.
  */
 
 /**
@@ -56,7 +57,9 @@ export class FaultInjector {
   #isBroken = false;
   #cannotRead = false;
   #isFull = false;
-  /** Set after a short ENOSPC write, so that the next operation that needs space fails. */
+  /**
+   * Set after an ENOSPC fault cuts a write short. The next operation that needs space then fails.
+   */
   #isNextFull = false;
 
   constructor(keepsJournal: boolean, watch: (() => void) | undefined) {

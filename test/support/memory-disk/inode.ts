@@ -1,9 +1,11 @@
 /**
- * The contents of one `MemoryDisk` file, shared by its hard links and handles.
+ * The contents of one `MemoryDisk` file. All hard links and open handles of the file share one
+ * inode.
  *
  * An inode has a live image for reads, a durable image and an ordered list of unsynced writes. Each
- * 512-byte sector persists independently, so a crash may leave it in its state after any of those
- * writes. Images are copy-on-write, so crashing a synced file copies no data.
+ * 512-byte sector persists independently: after a crash, a sector may reflect any prefix of the
+ * unsynced writes. Images are copy-on-write, so simulating a crash copies no data for a fully
+ * synced file.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 
@@ -60,8 +62,8 @@ export class Inode {
   }
 
   /**
-   * Models a failed fsync on Linux: the pages are marked clean, so they stay readable, later syncs
-   * skip them and a crash loses them.
+   * Models a failed fsync on Linux, which marks the dirty pages as clean. The data stays readable,
+   * but later syncs do not write it, so a crash loses it.
    */
   failSync(mark: number): void {
     this.#takeUnsynced(mark);
@@ -86,7 +88,8 @@ export class Inode {
     this.#unsynced.forEach((write, index) => {
       applySectors(image, write, (sector) => (lastPersisted[sector] ?? -1) >= index);
     });
-    // Some file systems persist the size before the data, which leaves zeros.
+    // Some file systems persist the new file size before the data. After a crash, the unwritten
+    // part reads as zeros.
     if (survives()) image.grow(end);
     return new Inode(image);
   }
@@ -163,7 +166,10 @@ class Image {
   }
 }
 
-/** Applies the sectors of a write that `passes` accepts, coalescing adjacent ones. */
+/**
+ * Applies part of a write: only the sectors for which `passes` returns true. Adjacent sectors are
+ * written together.
+ */
 function applySectors(image: Image, write: Write, passes: (sector: number) => boolean): void {
   const { position, bytes } = write;
   const end = position + bytes.length;
