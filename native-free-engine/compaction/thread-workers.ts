@@ -102,7 +102,6 @@ export function threadWorkers(): Workers {
   };
 }
 
-/** Runs a compaction on the less busy thread. */
 async function runCompaction(job: Job): Promise<JobResult> {
   const thread =
     threadsMax > 1 && primaryThread.activeCompactions > secondaryThread.activeCompactions

@@ -107,7 +107,6 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
   return { databaseId, hashSeed, version, nextFile, lastSequence, logNumber, sealedLogs: sealed };
 }
 
-/** Decodes a version edit from a manifest record, or returns an error message. */
 export function decodeEdit(fields: PayloadFields): VersionEdit | string {
   const added = readList(fields.get("added"), readAddedTable);
   if (typeof added === "string") return `added: ${added}`;

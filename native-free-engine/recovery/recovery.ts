@@ -189,7 +189,6 @@ function summarizeReplay(replay: ReplayResult): RecoveryResult["report"] {
   };
 }
 
-/** Replays the WAL files that have not been flushed to tables. */
 export function replayUnflushedLogs(
   disk: Disk,
   directory: string,

@@ -27,7 +27,6 @@ export interface TableMetadata {
   readonly filter: TableFilter;
   readonly properties: TableProperties;
   readonly hashSeed: number;
-  /** File offset of the footer. */
   readonly footerAt: number;
   /** Size of the whole table file in bytes. */
   readonly bytes: number;

@@ -69,7 +69,6 @@ export class Table {
     }
   }
 
-  /** Like `open`, but reads without blocking the event loop. */
   static async openAsync(options: TableOptions): Promise<Table> {
     const { disk, path, info, readLatency } = options;
     const file = openTableFile(disk, path, info.number);
