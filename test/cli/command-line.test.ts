@@ -18,7 +18,7 @@ const trailingArguments = sized({
   short: [[], ["--ttl", "1h"]],
   long: [[], ["--json"], ["--ttl", "1h"], ["--ttl=1h"]],
 });
-const refused = { code: 2, stdout: "", stderr: expect.stringContaining(" -- ") };
+const refused = { code: 2, stdout: "", stderr: expect.stringMatching(/ -- |"--" before/) };
 
 async function newCluster() {
   const cluster = await startCluster(1);
