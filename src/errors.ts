@@ -45,7 +45,7 @@ export const clusterCodes = {
   ),
   OVERLOADED: info(6, "no", "too many concurrent requests"),
   NOT_READY: info(6, "no", "the node is starting, or not yet a member"),
-  HINTS_FULL: info(6, "no", "no space for hints for an unreachable owner"),
+  HINTS_FULL: info(6, "no", "the hint quota of an unreachable owner is full"),
   DISK_FULL: info(6, "no", "too little free space to accept writes safely"),
   WRITE_TIMEOUT: info(7, "maybe", "too few replicas acknowledged in time"),
   READ_TIMEOUT: info(7, "no", "too few replicas answered in time"),
