@@ -127,7 +127,9 @@ export interface Found {
    * if there are siblings that no resolver merged.
    */
   readonly value: Uint8Array | undefined;
-  /** True if too few replicas with complete data replied. A key that appears absent may exist. */
+  /**
+   * True if too few replies came from replicas with all their data, so the read may miss values.
+   */
   readonly degraded?: boolean | undefined;
   /** The write time and the writer ID of each value. Times come from the coordinator's clock. */
   readonly written: readonly { readonly time: number; readonly actor: string }[];
@@ -141,7 +143,9 @@ export interface Found {
 }
 
 export interface Stored {
-  /** The causal context to pass to the next write. It covers this write and the replaced ones. */
+  /**
+   * The causal context for the next write. It covers this write and the values that it replaced.
+   */
   readonly context: Context;
   /** The number of replicas that had acknowledged the write when the coordinator replied. */
   readonly acks: number;
@@ -179,7 +183,7 @@ export interface ExportedSibling {
   readonly value: Uint8Array;
   /** The expiry time in Unix milliseconds, or undefined if the value never expires. */
   readonly expiresAt: number | undefined;
-  /** Write time and actor, as in `Found.written`. */
+  /** The write time in Unix milliseconds. `actor` is the ID of the writer. */
   readonly time: number;
   readonly actor: string;
 }

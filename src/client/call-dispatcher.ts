@@ -56,7 +56,7 @@ export class CallDispatcher {
     this.#hedging = new Hedging(options.connections, options.hedge);
   }
 
-  /** True if a new call would leave half of `callsMax` free. Scans prefetch only while true. */
+  /** True if, after one more call, at most half of `callsMax` is used. Scans prefetch only then. */
   get hasSpareCapacity(): boolean {
     return 2 * (this.#calls.length + 1) <= this.#callsMax;
   }
@@ -245,8 +245,8 @@ export class CallDispatcher {
   #onTimeout(call: Call, now: number): void {
     const { timeoutMs } = call.request;
     for (const { connection, sentAt } of call.attempts) {
-      // Lower a connection's in-flight limit only for an attempt that waited long. An attempt sent
-      // just before the deadline does not show that its node is slow.
+      // Report the timeout to the connection's adaptive in-flight limit only if the attempt itself
+      // was slow. An attempt sent just before the deadline does not show that its node is slow.
       if (isLate(now - sentAt, timeoutMs)) connection.adjustWindow(now, now - sentAt, timeoutMs);
     }
     this.#fail(call, this.#timeoutError(call));

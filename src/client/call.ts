@@ -13,7 +13,7 @@ import type { NodeReply, ReplyListener } from "./connection.ts";
 
 export interface CallRequest {
   readonly command: Command;
-  /** The ring position that determines where the request is routed. Undefined means any node. */
+  /** The high 32 bits of the key's hash, which select the partition. Undefined means any node. */
   readonly position: Pick<Key, "high"> | undefined;
   /** The signed causal context of a write. */
   readonly token: Uint8Array | undefined;
@@ -28,7 +28,7 @@ export interface NodeConnection {
   /** Moving average of the reply latency. */
   readonly latencyMs: number;
   readonly lastReceivedAt: number;
-  /** Routing prefers other nodes until this time, because a request to this node was slow. */
+  /** Routing prefers other nodes until this time, because a request on this connection was slow. */
   avoidUntil: number;
   send(command: Command, token: Uint8Array | undefined, listener: ReplyListener): number;
   cancel(request: number): void;
@@ -70,7 +70,7 @@ export interface Call {
   /** Position in the dispatcher's array of pending calls. */
   index: number;
   attemptCount: number;
-  /** How often the call was retried on another node after an error in `nodeLocalCodes`. */
+  /** The number of retries on another node after a node-specific error, such as DISK_FULL. */
   failoverCount: number;
   nextAttemptAt: number;
   /** True if an earlier attempt failed but may still have taken effect. */

@@ -55,7 +55,7 @@ export async function connect(
 /** How long `connect` waits for the requested data centre before accepting another. */
 const dcWaitMs = 1_000;
 
-/** A client is the default bucket plus the cluster-wide operations. */
+/** Implements `Client`: key operations on the default bucket, plus bucket and admin commands. */
 class ClusterClient extends ClusterBucket implements Client {
   readonly #pool: ConnectionPool;
   readonly #deps: ClusterBucketDeps;

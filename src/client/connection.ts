@@ -57,7 +57,7 @@ export class Connection {
   #isOpen = false;
   #isClosed = false;
   #hasRing = false;
-  /** True if the node announced its shutdown or is no longer a member. */
+  /** True if the remote node announced its shutdown or is no longer a cluster member. */
   #isLeaving = false;
   #isDraining = false;
   #latencyMs = 1;

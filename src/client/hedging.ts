@@ -12,7 +12,7 @@ import type { Call, ConnectionSource, NodeConnection } from "./call.ts";
 /** A request is overdue after this multiple of its connection's mean latency. */
 const overdueLatencyFactor = 4;
 const hedgeDelayMsMin = 25;
-/** Calls fail over to another node if their node is silent for a time between these bounds. */
+/** Bounds on how long a node may send nothing before its calls are also sent to another node. */
 const failoverDelayMsMin = 100;
 const failoverDelayMsMax = 1_000;
 /** A node counts as responsive if the client received data from it within this time. */
@@ -22,7 +22,7 @@ const avoidMsMin = 500;
 const concurrentAttemptsMax = 3;
 
 export class Hedging {
-  /** Limits the rate of hedged requests. Every call and every timer tick adds to the budget. */
+  /** A token bucket that limits hedged requests. Calls and dispatcher timer ticks refill it. */
   readonly budget = new HedgeBudget(hedgeOneIn);
   readonly #connections: ConnectionSource;
   readonly #isEnabled: boolean;
@@ -52,8 +52,8 @@ export class Hedging {
     call.nextAttemptAt = now + hedgeDelayMsMin;
     const target = this.#connections.choose(call.request, call.triedConnections);
     if (target === undefined || call.triedConnections.includes(target)) return undefined;
-    // Failover from a silent node to a responsive node does not use the hedge budget. Other hedges
-    // do, because the delay may come from overload, which unlimited hedges would make worse.
+    // If the first node has stopped sending and `target` is responsive, skip the hedge rate limit.
+    // Otherwise the delay may come from overload, which unlimited hedges would make worse.
     const isFailover = isSilent && now - target.lastReceivedAt <= responsiveWithinMs;
     if (!isFailover && !this.budget.tryAcquire()) return undefined;
     connection.avoidUntil = now + Math.max(avoidMsMin, 2 * delayMs);

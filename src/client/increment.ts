@@ -9,11 +9,11 @@ import { fromSiblings } from "./crdt/crdt.ts";
 import { type PnCounter, pnCounter } from "./crdt/pn-counter.ts";
 import type { Update } from "./update.ts";
 
-/** Maximum counters to track. After evicting one, the client uses a new writer name for it. */
+/** Maximum PN-Counter keys to remember. An evicted key gets a new writer name on its next use. */
 const countersMax = 100_000;
 
 export class Incrementer {
-  /** The totals that this client last wrote, by bucket and key, least recently used first. */
+  /** This client's last written PN-Counter entry for each key, least recently used first. */
   readonly #lastWrittenTotals = new Map<
     string,
     { readonly writer: string; readonly totals: string }

@@ -222,7 +222,7 @@ export class ConnectionPool implements ConnectionSource {
     return endpoint?.connection?.isUsable ? endpoint.connection : undefined;
   }
 
-  /** Connects to more members, local ones first, up to `eagerMembersMax` connections. */
+  /** Connects to more members, local data centre first, up to `preconnectMembersMax` in total. */
   #dialMembers(): void {
     let remaining = eagerMembersMax;
     for (const { connection } of this.#endpoints.values())

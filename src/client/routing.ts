@@ -52,7 +52,7 @@ interface Candidate {
   readonly avoidUntil: number;
 }
 
-/** Picks a connection. Prefers one not tried yet, and secondly one that was not recently slow. */
+/** Picks a connection. Prefers those not in `tried`, then those that were not recently slow. */
 export function pickCandidate<T extends Candidate>(
   candidates: readonly T[],
   tried: readonly Candidate[],
@@ -90,7 +90,7 @@ export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlyS
   return new Set([...votes].filter(([, count]) => 2 * count > views.length).map(([node]) => node));
 }
 
-/** The client switches data centre only if that halves the round trip and saves this many ms. */
+/** To be chosen, another data centre must halve the round-trip time and save this many ms. */
 const switchMarginMs = 2;
 
 /**

@@ -155,8 +155,8 @@ async function* scanEntries<T>(
     if (result.kind !== "page") throw unexpectedReplyError(result);
     return result;
   };
-  // Reads a page, retrying on timeout. Retries are not prefetched, because concurrent pages could
-  // overflow the replica's send queue again.
+  // Reads a page, retrying on timeout. Retries run one at a time, because a page can time out when
+  // concurrent pages overflow the replica's send queue.
   const read = async (partition: number, after?: Key, prefetched?: Promise<Page>) => {
     let pending = prefetched ?? fetchPage(partition, after);
     for (let retries = scan.retries ?? 0; retries > 0; retries--) {

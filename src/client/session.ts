@@ -48,7 +48,7 @@ export interface ClusterSessionDeps {
 
 export class ClusterSession implements Session {
   readonly #deps: ClusterSessionDeps;
-  /** The causal contexts seen so far, by hex-encoded key. Later reads must cover these contexts. */
+  /** The causal contexts seen so far, by hex key. Later reads must include the writes in them. */
   readonly #contextsByKey = new Map<string, readonly Context[]>();
 
   constructor(deps: ClusterSessionDeps, token?: string) {

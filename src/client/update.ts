@@ -40,9 +40,9 @@ type ChangeFunction = (values: Uint8Array[]) => BytesInput;
 type SiblingMerger = (found: Found) => Uint8Array | undefined;
 type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
 
-/** One call of `update` or `increment`. */
+/** Reads a key, applies the caller's change, writes the result and merges any new siblings. */
 export class Update {
-  /** Identifies the bucket and the key within a client. */
+  /** The bucket name and key as one string, used to look up the client's per-key state. */
   readonly name: string;
   readonly #deps: UpdateDeps;
   readonly #target: ReadWriter;
@@ -88,7 +88,7 @@ export class Update {
     return merge ? this.#mergeSiblings(stored, value, merge).catch(() => stored) : stored;
   }
 
-  /** Applies and stores the change once. Retries writes that were rejected for contention. */
+  /** Reads, changes and writes the value. Starts again after TOO_MANY_SIBLINGS or CONFLICT. */
   async #apply(
     change: ChangeFunction,
   ): Promise<{ readonly stored: Stored; readonly value: Uint8Array }> {
@@ -124,8 +124,9 @@ export class Update {
   }
 
   /**
-   * Merges the siblings into one value, for readers without a resolver. Stops if another update of
-   * the key is queued or has replaced the value `written`, because that update will merge them.
+   * Replaces the key's siblings with their merged value, so that readers need no resolver. Stops if
+   * another update of the key is queued or has overwritten this update's value (`written`), because
+   * that update will merge the siblings.
    */
   async #mergeSiblings(first: Stored, written: Uint8Array, merge: SiblingMerger): Promise<Stored> {
     let stored = first;

@@ -1,6 +1,6 @@
 /**
- * Maps 8-byte actor IDs to indexes, which take 1 or 2 bytes in a record. Until a new actor is known
- * to be saved, every write batch that uses the actor also writes its table entry.
+ * Maps 8-byte actor IDs (the writer IDs in version vectors) to indexes, which take 1 or 2 bytes in
+ * a record. A new mapping is added to every write batch that uses it, until one batch commits.
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import type { Actor } from "../core/base/ids.ts";
@@ -17,7 +17,7 @@ const actorBytes = 8;
 export class ActorTable implements ActorIndex {
   readonly #actors: Actor[] = [];
   readonly #indices = new Map<Actor, number>();
-  /** Indexes that are not yet known to be stored in the engine. */
+  /** Indexes of new actors (writer IDs) with no committed table entry yet. */
   readonly #unsavedIndices = new Set<number>();
   /** Unsaved indexes that `indexOf` returned since the last `takeUnsavedIndices`. */
   readonly #referencedIndices = new Set<number>();
@@ -53,7 +53,10 @@ export class ActorTable implements ActorIndex {
     return this.#actors[index];
   }
 
-  /** Returns the unsaved actor indexes in the last encoded record. Save them in the same batch. */
+  /**
+   * Returns the indexes that the last encoded record uses and that have no committed table entry.
+   * The caller must write those entries in the same batch as the record.
+   */
   takeUnsavedIndices(): readonly number[] {
     if (this.#referencedIndices.size === 0) return noIndices;
     const referenced = [...this.#referencedIndices];

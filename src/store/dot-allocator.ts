@@ -1,8 +1,9 @@
 /**
- * Allocates dots. A dot implies all earlier writes of its actor to the same key. A node may
- * therefore use an actor for a partition only while it stores all of that actor's writes there. The
- * node switches to a new actor when it drops or regains the partition, hands off hints, or fails a
- * write. Partitions that have switched equally often share an actor.
+ * Allocates dots. A dot identifies one write by an actor (a writer ID) and a counter. Replicas
+ * assume that a record with a dot reflects all earlier writes of that actor to the key. A node
+ * therefore switches a partition to a new actor whenever it may lack some of those writes: when it
+ * drops or regains the partition, hands off hints, or fails a write. All partitions take their
+ * actors from one list, in order.
  *
  * A node uses separate actors as an owner and as a fallback for each set of owners, because it
  * stores different data in each role. The allocator's state is never loaded from disk.
@@ -19,7 +20,7 @@ interface ActorCounters {
 
 interface WriterRole {
   readonly targets: readonly NodeId[];
-  /** How often each partition has switched to a new actor. Each count is an index into `actors`. */
+  /** For each partition, the index of its current actor in `actors`. */
   readonly renewalCounts: Uint32Array;
   readonly actors: (ActorCounters | undefined)[];
 }
@@ -36,7 +37,7 @@ export class DotAllocator {
     this.#ownerRole = this.#createRole([]);
   }
 
-  /** Returns an unused dot. `targets` lists the owners for a hinted write, or else is empty. */
+  /** Returns a new write ID. `targets` lists the owners that a hinted write is for, or is empty. */
   nextDot(partition: Partition, targets: readonly NodeId[]): Dot {
     const role = this.#roleOf(targets);
     const renewals = role.renewalCounts[partition];
@@ -50,7 +51,9 @@ export class DotAllocator {
     return { actor, counter: counters[partition]! };
   }
 
-  /** Switches the partition to a new actor. Call this if writes of the old actor may be missing. */
+  /**
+   * Gives the partition a new writer ID. Call if this node may lack writes made with the old ID.
+   */
   renewActor(partition: Partition, targets: readonly NodeId[]): void {
     this.#roleOf(targets).renewalCounts[partition]! += 1;
   }

@@ -13,12 +13,12 @@ import { isTombstone, type Versions } from "../core/versions/versions.ts";
 class PartitionGcStats {
   readonly newestCounters = new Map<Actor, number>();
   keyCount = 0;
-  /** Number of keys with causal metadata that GC could remove. Includes tombstones. */
+  /** Number of keys, including tombstones, with version history that tombstone GC could remove. */
   collectableKeyCount = 0;
   tombstoneCount = 0;
   /** The earliest time at which GC can remove an expired sibling, or 0 for never. */
   earliestExpiryAt: Millis = 0;
-  /** One flag per Merkle leaf, set if the leaf may hold causal metadata or expiring values. */
+  /** One flag per Merkle leaf, set if its key range may contain data for tombstone GC to remove. */
   markedLeaves: Uint8Array | undefined = undefined;
 }
 
@@ -52,8 +52,9 @@ export class GcStatistics {
   }
 
   /**
-   * Returns the Merkle leaves that GC must sweep, and clears their marks. The sweep must call
-   * `markIfCollectable` for every unchanged key, so that later sweeps still find the key.
+   * Returns the Merkle leaves (key ranges) marked for tombstone GC, and clears the marks. The
+   * caller must call `markIfCollectable` for each key that it leaves unchanged, so that the next GC
+   * pass visits the key again.
    */
   takeMarkedLeaves(partition: Partition): readonly number[] {
     const stats = this.#byPartition[partition];

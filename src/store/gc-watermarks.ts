@@ -1,6 +1,6 @@
 /**
- * Stores each partition's GC watermark in the metadata record `floor.<partition>`. The format is in
- * docs/formats/node.md.
+ * Stores each partition's GC watermark: per writer ID, the newest write that every owner has. The
+ * metadata record is named `floor.<partition>`; docs/formats/node.md gives its format.
  *
  * `promised` is the last GC round for which this node confirmed that it has all data. A watermark
  * from a later round was agreed without this node, so local values below it may have been deleted
@@ -20,7 +20,7 @@ import { RecordReader, RecordWriter } from "./record-io.ts";
 interface WatermarkState {
   readonly watermark: GcWatermark;
   readonly promised: number;
-  /** The watermark being installed. Incoming data is already filtered against this watermark. */
+  /** A newer watermark, not yet saved. Merges already use it to drop deleted values from peers. */
   readonly pending: GcWatermark | undefined;
 }
 

@@ -12,7 +12,7 @@ interface TargetCounts {
   /** The number of hint writes in flight. A concurrent scan may miss these hints. */
   pendingWrites: number;
   totalWrites: number;
-  /** A lower bound on the engine keys of the target's hints, if one is known. */
+  /** No hint for the target node has an engine key below this key. Undefined if unknown. */
   lowerBound: Uint8Array | undefined;
 }
 

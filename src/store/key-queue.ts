@@ -11,7 +11,7 @@ import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { PendingCommit } from "./pending-writes.ts";
 
-/** The cached copy of a key's data record, or of its hint record for the node `target`. */
+/** A key's cached record: local data if `target` is `selfTarget`, else a hint for node `target`. */
 export interface CachedRecord {
   readonly target: NodeId;
   versions: Versions;
@@ -187,7 +187,7 @@ export class KeyState {
 
   recordFor(target: NodeId): CachedRecord {
     for (const cached of this.records) if (cached.target === target) return cached;
-    throw new Error(`record for target ${target} is not loaded; list it in the task's targets`);
+    throw new Error(`the data or hint record for node ID ${target} is not in KeyTask.targets`);
   }
 
   findUnloadedTarget(targets: readonly NodeId[]): NodeId | undefined {

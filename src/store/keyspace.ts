@@ -21,7 +21,9 @@ export const kindActor = 2;
 export const kindData = 3;
 export const kindHint = 4;
 
-/** The `target` value that selects this node's own data record instead of a hint record. */
+/**
+ * A reserved node ID. Passed in place of a hint's target node, it selects the local data record.
+ */
 export const selfTarget: NodeId = 0;
 
 export interface EngineKeyRange {
@@ -30,7 +32,7 @@ export interface EngineKeyRange {
 }
 
 const userKeyBytesMax = 9 + bucketBytesMax + keyBytesMax;
-/** Exceeds every bucket name length, so a range bound with it sorts after all keys of a token. */
+/** The byte after a key's hash is its bucket name length. This value sorts after every length. */
 const afterAllBuckets = 0xff;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -108,7 +110,7 @@ export function rangeOfPartition(partition: Partition, partitions: number): Engi
   );
 }
 
-/** Returns the key range of the hints for `target`. `target + 1` cannot overflow: IDs are small. */
+/** Returns the key range of the hints for node `target`. Node IDs are far below 2^32 - 1. */
 export function rangeOfHints(target: NodeId): EngineKeyRange {
   const gte = Uint8Array.of(kindHint, 0, 0, 0, 0);
   const lt = gte.slice();

@@ -14,7 +14,7 @@ export class MerkleTrees {
   readonly #trees: readonly MerkleTree[];
   /** The startup scan has finished all partitions below this index. */
   #scannedCount = 0;
-  /** The number of pending GC rewrites per partition. Anti-entropy skips these partitions. */
+  /** Queued or running tombstone GC passes per partition. Anti-entropy skips these partitions. */
   readonly #rewriteCounts = new Map<Partition, number>();
   /** Partitions whose Merkle trees are incomplete because the startup scan found corruption. */
   readonly #damagedPartitions = new Set<Partition>();

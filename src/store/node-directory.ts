@@ -29,11 +29,14 @@ import { detectStoreFormat, unsupportedVersionError } from "./store-format.ts";
 export interface UserEntry {
   readonly bucket: string;
   readonly key: Uint8Array;
-  /** The sibling values, sorted by dot. A last-write-wins bucket sorts them oldest first. */
+  /** The sibling values, sorted by writer ID and counter, or oldest first in an `lww` bucket. */
   readonly values: readonly Uint8Array[];
   /** Expiry time of each value in Unix milliseconds; undefined for never. */
   readonly expiries: readonly (number | undefined)[];
-  /** The causal history as `vector;extra dots;sibling dots`, each a list of `actor:counter`. */
+  /**
+   * Three lists of `actor:counter`, separated by `;`: the version vector, other known writes that
+   * the vector does not cover, and the write that created each sibling.
+   */
   readonly versions: string;
 }
 

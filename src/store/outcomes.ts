@@ -1,4 +1,4 @@
-/** Converts errors to store outcomes and delivers outcomes asynchronously. */
+/** Delivers the results (outcomes) of store operations, and converts errors to failed results. */
 import { isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
 import type { StoreOutcome } from "../core/events.ts";

@@ -26,7 +26,7 @@ import type { StoreContext } from "./store-context.ts";
 /** Called for each scanned entry. Returns false to stop the scan. */
 type EntryVisitor = (entry: Entry, pair: Pair) => boolean;
 
-/** Maximum entries per engine read. For small ranges, the size doubles from `scanBatchMin` up. */
+/** Entries per engine read. Scans of short ranges start at the minimum and double each time. */
 const scanBatchMax = 64;
 const scanBatchMin = 2;
 
@@ -125,7 +125,7 @@ export class PageReader {
       for (const pair of pairs) {
         if (lt !== undefined && compare(pair[0], lt) >= 0) return true;
         const entry = this.#decodeEntry(pair);
-        // Skip tombstones below the GC watermark.
+        // An entry is empty if it is a tombstone that GC is about to remove. Skip such entries.
         if (!isEmpty(entry.versions) && !visit(entry, pair)) return false;
       }
       if (pairs.length < count) return true;

@@ -100,7 +100,7 @@ export class RecordReader {
 }
 
 const initialBufferBytes = 64 << 10;
-/** The writer releases a buffer above this size as soon as a record fits within this size. */
+/** A write buffer that grew beyond this size is freed at the next record of at most this size. */
 const retainedBufferBytesMax = 4 << 20;
 
 export class RecordWriter {

@@ -49,8 +49,8 @@ export class RecordStore {
   }
 
   /**
-   * Reads from the engine, which has every acknowledged write. A synchronous read would save 0.2
-   * µs, but would block the event loop on a slow disk.
+   * Reads a record from the engine, bypassing the per-key cache: the engine has every acknowledged
+   * write. A synchronous read would save 0.2 µs, but would block the event loop on a slow disk.
    */
   read(key: Key, target: NodeId): Promise<Versions> {
     return this.#deps.engine
@@ -133,7 +133,7 @@ export class RecordStore {
     return this.#lastCommit;
   }
 
-  /** Applies a change to the cached record, and to the Merkle tree and GC or hint counts. */
+  /** Updates the cached record, plus the Merkle tree and GC statistics (data) or counts (hints). */
   #applyChange(key: Key, cached: CachedRecord, next: RecordState): void {
     if (cached.target === selfTarget) {
       this.#deps.trees.replaceDigest(key, cached.digest, next.digest);

@@ -52,7 +52,7 @@ export interface StoreOptions {
   readonly vectorEntriesMax?: number;
 }
 
-/** Kinds of work that `#run` handles with callbacks instead of promises. */
+/** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
   | ("read" | "write" | "merge" | "store-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
@@ -71,7 +71,7 @@ export class Store {
   readonly #writer: StoreWriter;
   readonly #pageReader: PageReader;
   readonly #startupScan: StartupScan;
-  /** Resolves when the startup scan has finished and interrupted GC sweeps are rescheduled. */
+  /** Resolves after the startup scan, once tombstone GC interrupted by a crash is queued again. */
   readonly #startupDone: Promise<void>;
   readonly #onFatal: (error: unknown) => void;
   #hasFailed = false;
@@ -246,7 +246,7 @@ export class Store {
     return versions;
   }
 
-  /** Reports the store's size, including hints. Excluding hints would require a memtable sort. */
+  /** Reports the bytes in all SSTables and memtables, including hints for other nodes. */
   #measureSize(): StoreOutcome {
     const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
     const bytes = levels.reduce((sum, level) => sum + level.bytes, memtableBytes);

@@ -1,6 +1,7 @@
 /**
- * The store's side of tombstone GC. It reports state for GC rounds, installs agreed watermarks, and
- * sweeps the records below them. A partition's Merkle tree is unavailable during a sweep.
+ * The store's side of tombstone GC. In each GC round, a partition's owners agree on a watermark:
+ * the writes that all of them have. The store saves the watermark, then runs a sweep: a scan that
+ * removes the tombstones below it. A partition's Merkle tree is unavailable during a sweep.
  */
 
 import type { Actor, Partition } from "../core/base/ids.ts";
@@ -24,7 +25,7 @@ export interface StoreGcDeps extends StoreContext {
   readonly writes: StoreWriter;
   readonly hintsCounted: Promise<void>;
   isClosed(): boolean;
-  /** Called when a sweep fails. The remaining keys wait for the next sweep. */
+  /** Called when a tombstone removal pass fails. The next pass handles the remaining keys. */
   onFailure(error: unknown): void;
 }
 
@@ -32,7 +33,7 @@ const sweepBatchSize = 128;
 
 export class StoreGc {
   readonly #deps: StoreGcDeps;
-  /** Watermark installations run one at a time to limit disk load, and so do GC sweeps. */
+  /** Promise chains that limit disk load to one watermark update and one GC pass at a time. */
   #installQueue: Promise<void> = Promise.resolve();
   #sweepQueue: Promise<void> = Promise.resolve();
 
@@ -40,7 +41,7 @@ export class StoreGc {
     this.#deps = deps;
   }
 
-  /** Restarts sweeps that a crash interrupted. */
+  /** Restarts the tombstone removal passes (sweeps) that a crash interrupted. */
   resumeSweeps(): void {
     const { partitions, watermarks, gcStats } = this.#deps;
     for (let partition = 0; partition < partitions; partition++) {
@@ -82,8 +83,8 @@ export class StoreGc {
   }
 
   /**
-   * Reports each actor's newest counter. Syncs local writes first, because the GC round's
-   * anti-entropy step must be able to find every write up to those counters.
+   * Reports the newest write counter of each actor (writer ID) in the partition. Syncs the WAL
+   * first, because tombstone GC then runs anti-entropy, which must find all of those writes.
    */
   async readActorCounters({ partition }: StoreWorkOf<"actor-counters">): Promise<StoreOutcome> {
     const { gcStats, watermarks, trees } = this.#deps;
@@ -94,7 +95,7 @@ export class StoreGc {
     const { round } = watermarks.get(partition);
     const promised = watermarks.promisedRound(partition);
     const ready = trees.isReady(partition);
-    // Save the promised round again only to sync the WAL, which makes all earlier writes durable.
+    // This call saves an unchanged value. It only syncs the WAL, making earlier writes durable.
     if (ready) await watermarks.promiseRound(partition, promised);
     return { kind: "actor-counters", ready, round, promised, events: toSortedDots(events) };
   }
@@ -110,11 +111,14 @@ export class StoreGc {
     return { kind: "stray-data", hasNoStrays: hasNoStrayData && !hints.hasHintsIn(partition) };
   }
 
-  /** Durably accepts a GC round. Rejects a repeat, so only one leader can finish the round. */
+  /**
+   * Durably records that this node accepts tombstone GC round `round`. As with a Paxos promise,
+   * each round number is accepted at most once, so two leaders cannot both finish the round.
+   */
   async promiseRound({ partition, round }: StoreWorkOf<"promise-round">): Promise<StoreOutcome> {
     const { watermarks } = this.#deps;
     if (round <= watermarks.promisedRound(partition)) {
-      const message = `GC round ${round} or a later one is already promised for partition ${partition}`;
+      const message = `this node already accepted GC round ${round} or later for partition ${partition}`;
       return { kind: "failed", code: "CONFLICT", message, applied: "no" };
     }
     await watermarks.promiseRound(partition, round);
@@ -159,7 +163,7 @@ export class StoreGc {
    */
   async #dropUntrustedValues(partition: Partition, watermark: GcWatermark): Promise<void> {
     const { partitions, watermarks, dotAllocator } = this.#deps;
-    // Sync pending writes first, or the scan would miss them.
+    // Round 0 changes no state. The call syncs pending writes, which the scan would otherwise miss.
     await watermarks.promiseRound(partition, 0);
     await this.#rewrite([rangeOfPartition(partition, partitions)], (versions) =>
       dropBelowWatermark(versions, watermark),

@@ -35,7 +35,7 @@ export interface StoreWriterDeps extends StoreContext {
 
 const noChanges: readonly Change[] = [];
 const selfOnly: readonly NodeId[] = [selfTarget];
-/** The GC round reported for hints. It is 0 because tombstone GC never processes hints. */
+/** The tombstone GC round number reported with hints. It is 0 because GC never processes hints. */
 export const hintGcRound = 0;
 
 export class StoreWriter {
@@ -130,8 +130,8 @@ export class StoreWriter {
     const partition = partitionOf(key, partitions);
     const watermark = watermarks.get(partition);
     const stored = mergedVersions(state, recordTargets);
-    // Apply the GC watermark first. The result is labelled with the current GC round, so peers will
-    // assume that the watermark was applied.
+    // First drop the metadata that tombstone GC has yet to remove from this record. The result
+    // carries the current GC round number, so peers assume that this metadata is gone.
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
     const round = targets.length === 0 ? watermark.round : hintGcRound;
     let base = current;
@@ -171,7 +171,7 @@ export class StoreWriter {
     });
   }
 
-  /** If the sender is in an older GC round, drops the values that GC has since removed here. */
+  /** If the sender missed a tombstone GC round, drops its copies of values deleted on this node. */
   #dropStaleVersions(state: KeyState, versions: Versions, round: number): Versions {
     const { watermarks, partitions } = this.#deps;
     const watermark = watermarks.pendingOrCurrent(partitionOf(state.key, partitions));
