@@ -47,7 +47,7 @@ export class CallDispatcher {
   readonly #abortWatch = new AbortWatch<Call>((call) => this.#fail(call, callAbortedError(call)));
   #timer: NodeJS.Timeout | undefined;
   #lastTickAt = 0;
-  #isTickSkipped = false;
+  #skippedLastTick = false;
   #isClosed = false;
 
   constructor(options: { connections: ConnectionSource; callsMax: number; hedge: boolean }) {
@@ -219,16 +219,17 @@ export class CallDispatcher {
     const now = performance.now();
     // After an event-loop stall, skip one tick so that unread replies are not treated as timeouts.
     // Never skip two ticks in a row, or calls in a constantly slow process would never time out.
-    this.#isTickSkipped = !this.#isTickSkipped && now - this.#lastTickAt > stallThresholdMs;
+    this.#skippedLastTick = !this.#skippedLastTick && now - this.#lastTickAt > stallThresholdMs;
     this.#hedging.budget.recordRead();
     this.#lastTickAt = now;
-    if (this.#isTickSkipped) return;
-    const isFull =
+    if (this.#skippedLastTick) return;
+    const allConnectionsBusy =
       this.#waitingCalls.size > 0 && this.#connections.describeFailures() === undefined;
     for (const call of [...this.#calls]) {
       if (this.#calls[call.index] !== call) continue;
       if (now >= call.deadline) this.#onTimeout(call, now);
-      else if (isFull && shouldShed(call, now)) this.#fail(call, this.#timeoutError(call));
+      else if (allConnectionsBusy && shouldShed(call, now))
+        this.#fail(call, this.#timeoutError(call));
       else {
         const target = this.#hedging.chooseTarget(call, now);
         if (target !== undefined) this.#send(call, target, now);

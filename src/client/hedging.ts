@@ -18,7 +18,7 @@ const failoverDelayMsMax = 1_000;
 /** A node counts as responsive if the client received data from it within this time. */
 const responsiveWithinMs = 2 * hedgeDelayMsMin;
 /** After a hedge, new calls avoid the slow node for at least this long. */
-const avoidMsMin = 500;
+const avoidSlowNodeMsMin = 500;
 const concurrentAttemptsMax = 3;
 
 export class Hedging {
@@ -41,12 +41,12 @@ export class Hedging {
     if (call.attempts.length >= concurrentAttemptsMax || now < call.nextAttemptAt) return undefined;
 
     const { connection, sentAt } = last;
-    const isEager = this.#isEnabled && command.kind !== "scan";
+    const hedgesOnLatency = this.#isEnabled && command.kind !== "scan";
     const failoverMs = Math.min(failoverDelayMsMax, Math.max(failoverDelayMsMin, timeoutMs / 4));
     const hedgeMs = Math.max(hedgeDelayMsMin, overdueLatencyFactor * connection.latencyMs);
-    const delayMs = isEager ? Math.min(hedgeMs, failoverMs) : failoverMs;
+    const delayMs = hedgesOnLatency ? Math.min(hedgeMs, failoverMs) : failoverMs;
     const isSilent = now - connection.lastReceivedAt >= Math.max(delayMs, failoverDelayMsMin);
-    const mayHedge = isEager && call.attempts.length === 1;
+    const mayHedge = hedgesOnLatency && call.attempts.length === 1;
     if (now - sentAt < delayMs || !(mayHedge || isSilent)) return undefined;
 
     call.nextAttemptAt = now + hedgeDelayMsMin;
@@ -56,7 +56,7 @@ export class Hedging {
     // Otherwise the delay may come from overload, which unlimited hedges would make worse.
     const isFailover = isSilent && now - target.lastReceivedAt <= responsiveWithinMs;
     if (!isFailover && !this.budget.tryAcquire()) return undefined;
-    connection.avoidUntil = now + Math.max(avoidMsMin, 2 * delayMs);
+    connection.avoidUntil = now + Math.max(avoidSlowNodeMsMin, 2 * delayMs);
     return target;
   }
 }

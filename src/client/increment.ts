@@ -43,18 +43,19 @@ export class Incrementer {
 
   #applyIncrement(name: string, current: PnCounter, by: number): PnCounter {
     const last = this.#lastWrittenTotals.get(name);
-    const isCurrent = last !== undefined && last.totals === totalsOf(current, last.writer);
+    const isCurrent =
+      last !== undefined && last.totals === formatWriterTotals(current, last.writer);
     const writer = isCurrent ? last.writer : newWriterName();
     const counter = pnCounter.add(current, { by, writer });
     this.#lastWrittenTotals.delete(name);
-    this.#lastWrittenTotals.set(name, { writer, totals: totalsOf(counter, writer) });
+    this.#lastWrittenTotals.set(name, { writer, totals: formatWriterTotals(counter, writer) });
     if (this.#lastWrittenTotals.size > countersMax)
       this.#lastWrittenTotals.delete(this.#lastWrittenTotals.keys().next().value!);
     return counter;
   }
 }
 
-function totalsOf({ up, down }: PnCounter, writer: string): string {
+function formatWriterTotals({ up, down }: PnCounter, writer: string): string {
   return `${up.get(writer)} ${down.get(writer)}`;
 }
 

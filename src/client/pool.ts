@@ -20,7 +20,7 @@ import {
 } from "./routing.ts";
 
 /** In clusters up to this size, the client connects to all members in advance, not on demand. */
-const eagerMembersMax = 16;
+const preconnectMembersMax = 16;
 /** A connection that is silent for this long is pinged. */
 const keepAliveMs = 2_000;
 const backoffMsMin = 50;
@@ -92,10 +92,10 @@ export class ConnectionPool implements ConnectionSource {
     const now = performance.now();
     const ring = this.#ring;
     if (!this.#options.isAware || ring === undefined || position === undefined) {
-      return pickCandidate(this.#roundRobin(), tried, now);
+      return pickCandidate(this.#roundRobinConnections(), tried, now);
     }
     const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
-    const best = this.#bestOwner(owners, preferred, now);
+    const best = this.#bestOwnerConnection(owners, preferred, now);
     if (best !== undefined && !tried.includes(best)) return best;
     const { live, down } = rankOwners({
       owners,
@@ -111,7 +111,7 @@ export class ConnectionPool implements ConnectionSource {
     }
     const liveOwners = live.flatMap((node) => this.#connectionTo(node) ?? []);
     const downOwners = down.flatMap((node) => this.#connectionTo(node) ?? []);
-    const nonOwners = this.#roundRobin().filter(
+    const nonOwners = this.#roundRobinConnections().filter(
       (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
     );
     return pickPreferringLive([...liveOwners, ...nonOwners], downOwners, tried, now);
@@ -121,7 +121,11 @@ export class ConnectionPool implements ConnectionSource {
    * Fast path of `choose`: finds the best owner in a third of the time needed to rank all owners.
    * Returns undefined if any owner is down, is busy or was recently slow.
    */
-  #bestOwner(owners: readonly NodeId[], preferred: NodeId, now: number): Connection | undefined {
+  #bestOwnerConnection(
+    owners: readonly NodeId[],
+    preferred: NodeId,
+    now: number,
+  ): Connection | undefined {
     let best: Connection | undefined;
     let lowestCost = Number.POSITIVE_INFINITY;
     for (const owner of owners) {
@@ -182,7 +186,7 @@ export class ConnectionPool implements ConnectionSource {
    * Returns usable connections in round-robin order, local data centre first. With `routing: "any"`
    * and no requested data centre, returns only the configured endpoints if any of them is usable.
    */
-  #roundRobin(): readonly Connection[] {
+  #roundRobinConnections(): readonly Connection[] {
     const { endpoints, isAware } = this.#options;
     const prefersConfigured = !isAware && !this.#dcSelector.hasRequestedDc(this.#members);
     const configured = prefersConfigured ? this.#usableConnections(endpoints) : [];
@@ -224,7 +228,7 @@ export class ConnectionPool implements ConnectionSource {
 
   /** Connects to more members, local data centre first, up to `preconnectMembersMax` in total. */
   #dialMembers(): void {
-    let remaining = eagerMembersMax;
+    let remaining = preconnectMembersMax;
     for (const { connection } of this.#endpoints.values())
       if (connection !== undefined) remaining -= 1;
     const isRemote = ({ id }: Member): number => Number(!this.#dcSelector.isLocal(id));
@@ -315,7 +319,7 @@ export class ConnectionPool implements ConnectionSource {
       clearTimeout(reconnectTimer);
       connection?.drain();
     }
-    const isSmall = members.length <= eagerMembersMax;
+    const isSmall = members.length <= preconnectMembersMax;
     if (this.#dcSelector.hasRequestedDc(members)) this.#dialMembers();
     else if (this.#options.isAware && isSmall) this.#dialMembers();
   }

@@ -48,14 +48,14 @@ export function rankOwners(view: OwnersView): RankedOwners {
 /** Added to the routing cost of owners in other data centres, so that they always rank last. */
 const remotePenalty = 1e12;
 
-interface Candidate {
+interface CandidateConnection {
   readonly avoidUntil: number;
 }
 
 /** Picks a connection. Prefers those not in `tried`, then those that were not recently slow. */
-export function pickCandidate<T extends Candidate>(
+export function pickCandidate<T extends CandidateConnection>(
   candidates: readonly T[],
-  tried: readonly Candidate[],
+  tried: readonly CandidateConnection[],
   now: number,
 ): T | undefined {
   return (
@@ -70,10 +70,10 @@ export function pickCandidate<T extends Candidate>(
  * Like `pickCandidate`, but picks a down node only after all others were tried. A slow node is more
  * likely to reply than a down node.
  */
-export function pickPreferringLive<T extends Candidate>(
+export function pickPreferringLive<T extends CandidateConnection>(
   up: readonly T[],
   down: readonly T[],
-  tried: readonly Candidate[],
+  tried: readonly CandidateConnection[],
   now: number,
 ): T | undefined {
   const hasUntried = up.some((one) => !tried.includes(one));
@@ -91,7 +91,7 @@ export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlyS
 }
 
 /** To be chosen, another data centre must halve the round-trip time and save this many ms. */
-const switchMarginMs = 2;
+const dcSwitchMarginMs = 2;
 
 /**
  * Selects the requested data centre if it is reachable, and otherwise the nearest. Quorums are
@@ -140,7 +140,7 @@ export function chooseDataCentre(
   const [nearest] = [...distances].sort(([, a], [, b]) => a - b);
   if (nearest === undefined) return current;
   const currentMs = distances.get(current ?? "");
-  const isStaying =
-    currentMs !== undefined && nearest[1] > Math.min(currentMs / 2, currentMs - switchMarginMs);
-  return isStaying ? current : nearest[0];
+  const keepsCurrentDc =
+    currentMs !== undefined && nearest[1] > Math.min(currentMs / 2, currentMs - dcSwitchMarginMs);
+  return keepsCurrentDc ? current : nearest[0];
 }

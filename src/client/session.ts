@@ -68,11 +68,11 @@ export class ClusterSession implements Session {
     let found = await this.#deps.bucket.get(bytes, options);
     // Raise r by one at a time, because a read with r = n fails if any replica is down.
     for (let r = (options.r ?? 1) + 1; !this.#includesSeenWrites(hexKey, found); r++) {
-      if (r > this.#deps.n()) throw notSatisfiedError();
+      if (r > this.#deps.n()) throw staleReplicasError();
       found = await this.#deps.bucket
         .get(bytes, { ...options, r, timeoutMs: remainingMs() })
         .catch((cause: unknown) => {
-          throw isQuorumFailure(cause) ? notSatisfiedError(cause) : cause;
+          throw isQuorumFailure(cause) ? staleReplicasError(cause) : cause;
         });
     }
     return this.#recordContext(hexKey, found);
@@ -170,7 +170,7 @@ function isQuorumFailure(error: unknown): boolean {
   return isClusterError(error, "QUORUM_UNAVAILABLE") || isClusterError(error, "READ_TIMEOUT");
 }
 
-function notSatisfiedError(cause?: unknown): ClusterError {
+function staleReplicasError(cause?: unknown): ClusterError {
   return new ClusterError(
     "SESSION_NOT_SATISFIED",
     "the reachable replicas lack writes that this session has seen; retry when " +

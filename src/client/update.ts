@@ -23,7 +23,7 @@ import { type ClientDeps, scanForKey } from "./scan.ts";
 import type { UpdateQueue } from "./update-queue.ts";
 
 /** Maximum read-merge-write rounds of one update while other clients keep creating siblings. */
-const roundsMax = 16;
+const mergeRoundsMax = 16;
 /** Maximum random backoff, as a multiple of the duration of the last read-write round. */
 const backoffFactorMax = 32;
 
@@ -45,7 +45,7 @@ export class Update {
   /** The bucket name and key as one string, used to look up the client's per-key state. */
   readonly name: string;
   readonly #deps: UpdateDeps;
-  readonly #target: ReadWriter;
+  readonly #bucketOrSession: ReadWriter;
   readonly #key: Key;
   readonly #options: GetOptions & PutOptions;
   readonly #remainingMs: () => number;
@@ -55,7 +55,7 @@ export class Update {
     checkOptions("update", options);
     this.name = `${key.bucket}\0${Buffer.from(key.bytes).toString("latin1")}`;
     this.#deps = deps;
-    this.#target = target;
+    this.#bucketOrSession = target;
     this.#key = key;
     this.#options = options;
     this.#remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, deps.timeoutMs));
@@ -74,7 +74,7 @@ export class Update {
     const { resolve, signal } = this.#options;
     const queued = { name: this.name, waitMs: this.#remainingMs(), signal: checkedSignal(signal) };
     const { stored, value, merge } = await this.#deps.updateQueue.run(queued, async () => {
-      const { stored, value } = await this.#apply(change);
+      const { stored, value } = await this.#readModifyWrite(change);
       // If the bucket's resolver accepts this value's format (JSON arrays for `union`, for
       // example), reads will merge any siblings, so the update is complete.
       if (this.#bucketResolver()?.([{ value, time: 0, actor: "" }])) return { stored, value };
@@ -89,7 +89,7 @@ export class Update {
   }
 
   /** Reads, changes and writes the value. Starts again after TOO_MANY_SIBLINGS or CONFLICT. */
-  async #apply(
+  async #readModifyWrite(
     change: ChangeFunction,
   ): Promise<{ readonly stored: Stored; readonly value: Uint8Array }> {
     for (;;) {
@@ -109,8 +109,8 @@ export class Update {
     let stored = first;
     let found = await this.#read();
     for (let writes = 1; found.values.length > 1; writes++) {
-      if (writes === roundsMax) {
-        const problem = `other clients created siblings after each of ${roundsMax} merges`;
+      if (writes === mergeRoundsMax) {
+        const problem = `other clients created siblings after each of ${mergeRoundsMax} merges`;
         throw new ClusterError("CONFLICT", `${problem}; retry later, or use a resolver`);
       }
       const startedAt = performance.now();
@@ -130,18 +130,22 @@ export class Update {
    */
   async #mergeSiblings(first: Stored, written: Uint8Array, merge: SiblingMerger): Promise<Stored> {
     let stored = first;
-    let own = written;
-    const isPending = ({ values }: Found): boolean =>
-      values.length > 1 && values.some((value) => Buffer.compare(value, own) === 0);
-    for (let round = 1; round < roundsMax && !this.#deps.updateQueue.isBusy(this.name); round++) {
+    let ownValue = written;
+    const ownValueHasSiblings = ({ values }: Found): boolean =>
+      values.length > 1 && values.some((value) => Buffer.compare(value, ownValue) === 0);
+    for (
+      let round = 1;
+      round < mergeRoundsMax && !this.#deps.updateQueue.isBusy(this.name);
+      round++
+    ) {
       const startedAt = performance.now();
-      if (!isPending(await this.#read())) break;
+      if (!ownValueHasSiblings(await this.#read())) break;
       await this.#backOff(startedAt);
       const found = await this.#read();
-      const merged = isPending(found) ? merge(found) : undefined;
+      const merged = ownValueHasSiblings(found) ? merge(found) : undefined;
       if (merged === undefined) break;
       stored = await this.#write(merged, found);
-      own = merged;
+      ownValue = merged;
     }
     return stored;
   }
@@ -154,7 +158,7 @@ export class Update {
   #read(): Promise<Found> {
     const { resolve } = this.#options;
     const options = { ...readOptions(this.#options), resolve, timeoutMs: this.#remainingMs() };
-    return this.#target.get(this.#key.bytes, options);
+    return this.#bucketOrSession.get(this.#key.bytes, options);
   }
 
   async #write(value: BytesInput, found: Found): Promise<Stored> {
@@ -163,7 +167,12 @@ export class Update {
     const expiry = setsExpiry || found.values.length === 0 ? {} : await this.#existingExpiry(found);
     const { context } = found;
     const timeoutMs = this.#remainingMs();
-    return this.#target.put(this.#key.bytes, value, { ...options, ...expiry, context, timeoutMs });
+    return this.#bucketOrSession.put(this.#key.bytes, value, {
+      ...options,
+      ...expiry,
+      context,
+      timeoutMs,
+    });
   }
 
   async #existingExpiry(found: Found): Promise<Expiry> {

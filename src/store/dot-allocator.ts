@@ -21,7 +21,7 @@ interface ActorCounters {
 interface WriterRole {
   readonly targets: readonly NodeId[];
   /** For each partition, the index of its current actor in `actors`. */
-  readonly renewalCounts: Uint32Array;
+  readonly actorIndexes: Uint32Array;
   readonly actors: (ActorCounters | undefined)[];
 }
 
@@ -40,13 +40,13 @@ export class DotAllocator {
   /** Returns a new write ID. `targets` lists the owners that a hinted write is for, or is empty. */
   nextDot(partition: Partition, targets: readonly NodeId[]): Dot {
     const role = this.#roleOf(targets);
-    const renewals = role.renewalCounts[partition];
-    assert(renewals !== undefined, "partition is out of range");
-    role.actors[renewals] ??= {
+    const actorIndex = role.actorIndexes[partition];
+    assert(actorIndex !== undefined, "partition is out of range");
+    role.actors[actorIndex] ??= {
       actor: this.#newActor(),
       counters: new Array<number>(this.#partitionCount).fill(0),
     };
-    const { actor, counters } = role.actors[renewals];
+    const { actor, counters } = role.actors[actorIndex];
     counters[partition]! += 1;
     return { actor, counter: counters[partition]! };
   }
@@ -55,13 +55,13 @@ export class DotAllocator {
    * Gives the partition a new writer ID. Call if this node may lack writes made with the old ID.
    */
   renewActor(partition: Partition, targets: readonly NodeId[]): void {
-    this.#roleOf(targets).renewalCounts[partition]! += 1;
+    this.#roleOf(targets).actorIndexes[partition]! += 1;
   }
 
   /** Switches to new actors for hinted writes to `target`. Call this after deleting such hints. */
   renewFallbackActors(partition: Partition, target: NodeId): void {
     for (const role of this.#fallbackRoles.values()) {
-      if (role.targets.includes(target)) role.renewalCounts[partition]! += 1;
+      if (role.targets.includes(target)) role.actorIndexes[partition]! += 1;
     }
   }
 
@@ -77,6 +77,6 @@ export class DotAllocator {
   }
 
   #createRole(targets: readonly NodeId[]): WriterRole {
-    return { targets, renewalCounts: new Uint32Array(this.#partitionCount), actors: [] };
+    return { targets, actorIndexes: new Uint32Array(this.#partitionCount), actors: [] };
   }
 }

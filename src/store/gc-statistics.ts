@@ -36,12 +36,12 @@ export class GcStatistics {
   recordChange(key: Key, before: Versions | undefined, after: Versions | undefined): void {
     const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
     if (stats === undefined) return;
-    if (before !== undefined) adjustCounts(stats, before, -1);
+    if (before !== undefined) adjustKeyCounts(stats, before, -1);
     if (after === undefined) return;
-    adjustCounts(stats, after, 1);
-    for (const { actor, counter } of after.vector) recordCounter(stats, actor, counter);
-    for (const { actor, counter } of after.dots) recordCounter(stats, actor, counter);
-    for (const { dot } of after.siblings) recordCounter(stats, dot.actor, dot.counter);
+    adjustKeyCounts(stats, after, 1);
+    for (const { actor, counter } of after.vector) raiseNewestCounter(stats, actor, counter);
+    for (const { actor, counter } of after.dots) raiseNewestCounter(stats, actor, counter);
+    for (const { dot } of after.siblings) raiseNewestCounter(stats, dot.actor, dot.counter);
     this.markIfCollectable(key, after);
   }
 
@@ -60,8 +60,8 @@ export class GcStatistics {
     const stats = this.#byPartition[partition];
     if (stats === undefined) return [];
     const marked: number[] = [];
-    stats.markedLeaves?.forEach((mark, leaf) => {
-      if (mark === 1) marked.push(leaf);
+    stats.markedLeaves?.forEach((markLeavesForGc, leaf) => {
+      if (markLeavesForGc === 1) marked.push(leaf);
     });
     stats.markedLeaves = undefined;
     stats.earliestExpiryAt = 0;
@@ -72,15 +72,15 @@ export class GcStatistics {
   markIfCollectable(key: Key, versions: Versions): void {
     const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
     if (stats === undefined) return;
-    const expiresFrom = earliestCollectableAt(versions);
-    if (hasCausalMetadata(versions) || expiresFrom > 0)
+    const removableAt = earliestCollectableAt(versions);
+    if (hasCausalMetadata(versions) || removableAt > 0)
       this.#markLeaf(stats, this.#leafLayout.leafOf(key));
-    if (expiresFrom === 0) return;
-    if (stats.earliestExpiryAt === 0 || expiresFrom < stats.earliestExpiryAt)
-      stats.earliestExpiryAt = expiresFrom;
+    if (removableAt === 0) return;
+    if (stats.earliestExpiryAt === 0 || removableAt < stats.earliestExpiryAt)
+      stats.earliestExpiryAt = removableAt;
   }
 
-  mark(partition: Partition, leaves: readonly number[]): void {
+  markLeavesForGc(partition: Partition, leaves: readonly number[]): void {
     const stats = this.#byPartition[partition];
     if (stats !== undefined) for (const leaf of leaves) this.#markLeaf(stats, leaf);
   }
@@ -91,13 +91,17 @@ export class GcStatistics {
   }
 }
 
-function adjustCounts(stats: PartitionGcStats, versions: Versions, delta: 1 | -1): void {
+function adjustKeyCounts(stats: PartitionGcStats, versions: Versions, delta: 1 | -1): void {
   stats.keyCount += delta;
   if (hasCausalMetadata(versions)) stats.collectableKeyCount += delta;
   if (isTombstone(versions)) stats.tombstoneCount += delta;
 }
 
-function recordCounter({ newestCounters }: PartitionGcStats, actor: Actor, counter: number): void {
+function raiseNewestCounter(
+  { newestCounters }: PartitionGcStats,
+  actor: Actor,
+  counter: number,
+): void {
   if ((newestCounters.get(actor) ?? 0) < counter) newestCounters.set(actor, counter);
 }
 

@@ -6,19 +6,19 @@ import type { NodeId, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
 import { decodeRecordKey } from "./keyspace.ts";
 
-interface TargetCounts {
+interface TargetHintStats {
   keyCount: number;
   bytes: number;
   /** The number of hint writes in flight. A concurrent scan may miss these hints. */
   pendingWrites: number;
   totalWrites: number;
   /** No hint for the target node has an engine key below this key. Undefined if unknown. */
-  lowerBound: Uint8Array | undefined;
+  scanStartKey: Uint8Array | undefined;
 }
 
 export class HintCounts {
   readonly #bytesMax: number;
-  readonly #countsByTarget = new Map<NodeId, TargetCounts>();
+  readonly #countsByTarget = new Map<NodeId, TargetHintStats>();
   /** Number of hints per partition, across all targets. */
   readonly #byPartition: Uint32Array;
 
@@ -38,9 +38,9 @@ export class HintCounts {
     if (key) this.#byPartition[partitionOf(key, this.#byPartition.length)]! += keysAdded;
     if (after === 0) return;
     count.totalWrites += 1;
-    const { lowerBound } = count;
-    if (lowerBound !== undefined && Buffer.compare(engineKey, lowerBound) < 0) {
-      count.lowerBound = engineKey.slice();
+    const { scanStartKey } = count;
+    if (scanStartKey !== undefined && Buffer.compare(engineKey, scanStartKey) < 0) {
+      count.scanStartKey = engineKey.slice();
     }
   }
 
@@ -64,8 +64,8 @@ export class HintCounts {
   }
 
   /** Returns the key at which a scan of the target's hints can start, to skip deleted hints. */
-  lowerBound(target: NodeId): Uint8Array | undefined {
-    return this.#countsByTarget.get(target)?.lowerBound;
+  scanStartKey(target: NodeId): Uint8Array | undefined {
+    return this.#countsByTarget.get(target)?.scanStartKey;
   }
 
   /**
@@ -73,19 +73,19 @@ export class HintCounts {
    * before a scan, and call it with the first key found. It does nothing after a concurrent hint
    * write, which the scan may have missed.
    */
-  lowerBoundUpdater(target: NodeId): (found: Uint8Array) => void {
+  scanStartKeyUpdater(target: NodeId): (found: Uint8Array) => void {
     const count = this.#countsFor(target);
     const { totalWrites, pendingWrites } = count;
     return (found) => {
       if (pendingWrites === 0 && count.totalWrites === totalWrites)
-        count.lowerBound = found.slice();
+        count.scanStartKey = found.slice();
     };
   }
 
-  #countsFor(target: NodeId): TargetCounts {
+  #countsFor(target: NodeId): TargetHintStats {
     let count = this.#countsByTarget.get(target);
     if (count === undefined) {
-      count = { keyCount: 0, bytes: 0, pendingWrites: 0, totalWrites: 0, lowerBound: undefined };
+      count = { keyCount: 0, bytes: 0, pendingWrites: 0, totalWrites: 0, scanStartKey: undefined };
       this.#countsByTarget.set(target, count);
     }
     return count;

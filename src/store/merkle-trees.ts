@@ -15,7 +15,7 @@ export class MerkleTrees {
   /** The startup scan has finished all partitions below this index. */
   #scannedCount = 0;
   /** Queued or running tombstone GC passes per partition. Anti-entropy skips these partitions. */
-  readonly #rewriteCounts = new Map<Partition, number>();
+  readonly #pendingGcPasses = new Map<Partition, number>();
   /** Partitions whose Merkle trees are incomplete because the startup scan found corruption. */
   readonly #damagedPartitions = new Set<Partition>();
 
@@ -34,7 +34,7 @@ export class MerkleTrees {
     return this.#trees[partition];
   }
 
-  setScannedCount(count: number): void {
+  setScannedPartitionCount(count: number): void {
     this.#scannedCount = count;
   }
 
@@ -42,14 +42,14 @@ export class MerkleTrees {
     this.#damagedPartitions.add(partition);
   }
 
-  adjustRewriteCount(partition: Partition, delta: 1 | -1): void {
-    const count = (this.#rewriteCounts.get(partition) ?? 0) + delta;
-    if (count > 0) this.#rewriteCounts.set(partition, count);
-    else this.#rewriteCounts.delete(partition);
+  adjustPendingGcPasses(partition: Partition, delta: 1 | -1): void {
+    const count = (this.#pendingGcPasses.get(partition) ?? 0) + delta;
+    if (count > 0) this.#pendingGcPasses.set(partition, count);
+    else this.#pendingGcPasses.delete(partition);
   }
 
-  isRewriting(partition: Partition): boolean {
-    return this.#rewriteCounts.has(partition);
+  hasPendingGcPass(partition: Partition): boolean {
+    return this.#pendingGcPasses.has(partition);
   }
 
   /** Whether the startup scan has read the whole partition without errors. */
@@ -74,6 +74,6 @@ export class MerkleTrees {
   }
 
   isReady(partition: Partition): boolean {
-    return this.isComplete(partition) && !this.#rewriteCounts.has(partition);
+    return this.isComplete(partition) && !this.#pendingGcPasses.has(partition);
   }
 }

@@ -70,12 +70,12 @@ export class PageReader {
   async readHintPage({ target, bytes }: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
     const { hints: readHintPage } = this.#context;
     const range = rangeOfHints(target);
-    const updateLowerBound = readHintPage.lowerBoundUpdater(target);
+    const updateScanStartKey = readHintPage.scanStartKeyUpdater(target);
     const page: Entry[] = [];
     const fill = pageFiller(page, bytes);
-    const gte = readHintPage.lowerBound(target) ?? range.gte;
+    const gte = readHintPage.scanStartKey(target) ?? range.gte;
     const isLast = await this.#scanRange({ ...range, gte }, (entry, pair) => {
-      if (page.length === 0) updateLowerBound(pair[0]);
+      if (page.length === 0) updateScanStartKey(pair[0]);
       return fill(entry, pair);
     });
     return { kind: "hints", entries: page, isLast };

@@ -26,7 +26,7 @@ export interface StartupScanDeps extends StoreContext {
 
 /** Entries per engine read: few enough that a batch blocks the event loop for well under 1 ms. */
 const scanBatchSize = 128;
-const shortageRetryMs = 100;
+const resourceShortageRetryMs = 100;
 
 export class StartupScan {
   readonly #deps: StartupScanDeps;
@@ -63,7 +63,7 @@ export class StartupScan {
     const { partitions, trees } = this.#deps;
     for (let partition = 0; partition < partitions && !this.#isStopped; partition++) {
       await this.#buildTree(partition);
-      if (!this.#isStopped) trees.setScannedCount(partition + 1);
+      if (!this.#isStopped) trees.setScannedPartitionCount(partition + 1);
     }
     // Closing the snapshot is safe even if the engine has already closed.
     await this.#snapshot.close();
@@ -108,7 +108,7 @@ export class StartupScan {
       } catch (error) {
         // If the process ran out of file descriptors, wait and resume after the last counted key.
         if (!isResourceShortage(error)) throw error;
-        await setTimeout(shortageRetryMs);
+        await setTimeout(resourceShortageRetryMs);
       }
     }
   }

@@ -57,8 +57,8 @@ type CallbackWorkKind =
   | ("read" | "write" | "merge" | "store-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
-const hintBytesDefault = 1 << 30;
-const dropBatchSize = 256;
+const hintBytesMaxDefault = 1 << 30;
+const keysPerDeleteBatch = 256;
 
 export class Store {
   /** Partitions whose local data is being deleted. */
@@ -98,7 +98,7 @@ export class Store {
       dotAllocator: new DotAllocator(newActor, partitions),
       trees: new MerkleTrees(partitions),
       gcStats: new GcStatistics(partitions),
-      hints: new HintCounts(options.hintBytesMax ?? hintBytesDefault, partitions),
+      hints: new HintCounts(options.hintBytesMax ?? hintBytesMaxDefault, partitions),
       decode: (record) => this.#records.decode(record),
     };
     this.#context = context;
@@ -291,7 +291,7 @@ export class Store {
     const range = rangeOfPartition(partition, this.#context.partitions);
     const scan = this.#context.engine.scan({ ...range, values: false });
     try {
-      for await (const pairs of scanBatches(scan, dropBatchSize)) {
+      for await (const pairs of scanBatches(scan, keysPerDeleteBatch)) {
         const keys = pairs.flatMap(([engineKey]) => decodeRecordKey(engineKey) ?? []);
         const failure = await new Promise((resolve) =>
           this.#writer.remove(keys, isStillDropping, resolve),

@@ -68,7 +68,7 @@ export class StoreGc {
       const { collectableKeyCount, tombstoneCount, earliestExpiryAt } = gcStats.get(partition);
       if (round === 0 && collectableKeyCount === 0 && earliestExpiryAt === 0) continue;
       const promised = watermarks.promisedRound(partition);
-      const isSweeping = trees.isRewriting(partition);
+      const isSweeping = trees.hasPendingGcPass(partition);
       rounds.push({
         partition,
         round,
@@ -146,14 +146,14 @@ export class StoreGc {
     watermarks.setPending(partition, watermark);
     // The key count is reliable only after the startup scan.
     const isEmpty = trees.isComplete(partition) && gcStats.get(partition).keyCount === 0;
-    trees.adjustRewriteCount(partition, 1);
+    trees.adjustPendingGcPasses(partition, 1);
     try {
       const wasPromised = watermarks.promisedRound(partition) >= watermark.round;
       if (!wasPromised && !isEmpty) await this.#dropUntrustedValues(partition, watermark);
       await watermarks.install(partition, watermark);
       this.#scheduleSweep(partition);
     } finally {
-      trees.adjustRewriteCount(partition, -1);
+      trees.adjustPendingGcPasses(partition, -1);
     }
   }
 
@@ -165,7 +165,7 @@ export class StoreGc {
     const { partitions, watermarks, dotAllocator } = this.#deps;
     // Round 0 changes no state. The call syncs pending writes, which the scan would otherwise miss.
     await watermarks.promiseRound(partition, 0);
-    await this.#rewrite([rangeOfPartition(partition, partitions)], (versions) =>
+    await this.#rewriteRecords([rangeOfPartition(partition, partitions)], (versions) =>
       dropBelowWatermark(versions, watermark),
     );
     dotAllocator.renewActor(partition, []);
@@ -173,11 +173,11 @@ export class StoreGc {
 
   #scheduleSweep(partition: Partition): void {
     const { trees, onFailure } = this.#deps;
-    trees.adjustRewriteCount(partition, 1);
+    trees.adjustPendingGcPasses(partition, 1);
     this.#sweepQueue = this.#sweepQueue
       .then(() => this.#sweep(partition))
       .catch(onFailure)
-      .then(() => trees.adjustRewriteCount(partition, -1));
+      .then(() => trees.adjustPendingGcPasses(partition, -1));
   }
 
   async #sweep(partition: Partition): Promise<void> {
@@ -186,17 +186,17 @@ export class StoreGc {
     if (tree === undefined) return;
     const marked = gcStats.takeMarkedLeaves(partition);
     try {
-      await this.#rewrite(rangesOfLeaves(tree, marked), (versions) =>
+      await this.#rewriteRecords(rangesOfLeaves(tree, marked), (versions) =>
         applyWatermark(versions, watermarks.get(partition)),
       );
     } catch (error) {
-      gcStats.mark(partition, marked);
+      gcStats.markLeavesForGc(partition, marked);
       throw error;
     }
   }
 
   /** Applies `change` to every record in the ranges, in batches. */
-  async #rewrite(
+  async #rewriteRecords(
     ranges: readonly EngineKeyRange[],
     change: (versions: Versions) => Versions,
   ): Promise<void> {
