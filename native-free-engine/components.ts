@@ -231,7 +231,7 @@ async function shutDown(
     await Promise.allSettled(calls);
     await commit.waitForWrites();
     while (commit.hasStalledWrites && scheduler.failure === undefined) {
-      // If the flush fails, reject only the stalled writes. Accepted writes are still synced.
+      // If the flush fails, reject the queued writes. Writes already in the WAL are still synced.
       await scheduler
         .waitForFlushes()
         .catch((cause) => commit.rejectStalledWrites(stalledWriteError(cause)));

@@ -26,7 +26,7 @@ export interface EntryReaderOptions {
 const defaultHighWaterMarkBytes = 16 << 10;
 /** Maximum entries per read-ahead. Limits memory use if entries are larger than estimated. */
 const readAheadEntriesMax = 128;
-/** Entries per read in all(), which ignores the high-water mark. */
+/** Entries per read in all(), which ignores `highWaterMarkBytes`. */
 const readAllChunkEntries = 1024;
 const initialEntryBytesEstimate = 2 << 10;
 const noPairs: readonly Pair[] = [];

@@ -23,7 +23,7 @@ export async function hasMany(
   keys: readonly BytesInput[],
   callerSnapshot: Snapshot | undefined,
 ): Promise<boolean[]> {
-  // A single chunk needs no snapshot: all its lookups start in one tick and see the same state.
+  // Up to `keysPerChunk` lookups start in one tick and see one state, so they need no snapshot.
   const needsSnapshot = callerSnapshot === undefined && keys.length > keysPerChunk;
   const snapshot = needsSnapshot ? engine.snapshot() : callerSnapshot;
   try {

@@ -53,7 +53,7 @@ export function trimTrailingZeros(bytes: Uint8Array, from: number, to: number): 
   return end;
 }
 
-/** Number of key bytes that `keyHead` encodes. */
+/** Number of leading key bytes that `keyHead` packs into a number for fast comparison. */
 export const keyHeadBytes = 6;
 
 /**

@@ -29,7 +29,7 @@ export function copyForCaller(bytes: Uint8Array): Uint8Array {
 export function allocateResultBytes(length: number): Uint8Array {
   if (length >= dedicatedBufferBytesMin)
     return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
-  // This check also replaces a detached slab, because a detached buffer has length 0.
+  // If the application transferred the shared buffer, its length is 0 and it is replaced here.
   if (slabUsedBytes + length >= slabView.length) newSlab();
   const offset = slabUsedBytes;
   slabUsedBytes += (length + 7) & ~7;

@@ -68,12 +68,10 @@ export function hash32(bytes: Uint8Array, at: number, length: number, seed: numb
   return (hash ^ (hash >>> 16)) >>> 0;
 }
 
-/**
- * Checksums a record or block. A seed from `locationSeed` also detects data at the wrong offset.
- */
+/** Checksums a record or block. Seeding with the file offset also detects misplaced data. */
 export function checksum(bytes: Uint8Array, at: number, length: number, seed: number): number {
   if (length <= xxh32BytesMax) return hash32(bytes, at, length, seed);
-  assert(wasm !== undefined, "loadHash was not awaited in this thread");
+  assert(wasm !== undefined, "await loadHash() in this thread before computing checksums");
   let chained = seed >>> 0;
   for (let done = 0; done < length; done += checksumChunkBytes) {
     const size = Math.min(checksumChunkBytes, length - done);

@@ -13,7 +13,7 @@ import type { EventLoopBudget } from "./event-loop-budget.ts";
 const refreshIntervalMs = 100;
 /** Hysteresis: puts resume once free space reaches this multiple of the reserve. */
 const resumeRatio = 1.5;
-/** Fraction of the reserve that compactions always leave for flushes, WALs and the manifest. */
+/** Fraction of the reserved disk space that compactions never use, so that flushes can run. */
 const minimumReserveFraction = 1 / 8;
 
 interface DiskSpaceDeps {
@@ -52,7 +52,7 @@ export class DiskSpaceMonitor {
   /**
    * Called after each WAL write. Checks free space again if the last check is too old. Checks must
    * be frequent, because compactions and other programs also use space, and one ENOSPC fails the
-   * WAL permanently. To save a clock read, this method uses the start time of the event-loop turn.
+   * WAL permanently. `budget.startedAt` approximates the current time and saves a clock read.
    */
   onWritten(): void {
     if (this.#deps.budget.startedAt - this.#refreshedAt > refreshIntervalMs) void this.refresh();

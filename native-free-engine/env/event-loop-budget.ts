@@ -34,7 +34,7 @@ export class EventLoopBudget {
     return this.#turnStartedAt;
   }
 
-  /** Records `units` of work (1 per small call). Returns true if this turn's budget is spent. */
+  /** Counts `units` of work (1 per get). Returns true after 1 ms of work in one event-loop turn. */
   shouldYield(units: number): boolean {
     if (!this.#isTurnActive) this.#startTurn();
     this.#unitsSinceClockCheck += units;
@@ -77,7 +77,7 @@ export class EventLoopBudget {
       if (resumed > 0 && this.shouldYield(0)) break;
       resume();
       resumed += 1;
-      // Wait three microtasks, so that the resumed function and its caller can run first.
+      // Wait three microtasks, so that the resumed caller runs before the next time check.
       await undefined;
       await undefined;
       await undefined;

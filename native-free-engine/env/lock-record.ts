@@ -18,8 +18,8 @@ export interface LockRecord {
   /** A random ID, generated each time the lock is acquired. */
   readonly nonce: string;
   /**
-   * The scope of the holder's kernel lock. On Linux, this is the ID of the holder's network
-   * namespace. Elsewhere, it is the platform name.
+   * Where the holder's OS-level lock excludes other processes. Linux locks with an abstract socket,
+   * so this is the ID of the holder's network namespace. Elsewhere, it is the platform name.
    */
   readonly kernelLock: string;
   /** File name of the Unix socket on which the holder listens to show that it is alive. */
@@ -87,7 +87,7 @@ export function holderLiveness(
   if (holder.livenessSocket !== "" && evidence.socket === "refused") return "dead";
   if (holder.kernelLock !== "" && holder.kernelLock === self.kernelLock) return "dead";
 
-  // Fall back to weaker evidence: the holder ran release 0.1.0 or has no socket file.
+  // Fall back to the PID and the fields of release 0.1.0, which are less reliable.
   if (!isSameHost && evidence.socket === "unknown") return "unknown";
   if (evidence.process === "alive") return "alive";
   if (holder.namespace !== "" && holder.namespace === self.kernelLock) return "dead";
@@ -113,7 +113,7 @@ export function decodeLockRecord(text: string): LockRecord | undefined {
   if (typeof parsed !== "object" || parsed === null) return undefined;
   const fields: Partial<Record<keyof LockRecord, unknown>> = parsed;
   const { pid, startTime, bootId, namespace, hostname, since, nonce } = fields;
-  // Older records lack these fields.
+  // LOCK files written by older releases lack these fields.
   const { pids = "", socket = "", kernelLock = "", livenessSocket = "", isRemote = false } = fields;
   if (typeof pid !== "number" || !Number.isSafeInteger(pid) || pid <= 0) return undefined;
   if (typeof since !== "number" || typeof isRemote !== "boolean") return undefined;

@@ -35,7 +35,7 @@ import { systemClock } from "./system-clock.ts";
 
 const registryKey = Symbol.for("everwrite.locks");
 const pollIntervalMs = 25;
-/** Maximum number of checks that a competing process has given up. Then locking fails (LOCKED). */
+/** How many times to poll for competing processes to give up before failing with LOCKED. */
 const contenderPollsMax = 80;
 /** Age at which an empty LOCK file is stale. Release 0.1.0 briefly leaves a new LOCK file empty. */
 const emptyFileGraceMs = 1000;
@@ -138,8 +138,8 @@ class DirectoryLock implements DiskLock {
     if (contenders.some((name) => name < this.#ownRecord.livenessSocket))
       throw await this.#lockedError();
     await this.#waitForContendersToGiveUp(contenders);
-    // Check that our socket file still exists. Between bind() and listen(), it looks stale, so the
-    // previous lock holder may have removed it.
+    // Check that our socket file still exists. Between bind() and listen(), a socket refuses
+    // connections, so the previous lock holder may have deleted ours as left over from a crash.
     if ((await this.#probeSocket(this.#ownRecord.livenessSocket)) === "missing")
       throw await this.#lockedError();
 
@@ -179,7 +179,7 @@ class DirectoryLock implements DiskLock {
     this.#cleanups.push(() => registry.delete(this.#directoryId));
   }
 
-  // Step 1: the kernel lock.
+  // Locking step 1: take an OS-level lock, which the kernel releases if the process dies.
 
   /**
    * Takes the kernel lock on Linux by binding an abstract socket named after the directory. Node 20
@@ -247,7 +247,7 @@ class DirectoryLock implements DiskLock {
     return true;
   }
 
-  // Step 2: liveness sockets.
+  // Locking step 2: listen on a socket in the directory, and connect to other processes' sockets.
 
   /** Refers to the directory as /proc/self/fd/N, so that socket paths always fit in `sun_path`. */
   #shortenSocketDirectory(): void {
@@ -333,7 +333,7 @@ class DirectoryLock implements DiskLock {
     }
   }
 
-  // Step 3: the LOCK file.
+  // Locking step 3: write the LOCK file, which identifies the lock holder.
 
   /** Writes the LOCK file. On a full disk, returns false and holds the lock without the file. */
   async #publishRecord(): Promise<boolean> {

@@ -20,7 +20,7 @@ export class ReadLatencyMonitor {
   #fastReadsUntilSyncMode = 1;
   #readsInFlight = 0;
 
-  /** With `startsSlow`, reads are asynchronous until the first fast read. */
+  /** If `startsSlow` is set, reads are asynchronous until one takes less than `fastReadMs`. */
   constructor(clock: Clock, options: { readonly startsSlow: boolean } = { startsSlow: false }) {
     this.#clock = clock;
     this.#allowsSyncReads = !options.startsSlow;

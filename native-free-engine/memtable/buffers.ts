@@ -30,8 +30,8 @@ export class SpareBuffers {
 }
 
 /**
- * A buffer that outgrows these sizes is expanded to its maximum size in one step. Each further step
- * would spend several milliseconds copying or rehashing, whereas unused memory pages cost nothing.
+ * Past these sizes, the data buffer and the hash index grow to their full size at once. Growing in
+ * steps would spend milliseconds on each copy or rehash, whereas unused memory pages cost nothing.
  */
 const gradualGrowthBytesMax = 1 << 20;
 const gradualGrowthSlotsMax = 1 << 14;

@@ -28,7 +28,7 @@ export class MemtableCursor implements Cursor {
   readonly #visibleEndOffset: number;
   readonly #commonPrefixLength: number;
   readonly #entry = newLookupResult();
-  /** The keys of the current `MemtableOrder` bucket, as memtable offsets in key order. */
+  /** Memtable offsets of the keys in the current bucket (a small key range), in key order. */
   #bucketKeys = noKeys;
   #indexInBucket = 0;
 

@@ -36,7 +36,7 @@ const initialBatchKeys = 64;
 const noKeys: Int32Array = new Int32Array(0);
 
 interface Bucket {
-  /** Arena offset of the lower-bound key. The first bucket also holds all smaller keys. */
+  /** Memtable offset of the key that starts this range. The first bucket has no lower limit. */
   readonly lowerBoundOffset: number;
   sortedOffsets: Int32Array;
   unsortedOffsets: number[];
@@ -46,9 +46,9 @@ export class MemtableOrder {
   #arena: Uint8Array;
   #arenaWords: Int32Array;
   readonly #buckets: Bucket[] = [];
-  /** Buckets that reached `eagerSplitKeys`. Each `addBatch` call splits one. */
+  /** Buckets with too many unsorted keys. Each `addBatch` call splits one of them. */
   readonly #oversizedBuckets: Bucket[] = [];
-  /** Each bucket's lower bound as a number, for binary search. See `keyHead`. */
+  /** Six bytes of each bucket's lower-bound key, packed into a number for fast binary search. */
   #lowerBoundKeyHeads = new Float64Array(0);
   /** Length of the prefix that all keys have in common. */
   #prefixLength = 0;
@@ -61,13 +61,13 @@ export class MemtableOrder {
     this.#arenaWords = words;
   }
 
-  /** Switches to a reallocated arena. Offsets remain valid. */
+  /** Switches to the memtable's new buffer after the memtable has grown. Offsets remain valid. */
   useArena(arena: Uint8Array, words: Int32Array): void {
     this.#arena = arena;
     this.#arenaWords = words;
   }
 
-  /** Number of keys added so far. Keys are added in insertion order. */
+  /** Number of memtable keys assigned to buckets so far, oldest first. */
   get size(): number {
     return this.#keyCount;
   }

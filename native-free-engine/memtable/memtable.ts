@@ -47,9 +47,9 @@ export interface MemtableOptions {
   readonly firstSequence: number;
   readonly previous: { readonly number: number; readonly end: number };
   readonly hashSeed: number;
-  /** Maximum size of the arena. */
+  /** Maximum size of the buffer that holds the memtable's entries. */
   readonly bytesMax: number;
-  /** Allocates `bytesMax` at once instead of growing. Set after the first memtable is sealed. */
+  /** If true, allocates `bytesMax` at once. If false, the buffer starts small and grows. */
   readonly allocatesFullSize: boolean;
   /** Buffers to reuse. They come from a flushed memtable of the same size. */
   readonly buffers?: MemtableBuffers | undefined;
@@ -73,11 +73,11 @@ export class Memtable {
   /** Offset of the first operation of each key, in order of arrival. */
   #keyOffsets: Int32Array;
   #keyCount = 0;
-  /** One bit per 32 arena bytes. A set bit means that an entry in those bytes was overwritten. */
+  /** One bit per 32 bytes of data, set if an entry that starts there has a newer version. */
   #overwrittenBitmap: Uint8Array;
   /** The sorted order of the keys. The first scan creates it. */
   #keyOrder: MemtableOrder | undefined;
-  /** Number of read views that use this memtable. They may still use it after it is flushed. */
+  /** Number of scans and other readers using this memtable, possibly after it is flushed. */
   #readerCount = 0;
 
   constructor(options: MemtableOptions) {
@@ -161,7 +161,7 @@ export class Memtable {
     return true;
   }
 
-  /** Reserves space for a record header and returns its offset. */
+  /** Reserves space for a WAL record header and returns its offset. */
   beginRecord(): number {
     const at = this.#endOffset;
     assert(at % 8 === 0, "a record offset must be a multiple of 8");
@@ -169,7 +169,7 @@ export class Memtable {
     return at;
   }
 
-  /** Pads the record to a multiple of 8 and returns the length of its payload. */
+  /** Pads the WAL record at offset `at` to a multiple of 8 bytes. Returns its payload length. */
   endRecord(at: number): number {
     if (this.#endOffset % 8 !== 0) {
       this.#arenaWords[this.#endOffset >>> 2] = 0;
@@ -218,9 +218,9 @@ export class Memtable {
     return at;
   }
 
-  /** Like `index()`, for an operation that was copied or read from disk. */
+  /** Adds an operation from another WAL or from disk to the hash index. */
   reindex(at: number): void {
-    this.#arenaWords[at >>> 2] = 0; // The stored `previous` offset may be invalid here.
+    this.#arenaWords[at >>> 2] = 0; // Clear the stale link to the key's previous version.
     this.index(at);
   }
 
@@ -303,7 +303,7 @@ export class Memtable {
     return this.#keyOrder;
   }
 
-  /** Adds a batch of keys to the sorted view. Returns true once it has all keys below `limit`. */
+  /** Prepares more keys for scanning. Returns true once all keys below offset `limit` are ready. */
   sortNextBatch(limit: number): boolean {
     this.#keyOrder ??= new MemtableOrder(this.#arena, this.#arenaWords);
     if (this.#isOrderedUpTo(this.#keyOrder, limit)) return true;

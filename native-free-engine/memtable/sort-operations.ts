@@ -23,7 +23,7 @@ export function wordView(arena: Uint8Array): Int32Array {
   return new Int32Array(arena.buffer, arena.byteOffset, arena.length >>> 2);
 }
 
-/** Sorts offsets of operations in place. */
+/** Sorts `offsets` in place by the key stored at each offset, then newest first. */
 export function sortOperations(arena: Uint8Array, offsets: Int32Array): void {
   const count = offsets.length;
   if (count < 2) return;

@@ -28,7 +28,7 @@ type Key = string | Uint8Array;
 /** Above this many keys or value bytes, getMany works in steps and lets the event loop run. */
 const keysPerSlice = 256;
 const bytesPerSlice = 256 << 10;
-/** Copying 4 KiB of a value counts as one unit of the event-loop budget. */
+/** Converts bytes copied to work units for `shouldYield`: 2^12 bytes count as one small get. */
 const bytesPerUnitShift = 12;
 /** Shared by all synchronous lookups. Each lookup overwrites it. */
 const sharedResult = newLookupResult();

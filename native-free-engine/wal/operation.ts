@@ -25,7 +25,7 @@ export function operationBytes(kind: number, keyLength: number, valueLength: num
   return (headerBytes + keyLength + valueLength + 3) & ~3;
 }
 
-/** Extracts the key length from `kindAndKey`. */
+/** Extracts the key length from an operation's header word, whose top 8 bits are the kind. */
 export const keyLengthMask = 0xffffff;
 
 export function keyOffset(operation: number, kind: number): number {

@@ -40,7 +40,7 @@ export interface ReplayResult {
   readonly logs: readonly ReplayedLog[];
   /** The first unused sequence number. */
   readonly nextSequence: number;
-  /** Size of the discarded tail. */
+  /** Bytes discarded at the end of the WAL as a torn write. */
   readonly droppedBytes: number;
   readonly stoppedAt: { readonly file: string; readonly offset: number } | undefined;
 }

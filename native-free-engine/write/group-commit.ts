@@ -31,7 +31,7 @@ import {
 
 /** Largest WAL record that is written synchronously. Larger records use the thread pool. */
 const blockingWriteBytesMax = 1 << 20;
-/** Minimum and maximum write delay. Shorter delays are added up until they reach the minimum. */
+/** Limits of the delay that throttles writes. Shorter delays accumulate up to the minimum. */
 const delayMsMin = 1;
 const delayMsMax = 100;
 
@@ -118,7 +118,7 @@ export class GroupCommit {
     return this.#stalledWrites.length > 0;
   }
 
-  /** Adds a put or delete to the current group. Throws synchronously on invalid input. */
+  /** Adds a put or delete to the next WAL record. Throws synchronously on invalid input. */
   write(
     kind: number,
     key: BytesInput,
@@ -165,7 +165,7 @@ export class GroupCommit {
     for (let first = this.#stalledWrites[0]; first !== undefined; first = this.#stalledWrites[0]) {
       const { writes, bytes, sync, deferred } = first;
       const hasRoom = this.#failure === undefined && this.#makeRoom(bytes);
-      // Stop if the memtable is full. If writes have failed, keep going to reject the whole queue.
+      // Stop if the memtable is full. After a permanent failure, reject every queued write.
       if (!hasRoom && this.#failure === undefined) break;
       this.#stalledWrites.shift();
       if (this.#failure !== undefined) deferred.reject(this.#failure);
@@ -220,14 +220,15 @@ export class GroupCommit {
     memtable.finishRecord(memtable.beginRecord(), recordTypeSeal, 0, this.#host.durableSequence());
     try {
       log.writeSync(memtable.arena, memtable.end, false);
-      // Sync the seal record too. If a crash truncates this WAL, recovery drops the next WAL.
+      // Include the seal record in the next sync. If a crash loses that record, recovery treats
+      // this WAL as truncated and drops all newer WALs.
       this.#syncer.markUnsynced(segment);
     } catch (error) {
       this.fail(error as EngineError);
     }
   }
 
-  /** Stops syncing the WAL of a segment that has been flushed to a table. */
+  /** Stops syncing a WAL once its memtable has been flushed to a table. */
   onSegmentFlushed(segment: Segment): void {
     this.#syncer.onSegmentFlushed(segment);
   }

@@ -24,7 +24,7 @@ interface WalSyncerDeps {
 
 export class WalSyncer {
   readonly #deps: WalSyncerDeps;
-  /** Segments whose WAL has unsynced writes, oldest first. */
+  /** The memtable and WAL pairs that have unsynced writes, oldest first. */
   #unsyncedSegments: Segment[] = [];
   #waiters: { readonly sequence: number; readonly deferred: Deferred }[] = [];
   #runningSync: Promise<void> | undefined;
@@ -65,7 +65,7 @@ export class WalSyncer {
     while (this.#runningSync !== undefined) await this.#runningSync;
   }
 
-  /** Stops syncing the WAL of a segment that has been flushed to a table. */
+  /** Stops syncing a WAL once its memtable has been flushed to a table. */
   onSegmentFlushed(segment: Segment): void {
     this.#unsyncedSegments = this.#unsyncedSegments.filter((other) => other !== segment);
     this.#acknowledgeDurableWrites();
@@ -80,7 +80,7 @@ export class WalSyncer {
     await this.#syncInThreadPool();
   }
 
-  /** Rejects all current and future waiters. */
+  /** Rejects every pending and future `requestSync`. */
   fail(error: EngineError): void {
     this.#failure ??= error.applied === "no" ? asMaybeApplied(error) : error;
     for (const waiter of this.#waiters.splice(0)) waiter.deferred.reject(this.#failure);
