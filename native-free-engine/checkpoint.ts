@@ -18,7 +18,7 @@ import { ManifestWriter, switchCurrent } from "./manifest/manifest.ts";
 import type { Version } from "./manifest/version.ts";
 
 /** Bytes of a WAL copy to write before yielding to the event loop. */
-const sliceBytes = 1 << 20;
+const copyChunkBytes = 1 << 20;
 
 /** Writes a checkpoint of the database into `directory`, which must be empty or not exist. */
 export async function createCheckpoint(
@@ -112,8 +112,8 @@ async function writeLog(
 ): Promise<void> {
   const file = components.disk.openSync(path, "create");
   try {
-    for (let at = 0; at < end; at += sliceBytes) {
-      writeFullySync(file, arena, at, Math.min(sliceBytes, end - at), at);
+    for (let at = 0; at < end; at += copyChunkBytes) {
+      writeFullySync(file, arena, at, Math.min(copyChunkBytes, end - at), at);
       await components.clock.sleep(0);
     }
     await file.sync();

@@ -17,7 +17,7 @@ const busyFilesMax = 16;
 interface CachedFile {
   readonly path: string;
   file: DiskFile | undefined;
-  lastUse: number;
+  lastAccessNumber: number;
   /** Asynchronous reads in flight. */
   pendingReadCount: number;
 }
@@ -43,11 +43,11 @@ export class DescriptorCache {
   /** As `Disk.openSync`. Only files opened for reading are cached. */
   openSync(path: string, mode: OpenMode): DiskFile {
     if (mode !== "read") return this.#openOrEvict(path, mode);
-    const entry: CachedFile = { path, file: undefined, lastUse: 0, pendingReadCount: 0 };
+    const entry: CachedFile = { path, file: undefined, lastAccessNumber: 0, pendingReadCount: 0 };
     let isClosed = false;
     const file = (): DiskFile => {
       assert(!isClosed, "a file must not be used after it is closed");
-      entry.lastUse = ++this.#accessCounter;
+      entry.lastAccessNumber = ++this.#accessCounter;
       return entry.file ?? this.#reopen(entry);
     };
     file();
@@ -95,7 +95,7 @@ export class DescriptorCache {
   }
 
   async #read(entry: CachedFile, read: () => Promise<number>): Promise<number> {
-    if (this.#waitingReads.length > 0 || !this.#tryPin(entry)) {
+    if (this.#waitingReads.length > 0 || !this.#tryBeginRead(entry)) {
       await new Promise<void>((start) => this.#waitingReads.push({ entry, start }));
     }
     try {
@@ -103,13 +103,16 @@ export class DescriptorCache {
     } finally {
       entry.pendingReadCount -= 1;
       if (entry.pendingReadCount === 0) this.#busyFileCount -= 1;
-      while (this.#waitingReads[0] !== undefined && this.#tryPin(this.#waitingReads[0].entry)) {
+      while (
+        this.#waitingReads[0] !== undefined &&
+        this.#tryBeginRead(this.#waitingReads[0].entry)
+      ) {
         this.#waitingReads.shift()?.start();
       }
     }
   }
 
-  #tryPin(entry: CachedFile): boolean {
+  #tryBeginRead(entry: CachedFile): boolean {
     if (entry.pendingReadCount === 0) {
       if (this.#busyFileCount >= Math.min(busyFilesMax, this.#capacity >> 1)) return false;
       this.#busyFileCount += 1;
@@ -127,7 +130,7 @@ export class DescriptorCache {
     let oldest: CachedFile | undefined;
     for (const entry of this.#openEntries) {
       if (entry.pendingReadCount > 0) continue;
-      if (oldest === undefined || entry.lastUse < oldest.lastUse) oldest = entry;
+      if (oldest === undefined || entry.lastAccessNumber < oldest.lastAccessNumber) oldest = entry;
     }
     if (oldest !== undefined) this.#close(oldest);
     return oldest !== undefined;

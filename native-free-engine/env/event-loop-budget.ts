@@ -15,8 +15,8 @@ const throttleDelayMs = 2;
 
 export class EventLoopBudget {
   readonly #clock: Clock;
-  #isTurnActive = false;
-  #isExhausted = false;
+  #hasWorkedThisTurn = false;
+  #isBudgetSpent = false;
   #turnStartedAt = 0;
   #unitsSinceClockCheck = 0;
   #nextTurnActions: (() => void)[] = [];
@@ -36,17 +36,17 @@ export class EventLoopBudget {
 
   /** Counts `units` of work (1 per get). Returns true after 1 ms of work in one event-loop turn. */
   shouldYield(units: number): boolean {
-    if (!this.#isTurnActive) this.#startTurn();
+    if (!this.#hasWorkedThisTurn) this.#startTurn();
     this.#unitsSinceClockCheck += units;
-    if (this.#unitsSinceClockCheck < unitsPerClockCheck) return this.#isExhausted;
+    if (this.#unitsSinceClockCheck < unitsPerClockCheck) return this.#isBudgetSpent;
     this.#unitsSinceClockCheck = 0;
-    this.#isExhausted = this.#clock.elapsed() - this.#turnStartedAt > budgetPerTurnMs;
-    return this.#isExhausted;
+    this.#isBudgetSpent = this.#clock.elapsed() - this.#turnStartedAt > budgetPerTurnMs;
+    return this.#isBudgetSpent;
   }
 
   /** Runs `action` on the next event-loop turn, in FIFO order. */
   onNextTurn(action: () => void): void {
-    if (!this.#isTurnActive) this.#startTurn();
+    if (!this.#hasWorkedThisTurn) this.#startTurn();
     this.#nextTurnActions.push(action);
   }
 
@@ -60,7 +60,7 @@ export class EventLoopBudget {
    */
   waitForBudget(): Promise<void> {
     return new Promise((resolve) => {
-      if (!this.#isTurnActive) this.#startTurn();
+      if (!this.#hasWorkedThisTurn) this.#startTurn();
       this.#waiters.push(resolve);
     });
   }
@@ -83,16 +83,16 @@ export class EventLoopBudget {
       await undefined;
     }
     this.#waiters = this.#waiters.slice(resumed);
-    if (this.#waiters.length > 0 && !this.#isTurnActive) this.#startTurn();
+    if (this.#waiters.length > 0 && !this.#hasWorkedThisTurn) this.#startTurn();
   }
 
   #startTurn(): void {
-    this.#isTurnActive = true;
+    this.#hasWorkedThisTurn = true;
     this.#turnStartedAt = this.#clock.elapsed();
     // No rejection handler is needed: `sleep` never rejects and the actions cannot throw.
     void this.#clock.sleep(0).then(() => {
-      this.#isTurnActive = false;
-      this.#isExhausted = false;
+      this.#hasWorkedThisTurn = false;
+      this.#isBudgetSpent = false;
       this.#unitsSinceClockCheck = 0;
       const actions = this.#nextTurnActions;
       this.#nextTurnActions = [];

@@ -121,13 +121,13 @@ export function decodeLockRecord(text: string): LockRecord | undefined {
   if (typeof namespace !== "string" || typeof hostname !== "string") return undefined;
   if (typeof nonce !== "string" || typeof pids !== "string") return undefined;
   if (typeof kernelLock !== "string") return undefined;
-  if (!isSocketField(socket) || !isSocketField(livenessSocket)) return undefined;
+  if (!isEmptyOrSocketName(socket) || !isEmptyOrSocketName(livenessSocket)) return undefined;
   const identity = { pid, startTime, bootId, pids, hostname, since, nonce };
   return { ...identity, kernelLock, livenessSocket, isRemote, namespace, socket };
 }
 
 /** Validates a socket name, so that a corrupt LOCK file cannot point to an unrelated socket. */
-function isSocketField(value: unknown): value is string {
+function isEmptyOrSocketName(value: unknown): value is string {
   return typeof value === "string" && (value === "" || isLivenessSocketName(value));
 }
 

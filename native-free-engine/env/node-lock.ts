@@ -33,14 +33,14 @@ import {
 } from "./lock-record.ts";
 import { systemClock } from "./system-clock.ts";
 
-const registryKey = Symbol.for("everwrite.locks");
+const heldLocksKey = Symbol.for("everwrite.locks");
 const pollIntervalMs = 25;
 /** How many times to poll for competing processes to give up before failing with LOCKED. */
 const contenderPollsMax = 80;
 /** Age at which an empty LOCK file is stale. Release 0.1.0 briefly leaves a new LOCK file empty. */
 const emptyFileGraceMs = 1000;
 const takeoverAttemptsMax = 8;
-const recordBytesMax = 4096;
+const lockFileBytesMax = 4096;
 /** Size of `sun_path` on Linux. */
 const socketAddressBytes = 108;
 /** The host's PID namespace, which contains every process. Its number is a kernel constant. */
@@ -143,12 +143,12 @@ class DirectoryLock implements DiskLock {
     if ((await this.#probeSocket(this.#ownRecord.livenessSocket)) === "missing")
       throw await this.#lockedError();
 
-    if (await this.#publishRecord()) {
+    if (await this.#writeLockFile()) {
       // Check that LOCK still holds our record. Release 0.1.0 does not look for competing
       // processes, and may have removed our record while replacing a stale one.
       await this.#waitForContendersToGiveUp(await this.#findContenders());
-      if (!this.#ownsRecord()) await systemClock.sleep(pollIntervalMs);
-      if (!this.#ownsRecord()) throw await this.#lockedError();
+      if (!this.#ownsLockFile()) await systemClock.sleep(pollIntervalMs);
+      if (!this.#ownsLockFile()) throw await this.#lockedError();
     }
     await this.#removeStaleSockets();
   }
@@ -170,9 +170,9 @@ class DirectoryLock implements DiskLock {
 
   /** Throws LOCKED if this thread already holds the lock, even via another copy of the package. */
   #registerInThread(): void {
-    const scope = globalThis as { [registryKey]?: Map<string, LockHolder> };
-    scope[registryKey] ??= new Map();
-    const registry = scope[registryKey];
+    const scope = globalThis as { [heldLocksKey]?: Map<string, LockHolder> };
+    scope[heldLocksKey] ??= new Map();
+    const registry = scope[heldLocksKey];
     const holder = registry.get(this.#directoryId);
     if (holder !== undefined) throw lockedError(this.#displayPath, holder);
     registry.set(this.#directoryId, { ...this.#ownRecord, isSelf: true });
@@ -189,7 +189,7 @@ class DirectoryLock implements DiskLock {
   async #bindAbstractSockets(): Promise<void> {
     const name = `\0everwrite:${this.#directoryId}`;
     if (!(await this.#listen(name.padEnd(socketAddressBytes, "\0")))) return;
-    this.#ownRecord = { ...this.#ownRecord, kernelLock: namespaceOf("net") };
+    this.#ownRecord = { ...this.#ownRecord, kernelLock: ownNamespaceId("net") };
     if (Number.parseInt(process.versions.node, 10) >= 22) {
       this.#hasUnpaddedAbstractSocket = await this.#listen(name);
     }
@@ -290,7 +290,7 @@ class DirectoryLock implements DiskLock {
     }
   }
 
-  #otherSockets(): string[] {
+  #otherSocketNames(): string[] {
     const names = fs.readdirSync(this.#directory).filter(isLivenessSocketName);
     return names.filter((name) => name !== this.#ownRecord.livenessSocket);
   }
@@ -298,7 +298,7 @@ class DirectoryLock implements DiskLock {
   /** Returns the socket names of the other processes that hold the lock or are acquiring it. */
   async #findContenders(): Promise<string[]> {
     const contenders: string[] = [];
-    for (const name of this.#otherSockets()) {
+    for (const name of this.#otherSocketNames()) {
       if ((await this.#probeSocket(name)) === "listening") contenders.push(name);
     }
     if (process.platform === "linux" && !this.#hasUnpaddedAbstractSocket) {
@@ -314,7 +314,7 @@ class DirectoryLock implements DiskLock {
   async #waitForContendersToGiveUp(contenders: readonly string[]): Promise<void> {
     let remaining = contenders;
     for (let poll = 0; remaining.length > 0; poll++) {
-      const holder = await this.#liveHolder();
+      const holder = await this.#findLiveHolder();
       if (holder !== undefined || poll === contenderPollsMax) {
         throw lockedError(this.#displayPath, holder);
       }
@@ -325,7 +325,7 @@ class DirectoryLock implements DiskLock {
   }
 
   async #removeStaleSockets(): Promise<void> {
-    for (const name of this.#otherSockets()) {
+    for (const name of this.#otherSocketNames()) {
       if ((await this.#probeSocket(name)) !== "refused") continue;
       for (const file of [`${name}.tmp`, name]) {
         tryOptionalCall(() => fs.unlinkSync(join(this.#directory, file)));
@@ -336,16 +336,16 @@ class DirectoryLock implements DiskLock {
   // Locking step 3: write the LOCK file, which identifies the lock holder.
 
   /** Writes the LOCK file. On a full disk, returns false and holds the lock without the file. */
-  async #publishRecord(): Promise<boolean> {
+  async #writeLockFile(): Promise<boolean> {
     const { livenessSocket, kernelLock } = this.#ownRecord;
     const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
     this.#cleanups.push(() => {
-      if (this.#ownsRecord()) fs.unlinkSync(this.#lockPath);
+      if (this.#ownsLockFile()) fs.unlinkSync(this.#lockPath);
     });
     for (let attempt = 0; attempt < takeoverAttemptsMax; attempt++) {
       const existing = readLockFile(this.#lockPath);
       if (existing !== undefined) {
-        await this.#rejectUnlessStale(existing);
+        await this.#throwUnlessLockIsStale(existing);
         this.#removeStaleRecord(existing);
       }
       try {
@@ -377,7 +377,7 @@ class DirectoryLock implements DiskLock {
     }
   }
 
-  async #rejectUnlessStale(text: string): Promise<void> {
+  async #throwUnlessLockIsStale(text: string): Promise<void> {
     const record = decodeLockRecord(text);
     if (record === undefined) {
       const modified = fs.statSync(this.#lockPath, { throwIfNoEntry: false })?.mtimeMs ?? 0;
@@ -386,7 +386,7 @@ class DirectoryLock implements DiskLock {
       return;
     }
     if (holderLiveness(record, this.#ownRecord, await this.#probeHolder(record)) === "dead") return;
-    const holder = this.#holderOf(record);
+    const holder = this.#toLockHolder(record);
     const advice = `; if that process no longer uses it, remove ${this.#lockPath} and try again`;
     throw lockedError(this.#displayPath, holder, holder.isSelf ? "" : advice);
   }
@@ -416,7 +416,7 @@ class DirectoryLock implements DiskLock {
     return decodeLockRecord(readLockFile(this.#lockPath) ?? "");
   }
 
-  #ownsRecord(): boolean {
+  #ownsLockFile(): boolean {
     return this.#readRecord()?.nonce === this.#ownRecord.nonce;
   }
 
@@ -430,31 +430,31 @@ class DirectoryLock implements DiskLock {
     }
     const shouldSearch =
       (socket === "unknown" || socket === "missing") && pids === rootPidNamespace;
-    const isInOtherNetwork = ![namespaceOf("net"), ""].includes(
+    const isInOtherNetwork = ![ownNamespaceId("net"), ""].includes(
       record.namespace || record.kernelLock,
     );
     if (!shouldSearch || !isInOtherNetwork) return { socket, process: "unknown" };
     return { socket, process: containerLiveness(record.pid, this.#directoryId) };
   }
 
-  async #liveHolder(): Promise<LockHolder | undefined> {
+  async #findLiveHolder(): Promise<LockHolder | undefined> {
     const record = tryOptionalCall(() => this.#readRecord());
     if (record === undefined || record.nonce === this.#ownRecord.nonce) return undefined;
     const liveness = holderLiveness(record, this.#ownRecord, await this.#probeHolder(record));
-    return liveness === "alive" ? this.#holderOf(record) : undefined;
+    return liveness === "alive" ? this.#toLockHolder(record) : undefined;
   }
 
   /** Builds the LOCKED error. Waits briefly for a LOCK file, so the error can name the holder. */
   async #lockedError(): Promise<EngineError> {
-    let holder = await this.#liveHolder();
+    let holder = await this.#findLiveHolder();
     for (let poll = 0; holder === undefined && poll < 2; poll++) {
       await systemClock.sleep(pollIntervalMs);
-      holder = await this.#liveHolder();
+      holder = await this.#findLiveHolder();
     }
     return lockedError(this.#displayPath, holder);
   }
 
-  #holderOf(record: LockRecord): LockHolder {
+  #toLockHolder(record: LockRecord): LockHolder {
     const fields = ["pid", "startTime", "pids", "bootId"] as const;
     return { ...record, isSelf: fields.every((field) => record[field] === this.#ownRecord[field]) };
   }
@@ -465,7 +465,7 @@ function newLockRecord(directory: string): LockRecord {
     pid: process.pid,
     startTime: isProcFromOtherPidNamespace() ? "" : processStat(process.pid).startTime,
     bootId: readProc("sys/kernel/random/boot_id")?.trim() ?? "",
-    pids: namespaceOf("pid"),
+    pids: ownNamespaceId("pid"),
     hostname: os.hostname(),
     since: systemClock.now(),
     nonce: randomUUID(),
@@ -499,8 +499,8 @@ function readLockFile(path: string): string | undefined {
     throw error;
   }
   try {
-    const bytes = Buffer.alloc(recordBytesMax);
-    return bytes.toString("utf8", 0, fs.readSync(descriptor, bytes, 0, recordBytesMax, 0));
+    const bytes = Buffer.alloc(lockFileBytesMax);
+    return bytes.toString("utf8", 0, fs.readSync(descriptor, bytes, 0, lockFileBytesMax, 0));
   } finally {
     fs.closeSync(descriptor);
   }
@@ -573,7 +573,7 @@ function abstractSockets(pid: string, directoryId: string): string[] | undefined
   return table.match(new RegExp(` \\d+ @everwrite:${directoryId}@*$`, "gm")) ?? [];
 }
 
-function namespaceOf(kind: "net" | "pid"): string {
+function ownNamespaceId(kind: "net" | "pid"): string {
   return tryOptionalCall(() => fs.readlinkSync(`/proc/self/ns/${kind}`)) ?? "";
 }
 

@@ -147,7 +147,7 @@ export class MemtableOrder {
   #findAndSortBucket(key: Uint8Array, at: number, length: number): number {
     for (;;) {
       const index = this.#findBucket(key, at, length);
-      if (index < 0 || this.#sortOrSplit(index) === 1) return index;
+      if (index < 0 || this.#sortOrSplitBucket(index) === 1) return index;
     }
   }
 
@@ -165,14 +165,14 @@ export class MemtableOrder {
 
   #sortedBucketKeys(index: number, step: 1 | -1): Int32Array {
     let at = index;
-    for (let count = this.#sortOrSplit(at); count > 1; count = this.#sortOrSplit(at)) {
+    for (let count = this.#sortOrSplitBucket(at); count > 1; count = this.#sortOrSplitBucket(at)) {
       if (step < 0) at += count - 1;
     }
     return this.#buckets[at]!.sortedOffsets;
   }
 
   /** Returns the number of resulting buckets: 1 if the bucket was sorted, more if it was split. */
-  #sortOrSplit(index: number): number {
+  #sortOrSplitBucket(index: number): number {
     const bucket = this.#buckets[index]!;
     if (bucket.unsortedOffsets.length === 0) return 1;
     if (bucketSize(bucket) > bucketKeysMax) return this.#split(index);
@@ -220,7 +220,7 @@ export class MemtableOrder {
       const at = this.#keyOffset(operation);
       const length = this.#keyLength(operation);
       const head = keyHead(arena, at + prefixLength, length - prefixLength);
-      const bucket = buckets[this.#bisect(head, arena, at, length)]!;
+      const bucket = buckets[this.#searchBuckets(head, arena, at, length)]!;
       if (bucket.unsortedOffsets.push(operation) === eagerSplitKeys)
         this.#oversizedBuckets.push(bucket);
     }
@@ -235,11 +235,16 @@ export class MemtableOrder {
     const prefixAt = this.#keyOffset(this.#firstOperationOffset);
     const comparison = compareBytes(key, at, comparedLength, this.#arena, prefixAt, prefixLength);
     if (comparison !== 0) return comparison < 0 ? 0 : last;
-    return this.#bisect(keyHead(key, at + prefixLength, length - prefixLength), key, at, length);
+    return this.#searchBuckets(
+      keyHead(key, at + prefixLength, length - prefixLength),
+      key,
+      at,
+      length,
+    );
   }
 
   /** Finds the bucket of `key` by binary search. `key` must start with the common prefix. */
-  #bisect(head: number, key: Uint8Array, at: number, length: number): number {
+  #searchBuckets(head: number, key: Uint8Array, at: number, length: number): number {
     const heads = this.#lowerBoundKeyHeads;
     let low = 1;
     let high = heads.length;

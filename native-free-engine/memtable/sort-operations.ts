@@ -33,8 +33,8 @@ export function sortOperations(arena: Uint8Array, offsets: Int32Array): void {
   const packed = new Uint32Array(2 * count);
   const differing =
     count < bitSelectionKeysMin ? undefined : differingBits(arena, words, offsets, skip);
-  if (differing === undefined) packFirstBytes(packed, arena, words, offsets, skip);
-  else packDiscriminatingBits(packed, arena, words, offsets, selectBits(differing, skip));
+  if (differing === undefined) packLeadingKeyBytes(packed, arena, words, offsets, skip);
+  else packVaryingKeyBits(packed, arena, words, offsets, selectBits(differing, skip));
   new BigUint64Array(packed.buffer).sort();
   const sorted = new Int32Array(count);
   for (let i = 0; i < count; i++) sorted[i] = offsets[packed[2 * i]! & indexMask]!;
@@ -42,7 +42,7 @@ export function sortOperations(arena: Uint8Array, offsets: Int32Array): void {
   offsets.set(sorted);
 }
 
-function packFirstBytes(
+function packLeadingKeyBytes(
   packed: Uint32Array,
   arena: Uint8Array,
   words: Int32Array,
@@ -64,12 +64,12 @@ function packFirstBytes(
   }
 }
 
-function packDiscriminatingBits(
+function packVaryingKeyBits(
   packed: Uint32Array,
   arena: Uint8Array,
   words: Int32Array,
   offsets: Int32Array,
-  { positions, weights }: DiscriminatingBits,
+  { positions, weights }: VaryingKeyBits,
 ): void {
   for (let i = 0; i < offsets.length; i++) {
     const operation = offsets[i]!;
@@ -162,7 +162,7 @@ function sortTies(
   const order = (a: number, b: number) => compareKeys(arena, words, a, b) || b - a;
   for (let start = 0; start < count; ) {
     let end = start + 1;
-    while (end < count && hasSameKeyBits(packed, start, end)) end++;
+    while (end < count && hasSameSortKey(packed, start, end)) end++;
     if (end - start > insertionSortMax) sorted.subarray(start, end).sort(order);
     else if (end - start > 1) insertionSort(arena, words, sorted, start, end);
     start = end;
@@ -190,7 +190,7 @@ function insertionSort(
   }
 }
 
-function hasSameKeyBits(packed: Uint32Array, a: number, b: number): boolean {
+function hasSameSortKey(packed: Uint32Array, a: number, b: number): boolean {
   if (packed[2 * a + 1] !== packed[2 * b + 1]) return false;
   return packed[2 * a]! >>> indexBits === packed[2 * b]! >>> indexBits;
 }
@@ -202,7 +202,7 @@ const examinedBytesMax = 16;
 /** The search for varying bits stops after this many keys if the first 40 bits all vary. */
 const earlyExitKeyCount = 256;
 
-export interface DiscriminatingBits {
+export interface VaryingKeyBits {
   /** Offsets of the key bytes that vary, in ascending order. */
   readonly positions: Int32Array;
   /** `weights[256 * i + b]` is added to the sort key if the key has byte `b` at `positions[i]`. */
@@ -210,7 +210,7 @@ export interface DiscriminatingBits {
 }
 
 /** Selects the first 40 varying bits after the common prefix. Only varying bits affect order. */
-function selectBits(differing: Uint8Array, skip: number): DiscriminatingBits {
+function selectBits(differing: Uint8Array, skip: number): VaryingKeyBits {
   const positions: number[] = [];
   const widths: number[] = [];
   let bitsLeft = packedKeyBits;

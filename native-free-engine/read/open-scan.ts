@@ -41,7 +41,7 @@ export function openScan(
   const reverse = options.reverse === true;
   let cursors: readonly Cursor[] = [];
   const createIterator = (): MergingIterator | undefined => {
-    if (!advanceMemtableOrder(view.memtables, readPoint.sequence)) return undefined;
+    if (!sortMemtablesOneStep(view.memtables, readPoint.sequence)) return undefined;
     cursors = createCursors(deps, view, bounds, readPoint.sequence);
     return reverse
       ? new ReverseMergingIterator(cursors, readPoint)
@@ -98,7 +98,7 @@ function parseLimit(limit: number | undefined): number {
 }
 
 /** Does one step of sorting the memtables. Returns true once every memtable is ready to scan. */
-function advanceMemtableOrder(memtables: readonly Memtable[], sequence: number): boolean {
+function sortMemtablesOneStep(memtables: readonly Memtable[], sequence: number): boolean {
   return memtables.every((memtable) =>
     memtable.sortNextBatch(visibleEndOffset(memtable, sequence)),
   );

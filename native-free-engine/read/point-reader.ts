@@ -26,8 +26,8 @@ type Value = Uint8Array | undefined;
 type Key = string | Uint8Array;
 
 /** Above this many keys or value bytes, getMany works in steps and lets the event loop run. */
-const keysPerSlice = 256;
-const bytesPerSlice = 256 << 10;
+const syncGetManyKeysMax = 256;
+const syncGetManyBytesMax = 256 << 10;
 /** Converts bytes copied to work units for `shouldYield`: 2^12 bytes count as one small get. */
 const bytesPerUnitShift = 12;
 /** Shared by all synchronous lookups. Each lookup overwrites it. */
@@ -64,7 +64,7 @@ export class PointReader {
     if (outcome === needsDisk) return this.#readAsync([key], mark).then((values) => values[0]);
     const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
     const units = value === undefined ? 1 : 1 + (value.length >>> bytesPerUnitShift);
-    return this.#resolveWithinBudget(value, units);
+    return this.#resolveNowOrNextTurn(value, units);
   }
 
   has(key: Key, mark: SnapshotMark | undefined): Promise<boolean> {
@@ -73,29 +73,29 @@ export class PointReader {
       return this.#readAsync([key], mark).then((values) => values[0] !== undefined);
     }
     const exists = outcome === present && !this.#isDeletedOrExpired(sharedResult, mark);
-    return this.#resolveWithinBudget(exists, 1);
+    return this.#resolveNowOrNextTurn(exists, 1);
   }
 
   getMany(keys: readonly Key[], mark: SnapshotMark | undefined): Promise<Value[]> {
-    if (keys.length > keysPerSlice) return this.#readAsync(keys, mark);
+    if (keys.length > syncGetManyKeysMax) return this.#readAsync(keys, mark);
     const values: Value[] = new Array(keys.length);
     let bytes = 0;
     for (let i = 0; i < keys.length; i++) {
       const outcome = this.#find(keys[i]!, mark, this.#readLatency);
-      if (outcome === needsDisk || bytes > bytesPerSlice) {
+      if (outcome === needsDisk || bytes > syncGetManyBytesMax) {
         return this.#readAsync(keys, mark, values.slice(0, i));
       }
       const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
       if (value !== undefined) bytes += value.length;
       values[i] = value;
     }
-    return this.#resolveWithinBudget(
+    return this.#resolveNowOrNextTurn(
       values,
       1 + (keys.length >>> 1) + (bytes >>> bytesPerUnitShift),
     );
   }
 
-  #resolveWithinBudget<T>(result: T, units: number): Promise<T> {
+  #resolveNowOrNextTurn<T>(result: T, units: number): Promise<T> {
     const budget = this.#eventLoopBudget;
     return budget.shouldYield(units) ? budget.resolveNextTurn(result) : Promise.resolve(result);
   }

@@ -77,10 +77,10 @@ export class GroupCommit {
   #currentGroup: WriteGroup | undefined;
   #isCommitScheduled = false;
   #pendingWalWrite: Promise<void> | undefined;
-  #hasSyncWrites = false;
+  #hasSeenSyncWrite = false;
   readonly #stalledWrites: StalledWrite[] = [];
   #stalledSince = 0;
-  #isResuming = false;
+  #isResumingWrites = false;
   #accumulatedDelayMs = 0;
   #failure: EngineError | undefined;
   /** The sync that runs after a failure, to persist the writes already acknowledged. */
@@ -160,8 +160,8 @@ export class GroupCommit {
   /** Retries the stalled writes in order. Call this when memtable space may be available. */
   resumeStalledWrites(): void {
     // Guard against reentry: `#makeRoom` can commit a group, which calls this method.
-    if (this.#isResuming || this.#stalledWrites.length === 0) return;
-    this.#isResuming = true;
+    if (this.#isResumingWrites || this.#stalledWrites.length === 0) return;
+    this.#isResumingWrites = true;
     for (let first = this.#stalledWrites[0]; first !== undefined; first = this.#stalledWrites[0]) {
       const { writes, bytes, sync, deferred } = first;
       const hasRoom = this.#failure === undefined && this.#makeRoom(bytes);
@@ -171,7 +171,7 @@ export class GroupCommit {
       if (this.#failure !== undefined) deferred.reject(this.#failure);
       else this.#append(writes, sync).then(deferred.resolve, deferred.reject);
     }
-    this.#isResuming = false;
+    this.#isResumingWrites = false;
     if (this.#stalledWrites.length === 0)
       this.#host.recordStall(this.#clock.elapsed() - this.#stalledSince);
   }
@@ -320,12 +320,12 @@ export class GroupCommit {
     }
     if (!this.#isCommitScheduled && this.#pendingWalWrite === undefined) {
       this.#isCommitScheduled = true;
-      queueMicrotask(this.#onMicrotask);
+      queueMicrotask(this.#runScheduledCommit);
     }
     return this.#currentGroup;
   }
 
-  readonly #onMicrotask = (): void => {
+  readonly #runScheduledCommit = (): void => {
     this.#isCommitScheduled = false;
     if (this.#pendingWalWrite === undefined) this.#commit();
   };
@@ -352,7 +352,7 @@ export class GroupCommit {
       return;
     }
     try {
-      log.writeSync(memtable.arena, end, this.#hasSyncWrites);
+      log.writeSync(memtable.arena, end, this.#hasSeenSyncWrite);
     } catch (error) {
       this.#onWriteFailed(group, error as EngineError);
       return;
@@ -366,7 +366,7 @@ export class GroupCommit {
     this.#host.publish(sequence);
     this.#syncer.markUnsynced(group.segment);
     if (group.syncAck !== undefined) {
-      this.#hasSyncWrites = true;
+      this.#hasSeenSyncWrite = true;
       this.#syncer.requestSync(sequence, group.syncAck);
     }
     if (group.writeAck !== undefined)
