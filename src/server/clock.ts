@@ -14,7 +14,7 @@ const slowRate = 0.9;
 export class NodeClock {
   readonly #readWallClock: () => number;
   readonly #readElapsedMs: () => number;
-  /** This clock's reading at the last sync. */
+  /** This clock's reading at the last call of `syncToWallClock`. */
   #timeAtSync: number;
   #elapsedAtSync: number;
   #rate = 1;
@@ -30,7 +30,7 @@ export class NodeClock {
     return this.#timeAtSync + (this.#readElapsedMs() - this.#elapsedAtSync) * this.#rate;
   }
 
-  /** Corrects this clock towards the wall clock. The driver calls this once per tick. */
+  /** Corrects this clock towards the wall clock. Called on each timer tick of the node. */
   syncToWallClock(): void {
     const elapsed = this.#readElapsedMs();
     const time = this.#timeAtSync + (elapsed - this.#elapsedAtSync) * this.#rate;
@@ -43,7 +43,10 @@ export class NodeClock {
 
 let lastActorAt = 0;
 
-/** Returns a new actor ID: a 42-bit time in ms, then 22 random bits. IDs therefore sort by age. */
+/**
+ * Returns a new actor ID, which identifies a writer in version vectors. The ID is a 42-bit time in
+ * ms followed by 22 random bits, so IDs sort by age.
+ */
 export function newActor(): Actor {
   lastActorAt = Math.max(Date.now(), lastActorAt + 1);
   const randomBits = randomBytes(3).readUIntBE(0, 3) & 0x3fffff;

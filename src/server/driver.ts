@@ -1,7 +1,7 @@
 /**
- * Feeds events to the core and executes the effects it returns. Messages to the node itself become
- * events without using a socket. An exception in the core is logged and fails only the current
- * event, so remote input cannot crash the node.
+ * Feeds events to the core, the node's I/O-free state machine, and performs the I/O (effects) that
+ * the core requests. Messages to the node itself bypass the network. An exception in the core is
+ * logged and fails only the current event, so remote input cannot crash the node.
  */
 
 import { failed } from "../core/base/failure.ts";
@@ -37,7 +37,7 @@ const resolvedPromise = Promise.resolve();
 
 export class Driver {
   readonly #deps: DriverDeps;
-  /** Events wait here while the core handles another event, because the core is not reentrant. */
+  /** Events that arrived while another was being handled. `core.step` is not reentrant. */
   readonly #eventQueue: Event[] = [];
   #isHandlingEvent = false;
   readonly #logRefusal: (refused: { readonly what: string; readonly why: string }) => void;
@@ -189,7 +189,7 @@ export class Driver {
       case "epoch":
         log.info(`node.${kind}`, fields);
         break;
-      // "forgotten": the data directory was rolled back and is being rebuilt from peers.
+      // A "forgotten" notice means that the node's data directory was replaced by an older copy.
       case "forgotten":
       case "moves-stuck":
         log.warn(`node.${kind}`, fields);

@@ -22,7 +22,7 @@ export interface Hello {
   readonly clock: number;
 }
 
-/** The header for the sender's address. It is not authenticated, so use it only in messages. */
+/** The header for the sender's address. It is not authenticated, so use it only in error text. */
 export const addressHeader = "everwrite-address";
 
 /** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
@@ -107,7 +107,7 @@ export function checkHello(
   return undefined;
 }
 
-/** Refuses a peer that negotiated a protocol older than the cluster protocol. */
+/** Refuses a peer whose protocol version is older than the cluster-wide version in the ring. */
 export function checkPeerVersion(version: number, ring: RingState): Refusal | undefined {
   const message = protocolMismatch(ring, version);
   return message === undefined ? undefined : { status: 400, code: "PROTOCOL_UNSUPPORTED", message };

@@ -26,7 +26,9 @@ export class OutboxFlusher {
 export interface OutboxDeps {
   readonly flusher: OutboxFlusher;
   readonly socket: Socket;
-  /** Maximum unsent bytes, counting socket and current frame. The last message may exceed it. */
+  /**
+   * New messages are dropped while the socket and current frame hold more unsent bytes than this.
+   */
   readonly bytesMax: number;
   readonly frame: FrameWriter;
 }

@@ -92,7 +92,7 @@ export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const
     }),
 );
 
-/** Maximum size of a request frame: the flush threshold plus the largest possible request. */
+/** Maximum size of a request frame: an almost full batch plus one request of the maximum size. */
 export const requestFrameBytesMax = frameBytesTarget + valueBytesMax + contextBytesMax + 8192;
 
 export const handshakeMsMax = 5_000;

@@ -45,7 +45,7 @@ export type ClientAuthResult = ({ readonly kind: "pass" } & ClientGrant) | Refus
 /** The secret or CA certificate that authenticated a peer. Undefined if none is required. */
 export type PeerCredential = Buffer | string | undefined;
 
-/** The result of authenticating a peer. `name` is the node name in its certificate, if any. */
+/** The result of authenticating a peer. `name` is the node name in the peer's certificate. */
 export type PeerAuthResult =
   | {
       readonly kind: "proved";
@@ -59,7 +59,10 @@ export type PeerAuthResult =
 export interface OutboundAuth {
   /** Returns the TLS settings for connecting to peers, or undefined for plaintext. */
   tls(): DialTls | undefined;
-  /** Signs `claims` with the peer secret. `clockOffsetMs` is the peer's time minus local time. */
+  /**
+   * Signs the handshake headers (`claims`) with the peer secret. `clockOffsetMs` is the peer's time
+   * minus local time.
+   */
   prove(claims: Headers, clockOffsetMs: number): Proof;
 }
 
@@ -139,8 +142,8 @@ export class Authenticator implements OutboundAuth {
       const result = this.#proofVerifier.verify(request.headers, { claims, secrets, now });
       if (result.kind === "proved") return { ...result, credential: result.secret, name };
       const refusal = this.#refuse(request, "PEER_AUTH_FAILED", result.reason);
-      // A stale proof is correctly signed, so do not delay the refusal. The refusal includes this
-      // node's time, which the peer uses for its retry.
+      // `isStale` means that the peer knows the secret, but its timestamp or nonce was rejected.
+      // Refuse without delay, so that the peer can retry with the time given in the refusal.
       return result.isStale ? { ...refusal, delayMs: 0 } : refusal;
     }
     if (hasCa && identity === undefined) {
@@ -242,7 +245,7 @@ const undelayedFailuresMax = 10;
 const failureWindowMs = 60_000;
 const delayMsMin = 100;
 const delayMsMax = 4_000;
-/** Number of addresses tracked, with LRU eviction. */
+/** Maximum client or peer addresses whose authentication failures are tracked (LRU eviction). */
 const addressesMax = 4_096;
 
 export class AuthBackoff {

@@ -25,7 +25,7 @@ export interface Principal {
   readonly scopes: readonly Scope[] | undefined;
 }
 
-/** Every role may run these admin commands. They reveal no more than ring updates do. */
+/** Admin commands open to every client role, because clients already receive the ring. */
 const unprivilegedCommands = new Set(["ring", "ring-record", "status", "bucket-list"]);
 const joinCommands = new Set(["ring", "ring-record", "join"]);
 

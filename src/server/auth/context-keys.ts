@@ -30,7 +30,9 @@ const activationDelayMs = 5_000;
 export class ContextKeys {
   readonly #deps: ContextKeysDeps;
   #keys: MacKeys;
-  /** The same keys as `#keys`, with the signing key first. */
+  /**
+   * `#keys` with the signing key first. Just after a rotation, the signing key is the older one.
+   */
   #activeKeys: MacKeys;
   /** Runs key updates one at a time, because each update starts from the last saved keys. */
   #pendingSave: Promise<unknown> = Promise.resolve();
@@ -46,7 +48,7 @@ export class ContextKeys {
     return this.#keys;
   }
 
-  /** Signs a causal context for `key`, so that a client cannot alter it. */
+  /** Signs the causal context of database key `key`, so that a client cannot alter the context. */
   seal(seen: ContextPayload, key: Key): Uint8Array {
     return signContext(seen, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);
   }

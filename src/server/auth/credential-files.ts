@@ -42,7 +42,7 @@ const expiryWarningDays = 14;
 
 interface WatchedFiles {
   readonly paths: readonly string[];
-  /** Loads the files and returns the credential kinds. On error, the old credentials remain. */
+  /** Loads the files and returns which credentials were replaced. Replaces none if it throws. */
   load(): readonly CredentialKind[];
   fingerprint: string;
 }
@@ -122,7 +122,8 @@ export class CredentialFiles {
         if ((peerSecretFile ?? tlsCa) !== undefined) return ["tokens"];
         const secrets = derivePeerSecrets(tokens.permanentAdminDigests);
         if (secrets === undefined && this.#current.secrets !== undefined) {
-          // Keep the previous secrets, or peers could no longer authenticate each other.
+          // The peer secrets are derived from non-expiring admin tokens, and none remains. Keep the
+          // previous secrets, or peers could no longer authenticate each other.
           const why = "no non-expiring admin token remains; peers keep using the previous one";
           this.#log.error("protection.kept", { paths: [tokenFile], why });
           return ["tokens"];

@@ -14,7 +14,7 @@ export const nonceHeader = "everwrite-nonce";
 export const proofHeader = "everwrite-proof";
 export const timeHeader = "everwrite-time";
 
-/** Maximum difference between a proof's timestamp and the verifier's clock. */
+/** Maximum difference between the timestamp in a peer's signed handshake and the local clock. */
 export const proofSkewMsMax = 10_000;
 /** Maximum nonces stored to detect replays. Only holders of the peer secret can add a nonce. */
 const noncesMax = 1 << 16;

@@ -45,7 +45,7 @@ export class TokenRegistry {
     return [...this.#byName.values()];
   }
 
-  /** Hashes of the non-expiring admin tokens, which can serve as peer secrets. */
+  /** Hashes of non-expiring admin tokens. Peers authenticate by these if no secret or CA is set. */
   get permanentAdminDigests(): readonly Buffer[] {
     const admins = this.all.filter(({ role, expires }) => role === "admin" && expires === Infinity);
     return admins.flatMap(({ digest }) => (digest === undefined ? [] : [digest]));
@@ -63,7 +63,9 @@ export class TokenRegistry {
     return this.#byCertificate.get(name);
   }
 
-  /** Looks up `earlier` in the reloaded token file. Returns undefined if the entry was revoked. */
+  /**
+   * Returns the reloaded version of an entry from an earlier token file, or undefined if revoked.
+   */
   findCurrent(earlier: TokenEntry): TokenEntry | undefined {
     const entry = this.#byName.get(earlier.name);
     if (entry === undefined || entry.certificate !== earlier.certificate) return undefined;
@@ -158,7 +160,9 @@ function parseScopes(prefixes: unknown, report: (problem: string) => void): Scop
   return scopes.filter((scope) => scope !== undefined);
 }
 
-/** The first 128 bits of the hash. Collisions are too unlikely to handle. */
+/**
+ * Returns the first 128 bits of a token's hash, for use as a map key. Collisions are negligible.
+ */
 function digestPrefix(digest: Buffer): string {
   return digest.toString("hex", 0, 16);
 }

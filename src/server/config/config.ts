@@ -30,7 +30,10 @@ export interface NodeConfig {
    * data directory creates a new cluster. Default: none.
    */
   readonly join?: readonly string[] | undefined;
-  /** Stages the join until an operator commits the plan. Requires `join`. Default: false. */
+  /**
+   * If true, the node waits to join until an operator commits the membership plan. Requires `join`.
+   * Default: false.
+   */
   readonly stage?: boolean | undefined;
   /**
    * The node's data centre, read at the first start only. Each data centre keeps `n` replicas.

@@ -78,7 +78,7 @@ export class ClientConnection {
     this.refuse(request, tooLong);
   }
 
-  /** Fails a request that was not registered with `beginRequest`. */
+  /** Sends a failure response without changing the set of requests in flight. */
   refuse(request: RequestId, result: Failed): void {
     this.send({ kind: "result", request, result, token: undefined });
   }

@@ -37,9 +37,11 @@ export interface ClientsDeps {
   readonly log: Log;
   readonly limits: ClientLimits;
   readonly auth: ClientAuthenticator;
-  /** Passes a command to the core. `by` names the caller in the audit log. */
+  /** Passes a command to the node's state machine. `by` names the caller in the audit log. */
   submit(id: RequestId, command: Command, by: string): void;
-  /** Handles a server-level command, such as join. Returns false if the core must handle it. */
+  /**
+   * Handles join, stats and other commands that the server intercepts. Returns false for others.
+   */
   handleLocally(command: AdminCommand, by: string, answer: (result: Result) => void): boolean;
 }
 
@@ -91,7 +93,7 @@ export class Clients {
     return this.#accept(incoming, result, {});
   }
 
-  /** Accepts a joining node as a restricted client. `headers` prove this node's identity. */
+  /** Accepts a joining node as a restricted client. `headers` authenticate the server to it. */
   admitJoiningNode(incoming: IncomingConnection, headers: Headers): Admission {
     return this.#accept(incoming, { principal: joiningNodePrincipal }, headers);
   }
@@ -148,7 +150,7 @@ export class Clients {
     this.#submit(command, { connection: undefined, answer }, by);
   }
 
-  /** Delivers a result from the core. The client may have disconnected. */
+  /** Sends the result of request `id` to its caller, unless the caller has disconnected. */
   reply(id: RequestId, result: Result): void {
     const target = this.#replyTargets.take(id);
     if (target === undefined) return;
@@ -249,7 +251,9 @@ export class Clients {
     this.#deps.submit(this.#lastRequestId, command, by);
   }
 
-  /** Verifies `token` and returns the command with the causal context that the token contains. */
+  /**
+   * Verifies `token`, the client's signed causal context, and adds the context to a put command.
+   */
   #verifyContext(command: Command, token: Uint8Array | undefined): Command | Failed {
     if (command.kind !== "put") return command;
     if (token === undefined || token.length === 0) {

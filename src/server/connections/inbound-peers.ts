@@ -49,7 +49,7 @@ export class InboundPeers {
       this.#peers.set(node, peer);
     }
     peer.hello = hello;
-    // Close the peer's previous connection on this lane: a peer that reconnects has abandoned it.
+    // A peer has one connection per lane (control, data or bulk). Close the one being replaced.
     peer.sockets.get(lane)?.terminate();
     peer.sockets.set(lane, socket);
     this.#keepAlive.add(socket);

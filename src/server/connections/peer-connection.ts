@@ -17,7 +17,7 @@ import type { OutboundAuth } from "../auth/authenticator.ts";
 
 export interface PeerConnectionDeps {
   readonly address: string;
-  /** This node's advertised address. */
+  /** The advertised address of the local node. `address` is the peer's. */
   readonly ownAddress: string;
   readonly bytesMax: number;
   readonly flusher: OutboxFlusher;
@@ -150,7 +150,8 @@ export class PeerConnection {
     const wasStable = this.isUp && performance.now() - this.#dialledAt > stableAfterMs;
     this.#outbox = undefined;
     this.#socket = undefined;
-    // Keep the queue only while the peer reports that it is starting.
+    // Discard the messages queued for the first connection, unless the peer is still starting
+    // (NOT_READY) and the queue's deadline has not passed.
     if (code !== "NOT_READY" || performance.now() > this.#initialQueueDeadline)
       this.#initialQueue = undefined;
     if (this.#isClosed) return;

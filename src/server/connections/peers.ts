@@ -46,7 +46,7 @@ export interface PeersDeps {
   readonly auth: PeerAuthenticator;
   now(): number;
   deliver(from: NodeId, message: Message, epoch: number): void;
-  /** Called when a peer rejects a connection from this node with NODE_UNKNOWN. */
+  /** Called when peer `by` refuses the local node's connection with NODE_UNKNOWN (not a member). */
   onRefusedAsUnknown(by: NodeId, address: string): void;
   /** Called when an authenticated node of another cluster tries to connect as a peer. */
   onForeignClaim(claim: ForeignClaim): void;
@@ -60,7 +60,7 @@ const bufferBytesMaxByLane = { control: 4 << 20, data: 32 << 20, bulk: 8 << 20 }
 interface Peer {
   readonly address: string;
   readonly links: Readonly<Record<Lane, PeerConnection>>;
-  /** The link state last reported to the core. */
+  /** The value last passed to `onLinkChanged` for this peer. Undefined before the first call. */
   isUp: boolean | undefined;
 }
 
@@ -96,8 +96,8 @@ export class Peers {
 
   /** Connects to new members and changed addresses, and disconnects from former members. */
   setRing(ring: RingState): void {
-    // Flush partly filled frames first, because their headers carry the old epoch. Strict quorums
-    // would break if a reply from the new epoch were sent in a frame with the old epoch.
+    // Flush partly filled frames first, because their headers carry the old ring epoch. Strict
+    // quorums rely on each reply carrying the epoch in which it was produced.
     this.flush();
     this.#ring = ring;
     this.#clusterTag = clusterTagOf(ring);
@@ -110,7 +110,7 @@ export class Peers {
       if (toDial.get(id) === peer.address) toDial.delete(id);
       else this.#disconnect(id, peer);
     }
-    // Skip an invalid address, because dialling it would throw and crash this node.
+    // Skip an invalid address, because dialling it would throw and crash the process.
     for (const [id, address] of toDial) if (parseAddress(address)) this.#dial(id, address);
     // Close connections from removed nodes. A node that missed its own removal is then refused when
     // it reconnects, which makes it fetch the current ring.
@@ -227,8 +227,9 @@ export class Peers {
   }
 
   /**
-   * Pins each node ID to its first certificate name, so a stolen certificate cannot impersonate
-   * another node. Nodes may share a certificate. A new name is accepted once this node restarts.
+   * Requires a peer to keep the certificate name that it first presented, so a stolen certificate
+   * cannot impersonate another peer. Peers may share a certificate. The names are kept in memory,
+   * so a peer's new name is accepted only after the local node restarts.
    */
   #checkCertificateName({ node }: Hello, name: string | undefined): Refusal | undefined {
     const pinned = this.#certificateNames.get(node);
@@ -307,7 +308,7 @@ export class Peers {
   }
 }
 
-/** Returns the peer's address if it is well formed. Error messages suggest it for `--join`. */
+/** Returns the advertised address from a peer's handshake, or undefined if missing or malformed. */
 function parseAddressHeader(headers: Readonly<Record<string, unknown>>): string | undefined {
   const address = headers[addressHeader];
   return typeof address === "string" && parseAddress(address) ? address : undefined;

@@ -139,7 +139,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
   });
 }
 
-/** Applies two limits to new connections: the unauthenticated count and the handshake rate. */
+/** Limits the number of unauthenticated connections and the rate at which handshakes start. */
 function limitHandshakes(
   server: http.Server,
   pending: PendingConnections,
@@ -176,8 +176,9 @@ const handleHttpRequest: RequestListener = (request, response) => {
 };
 
 /**
- * Client certificates are requested but not required, so the authenticator can explain a refusal.
- * Session resumption is disabled, because the original certificate may no longer be valid.
+ * Returns the server's TLS options. TLS accepts a missing or invalid client certificate, so that
+ * the authenticator can refuse it with a clear error. Session resumption is disabled, because the
+ * resumed session's certificate may no longer be valid.
  */
 function tlsOptionsOf({ cert, key, ca }: NodeTls): TlsOptions {
   return {

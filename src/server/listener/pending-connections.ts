@@ -5,7 +5,7 @@
 
 const pendingPerAddressMax = 256;
 const pendingTotalMax = 2_048;
-/** Younger connections are never evicted, so handshakes can finish during a connection flood. */
+/** Minimum age before a connection can be evicted, so that handshakes can finish during a flood. */
 const evictionAgeMsMin = 500;
 const timeoutMs = 15_000;
 

@@ -20,9 +20,9 @@ export interface ForeignClaim {
   readonly address: string | undefined;
 }
 
-/** The metadata record that marks the directory as unusable and stores the reason. */
+/** Name of the record that blocks restarts of a node that created a second cluster by accident. */
 export const duplicateRecordName = "rival";
-/** A node stops itself as an accidental duplicate only within this time of creating its cluster. */
+/** A cluster older than this is never treated as an accidental duplicate. */
 const newClusterAgeMsMax = 60_000;
 
 export function isNewSingleNodeCluster(
@@ -32,7 +32,10 @@ export function isNewSingleNodeCluster(
   return isFounder && members.length === 1 && ageMs < newClusterAgeMsMax;
 }
 
-/** Marks the data directory so that the node cannot start from it again. Returns the error. */
+/**
+ * Records that this node created a second cluster by accident, so that it cannot restart from this
+ * data directory. Returns the error to stop the node with.
+ */
 export async function markDuplicate(
   claim: ForeignClaim,
   engine: Engine,

@@ -24,7 +24,7 @@ export interface Identity {
 
 /** The presence of this metadata record marks a database as a node's data directory. */
 export const identityRecordName = "node";
-/** This metadata record stores the join attempt ID until the node has an identity. */
+/** This metadata record stores the ID that deduplicates join retries, until the join succeeds. */
 export const joinAttemptRecordName = "joining";
 
 const version = 1;
@@ -88,7 +88,9 @@ export function decodeMacKeys(value: unknown): MacKeys | undefined {
   return newest === undefined ? undefined : [newest, ...older];
 }
 
-/** Creates the node's `ContextKeys`. Every key change is saved in the identity record. */
+/**
+ * Creates the holder of the keys that sign causal contexts. It saves them in the identity record.
+ */
 export function createContextKeys(
   identity: Identity,
   engine: Engine,

@@ -18,7 +18,7 @@ export interface JoinHandlerDeps {
   ring(): RingState;
   contextKeys(): MacKeys;
   now(): number;
-  /** Submits a command to the core. */
+  /** Submits a command to the node's state machine, which changes the ring. */
   request(command: Command, reply: ReplyCallback): void;
 }
 
@@ -38,7 +38,9 @@ export class JoinHandler {
     this.#deps = deps;
   }
 
-  /** Handles `join` and `ring-record`. Returns false for other commands. */
+  /**
+   * Handles `join` and `ring-record` (fetch the encoded ring). Returns false for other commands.
+   */
   handle(command: AdminCommand, reply: ReplyCallback): boolean {
     if (command.name === "ring-record") this.#replyWithRing(reply);
     if (command.name !== "join") return command.name === "ring-record";
@@ -90,7 +92,9 @@ export class JoinHandler {
     });
   }
 
-  /** Builds the join reply by adding the context signing keys to `json`, the core's result. */
+  /**
+   * Builds the join reply: the node ID and ring from `json`, plus the causal context signing keys.
+   */
   #buildJoinReply(json: string): Result {
     const { id, ring } = JSON.parse(json) as { id: number; ring: RingState };
     const contextKeys = encodeMacKeys(this.#deps.contextKeys());

@@ -12,7 +12,7 @@ export interface MembershipStatusDeps {
   readonly self: NodeId;
   readonly auth: OutboundAuth;
   now(): number;
-  /** Called if this node's staged join is aborted. */
+  /** Called if this node is removed from the ring before its join is committed. */
   onJoinAborted(): void;
   onLeft(): void;
   /** Called with the ring that was fetched from peer `from`. */
@@ -23,7 +23,7 @@ const fetchIntervalMsMin = 2_000;
 const fetchTimeoutMs = 5_000;
 
 export class MembershipStatus {
-  /** Resolves when the node is a member. Already resolved unless the join is staged. */
+  /** Resolves when the node is a member: at once, unless an operator must first commit the join. */
   readonly joined: Promise<void>;
   readonly left: Promise<void>;
   readonly #deps: MembershipStatusDeps;
@@ -62,12 +62,14 @@ export class MembershipStatus {
     }
   }
 
-  /** Fetches the ring from a peer that refused this node with NODE_UNKNOWN. */
+  /**
+   * Fetches the ring from peer `by`, which refused the local node as a non-member (NODE_UNKNOWN).
+   */
   async fetchRing(by: NodeId, address: string): Promise<void> {
     const { auth, now } = this.#deps;
     if (now() < this.#nextFetchAt || this.#state === "left") return;
-    // Skip an address that two members share, as during a staged node replacement. The refusal may
-    // then have come from the other member, not from node `by`.
+    // A node and its pending replacement can share an address. Skip the fetch in that case, because
+    // either of them may have refused the connection.
     const sharing = this.#members.filter((one) => one.address === address && one.state !== "left");
     if (sharing.length > 1) return;
     this.#nextFetchAt = now() + fetchIntervalMsMin;

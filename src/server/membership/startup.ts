@@ -46,7 +46,7 @@ export interface StartupDeps {
   now(): number;
 }
 
-/** The metadata record that stores the ring. The core saves the ring under the same name. */
+/** Name of the metadata record that stores the ring. Later ring changes overwrite this record. */
 const ringRecordName = "ring";
 const firstNodeId = 1;
 /** Timeout for checking a seed's cluster ID. It is short, because a dead seed delays startup. */
@@ -67,7 +67,7 @@ export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {
 
 export async function joinAsNewNode(deps: StartupDeps): Promise<Membership> {
   const { engine, settings, log } = deps;
-  // The attempt ID is persisted, so a restart during the join continues the same attempt.
+  // Seed nodes deduplicate join requests by attempt ID. The ID is saved, so it survives a restart.
   const attempt = await loadOrCreateAttemptId(engine);
   const candidate = candidateOf(deps);
   const checkCompatible = (ring: RingParameters) => checkFixedSettings(settings, ring);

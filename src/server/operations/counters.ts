@@ -1,6 +1,6 @@
 /**
- * Counts client commands, peer messages and core notices by kind since startup. The counts show how
- * many messages a request needs. Counting is always on, because an increment costs about 10 ns.
+ * Counts client commands, peer messages and internal events (notices) by kind since startup. The
+ * counts show how many messages a request needs. Counting is always on and costs about 10 ns.
  */
 
 class CountsByKind extends Map<string, number> {

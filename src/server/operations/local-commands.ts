@@ -1,4 +1,4 @@
-/** Admin commands that the server answers without the core. */
+/** The `stats` and `rotate-context-key` admin commands, which bypass the node's state machine. */
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { failed } from "../../core/base/failure.ts";
 import type { NodeId } from "../../core/base/ids.ts";
@@ -17,7 +17,7 @@ interface LocalNode {
   readonly log: Log;
 }
 
-/** Runs the command `name` for the caller `by`. Returns false if it is not a local command. */
+/** Runs `stats` or `rotate-context-key` for the caller `by`. Returns false for any other `name`. */
 export function runLocalCommand(
   node: LocalNode,
   name: string,

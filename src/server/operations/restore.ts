@@ -2,13 +2,13 @@
  * Restores a data directory from a checkpoint: verifies the checkpoint, copies it to a temporary
  * directory, updates its metadata, and renames it into place once durable.
  *
- * A single restored node returns to its cluster. It lacks the writes and votes since the
+ * A single restored node returns to its cluster. It lacks the writes and Paxos votes since the
  * checkpoint, so it is marked as rolled back and recovers both from its peers.
  *
- * For a whole cluster, every node is restored from the same named checkpoint with the same label.
- * The label derives a new cluster ID, which fences off old nodes, clients and causal contexts.
- * Writes acknowledged before the checkpoint began are present, and hints are still delivered.
- * Replicas are as complete as they were, so none is rebuilt.
+ * For a whole cluster, every node is restored from the same named checkpoint with the same label
+ * (`whole`). A new cluster ID is derived from the label, to fence off old nodes, clients and causal
+ * contexts. Writes acknowledged before the checkpoint began are present, and hints are still
+ * delivered. No replica is rebuilt from its peers.
  */
 
 import { createHash } from "node:crypto";
@@ -190,8 +190,9 @@ async function assignNewCluster(
       newVote === undefined
         ? { type: "del", key: metaKey("vote") }
         : { type: "put", key: metaKey("vote"), value: encodeVote(newVote) },
-      // Delete the incarnation records. Nodes take their checkpoints at different times, so
-      // comparing the records could falsely indicate that a node was rolled back.
+      // Delete the records of node starts (incarnations), which peers compare to detect a rollback.
+      // Nodes take their checkpoints at different times, so the comparison could report a false
+      // one.
       { type: "del", key: metaKey(ownIncarnationsRecordName) },
       { type: "del", key: metaKey(peerIncarnationsRecordName) },
     ],
