@@ -9,7 +9,7 @@ import type { Actor, Millis } from "../core/base/ids.ts";
 const wallAheadMsMax = 250;
 /** The wall clock may lag by this much without a correction, to allow for measurement error. */
 const wallBehindMsMax = 5;
-const slowRate = 0.9;
+const slowedClockRate = 0.9;
 
 export class NodeClock {
   readonly #readWallClock: () => number;
@@ -34,22 +34,22 @@ export class NodeClock {
   syncToWallClock(): void {
     const elapsed = this.#readElapsedMs();
     const time = this.#timeAtSync + (elapsed - this.#elapsedAtSync) * this.#rate;
-    const ahead = this.#readWallClock() - time;
-    this.#timeAtSync = ahead > wallAheadMsMax ? time + ahead : time;
+    const wallAheadMs = this.#readWallClock() - time;
+    this.#timeAtSync = wallAheadMs > wallAheadMsMax ? time + wallAheadMs : time;
     this.#elapsedAtSync = elapsed;
-    this.#rate = ahead < -wallBehindMsMax ? slowRate : 1;
+    this.#rate = wallAheadMs < -wallBehindMsMax ? slowedClockRate : 1;
   }
 }
 
-let lastActorAt = 0;
+let lastActorTimestampMs = 0;
 
 /**
  * Returns a new actor ID, which identifies a writer in version vectors. The ID is a 42-bit time in
  * ms followed by 22 random bits, so IDs sort by age.
  */
 export function newActor(): Actor {
-  lastActorAt = Math.max(Date.now(), lastActorAt + 1);
+  lastActorTimestampMs = Math.max(Date.now(), lastActorTimestampMs + 1);
   const randomBits = randomBytes(3).readUIntBE(0, 3) & 0x3fffff;
-  const value = (BigInt(lastActorAt) << 22n) | BigInt(randomBits);
+  const value = (BigInt(lastActorTimestampMs) << 22n) | BigInt(randomBits);
   return BigInt.asUintN(64, value).toString(16).padStart(16, "0");
 }

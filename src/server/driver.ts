@@ -57,7 +57,7 @@ export class Driver {
     const { core } = this.#deps;
     this.#isHandlingEvent = true;
     this.#executeEffects(core.start(this.#now()));
-    this.#drain();
+    this.#drainEventQueue();
     this.#ticker.start();
   }
 
@@ -96,12 +96,12 @@ export class Driver {
     if (!this.#isTimeCached) {
       this.#isTimeCached = true;
       this.#cachedTime = this.#deps.clock.now();
-      void resolvedPromise.then(this.#invalidateTime);
+      void resolvedPromise.then(this.#clearCachedTime);
     }
     return this.#cachedTime;
   }
 
-  readonly #invalidateTime = (): void => {
+  readonly #clearCachedTime = (): void => {
     this.#isTimeCached = false;
   };
 
@@ -112,10 +112,10 @@ export class Driver {
     }
     this.#isHandlingEvent = true;
     this.#handle(event);
-    this.#drain();
+    this.#drainEventQueue();
   }
 
-  #drain(): void {
+  #drainEventQueue(): void {
     if (this.#eventQueue.length > 0) {
       // The loop also visits events that are appended while it runs.
       for (const event of this.#eventQueue) this.#handle(event);

@@ -10,9 +10,9 @@ import { invalidConfig, parseSettingsJson } from "./config/config.ts";
 const openFilesMin = 1024;
 /** Secret files must not be world-readable. Group read is allowed for Kubernetes (mode 0440). */
 const worldRead = 0o004;
-const othersWrite = 0o022;
+const groupAndWorldWrite = 0o022;
 const groupAndWorldAccess = 0o077;
-const fileBytesMax = 4 << 20;
+const settingFileBytesMax = 4 << 20;
 
 /** Creates the data directory if needed. It holds secrets, so only its owner may have access. */
 export function prepareDirectory(path: string): void {
@@ -30,7 +30,11 @@ export function prepareDirectory(path: string): void {
 export function readConfigFile(path: string): Readonly<Record<string, unknown>> {
   const value = parseSettingsJson(readSettingFile(path), path);
   // The file contains no secrets, but write access to it gives control of the node.
-  checkPermissions(path, othersWrite, "other users must not be able to change node settings");
+  checkPermissions(
+    path,
+    groupAndWorldWrite,
+    "other users must not be able to change node settings",
+  );
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as Readonly<Record<string, unknown>>;
   }
@@ -40,7 +44,7 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
 /** Reads a file that must be private. Throws CONFIG_INVALID or INSECURE_PERMISSIONS. */
 export function readSecretFile(path: string, decode = decodeSettings): string {
   const text = readSettingFile(path, decode);
-  checkPermissions(path, worldRead | othersWrite, "contains secrets");
+  checkPermissions(path, worldRead | groupAndWorldWrite, "contains secrets");
   return text;
 }
 
@@ -48,8 +52,8 @@ export function readSecretFile(path: string, decode = decodeSettings): string {
 export function readSettingFile(path: string, decode = decodeSettings): string {
   try {
     const { size } = statSync(path);
-    if (size > fileBytesMax)
-      throw new Error(`the file is ${size} bytes, over the limit of ${fileBytesMax}`);
+    if (size > settingFileBytesMax)
+      throw new Error(`the file is ${size} bytes, over the limit of ${settingFileBytesMax}`);
     return decode(readFileSync(path));
   } catch (cause) {
     const reason = messageOf(cause);
@@ -83,11 +87,11 @@ export function checkOpenFileLimit(): void {
   } catch {
     return;
   }
-  const soft = Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Number.NaN);
-  if (soft < openFilesMin) {
+  const softLimit = Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Number.NaN);
+  if (softLimit < openFilesMin) {
     throw new ClusterError(
       "RESOURCE_EXHAUSTED",
-      `the open-file limit is ${soft}; raise it to at least ${openFilesMin} with "ulimit -n ${openFilesMin}"`,
+      `the open-file limit is ${softLimit}; raise it to at least ${openFilesMin} with "ulimit -n ${openFilesMin}"`,
     );
   }
 }

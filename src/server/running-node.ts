@@ -28,9 +28,9 @@ import { Driver } from "./driver.ts";
 import type { Admission, IncomingConnection, Listener } from "./listener/listener.ts";
 import type { Log } from "./logging/log.ts";
 import {
-  type ForeignClaim,
+  type ForeignClusterPeer,
   isNewSingleNodeCluster,
-  markDuplicate,
+  markDuplicateCluster,
 } from "./membership/duplicate-cluster.ts";
 import { createContextKeys } from "./membership/identity.ts";
 import { JoinHandler } from "./membership/join-handler.ts";
@@ -110,7 +110,13 @@ export class NodeServer implements RunningNode {
     this.#deps = deps;
     this.#store = store;
     this.#diskMonitor = new DiskMonitor(engine, settings.data, log);
-    const shared = { ring, flusher: new OutboxFlusher(), keepAlive: this.#keepAlive, log, auth };
+    const connectionDeps = {
+      ring,
+      flusher: new OutboxFlusher(),
+      keepAlive: this.#keepAlive,
+      log,
+      auth,
+    };
     const now = (): number => clock.now();
     this.#contextKeys = createContextKeys(identity, engine, log, (keys) =>
       this.#peers.broadcast({ kind: "context-keys", keys }),
@@ -124,7 +130,7 @@ export class NodeServer implements RunningNode {
       onRing: (from, state) => this.#driver.onMessage(from, { kind: "ring", state }),
     });
     const counters = new NodeCounters();
-    const local = { id: this.id, engine, counters, contextKeys: this.#contextKeys, log };
+    const localNode = { id: this.id, engine, counters, contextKeys: this.#contextKeys, log };
     const joinHandler = new JoinHandler({
       ring: () => this.#ring,
       contextKeys: () => this.#contextKeys.keys,
@@ -132,21 +138,21 @@ export class NodeServer implements RunningNode {
       request: (command, answer) => this.#clients.request(command, "a node", answer),
     });
     this.#clients = new Clients({
-      ...shared,
+      ...connectionDeps,
       contexts: this.#contextKeys,
       limits: clientLimits,
       submit: (id, command, by) => this.#driver.onRequest(id, command, by),
       handleLocally: (command, by, answer) =>
-        runLocalCommand(local, command.name, by, answer) || joinHandler.handle(command, answer),
+        runLocalCommand(localNode, command.name, by, answer) || joinHandler.handle(command, answer),
     });
     this.#peers = new Peers({
-      ...shared,
+      ...connectionDeps,
       self: identity.id,
       started: identity.started,
       now,
       deliver: (from, message, epoch) => this.#driver.onMessage(from, message, epoch),
       onRefusedAsUnknown: (by, at) => void this.#membershipStatus.fetchRing(by, at),
-      onForeignClaim: (claim) => void this.#stopIfDuplicate(claim),
+      onForeignClusterPeer: (peer) => void this.#stopIfDuplicateCluster(peer),
       onLinkChanged: (peer, up) => {
         this.#driver.onLinkChanged(peer, up);
         const { keys } = this.#contextKeys;
@@ -215,7 +221,7 @@ export class NodeServer implements RunningNode {
   }
 
   /** Stops this node if it has just created a cluster but another cluster lists it as a member. */
-  async #stopIfDuplicate(claim: ForeignClaim): Promise<void> {
+  async #stopIfDuplicateCluster(peer: ForeignClusterPeer): Promise<void> {
     const { membership, engine, log, clock } = this.#deps;
     const { identity, isFounder = false } = membership;
     const ageMs = clock.now() - identity.started;
@@ -224,7 +230,7 @@ export class NodeServer implements RunningNode {
       !isNewSingleNodeCluster(this.#ring, { isFounder, ageMs })
     )
       return;
-    this.#abort(await markDuplicate(claim, engine, log));
+    this.#abort(await markDuplicateCluster(peer, engine, log));
   }
 
   /** Closes the node after a fatal error, then resolves `died`. */

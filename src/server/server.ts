@@ -26,17 +26,17 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const settings = await checkConfig(withAbsolutePaths(config, pathSettings));
   const log = await openLog(settings.logLevel);
   const clock = new NodeClock();
-  const opened: { close(): Promise<void> }[] = [];
+  const openResources: { close(): Promise<void> }[] = [];
   try {
     const auth = new Authenticator(settings, { log, now: () => clock.now() });
-    opened.push({ close: async () => auth.close() });
+    openResources.push({ close: async () => auth.close() });
     const engine = await openNodeEngine(settings);
-    opened.push(engine);
+    openResources.push(engine);
     const identity = await readIdentity(engine, settings.data);
     const bindAddress = addressToListenOn(settings, identity);
     // Listen before joining, because members connect as soon as they learn of this node.
     const listener = await listen({ ...bindAddress, tls: auth.nodeTls });
-    opened.push(listener);
+    openResources.push(listener);
     auth.onFilesChecked((changed) => {
       if (changed.has("tls") && auth.nodeTls !== undefined) listener.setTls(auth.nodeTls);
     });
@@ -50,7 +50,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       identity === undefined ? await initialize(deps) : await resumeMembership(deps, identity);
     return await NodeServer.start({ engine, listener, auth, membership, settings, log, clock });
   } catch (error) {
-    for (const resource of opened.reverse()) await resource.close().catch(() => undefined);
+    for (const resource of openResources.reverse()) await resource.close().catch(() => undefined);
     log.error("node.failed", { code: (error as ClusterError).code, why: String(error) });
     throw error;
   }

@@ -86,8 +86,8 @@ export interface Subprotocol {
 /** The supported WebSocket subprotocols in order of preference: newest version first. */
 export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const).flatMap(
   (protocol) =>
-    Array.from({ length: protocolVersionMax }, (_, age) => {
-      const version = protocolVersionMax - age;
+    Array.from({ length: protocolVersionMax }, (_, versionsBehind) => {
+      const version = protocolVersionMax - versionsBehind;
       return { name: `everwrite.${protocol}.${version}`, protocol, version };
     }),
 );
@@ -96,7 +96,7 @@ export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const
 export const requestFrameBytesMax = frameBytesTarget + valueBytesMax + contextBytesMax + 8192;
 
 export const handshakeMsMax = 5_000;
-const closeMsMax = 2_000;
+const closeHandshakeMsMax = 2_000;
 /** Maximum WebSocket fragments per received message. Everwrite itself never fragments messages. */
 const fragmentsMax = 4;
 
@@ -128,9 +128,9 @@ export function dial(options: DialOptions): Socket {
     generateMask: (mask) => void mask.fill(0),
   });
   let upgradeResponse: IncomingMessage | undefined;
-  const explain = (error: Error): DialFailure =>
+  const classifyError = (error: Error): DialFailure =>
     upgradeResponse ? genericFailure(error) : classifyDialError(error, tls !== undefined);
-  const connection = new WebSocketConnection(socket, address, options, explain);
+  const connection = new WebSocketConnection(socket, address, options, classifyError);
   socket.on("upgrade", (response) => {
     upgradeResponse = response;
     connection.attachStream(response.socket, { isMasked: true });
@@ -216,7 +216,7 @@ class WebSocketConnection implements Socket {
     socket: Ws.WebSocket,
     remote: string,
     events: SocketEvents,
-    explain = genericFailure,
+    classifyError = genericFailure,
   ) {
     this.#socket = socket;
     this.#events = events;
@@ -232,7 +232,7 @@ class WebSocketConnection implements Socket {
       this.#receivedSinceProbe = true;
     });
     socket.on("error", (error) => {
-      failure ??= explain(error);
+      failure ??= classifyError(error);
     });
     socket.on("close", (code, reason) => {
       const detail = reason.length === 0 ? "" : ` (${reason.toString()})`;
@@ -284,7 +284,7 @@ class WebSocketConnection implements Socket {
     // Resume reading first, because a paused socket would never see the remote close frame.
     this.#socket.resume();
     this.#socket.close(code, reason);
-    setTimeout(() => this.#socket.terminate(), closeMsMax).unref();
+    setTimeout(() => this.#socket.terminate(), closeHandshakeMsMax).unref();
   }
 
   terminate(): void {

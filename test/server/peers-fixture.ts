@@ -4,7 +4,7 @@ import type { Message } from "../../src/core/messages.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { type PeerAuthenticator, Peers } from "../../src/server/connections/peers.ts";
 import { type Log, silentLog } from "../../src/server/logging/log.ts";
-import type { ForeignClaim } from "../../src/server/membership/duplicate-cluster.ts";
+import type { ForeignClusterPeer } from "../../src/server/membership/duplicate-cluster.ts";
 import { encodeHello } from "../../src/transport/handshake.ts";
 import { KeepAlive } from "../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../src/transport/outbox.ts";
@@ -50,7 +50,7 @@ export interface TestPeer {
   readonly links: string[];
   /** Peers that refused this node's connection with NODE_UNKNOWN. */
   readonly refusedBy: number[];
-  readonly claims: ForeignClaim[];
+  readonly claims: ForeignClusterPeer[];
 }
 
 export function startPeer(
@@ -66,7 +66,7 @@ export function startPeer(
   const epochs: number[] = [];
   const links: string[] = [];
   const refusedBy: number[] = [];
-  const claims: ForeignClaim[] = [];
+  const claims: ForeignClusterPeer[] = [];
   const record = (event: string, fields?: object) =>
     void logged.push({ event, fields: { ...fields } });
   const log: Log = { ...silentLog, warn: record, error: record };
@@ -87,7 +87,7 @@ export function startPeer(
     onLinkChanged: (peer, up) => links.push(`${peer} ${up ? "up" : "down"}`),
     onContextKeys: () => undefined,
     onRefusedAsUnknown: (by) => refusedBy.push(by),
-    onForeignClaim: (claim) => claims.push(claim),
+    onForeignClusterPeer: (claim) => claims.push(claim),
   });
   const port = ports[self - 1];
   if (port !== undefined) port.admit = (incoming) => peers.admit(incoming);

@@ -81,7 +81,7 @@ export class Authenticator implements OutboundAuth {
   readonly #credentialFiles: CredentialFiles;
   readonly #backoff = new AuthBackoff();
   readonly #proofVerifier: ProofVerifier;
-  readonly #listeners: ((changed: ReadonlySet<CredentialKind>) => void)[] = [];
+  readonly #filesCheckedListeners: ((changed: ReadonlySet<CredentialKind>) => void)[] = [];
   readonly #logRefusal: (fields: object) => void;
 
   /** Throws if a credential file is unreadable, invalid or has insecure permissions. */
@@ -92,7 +92,7 @@ export class Authenticator implements OutboundAuth {
       deps.log.audit("auth.refused", { ...fields, suppressed }),
     );
     this.#credentialFiles = new CredentialFiles(paths, deps.log, (changed) => {
-      for (const listener of this.#listeners) listener(changed);
+      for (const listener of this.#filesCheckedListeners) listener(changed);
     });
   }
 
@@ -105,7 +105,7 @@ export class Authenticator implements OutboundAuth {
    * changed, because a credential may have expired.
    */
   onFilesChecked(listener: (changed: ReadonlySet<CredentialKind>) => void): void {
-    this.#listeners.push(listener);
+    this.#filesCheckedListeners.push(listener);
   }
 
   reload(): void {
@@ -172,13 +172,13 @@ export class Authenticator implements OutboundAuth {
     if (problem !== undefined) return this.#refuse(request, "AUTH_FAILED", problem);
     const token = tokens === undefined ? undefined : parseBearerToken(request.headers);
     if (tokens !== undefined && token !== undefined) {
-      const grant = this.#grantFor({ entry: tokens.find(token) });
+      const grant = this.#resolveClientGrant({ entry: tokens.find(token) });
       if (grant !== undefined) return { kind: "pass", ...grant };
       // Unknown and expired tokens get the same message, to reveal nothing about the token file.
       return this.#refuse(request, "AUTH_FAILED", "the token is not valid");
     }
     if (identity !== undefined) {
-      const grant = this.#grantFor({ identity });
+      const grant = this.#resolveClientGrant({ identity });
       if (grant !== undefined) return { kind: "pass", ...grant };
       const message = `the certificate of ${identity.name} has no role`;
       return this.#refuse(request, "AUTH_FAILED", message);
@@ -191,12 +191,17 @@ export class Authenticator implements OutboundAuth {
 
   /** Returns the client's current permissions, or undefined if they were revoked or expired. */
   revalidateClient({ principal, entry, identity }: ClientGrant): ClientGrant | undefined {
-    if (identity !== undefined) return this.#grantFor({ identity });
+    if (identity !== undefined) return this.#resolveClientGrant({ identity });
     if (entry === undefined) return { principal };
-    return this.#grantFor({ entry: this.#credentialFiles.current.tokens?.findCurrent(entry) });
+    return this.#resolveClientGrant({
+      entry: this.#credentialFiles.current.tokens?.findCurrent(entry),
+    });
   }
 
-  #grantFor({ entry, identity }: Omit<ClientGrant, "principal">): ClientGrant | undefined {
+  #resolveClientGrant({
+    entry,
+    identity,
+  }: Omit<ClientGrant, "principal">): ClientGrant | undefined {
     const now = this.#deps.now();
     if (identity !== undefined) {
       if (identity.kind !== "client" || identity.expiresAt <= now) return undefined;
@@ -243,8 +248,8 @@ function parseBearerToken(headers: Readonly<Record<string, unknown>>): string | 
 /** Refusals are delayed once an address exceeds this many failures within `failureWindowMs`. */
 const undelayedFailuresMax = 10;
 const failureWindowMs = 60_000;
-const delayMsMin = 100;
-const delayMsMax = 4_000;
+const refusalDelayMsMin = 100;
+const refusalDelayMsMax = 4_000;
 /** Maximum client or peer addresses whose authentication failures are tracked (LRU eviction). */
 const addressesMax = 4_096;
 
@@ -266,6 +271,8 @@ export class AuthBackoff {
     if (this.#failuresByAddress.size > addressesMax && oldest !== undefined)
       this.#failuresByAddress.delete(oldest);
     const extra = record.failures - undelayedFailuresMax;
-    return extra <= 0 ? 0 : Math.min(delayMsMax, delayMsMin * 2 ** Math.min(extra - 1, 10));
+    return extra <= 0
+      ? 0
+      : Math.min(refusalDelayMsMax, refusalDelayMsMin * 2 ** Math.min(extra - 1, 10));
   }
 }

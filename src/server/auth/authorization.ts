@@ -27,7 +27,7 @@ export interface Principal {
 
 /** Admin commands open to every client role, because clients already receive the ring. */
 const unprivilegedCommands = new Set(["ring", "ring-record", "status", "bucket-list"]);
-const joinCommands = new Set(["ring", "ring-record", "join"]);
+const joiningNodeCommands = new Set(["ring", "ring-record", "join"]);
 
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
 export function authorizeCommand(principal: Principal, command: Command): Failed | undefined {
@@ -44,7 +44,7 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
     }
     case "admin": {
       if (role === "newcomer") {
-        if (joinCommands.has(command.name)) return undefined;
+        if (joiningNodeCommands.has(command.name)) return undefined;
         return forbidden(`a joining node may not run the "${command.name}" command`);
       }
       // Deny `join` even to admin clients, because its reply contains the context signing keys.

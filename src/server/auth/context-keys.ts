@@ -23,7 +23,7 @@ export interface ContextKeysDeps {
   onSaveError(error: unknown): void;
 }
 
-const keysMax = 2;
+const acceptedKeysMax = 2;
 /** Delay before a new key is used for signing, so that peers receive the key first. */
 const activationDelayMs = 5_000;
 
@@ -90,9 +90,9 @@ export class ContextKeys {
     const signingKey = this.#keys[0];
     this.#keys = keys;
     // Keep signing with the previous key for `activationDelayMs`, if that key is still accepted.
-    const before = keys.filter(({ number }) => number === signingKey.number);
+    const previousSigningKeys = keys.filter(({ number }) => number === signingKey.number);
     const others = keys.filter(({ number }) => number !== signingKey.number);
-    const [first, ...rest] = [...before, ...others];
+    const [first, ...rest] = [...previousSigningKeys, ...others];
     if (first !== undefined) this.#activeKeys = [first, ...rest];
     clearTimeout(this.#activationTimer);
     this.#activationTimer = setTimeout(() => {
@@ -112,7 +112,7 @@ function mergeKeys(known: MacKeys, received: readonly MacKey[]): MacKeys {
     }
   }
   const [newest = known[0], ...older] = [...byNumber.values()].sort((a, b) => b.number - a.number);
-  return [newest, ...older.slice(0, keysMax - 1)];
+  return [newest, ...older.slice(0, acceptedKeysMax - 1)];
 }
 
 /** The keys that sign and verify causal contexts, newest first. */

@@ -34,7 +34,7 @@ export type CredentialPaths = Pick<
 
 /** The credentials that a reload can change. `authority` is the CA certificate. */
 export type CredentialKind = "tls" | "authority" | "secrets" | "tokens";
-type CheckListener = (changed: ReadonlySet<CredentialKind>) => void;
+type FilesCheckedListener = (changed: ReadonlySet<CredentialKind>) => void;
 
 const checkIntervalMs = 2_000;
 const dayMs = 86_400_000;
@@ -50,15 +50,15 @@ interface WatchedFiles {
 export class CredentialFiles {
   readonly #log: Log;
   readonly #watchedFiles: readonly WatchedFiles[];
-  readonly #onChecked: CheckListener;
+  readonly #onChecked: FilesCheckedListener;
   readonly #pollTimer: NodeJS.Timeout;
   #current: NodeCredentials = { tls: undefined, secrets: undefined, tokens: undefined };
 
   /** Loads the files or throws. Then polls for changes and calls `onChecked` after each poll. */
-  constructor(paths: CredentialPaths, log: Log, onChecked: CheckListener) {
+  constructor(paths: CredentialPaths, log: Log, onChecked: FilesCheckedListener) {
     this.#log = log;
     this.#onChecked = onChecked;
-    this.#watchedFiles = this.#watch(paths);
+    this.#watchedFiles = this.#listWatchedFiles(paths);
     for (const watched of this.#watchedFiles) {
       watched.fingerprint = fingerprintFiles(watched.paths);
       watched.load();
@@ -101,7 +101,13 @@ export class CredentialFiles {
     }
   }
 
-  #watch({ tlsCert, tlsKey, tlsCa, peerSecretFile, tokenFile }: CredentialPaths): WatchedFiles[] {
+  #listWatchedFiles({
+    tlsCert,
+    tlsKey,
+    tlsCa,
+    peerSecretFile,
+    tokenFile,
+  }: CredentialPaths): WatchedFiles[] {
     const watched: WatchedFiles[] = [];
     if (tlsCert !== undefined && tlsKey !== undefined) {
       const paths = [tlsCert, tlsKey, ...(tlsCa === undefined ? [] : [tlsCa])];

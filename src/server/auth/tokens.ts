@@ -24,7 +24,7 @@ export interface TokenEntry {
 }
 
 const entriesMax = 10_000;
-const prefixesMax = 100;
+const prefixesPerTokenMax = 100;
 const namePattern = /^[A-Za-z0-9._@-]{1,64}$/;
 const entryFieldNames = ["name", "sha256", "certificate", "role", "prefixes", "expires"];
 
@@ -69,8 +69,8 @@ export class TokenRegistry {
   findCurrent(earlier: TokenEntry): TokenEntry | undefined {
     const entry = this.#byName.get(earlier.name);
     if (entry === undefined || entry.certificate !== earlier.certificate) return undefined;
-    const isSame = entry.digest?.equals(earlier.digest ?? Buffer.alloc(0)) ?? true;
-    return isSame ? entry : undefined;
+    const isSameToken = entry.digest?.equals(earlier.digest ?? Buffer.alloc(0)) ?? true;
+    return isSameToken ? entry : undefined;
   }
 }
 
@@ -155,8 +155,10 @@ function parseScopes(prefixes: unknown, report: (problem: string) => void): Scop
   const scopes = Array.isArray(prefixes)
     ? prefixes.map((text) => (typeof text === "string" ? parseScope(text) : undefined))
     : [];
-  const isValid = scopes.length > 0 && scopes.length <= prefixesMax && !scopes.includes(undefined);
-  if (!isValid) report(`prefixes must be 1 to ${prefixesMax} strings of the form BUCKET:PREFIX`);
+  const isValid =
+    scopes.length > 0 && scopes.length <= prefixesPerTokenMax && !scopes.includes(undefined);
+  if (!isValid)
+    report(`prefixes must be 1 to ${prefixesPerTokenMax} strings of the form BUCKET:PREFIX`);
   return scopes.filter((scope) => scope !== undefined);
 }
 

@@ -144,11 +144,11 @@ export interface Settings extends NodeConfig {
 
 export const listenDefault = "127.0.0.1:7400";
 
-type Field = keyof NodeConfig;
-type RawConfig = Partial<Record<Field, unknown>>;
+type SettingName = keyof NodeConfig;
+type RawConfig = Partial<Record<SettingName, unknown>>;
 
 /** Parsers for non-string settings given as flags or environment variables. */
-const parsers: Partial<Record<Field, (text: string) => unknown>> = {
+const parsers: Partial<Record<SettingName, (text: string) => unknown>> = {
   join: (text) => text.split(",").map((seed) => seed.trim()),
   insecure: parseBoolean,
   stage: parseBoolean,
@@ -168,7 +168,7 @@ const parsers: Partial<Record<Field, (text: string) => unknown>> = {
 };
 
 /** The valid values of each setting, as worded in error messages. */
-const validValues: Readonly<Record<Field, string>> = {
+const validValues: Readonly<Record<SettingName, string>> = {
   data: "the path of a directory",
   listen: "HOST:PORT with a port from 0 to 65535",
   advertise: "a reachable HOST:PORT with a port from 1 to 65535",
@@ -208,7 +208,7 @@ export function mergeConfigSources(sources: {
   readonly flags?: Readonly<Record<string, unknown>> | undefined;
 }): Readonly<Record<string, unknown>> {
   const merged: Record<string, unknown> = { ...sources.file };
-  for (const field of Object.keys(validValues) as Field[]) {
+  for (const field of Object.keys(validValues) as SettingName[]) {
     const name = `EVERWRITE_${field.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
     const text = sources.environment?.[name];
     // Node.js replaces invalid UTF-8 in environment variables with U+FFFD.
@@ -219,7 +219,7 @@ export function mergeConfigSources(sources: {
   }
   for (const [flag, value] of Object.entries(sources.flags ?? {})) {
     if (value === undefined) continue;
-    const read = parsers[flag as Field];
+    const read = parsers[flag as SettingName];
     merged[flag] = typeof value === "string" && read !== undefined ? read(value) : value;
   }
   return merged;
@@ -264,7 +264,7 @@ export async function checkConfig(input: unknown): Promise<Settings> {
   });
   const parsed = schema.safeParse(input);
   const problems = parsed.success
-    ? findConflicts(parsed.data as Settings)
+    ? findConflictingSettings(parsed.data as Settings)
     : describeIssues(parsed.error.issues, input);
   if (!parsed.success || problems.length > 0) throw invalidConfig(problems);
   const settings = parsed.data as Settings;
@@ -286,20 +286,20 @@ export function parseSettingsJson(text: string, path: string): unknown {
   }
 }
 
-interface Issue {
+interface SchemaIssue {
   readonly code: string;
   readonly path: readonly PropertyKey[];
   readonly keys?: readonly string[];
 }
 
-function describeIssues(issues: readonly Issue[], input: unknown): readonly string[] {
+function describeIssues(issues: readonly SchemaIssue[], input: unknown): readonly string[] {
   if (typeof input !== "object" || input === null) return ["the settings must be an object"];
   const problems = issues.flatMap((issue) => {
     if (issue.code === "unrecognized_keys") {
       const known = Object.keys(validValues).join(", ");
       return (issue.keys ?? []).map((key) => `${key} is unknown; valid settings: ${known}`);
     }
-    const [field] = issue.path as [Field];
+    const [field] = issue.path as [SettingName];
     const value = (input as RawConfig)[field];
     if (value === undefined) return [`${field} is missing: it must be ${validValues[field]}`];
     return [`${field} must be ${validValues[field]}, got ${previewValue(value)}`];
@@ -307,7 +307,7 @@ function describeIssues(issues: readonly Issue[], input: unknown): readonly stri
   return [...new Set(problems)];
 }
 
-function findConflicts(settings: Settings): readonly string[] {
+function findConflictingSettings(settings: Settings): readonly string[] {
   // If n is not set, membership/startup.ts checks r and w once the cluster's n is known.
   const { n = nMax, r = 1, w = 1, listen = listenDefault, advertise, join } = settings;
   const { tlsCert, tlsKey, tlsCa } = settings;

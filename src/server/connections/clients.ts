@@ -46,8 +46,8 @@ export interface ClientsDeps {
 }
 
 /** The recipient of a result: a connection or an in-process callback. */
-type ReplyTarget = ClientTarget | { connection: undefined; answer(result: Result): void };
-type ClientTarget = { connection: ClientConnection; request: RequestId; key: Key | undefined };
+type ReplyTarget = ClientReplyTarget | { connection: undefined; answer(result: Result): void };
+type ClientReplyTarget = { connection: ClientConnection; request: RequestId; key: Key | undefined };
 
 interface Caller {
   readonly remote: string;
@@ -68,7 +68,7 @@ export class Clients {
   #ring: RingState;
   #downNodes: readonly NodeId[] = [];
   #isDraining = false;
-  #onIdle: (() => void) | undefined;
+  #onDrained: (() => void) | undefined;
 
   constructor(deps: ClientsDeps) {
     this.#deps = deps;
@@ -156,7 +156,7 @@ export class Clients {
     if (target === undefined) return;
     if (target.connection === undefined) target.answer(result);
     else this.#respond(target, result);
-    if (this.#replyTargets.size === 0) this.#onIdle?.();
+    if (this.#replyTargets.size === 0) this.#onDrained?.();
   }
 
   setRing(ring: RingState): void {
@@ -176,7 +176,7 @@ export class Clients {
     if (this.#replyTargets.size === 0) return Promise.resolve();
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, timeoutMs);
-      this.#onIdle = () => {
+      this.#onDrained = () => {
         clearTimeout(timer);
         resolve();
       };
@@ -225,14 +225,14 @@ export class Clients {
     const key = "key" in verified ? verified.key : undefined;
     const { by } = caller;
     const target = { connection, request, key };
-    const isLocal =
+    const isHandledByServer =
       verified.kind === "admin" &&
       this.#deps.handleLocally(verified, by, (result) => this.#respond(target, result));
-    if (!isLocal) this.#submit(verified, target, by);
+    if (!isHandledByServer) this.#submit(verified, target, by);
     return undefined;
   }
 
-  #respond({ connection, request, key }: ClientTarget, result: Result): void {
+  #respond({ connection, request, key }: ClientReplyTarget, result: Result): void {
     connection.respond(request, this.#signContext(result, key));
   }
 

@@ -34,7 +34,7 @@ export class InboundPeers {
   checkDuplicate({ node, started }: Hello): Refusal | undefined {
     const peer = this.#peers.get(node);
     if (peer === undefined || peer.startedAt === started) return undefined;
-    this.#probe(peer);
+    this.#closeIfUnresponsive(peer);
     const message =
       `another process is connected as node ${node}, started ${peer.startedAt}: ` +
       "check for a node running on a copy of its data directory";
@@ -79,7 +79,7 @@ export class InboundPeers {
     }
   }
 
-  #probe(peer: InboundPeer): void {
+  #closeIfUnresponsive(peer: InboundPeer): void {
     if (peer.isProbing) return;
     peer.isProbing = true;
     for (const socket of peer.sockets.values()) socket.probe();

@@ -28,7 +28,7 @@ import type { Socket } from "../../transport/sockets.ts";
 import type { Authenticator, OutboundAuth, PeerCredential } from "../auth/authenticator.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
-import type { ForeignClaim } from "../membership/duplicate-cluster.ts";
+import type { ForeignClusterPeer } from "../membership/duplicate-cluster.ts";
 import { InboundPeers } from "./inbound-peers.ts";
 import { PeerConnection } from "./peer-connection.ts";
 
@@ -49,7 +49,7 @@ export interface PeersDeps {
   /** Called when peer `by` refuses the local node's connection with NODE_UNKNOWN (not a member). */
   onRefusedAsUnknown(by: NodeId, address: string): void;
   /** Called when an authenticated node of another cluster tries to connect as a peer. */
-  onForeignClaim(claim: ForeignClaim): void;
+  onForeignClusterPeer(peer: ForeignClusterPeer): void;
   /** Reports a change in connectivity. `up` is true if all three connections to `peer` are open. */
   onLinkChanged(peer: NodeId, up: boolean): void;
   onContextKeys(keys: readonly MacKey[]): void;
@@ -68,7 +68,7 @@ export class Peers {
   readonly #deps: PeersDeps;
   readonly #peers = new Map<NodeId, Peer>();
   readonly #inboundPeers: InboundPeers;
-  readonly #credentials = new Map<Socket, PeerCredential>();
+  readonly #credentialsBySocket = new Map<Socket, PeerCredential>();
   /** For each node ID, the name in the first certificate that the node presented. */
   readonly #certificateNames = new Map<NodeId, string>();
   readonly #logDropped: (fields: { readonly messages: number }) => void;
@@ -148,7 +148,7 @@ export class Peers {
       log.warn("peer.refused", { remote, node: hello?.node, why: refusal.message });
       if (hello && refusal.code === "CLUSTER_MISMATCH") {
         const { clusterId, node: by } = hello;
-        this.#deps.onForeignClaim({ clusterId, by, address: parseAddressHeader(headers) });
+        this.#deps.onForeignClusterPeer({ clusterId, by, address: parseAddressHeader(headers) });
       }
       return { kind: "refused", ...refusal };
     }
@@ -159,7 +159,7 @@ export class Peers {
       headers: { ...this.#helloHeaders(admitted.node, admitted.lane), ...authResult?.headers },
       attach: (socket) => {
         this.#inboundPeers.add(admitted, socket);
-        this.#credentials.set(socket, authResult?.credential);
+        this.#credentialsBySocket.set(socket, authResult?.credential);
         if (authResult?.name !== undefined)
           this.#certificateNames.set(admitted.node, authResult.name);
         for (const lane of lanes) this.#peers.get(admitted.node)?.links[lane].reconnectNow();
@@ -171,7 +171,7 @@ export class Peers {
             socket.close(1002, why.slice(0, 120));
           },
           onClose: () => {
-            this.#credentials.delete(socket);
+            this.#credentialsBySocket.delete(socket);
             this.#inboundPeers.delete(admitted, socket);
           },
         };
@@ -185,7 +185,7 @@ export class Peers {
 
   /** Closes each connection whose secret or CA was removed. The peer must authenticate again. */
   revalidate(): void {
-    for (const [socket, credential] of this.#credentials) {
+    for (const [socket, credential] of this.#credentialsBySocket) {
       if (!this.#deps.auth.isPeerCredentialValid(credential))
         socket.close(1008, "PEER_AUTH_FAILED");
     }

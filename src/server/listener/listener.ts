@@ -94,7 +94,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
   const pending = new PendingConnections();
   const limiter = new HandshakeLimiter(handshakeIntervalMs[tls ? "tls" : "plaintext"]);
   limitHandshakes(server, pending, limiter);
-  const upgrades = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
+  const upgradeHandlers = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy());
     const subprotocol = negotiateSubprotocol(request);
@@ -106,7 +106,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
       return;
     }
     pending.delete(connectionId(request.socket));
-    upgrades.get(result.subprotocol)?.accept(request, socket, head, result);
+    upgradeHandlers.get(result.subprotocol)?.accept(request, socket, head, result);
   });
   return new Promise((resolve, reject) => {
     server.once("error", (error) => reject(listenError(options, error)));
@@ -131,7 +131,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
           server.closeAllConnections();
           limiter.stop();
           pending.close();
-          for (const each of upgrades.values()) each.terminate();
+          for (const each of upgradeHandlers.values()) each.terminate();
           return stopped;
         },
       });

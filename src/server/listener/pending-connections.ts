@@ -7,7 +7,7 @@ const pendingPerAddressMax = 256;
 const pendingTotalMax = 2_048;
 /** Minimum age before a connection can be evicted, so that handshakes can finish during a flood. */
 const evictionAgeMsMin = 500;
-const timeoutMs = 15_000;
+const authTimeoutMs = 15_000;
 
 interface PendingConnection {
   readonly address: string;
@@ -29,7 +29,7 @@ export class PendingConnections {
     const group: ConnectionsById = this.#byAddress.get(address) ?? new Map();
     if (group.size >= pendingPerAddressMax && !this.#evictOldest(group)) return false;
     if (this.#byId.size >= pendingTotalMax && !this.#evictOldest(this.#byId)) return false;
-    const timer = setTimeout(() => this.#evict(id), timeoutMs).unref();
+    const timer = setTimeout(() => this.#evict(id), authTimeoutMs).unref();
     const pending = { address, socket, acceptedAt: performance.now(), timer };
     this.#byId.set(id, pending);
     this.#byAddress.set(address, group.set(id, pending));

@@ -12,7 +12,7 @@ import { metaKey } from "../../store/keyspace.ts";
 import type { Log } from "../logging/log.ts";
 
 /** A connection attempt from another cluster, whose ring lists this node's address as a member. */
-export interface ForeignClaim {
+export interface ForeignClusterPeer {
   readonly clusterId: string;
   /** The ID of the connecting node in its own cluster. */
   readonly by: NodeId;
@@ -21,7 +21,7 @@ export interface ForeignClaim {
 }
 
 /** Name of the record that blocks restarts of a node that created a second cluster by accident. */
-export const duplicateRecordName = "rival";
+export const duplicateClusterRecordName = "rival";
 /** A cluster older than this is never treated as an accidental duplicate. */
 const newClusterAgeMsMax = 60_000;
 
@@ -36,17 +36,19 @@ export function isNewSingleNodeCluster(
  * Records that this node created a second cluster by accident, so that it cannot restart from this
  * data directory. Returns the error to stop the node with.
  */
-export async function markDuplicate(
-  claim: ForeignClaim,
+export async function markDuplicateCluster(
+  foreignPeer: ForeignClusterPeer,
   engine: Engine,
   log: Log,
 ): Promise<ClusterError> {
-  const { clusterId, by, address = "ADDRESS" } = claim;
+  const { clusterId, by, address = "ADDRESS" } = foreignPeer;
   const message =
     `this node created a new cluster, but node ${by} lists it as a member of cluster ` +
     `${clusterId}; restart it with an empty data directory and --join ${address}`;
   log.error("node.rival", { why: message });
   const record = new TextEncoder().encode(message);
-  await engine.put(metaKey(duplicateRecordName), record, { sync: true }).catch(() => undefined);
+  await engine
+    .put(metaKey(duplicateClusterRecordName), record, { sync: true })
+    .catch(() => undefined);
   return new ClusterError("IDENTITY_MISMATCH", message);
 }

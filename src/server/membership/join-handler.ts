@@ -47,7 +47,7 @@ export class JoinHandler {
     const args = parseArguments(command.arguments);
     const refusal = this.#validate(args);
     if (refusal !== undefined) reply(refusal);
-    else this.#admit(command, String(args["attempt"]), reply);
+    else this.#submitJoinOnce(command, String(args["attempt"]), reply);
     return true;
   }
 
@@ -72,7 +72,7 @@ export class JoinHandler {
     return failed("CLOCK_SKEW", `${message}; at most ${skewMsMax} ms are allowed`);
   }
 
-  #admit(command: AdminCommand, attemptId: string, reply: ReplyCallback): void {
+  #submitJoinOnce(command: AdminCommand, attemptId: string, reply: ReplyCallback): void {
     const known = this.#attempts.get(attemptId);
     if (known !== undefined) {
       if (known.result === undefined) known.waiters.push(reply);

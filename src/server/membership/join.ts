@@ -32,10 +32,10 @@ export interface JoinOptions {
   readonly auth: OutboundAuth;
   now(): number;
   /** Throws if the node's settings conflict with the cluster's. Called before the join request. */
-  checkCompatible(ring: RingParameters): void;
+  checkCompatible(ring: FixedRingSettings): void;
 }
 
-export interface RingParameters {
+export interface FixedRingSettings {
   readonly n: number;
   readonly partitions: number;
 }
@@ -47,7 +47,7 @@ interface SeedFailure {
 }
 
 const unreachableCodes: ReadonlySet<string> = new Set(["CONNECTION_LOST", "READ_TIMEOUT"]);
-const permanentCodes: ReadonlySet<string> = new Set([
+const nonRetryableCodes: ReadonlySet<string> = new Set([
   "CLOCK_SKEW",
   "INVALID_ARGUMENT",
   "PROTOCOL_UNSUPPORTED",
@@ -108,7 +108,8 @@ async function joinThroughSeed(
 ): Promise<JoinResult | SeedFailure> {
   const ringCommand = { name: "ring", arguments: {}, timeoutMs: requestTimeoutMs };
   const ringResponse = await sendSeedRequest(seed, ringCommand, auth);
-  const ring = ringResponse.kind === "answer" ? parseRingParameters(ringResponse.json) : undefined;
+  const ring =
+    ringResponse.kind === "answer" ? parseFixedRingSettings(ringResponse.json) : undefined;
   if (ring === undefined) return classifyFailure(seed, ringResponse);
   checkCompatible(ring);
   const clock = Math.floor(now());
@@ -130,11 +131,11 @@ function classifyFailure(seed: string, response: SeedResponse): SeedFailure {
   }
   const { code, message } = response;
   const description = message.startsWith(seed) ? message : `${seed}: ${message}`;
-  if (permanentCodes.has(code) && isClusterCode(code)) throw new ClusterError(code, description);
+  if (nonRetryableCodes.has(code) && isClusterCode(code)) throw new ClusterError(code, description);
   return { code, description };
 }
 
-function parseRingParameters(json: unknown): RingParameters | undefined {
+function parseFixedRingSettings(json: unknown): FixedRingSettings | undefined {
   const { n, owners } = (json ?? {}) as Record<string, unknown>;
   if (typeof n !== "number" || !Array.isArray(owners)) return undefined;
   return { n, partitions: owners.length };

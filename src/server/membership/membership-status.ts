@@ -30,7 +30,7 @@ export class MembershipStatus {
   #state: Member["state"] = "joining";
   #resolveJoined: () => void = () => undefined;
   #resolveLeft: () => void = () => undefined;
-  #nextFetchAt = 0;
+  #nextRingFetchAt = 0;
   #members: readonly Member[] = [];
 
   constructor(ring: RingState, deps: MembershipStatusDeps) {
@@ -67,12 +67,14 @@ export class MembershipStatus {
    */
   async fetchRing(by: NodeId, address: string): Promise<void> {
     const { auth, now } = this.#deps;
-    if (now() < this.#nextFetchAt || this.#state === "left") return;
+    if (now() < this.#nextRingFetchAt || this.#state === "left") return;
     // A node and its pending replacement can share an address. Skip the fetch in that case, because
     // either of them may have refused the connection.
-    const sharing = this.#members.filter((one) => one.address === address && one.state !== "left");
-    if (sharing.length > 1) return;
-    this.#nextFetchAt = now() + fetchIntervalMsMin;
+    const membersAtAddress = this.#members.filter(
+      (one) => one.address === address && one.state !== "left",
+    );
+    if (membersAtAddress.length > 1) return;
+    this.#nextRingFetchAt = now() + fetchIntervalMsMin;
     const command = { name: "ring-record", arguments: {}, timeoutMs: fetchTimeoutMs };
     const answer = await sendSeedRequest(address, command, auth);
     const record = answer.kind === "answer" ? (answer.json as { ring?: unknown } | null) : null;

@@ -17,7 +17,7 @@ import { ringWrites } from "../../store/store-format.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
 import { invalidConfig, type Settings } from "../config/config.ts";
 import type { Log } from "../logging/log.ts";
-import { duplicateRecordName } from "./duplicate-cluster.ts";
+import { duplicateClusterRecordName } from "./duplicate-cluster.ts";
 import {
   encodeIdentity,
   type Identity,
@@ -26,7 +26,7 @@ import {
   newClusterId,
   newMacKey,
 } from "./identity.ts";
-import { type JoinResult, joinCluster, type RingParameters } from "./join.ts";
+import { type FixedRingSettings, type JoinResult, joinCluster } from "./join.ts";
 import { sendSeedRequest } from "./seed-request.ts";
 
 export interface Membership {
@@ -57,7 +57,7 @@ export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {
   const clusterId = newClusterId();
   const { n = nDefault, partitions = partitionsDefault } = settings;
   checkFixedSettings(settings, { n, partitions });
-  const member = { id: firstNodeId, ...candidateOf(deps), state: "member" } as const;
+  const member = { id: firstNodeId, ...describeJoiningNode(deps), state: "member" } as const;
   const ring = createInitialRing({ clusterId, member, n, partitions });
   log.info("cluster.founded", { clusterId, n, partitions });
   const contextKeys = [newMacKey()] as const;
@@ -69,8 +69,8 @@ export async function joinAsNewNode(deps: StartupDeps): Promise<Membership> {
   const { engine, settings, log } = deps;
   // Seed nodes deduplicate join requests by attempt ID. The ID is saved, so it survives a restart.
   const attempt = await loadOrCreateAttemptId(engine);
-  const candidate = candidateOf(deps);
-  const checkCompatible = (ring: RingParameters) => checkFixedSettings(settings, ring);
+  const candidate = describeJoiningNode(deps);
+  const checkCompatible = (ring: FixedRingSettings) => checkFixedSettings(settings, ring);
   const joined = await joinCluster({ ...deps, candidate, attempt, checkCompatible });
   log.info("cluster.joined", { clusterId: joined.ring.clusterId, id: joined.id });
   return saveMembership(deps, joined);
@@ -79,7 +79,7 @@ export async function joinAsNewNode(deps: StartupDeps): Promise<Membership> {
 /** Throws IDENTITY_MISMATCH if the saved identity conflicts with the ring, address or seeds. */
 export async function resumeMembership(deps: StartupDeps, saved: Identity): Promise<Membership> {
   const { engine, settings, address, now } = deps;
-  const duplicateRecord = await engine.get(metaKey(duplicateRecordName));
+  const duplicateRecord = await engine.get(metaKey(duplicateClusterRecordName));
   if (duplicateRecord !== undefined) {
     const message = `${settings.data}: ${Buffer.from(duplicateRecord)}`;
     throw new ClusterError("IDENTITY_MISMATCH", message);
@@ -136,7 +136,7 @@ async function saveMembership(deps: StartupDeps, joined: JoinResult): Promise<Me
   return { identity, ring };
 }
 
-function candidateOf({ settings, address }: StartupDeps): JoinCandidate {
+function describeJoiningNode({ settings, address }: StartupDeps): JoinCandidate {
   const { dc, rack, weight } = settings;
   return { address, dc, rack, weight };
 }
@@ -150,7 +150,7 @@ async function loadOrCreateAttemptId(engine: Engine): Promise<string> {
 }
 
 /** Throws CONFIG_INVALID if the settings conflict with the cluster's fixed `n` or `partitions`. */
-function checkFixedSettings(settings: Settings, ring: RingParameters): void {
+function checkFixedSettings(settings: Settings, ring: FixedRingSettings): void {
   const problems: string[] = [];
   for (const field of ["n", "partitions"] as const) {
     const configured = settings[field];

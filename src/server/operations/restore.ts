@@ -73,17 +73,17 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   const data = resolve(options.data);
   requireEmpty(data);
   await verifyCheckpoint(options.checkpoint);
-  const partial = `${data}.restoring`;
-  requireEmpty(partial);
+  const tempDirectory = `${data}.restoring`;
+  requireEmpty(tempDirectory);
   try {
-    prepareDirectory(partial);
-    copyFiles(options.checkpoint, partial);
-    const saved = await updateMetadata(partial, options);
-    renameDurably(partial, data);
+    prepareDirectory(tempDirectory);
+    copyFiles(options.checkpoint, tempDirectory);
+    const saved = await updateMetadata(tempDirectory, options);
+    renameDurably(tempDirectory, data);
     const { id, clusterId, address } = saved.identity;
     return { id, clusterId, address, epoch: saved.ring.epoch, data };
   } catch (error) {
-    removeDirectory(partial);
+    removeDirectory(tempDirectory);
     throw error;
   }
 }
