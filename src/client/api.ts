@@ -142,6 +142,7 @@ export interface Found {
   readonly trace?: string | undefined;
 }
 
+/** The result of a successful write or delete. */
 export interface Stored {
   /**
    * The causal context for the next write. It covers this write and the values that it replaced.

@@ -58,8 +58,10 @@ export interface CallAttempt {
   readonly sentAt: number;
 }
 
+/** A pending client request and the state of its attempts (first send, retries and hedges). */
 export interface Call {
   readonly request: CallRequest;
+  /** When the call times out, on the `performance.now()` clock. */
   readonly deadline: number;
   readonly resolve: (answer: NodeReply) => void;
   readonly reject: (error: unknown) => void;
@@ -72,6 +74,7 @@ export interface Call {
   attemptCount: number;
   /** The number of retries on another node after a node-specific error, such as DISK_FULL. */
   failoverCount: number;
+  /** The earliest time of the next retry or hedged request, or 0 if none is set. */
   nextAttemptAt: number;
   /** True if an earlier attempt failed but may still have taken effect. */
   mayBeApplied: boolean;
@@ -204,6 +207,7 @@ export function callTimeoutError(
   return new ClusterError("CONNECTION_LOST", `${lost}; then ${message}`, { applied });
 }
 
+/** Returns an error's `applied` field: whether the failed call may have changed data. */
 function appliedStatusOf(call: Call): Applied {
   return hasSideEffects(call) && (call.mayBeApplied || call.attempts.length > 0) ? "maybe" : "no";
 }

@@ -65,6 +65,7 @@ export class Connection {
   #openedAt = 0;
   #minRoundTripMs = Number.POSITIVE_INFINITY;
   lastReceivedAt = 0;
+  /** Routing prefers other nodes until this time, because a request on this connection was slow. */
   avoidUntil = 0;
 
   constructor(address: string, deps: ConnectionDeps) {
@@ -92,6 +93,7 @@ export class Connection {
     return this.#hasRing && !this.#isClosed && !this.#isLeaving;
   }
 
+  /** Whether the node is up and the connection has capacity for another request. */
   get isUsable(): boolean {
     if (!this.isUp || this.#pendingRequests.size >= this.#inFlightLimit.size) return false;
     return this.#socket.bufferedBytes + this.#frameWriter.bufferedBytes <= bufferedBytesMax;

@@ -13,6 +13,7 @@ const inFlightMin = 64;
 const resizeIntervalMs = 100;
 /** A reply is late if it takes more than this fraction of the call's timeout. */
 const lateFraction = 0.25;
+/** The latency that the in-flight limit aims for, as a fraction of the call's timeout. */
 const targetFraction = lateFraction / 2;
 const growthFactor = 1.25;
 
@@ -23,6 +24,7 @@ export function isLate(ms: number, timeoutMs: number): boolean {
 export class RequestWindow {
   #size = inFlightMax;
   #intervalStart = 0;
+  /** The lowest ratio of latency to timeout among the requests of the current interval. */
   #minTimeoutFraction = Number.POSITIVE_INFINITY;
 
   get size(): number {

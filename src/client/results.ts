@@ -44,6 +44,7 @@ export function applyBucketResolver(found: Found, resolver: Resolver | undefined
   return merged === undefined ? found : new FoundValues(found, found.context, merged);
 }
 
+/** Pairs each sibling value with its write time and writer ID. */
 export function writtenValues({ values, written }: Found): readonly WrittenValue[] {
   return values.map((value, i) => {
     const { time, actor } = written[i] ?? { time: 0, actor: "" };

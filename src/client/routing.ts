@@ -2,6 +2,7 @@
 import type { NodeId } from "../core/base/ids.ts";
 import type { Member } from "../core/ring/ring-state.ts";
 
+/** The client's information about the owners of one partition, used to rank them. */
 export interface OwnersView {
   /** The partition's owners, in preference list order. */
   readonly owners: readonly NodeId[];

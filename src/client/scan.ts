@@ -41,6 +41,7 @@ export interface ClientDeps {
   ring(): RingState | undefined;
 }
 
+/** The validated options of a scan. */
 interface ScanSpec {
   /** The bucket to scan, or undefined for all buckets. */
   readonly bucket: string | undefined;

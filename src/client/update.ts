@@ -224,6 +224,7 @@ function crdtMergeFor(value: Uint8Array): SiblingMerger | undefined {
   };
 }
 
+/** Rethrows with `applied: "yes"`, because the update's first write has already succeeded. */
 function throwAsApplied(error: unknown): never {
   if (!isClusterError(error)) throw error;
   throw new ClusterError(error.code, error.message, { applied: "yes", cause: error.cause });

@@ -18,7 +18,9 @@ interface ActorCounters {
   readonly counters: number[];
 }
 
+/** The actors (writer IDs) that this node uses as an owner, or as a fallback for some owners. */
 interface WriterRole {
+  /** The unreachable owners that the hinted writes are for. Empty when writing as an owner. */
   readonly targets: readonly NodeId[];
   /** For each partition, the index of its current actor in `actors`. */
   readonly actorIndexes: Uint32Array;

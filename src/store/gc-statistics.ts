@@ -11,6 +11,7 @@ import { collectableAt } from "../core/versions/last-write-wins.ts";
 import { isTombstone, type Versions } from "../core/versions/versions.ts";
 
 class PartitionGcStats {
+  /** The highest write counter seen from each actor (writer ID) in the partition. */
   readonly newestCounters = new Map<Actor, number>();
   keyCount = 0;
   /** Number of keys, including tombstones, with version history that tombstone GC could remove. */

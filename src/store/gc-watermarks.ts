@@ -19,6 +19,7 @@ import { RecordReader, RecordWriter } from "./record-io.ts";
  */
 interface WatermarkState {
   readonly watermark: GcWatermark;
+  /** The last tombstone GC round for which this node confirmed that it has all data. */
   readonly promised: number;
   /** A newer watermark, not yet saved. Merges already use it to drop deleted values from peers. */
   readonly pending: GcWatermark | undefined;
@@ -60,6 +61,7 @@ export class GcWatermarks {
     return pending ?? watermark;
   }
 
+  /** Returns the last GC round for which this node confirmed that it has all data. */
   promisedRound(partition: Partition): number {
     return this.#stateOf(partition).promised;
   }
@@ -75,6 +77,7 @@ export class GcWatermarks {
     return this.#save(partition, { watermark, promised, pending: undefined });
   }
 
+  /** Durably records that this node has all data for GC round `round`. Also syncs the WAL. */
   promiseRound(partition: Partition, round: number): Promise<void> {
     const { watermark, promised: before, pending } = this.#stateOf(partition);
     return this.#save(partition, { watermark, promised: Math.max(before, round), pending });

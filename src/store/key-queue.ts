@@ -23,8 +23,12 @@ export interface CachedRecord {
   pendingWrite: PendingCommit | undefined;
 }
 
+/** A read-modify-write of one key. Tasks of the same key run one at a time. */
 export interface KeyTask {
   readonly key: Key;
+  /**
+   * The records to load: `selfTarget` for the data record, or a node ID for a hint to that node.
+   */
   readonly targets: readonly NodeId[];
   /** Called when the task is first in the queue and the records of `targets` are loaded. */
   run(state: KeyState): void;
@@ -173,6 +177,7 @@ export class KeyQueue {
   }
 }
 
+/** The cached records and queued tasks of a key that is being written. */
 export class KeyState {
   readonly key: Key;
   readonly records: CachedRecord[] = [];
@@ -190,6 +195,7 @@ export class KeyState {
     throw new Error(`the data or hint record for node ID ${target} is not in KeyTask.targets`);
   }
 
+  /** Returns the first of `targets` for which the data or hint record is not cached yet. */
   findUnloadedTarget(targets: readonly NodeId[]): NodeId | undefined {
     for (const target of targets) if (!this.#isLoaded(target)) return target;
     return undefined;

@@ -57,6 +57,7 @@ export class MerkleTrees {
     return partition < this.#scannedCount && !this.#damagedPartitions.has(partition);
   }
 
+  /** Reports the partition's root hash and its non-empty Merkle leaves. */
   occupiedLeaves(partition: Partition): StoreOutcome {
     const tree = this.#trees[partition];
     const ready = tree !== undefined && this.isReady(partition);
@@ -73,6 +74,7 @@ export class MerkleTrees {
     return { kind: "tree", ready: true, round, hashes };
   }
 
+  /** Whether the partition's Merkle tree is fully built and no tombstone GC pass is pending. */
   isReady(partition: Partition): boolean {
     return this.isComplete(partition) && !this.#pendingGcPasses.has(partition);
   }

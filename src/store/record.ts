@@ -26,6 +26,7 @@ export type DecodedRecord =
 
 const headerTag = 0x40;
 const headerTagMask = 0xc0;
+/** Header flags. Each `has` flag is set if the record contains that optional section. */
 const hasVector = 1;
 const hasDots = 2;
 const hasOperations = 4;

@@ -13,8 +13,10 @@ export interface StoreContext {
   readonly partitions: number;
   readonly trees: MerkleTrees;
   readonly gcStats: GcStatistics;
+  /** Per partition, the writes that all owners have. Tombstone GC may collect up to them. */
   readonly watermarks: GcWatermarks;
   readonly hints: HintCounts;
+  /** Assigns each new write its dot: a unique pair of writer ID and counter. */
   readonly dotAllocator: DotAllocator;
   decode(record: Uint8Array): Versions;
 }

@@ -15,6 +15,7 @@ const versionMin = 2;
 /** The store version written under cluster protocol 2. Only the encoding of the ring differs. */
 const versionMax = 3;
 
+/** What a database contains. `store` is supported node data; `other` is not node data. */
 export type StoreFormat =
   | { readonly kind: "store" }
   /** The database is empty or contains only node metadata. */

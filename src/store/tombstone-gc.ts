@@ -23,6 +23,7 @@ import type { StoreWriter } from "./writes.ts";
 
 export interface StoreGcDeps extends StoreContext {
   readonly writes: StoreWriter;
+  /** Resolves when the startup scan has counted the stored hints. */
   readonly hintsCounted: Promise<void>;
   isClosed(): boolean;
   /** Called when a tombstone removal pass fails. The next pass handles the remaining keys. */
@@ -100,6 +101,7 @@ export class StoreGc {
     return { kind: "actor-counters", ready, round, promised, events: toSortedDots(events) };
   }
 
+  /** Checks whether this node has hints or, unless `hintsOnly`, any keys of the partition. */
   async checkForStrayData({
     partition,
     hintsOnly,
@@ -131,6 +133,7 @@ export class StoreGc {
     return { kind: "watermark", watermark: toWatermarkUpdate(watermarks.get(partition)), promised };
   }
 
+  /** Saves a newly agreed GC watermark, then schedules removal of the tombstones below it. */
   installWatermark(work: StoreWorkOf<"install-watermark">): Promise<StoreOutcome> {
     const installed = this.#installQueue.then(() => this.#install(work));
     this.#installQueue = installed.catch(() => {});
@@ -180,6 +183,7 @@ export class StoreGc {
       .then(() => trees.adjustPendingGcPasses(partition, -1));
   }
 
+  /** Removes the partition's tombstones, metadata and expired values below the GC watermark. */
   async #sweep(partition: Partition): Promise<void> {
     const { gcStats, watermarks, trees } = this.#deps;
     const tree = trees.treeOf(partition);

@@ -34,6 +34,7 @@ export interface StoreWriterDeps extends StoreContext {
 }
 
 const noChanges: readonly Change[] = [];
+/** Selects only a key's data record, and none of the hints stored for other nodes. */
 const selfOnly: readonly NodeId[] = [selfTarget];
 /** The tombstone GC round number reported with hints. It is 0 because GC never processes hints. */
 export const hintGcRound = 0;
@@ -90,6 +91,7 @@ export class StoreWriter {
     });
   }
 
+  /** Deletes delivered hints, except those that changed after they were read for delivery. */
   dropHints({ target, entries }: StoreWorkOf<"drop-hints">, done: OutcomeCallback): void {
     const onCommit = this.#deliverAfterCommits(entries.length, done, () => ({ kind: "durable" }));
     for (const { key, digest } of entries) {
