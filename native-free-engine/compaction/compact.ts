@@ -20,7 +20,7 @@ import { type CompactionJob, type JobResult, type KeyRange, toJobOutputs } from 
 
 const entriesPerStep = 1000;
 const emptyValue = new Uint8Array(0);
-/** Fraction by which an output table may be larger than an even split of the input. */
+/** An output table may exceed (input bytes / number of output tables) by this fraction. */
 const tableSizeTolerance = 1 / 16;
 
 /** Runs a compaction, yielding between steps. The caller must sync the directory afterwards. */

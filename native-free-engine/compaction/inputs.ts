@@ -134,7 +134,7 @@ class InputRun implements MergeSource {
 }
 
 export interface MergeSource {
-  /** The current block. Its entry range [from, to) is never empty. */
+  /** The current block. It has at least one entry to merge. */
   readonly columns: BlockColumns;
   /** Advances to the next block. Returns false at the end. */
   nextBlock(): boolean;
@@ -160,7 +160,7 @@ export class LoserTreeMerge {
   readonly #entryIndexes: Int32Array;
   /** Per inner tree node (the root is 1): the source that lost the comparison at that node. */
   readonly #losers: Int32Array;
-  /** Number of leading bytes known to be equal in two keys that have the same `keyHead`. */
+  /** Key bytes known to be equal when `#keyHeads` values tie: the common prefix plus six. */
   readonly #equalPrefixBytes: number;
   #winningSource = 0;
 
@@ -229,7 +229,7 @@ export class LoserTreeMerge {
     return order === 0 ? a < b : order < 0;
   }
 
-  /** Compares the next keys of sources `a` and `b` when their `keyHead` values are equal. */
+  /** Compares the full keys of sources `a` and `b`, after their six-byte sort keys have tied. */
   #compare(a: number, b: number): number {
     const { columns } = this.#sources[a]!;
     const other = this.#sources[b]!.columns;

@@ -46,7 +46,8 @@ export type CompactionPlan =
     };
 
 /**
- * A table with a higher ratio of tombstones counts as twice its size, so it is compacted sooner.
+ * If more than this fraction of a table's entries are tombstones, the picker counts the table as
+ * twice its size, so that the table is compacted sooner.
  */
 const heavyTombstoneRatio = 0.3;
 /** Maximum input bytes for one step of a manual compaction. A single table may exceed the limit. */

@@ -146,7 +146,7 @@ export class JobScheduler {
     return Math.max(compacting, (2 * fillRatio) / this.#flushBytesPerMs);
   }
 
-  /** Restarts work that was paused by a shortage of descriptors or threads. */
+  /** Called after writes. Restarts jobs that paused for lack of file descriptors or threads. */
   onWritten(): void {
     if (this.#pauseErrorByJobKind.size === 0 || this.#elapsedSince(this.#pausedAt) < resumeAfterMs)
       return;
@@ -186,7 +186,7 @@ export class JobScheduler {
     });
   }
 
-  /** Runs each compaction plan that `next` returns. Automatic compactions wait until the end. */
+  /** Runs each plan that `next` returns. Automatic compaction is suspended in the meantime. */
   async runManualCompaction(next: () => CompactionPlan | undefined): Promise<void> {
     this.#manualCompactionCount += 1;
     try {
@@ -483,10 +483,10 @@ class IdleDetector {
   }
 
   /**
-   * True after `idleMs` with few writes and no pending flush. Checking for flushes alone is not
-   * enough, because flushes can be 0.5 s apart under full load. Without the write check, a million
-   * puts (128 in flight) were 30% slower, and the write amplification of sequential puts rose from
-   * 3.2 to 4.8.
+   * True after `idleMs` with few writes and no pending flush. The write rate must be checked too,
+   * because flushes can be 0.5 s apart under full load. Mistaking those gaps for idle time made a
+   * million puts (128 in flight) 30% slower, and raised the write amplification of sequential puts
+   * from 3.2 to 4.8.
    */
   get isIdle(): boolean {
     const { tree, settings, clock } = this.#deps;
@@ -505,7 +505,7 @@ const lowSpaceSubcompactionsMax = 256;
 
 export interface SpaceBudget {
   readonly subcompactionBytesMax: number;
-  /** Throws DISK_FULL if the next subcompaction may not fit on disk. There are `count` in total. */
+  /** Throws DISK_FULL if the output of one of `count` equal subcompactions may not fit on disk. */
   readonly checkFreeSpace: (count: number) => Promise<void>;
 }
 

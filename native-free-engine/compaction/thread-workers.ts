@@ -18,7 +18,7 @@ import type { Workers } from "./workers.ts";
 const tasksPerThread = 4;
 const threadsMax = Math.min(2, availableParallelism());
 const pingTimeoutMs = 20_000;
-/** The second thread stays alive this long after a job, so that the next job can reuse it. */
+/** How long the extra thread for parallel compactions stays alive after its last job. */
 const secondaryIdleTimeoutMs = 500;
 
 /**

@@ -15,7 +15,7 @@ import type { Job, JobResult } from "./job.ts";
 export interface Workers {
   /** Whether two jobs can run on separate cores. */
   readonly isParallel: boolean;
-  /** Starts a worker ahead of an expected job. Never throws. */
+  /** Starts a worker thread early, so that the next job need not wait for it. Never throws. */
   prepare(): void;
   run(job: Job): Promise<JobResult>;
   /** Releases this engine's reference to the shared workers. Idempotent. */

@@ -258,7 +258,7 @@ export function emptyEntry(): CursorEntry {
   };
 }
 
-/** Compares the keys of two entries bytewise. For speed, callers should compare `head` first. */
+/** Compares two full keys bytewise. Comparing `head` (six key bytes as a number) is faster. */
 export function compareEntryKeys(a: CursorEntry, b: CursorEntry): number {
   const aLength = a.prefixLength + a.suffixLength;
   const bLength = b.prefixLength + b.suffixLength;

@@ -12,9 +12,9 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
 
-/** Cost of cursor setup and seeks per batch, in `EventLoopBudget` units. A get costs 1 unit. */
+/** Estimated CPU cost of starting a batch, where a get costs 1. Used to decide when to yield. */
 const workUnitsPerCall = 8;
-/** `EventLoopBudget` checks the elapsed time after this many units of work. */
+/** `EventLoopBudget` reads the clock after this much work, where a get counts as 1. */
 const unitsPerClockCheck = 16;
 const entriesPerClockCheck = 64;
 /** Limits on each batch that `for await` fetches. */

@@ -62,7 +62,9 @@ export class VersionRetention {
     return this.#snapshotStripeOf(sequence) === 0 ? 0 : sequence;
   }
 
-  /** Returns a version's snapshot stripe: the number of snapshots older than `sequence`. */
+  /**
+   * Counts the snapshots older than `sequence`. Versions with equal counts have the same readers.
+   */
   #snapshotStripeOf(sequence: number): number {
     const snapshots = this.#snapshots;
     let stripe = 0;

@@ -1,7 +1,7 @@
 /**
- * Encodes and validates the JSON payloads of manifest records. Keys are encoded as base64. An
- * unknown field is ignored. If the record lists that field in "must", however, the record is
- * rejected as too new.
+ * Encodes and validates the JSON payloads of manifest records. Keys are encoded as base64. A
+ * record's "must" array lists the fields that a reader has to understand. An unknown field in that
+ * array makes the record too new to read. Other unknown fields are ignored.
  */
 import { compare } from "../base/bytes.ts";
 import { keyBytesMax, levelCount } from "../base/limits.ts";

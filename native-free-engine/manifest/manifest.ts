@@ -123,7 +123,7 @@ export class ManifestWriter {
     return this.#fileBytes;
   }
 
-  /** Whether the manifest is larger than `bytes` and over five times its initial size. */
+  /** Whether to start a new manifest: this one exceeds `fileBytes` and 5 times its initial size. */
   shouldRoll(fileBytes: number): boolean {
     return this.#fileBytes > Math.max(fileBytes, 5 * this.#snapshotBytes);
   }
@@ -237,8 +237,8 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
       const proof = findDurabilityProof(bytes, durable, number);
       if (proof !== undefined) return corruptAt(number, durable, `${what}, and ${proof}`);
     }
-    // Continue even if the seal record was unreadable: a power failure can lose an unsynced seal
-    // but keep the next edit, which is still valid.
+    // Continue even if the seal (the record that marks an edit as synced) was unreadable. A power
+    // failure can lose the seal but keep the next edit, which is still valid.
     at = durable + recordHeaderBytes;
   }
 }
@@ -431,8 +431,7 @@ export function checkManifestNotTruncated(
   const known = new Set(state.version.levels.flat().map((table) => table.number));
   for (const file of names) {
     const { kind, number } = parseFileName(file);
-    // A table with a lower file number than the missing WAL cannot hold that WAL's data, so skip
-    // it.
+    // Skip tables that are older than the missing WAL, because they cannot hold its data.
     if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
     const table = undefinedIfCorrupt(() => describeTable(disk, pathIn(directory, file), number));
     if (table === undefined || table.info.maxSequence <= state.lastSequence) continue;

@@ -162,14 +162,12 @@ export class TableSet {
   readonly version: Version;
   /** The level 0 tables, newest first. */
   readonly level0: readonly TableHandle[];
-  /** The non-empty levels from level 1 down. */
+  /** One sorted run for each non-empty level, except level 0. */
   readonly runs: readonly SortedRun[];
   readonly #handles: ReadonlyMap<number, TableHandle>;
   #refCount = 1;
 
-  /**
-   * Reuses the table handles of `previous`. Tables listed in `metadata` open without disk reads.
-   */
+  /** Reuses the handles of `previous`. Tables listed in `metadata` open without disk reads. */
   constructor(
     cache: TableCache,
     version: Version,

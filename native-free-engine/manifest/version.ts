@@ -27,7 +27,7 @@ export interface RemovedTable {
   readonly number: number;
 }
 
-/** A change to the manifest state. Omitted counters keep their value; counters never decrease. */
+/** A change to the manifest. Omitted fields keep their value. Numeric fields never decrease. */
 export interface VersionEdit {
   readonly added: readonly AddedTable[];
   readonly removed: readonly RemovedTable[];

@@ -25,9 +25,7 @@ function isLevelDb(disk: Disk, directory: string): boolean {
   return !disk.listSync(directory).some((name) => hasEverwriteMagic(disk, directory, name));
 }
 
-/**
- * Reads CURRENT, ignoring errors. Recovery reports them, and `destroyEngine` can proceed anyway.
- */
+/** Returns undefined if CURRENT is unreadable, so that a broken database can still be destroyed. */
 function tryReadCurrent(disk: Disk, directory: string): string | undefined {
   try {
     return readCurrentText(disk, directory);

@@ -53,7 +53,7 @@ export interface RecoveryResult {
   readonly activeSegment: Segment;
   /** Replayed WAL files, newest first. Empty unless the database is read-only. */
   readonly sealedSegments: readonly Segment[];
-  /** Synced WAL files. Until such a file is flushed, missing data before `end` is corruption. */
+  /** Synced WAL files and their lengths. A file with less data than recorded is corrupt. */
   readonly sealedLogs: readonly SealedLog[];
   readonly nextFile: number;
   readonly sequence: number;

@@ -82,9 +82,9 @@ function newestLogsThatFit(logs: readonly ReplayedLog[], memtableBytes: number):
 }
 
 /**
- * Copies the records of `logs` into the segment's memtable and WAL, and syncs the WAL.
- * `durableSequence` must not cover the records in the old WAL files. Those records may be unsynced,
- * and recovery would report corruption if another crash lost them.
+ * Copies the records of `logs` into a new memtable and WAL, and syncs the WAL. Each copy declares
+ * that writes below `durableSequence` are on disk. That must exclude the old WAL files: they may be
+ * unsynced, and recovery would report corruption if another crash lost their records.
  */
 async function copyRecords(
   segment: Segment,
@@ -141,7 +141,7 @@ async function flushLog(
   });
 }
 
-/** Creates a memtable and a WAL that follows no earlier WAL. `bytes` is the expected data size. */
+/** Creates the first memtable and WAL writer after an open. `bytes` is the expected data size. */
 export function newSegment(
   deps: LogRewriteDeps,
   logNumber: number,

@@ -125,7 +125,10 @@ function identityFromManifests(
   return undefined;
 }
 
-/** Generates a new database ID. Reuses the hash seed of most tables, to avoid rewriting them. */
+/**
+ * Generates a new database ID, but keeps the hash seed that is most common among the tables. Tables
+ * with any other seed must be rewritten.
+ */
 function identityFromTables(
   disk: Disk,
   directory: string,

@@ -22,7 +22,7 @@ export interface SalvagedLog {
   readonly operationCount: number;
   /** Unreadable regions. Each held at least one record. */
   readonly lostRegions: readonly LostRegion[];
-  /** Builds a memtable with all salvaged operations in a single record. */
+  /** Builds a memtable that holds all operations recovered from this WAL file. */
   readonly buildMemtable: (hashSeed: number) => Memtable;
 }
 

@@ -50,7 +50,7 @@ export interface SalvageReport {
   /** Number of entries recovered from WAL files. `recordsSkipped` counts unreadable WAL regions. */
   readonly logEntries: number;
   readonly recordsSkipped: number;
-  /** Total size in bytes of the unreadable regions in `lost`. */
+  /** Total size in bytes of the unreadable regions that the `lost` array lists. */
   readonly bytesLost: number;
   readonly lost: readonly LostRegion[];
   /** True if there was no usable manifest and the relative age of some tables was guessed. */
@@ -332,7 +332,7 @@ class Salvage {
     await switchCurrent(this.#disk, this.#directory, number);
   }
 
-  /** Deletes the rewritten and damaged files. The damaged ones remain linked in `lost/`. */
+  /** Deletes the originals that salvage has replaced. Damaged ones keep a hard link in `lost/`. */
   #removeReplacedFiles(): void {
     const live = new Set(this.#tables.map(({ table }) => tableName(table.number)));
     for (const name of [...this.#damagedFiles, ...this.#replacedFiles]) {

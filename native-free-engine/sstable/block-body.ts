@@ -65,7 +65,7 @@ export class ReadBufferPool {
     if (bytes.length === compactionReadBytes) this.#retiredBuffers.push(bytes);
   }
 
-  /** Makes retired buffers available again. The caller must hold no references into them. */
+  /** Allows reuse of the buffers passed to `retire`. The caller must no longer reference them. */
   recycleRetired(): void {
     if (this.#retiredBuffers.length === 0) return;
     for (const bytes of this.#retiredBuffers)

@@ -84,8 +84,8 @@ export class BlockBuilder {
 
   /**
    * Adds an entry in key order. The key is copied; the value must not change until `encode`. `tag`
-   * is the top byte of the key's hash. `shared` is the result of `prefixSharedWithLastKey`; passing
-   * it in avoids two more key comparisons and saves 8% of compaction CPU (median of 14 paired
+   * is the top byte of the key's hash. `shared` is the length of the prefix shared with the
+   * previous key. Not recomputing that length saves 8% of compaction CPU (median of 14 paired
    * runs).
    */
   add(

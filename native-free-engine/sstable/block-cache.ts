@@ -4,9 +4,9 @@
  * a thousand databases. A chunk is divided into extents, which are multiples of 512 bytes. An
  * extent is either free or holds one block. Blocks never move.
  *
- * Each table has an array with one slot per block, so a cache hit costs two array loads. A slot
- * holds the block's cache position + 1. It is 0 if the block is not cached, and negative if
- * `shouldAdmit` rejected the block. Cached bytes are valid until the next `insert`.
+ * Each table has an array with one slot per block, so a cache hit costs two array loads. A positive
+ * slot is the block's address in the cache (see `bytesAt`). A slot is 0 if the block is not cached,
+ * and negative if `shouldAdmit` rejected the block. Cached bytes are valid until the next `insert`.
  */
 import { assert } from "../base/assert.ts";
 import { cacheBytesMax } from "../base/limits.ts";
@@ -31,8 +31,8 @@ interface Chunk {
    */
   readonly extentStates: Int32Array;
   /**
-   * For each cached block, the array in which its table stores cache positions. Eviction clears the
-   * block's slot in that array. Indexed by 512-byte unit, and undefined for free space.
+   * For each cached block, its table's array that maps block indexes to cache addresses. Eviction
+   * clears the block's element in that array. Indexed by offset / 512; undefined for free space.
    */
   readonly ownerSlotArrays: (Int32Array | undefined)[];
   readonly blockIndexes: Int32Array;
@@ -86,7 +86,10 @@ export class BlockCache {
     return previousSlot < 0 && round + previousSlot <= 1;
   }
 
-  /** Returns the buffer that holds a cached block. `slot` is the block's cache position + 1. */
+  /**
+   * Returns the memory chunk that holds a cached block. `slot` is the block's address: the chunk
+   * index in the high bits and the offset / 512 in the low bits, plus 1 because 0 means uncached.
+   */
   bytesAt(slot: number): Uint8Array {
     return this.#chunks[(slot - 1) >>> chunkShift]!.bytes;
   }
@@ -104,7 +107,7 @@ export class BlockCache {
     return state >>> 1;
   }
 
-  /** Caches a block, unless it is too large, and stores its position in `slots[block]`. */
+  /** Caches a block, unless it is too large. Stores its cache address in `slots[block]`. */
   insert(slots: Int32Array, block: number, source: Uint8Array, at: number, length: number): void {
     if (length > this.#blockBytesMax || length === 0 || slots[block]! > 0) return;
     const units = bytesToUnits(length);

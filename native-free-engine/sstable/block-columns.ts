@@ -19,7 +19,7 @@ import {
 
 const scratchEntry = emptyEntryView();
 const noBytes = new Uint8Array(0);
-/** A `BlockColumns` is kept for reuse only if it holds at most this many entries (10 KiB). */
+/** Cursors reuse a `BlockColumns` only if its arrays have at most this length (10 KiB in total). */
 const reusableCapacityMax = 256;
 const entriesDecodedPerSeek = 4;
 
@@ -98,7 +98,7 @@ export class BlockColumns {
       : this.#decode(this.to, this.entryCount);
   }
 
-  /** Decodes entries [from, to). Keeps the previously decoded range only if it ends at `from`. */
+  /** Decodes entries [from, to). Entries decoded earlier stay valid only if they end at `from`. */
   #decode(from: number, to: number): string | undefined {
     const { bytes, entryCount, prefixLength } = this;
     const at = this.#bodyOffset;
@@ -143,7 +143,9 @@ export class BlockColumns {
     return this.bytes[at + bodyHeaderBytes + i]!;
   }
 
-  /** Narrows the entry range [from, to) to the given keys. The block must be fully decoded. */
+  /**
+   * Sets `from` and `to` to the entries with keys in [low, high). Requires a fully decoded block.
+   */
   restrictTo({ low, high }: KeySpan): void {
     // `lowerBound` cannot fail here, because decoding has validated every entry.
     if (low !== undefined) this.from = this.lowerBound(low, 0, low.length, 0);

@@ -169,9 +169,9 @@ export function searchBlock(
 const powersOf256 = [1, 2 ** 8, 2 ** 16, 2 ** 24, 2 ** 32, 2 ** 40, 2 ** 48];
 
 /**
- * A key's head is a number made of the six key bytes at offset `skip`. Some of those bytes may lie
- * in the block's common prefix. Returns their contribution, such that the head is `base +
- * Math.floor(suffixHead / scale)`.
+ * Merges compare keys by the six bytes at offset `skip`, read as one number. This function handles
+ * the case where those bytes start in the block's common key prefix. The number is then `base +
+ * Math.floor(s / scale)`, where `s` is the first six bytes of the key's suffix.
  */
 export function prefixHead(
   bytes: Uint8Array,

@@ -38,7 +38,7 @@ export async function loadFilterPackage(): Promise<void> {
 }
 
 /**
- * Creates the package's `BloomFilter` with a capacity of `keys` and the engine's hash function.
+ * Creates a filter of the bloom-filters npm package for `keys` keys, with the engine's hash.
  * `buildFilter` takes its size from the result, and tests use it as the reference implementation.
  */
 export function createPackageFilter(keys: number, hashSeed: number): BloomFilter {
@@ -115,7 +115,7 @@ function probeStep(hash: number): number {
   return ((mixed << 15) | (mixed >>> 17) | 1) >>> 0;
 }
 
-/** Returns a key's bit positions as the array that the package's `getIndexes` hook expects. */
+/** Returns the filter bits for one key, in the form that the bloom-filters package expects. */
 function probePositions(hash: number, size: number, count: number): number[] {
   const bits: number[] = [];
   const step = probeStep(hash);

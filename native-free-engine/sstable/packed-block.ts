@@ -36,9 +36,9 @@ import {
 } from "./value-compression.ts";
 
 /**
- * Compaction copies a value in compressed form only if its compression ratio is below 4 (3 bytes
- * saved per stored byte) and blocks are at most 16 KiB. These limits keep the decompressed block
- * within 64 KiB.
+ * Compaction copies a compressed value without decompressing it only if the value saves fewer than
+ * this many bytes per stored byte, that is, expands less than 4 times. A 16 KiB block of such
+ * values then stays within the 64 KiB limit on its decompressed size.
  */
 const passThroughRatioMax = 3;
 export const passThroughBlockBytesMax = packableBytesMax / (passThroughRatioMax + 1);
@@ -205,7 +205,7 @@ export function unpackLookupResult(found: LookupResult, bytes: Uint8Array, at: n
   return end !== malformed;
 }
 
-/** Returns the offset just after the two length varints of `entry`. */
+/** Returns the offset that follows the key length and value length of the last decoded entry. */
 function offsetAfterLengths(flags: number): number {
   const sequenceBytes = (flags & flagHasSequences) === 0 ? 0 : 6;
   const expiryBytes = (entry.kind & kindMask) === kindExpiring ? 6 : 0;

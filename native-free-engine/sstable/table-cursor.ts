@@ -15,8 +15,8 @@ import { hasCompressedValues, unpackLookupResult } from "./packed-block.ts";
 
 const readAheadBytes = 128 << 10;
 /**
- * Pool of `BlockColumns` from closed cursors. This pool and the shared buffers in block-body.ts
- * together cut a 10-entry scan from 20 to 14 µs.
+ * Block decoders from closed cursors, kept for reuse. Together with the shared buffers in
+ * block-body.ts, this pool cuts a 10-entry scan from 20 to 14 µs.
  */
 const spareColumns: BlockColumns[] = [];
 const spareColumnsMax = 256;
@@ -56,7 +56,7 @@ export class TableCursor implements Cursor {
   readonly #allowsSyncRead: () => boolean;
   #columns = noColumns;
   #entryIndex = 0;
-  /** Index of the block in `#columns`, or -1. */
+  /** Index of the current block within the table, or -1 if no block is loaded. */
   #blockIndex = -1;
   /** Offset of the current block in the buffer, or -1 if the block has no compressed values. */
   #compressedBodyOffset = -1;
@@ -253,7 +253,9 @@ export class TableCursor implements Cursor {
     return this.#reader.corruptionError(this.#blockIndex, problem);
   }
 
-  /** Copies a cached block. A seek often reads only one entry, so it leaves values compressed. */
+  /**
+   * Copies a cached block. After a seek, values stay compressed, because often only one is read.
+   */
   #copyFromCache(body: BlockBody, block: number): BlockBody {
     const { bytes, at, end } = body;
     const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";

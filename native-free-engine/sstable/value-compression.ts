@@ -34,8 +34,8 @@ export interface Dictionary {
 }
 
 /**
- * The hash tables map a 4-byte string to `hashOffsetBase + offset`, where `offset` is the string's
- * latest position in `rawBuffer`. Raising the base invalidates all entries without clearing them.
+ * The match finder's hash tables map 4 input bytes to their latest offset in `rawBuffer`, plus
+ * `hashOffsetBase`. Smaller entries are ignored, so raising `hashOffsetBase` empties the tables.
  */
 const hashTableBits = 11;
 const dictionaryHashTable = new Int32Array(1 << hashTableBits);
