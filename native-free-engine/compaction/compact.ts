@@ -18,7 +18,7 @@ import { TableWriter } from "../sstable/writer.ts";
 import { CompactionInputs } from "./inputs.ts";
 import { type CompactionJob, type JobResult, type KeyRange, toJobOutputs } from "./job.ts";
 
-const entriesPerStep = 1000;
+const entriesPerYield = 1000;
 const emptyValue = new Uint8Array(0);
 /** An output table may exceed (input bytes / number of output tables) by this fraction. */
 const tableSizeTolerance = 1 / 16;
@@ -56,7 +56,7 @@ function* mergeAll(
   let entriesOut = 0;
   let blocks = 0;
   for (; !merge.isAtEnd; merge.next()) {
-    if (entriesIn++ % entriesPerStep === 0) yield;
+    if (entriesIn++ % entriesPerYield === 0) yield;
     const { columns, entryIndex } = merge;
     const length = columns.copyKey(entryIndex, key);
     // The first key always counts as new, even if it is empty.

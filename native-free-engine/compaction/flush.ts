@@ -18,7 +18,7 @@ import {
 import { type FlushJob, type JobResult, toJobOutputs } from "./job.ts";
 
 /** A flush yields after this many entries, which is about 0.5 ms of work. */
-const entriesPerStep = 1000;
+const entriesPerYield = 1000;
 const emptyValue = new Uint8Array(0);
 
 /** Runs a flush, yielding between steps. The caller must sync the directory afterwards. */
@@ -63,7 +63,7 @@ function* writeEntries(writer: TableWriter, job: FlushJob, offsets: Int32Array):
   const words = wordView(arena);
   const retention = new VersionRetention(job.snapshots, job.now);
   for (let i = 0; i < offsets.length; i++) {
-    if (i % entriesPerStep === 0) yield;
+    if (i % entriesPerYield === 0) yield;
     const operation = offsets[i]!;
     if (i === 0 || compareKeys(arena, words, offsets[i - 1]!, operation) !== 0) {
       retention.startKey();

@@ -20,7 +20,7 @@ export class CompactionInputs {
   readonly buffers = new ReadBufferPool();
   readonly #disk: Disk;
   readonly #job: CompactionJob;
-  readonly #cache = new BlockCache(0);
+  readonly #disabledBlockCache = new BlockCache(0);
   #runs: readonly InputRun[] = [];
 
   constructor(disk: Disk, job: CompactionJob) {
@@ -90,7 +90,7 @@ export class CompactionInputs {
     const { directory, format } = this.#job;
     const path = tablePath(directory, info.number);
     const { hashSeed } = format;
-    return Table.open({ disk: this.#disk, path, info, hashSeed, cache: this.#cache });
+    return Table.open({ disk: this.#disk, path, info, hashSeed, cache: this.#disabledBlockCache });
   }
 }
 
@@ -141,7 +141,7 @@ export interface MergeSource {
 }
 
 /** Sort key for a merge input that has no entries left. It sorts after every real key. */
-const exhaustedHead = Number.POSITIVE_INFINITY;
+const exhaustedSortKey = Number.POSITIVE_INFINITY;
 
 /**
  * K-way merge with a loser tree (Knuth, volume 3, 5.4.1), in which source s is leaf k + s. Returns
@@ -201,14 +201,14 @@ export class LoserTreeMerge {
     const hasBlock = from.nextBlock();
     const entryIndex = from.columns.from;
     this.#entryIndexes[source] = entryIndex;
-    this.#keyHeads[source] = hasBlock ? from.columns.keyHeads[entryIndex]! : exhaustedHead;
+    this.#keyHeads[source] = hasBlock ? from.columns.keyHeads[entryIndex]! : exhaustedSortKey;
   }
 
   #setWinner(winner: number): void {
     this.#winningSource = winner;
     this.entryIndex = this.#entryIndexes[winner]!;
     this.columns = this.#sources[winner]!.columns;
-    this.isAtEnd = this.#keyHeads[winner] === exhaustedHead;
+    this.isAtEnd = this.#keyHeads[winner] === exhaustedSortKey;
   }
 
   /** Builds the subtree at `node` and returns its winning source. */

@@ -95,8 +95,8 @@ export function compactionScore(version: Version, level: number, limits: LevelLi
   const tables = version.levels[level]!;
   if (level === 0) return tables.length / limits.l0Trigger;
   let bytes = 0;
-  for (const table of tables) bytes += compensatedBytes(table);
-  return bytes / targetBytes(level, limits);
+  for (const table of tables) bytes += tombstoneWeightedBytes(table);
+  return bytes / targetLevelBytes(level, limits);
 }
 
 /**
@@ -140,7 +140,7 @@ export function pickRangeCompaction(
   const lowest = touched.findLastIndex((tables) => tables.length > 0);
   if (highest === -1) return undefined;
   if (highest < lowest) {
-    const step = nextStepInputs(touched[highest]!, version.levels[highest + 1]!);
+    const step = nextManualStepInputs(touched[highest]!, version.levels[highest + 1]!);
     return planIntoNextLevel(version, highest, [step], mayDropEntries);
   }
   const stale = touched[lowest]!.find(
@@ -167,7 +167,10 @@ export function writePressure(
   const level0Pressure = excess / (limits.l0StopAt - limits.l0SlowAt);
   let debtBytes = 0;
   for (let level = 1; level < levelCount - 1; level++) {
-    debtBytes += Math.max(0, totalTableBytes(version.levels[level]!) - targetBytes(level, limits));
+    debtBytes += Math.max(
+      0,
+      totalTableBytes(version.levels[level]!) - targetLevelBytes(level, limits),
+    );
   }
   const debt =
     (debtBytes / limits.baseBytes - debtSlowdownMultiple) /
@@ -198,7 +201,7 @@ function pickMinOverlap(version: Version, level: number, state: PickState): Comp
   let bestRatio = Number.POSITIVE_INFINITY;
   for (let i = 0; i < tables.length; i++) {
     const at = (start + i) % tables.length;
-    const ratio = overlapBytes[at]! / Math.max(1, compensatedBytes(tables[at]!));
+    const ratio = overlapBytes[at]! / Math.max(1, tombstoneWeightedBytes(tables[at]!));
     if (ratio >= bestRatio) continue;
     bestRatio = ratio;
     best = at;
@@ -266,7 +269,7 @@ function transitiveOverlaps(level0: readonly TableInfo[], first: TableInfo): rea
 }
 
 /** Selects tables for one manual compaction step, which reads up to `manualStepBytesMax`. */
-function nextStepInputs(tables: SortedTables, below: SortedTables): readonly TableInfo[] {
+function nextManualStepInputs(tables: SortedTables, below: SortedTables): readonly TableInfo[] {
   const overlapBytes = nextLevelOverlapBytes(tables, below);
   // If the first table overlaps nothing in the next level, select it alone for a trivial move.
   if (overlapBytes[0] === 0) return tables.slice(0, 1);
@@ -328,10 +331,10 @@ function isTombstoneHeavy(table: TableInfo): boolean {
   return table.tombstones > heavyTombstoneRatio * table.entries;
 }
 
-function compensatedBytes(table: TableInfo): number {
+function tombstoneWeightedBytes(table: TableInfo): number {
   return isTombstoneHeavy(table) ? 2 * table.bytes : table.bytes;
 }
 
-function targetBytes(level: number, limits: LevelLimits): number {
+function targetLevelBytes(level: number, limits: LevelLimits): number {
   return limits.baseBytes * limits.growth ** (level - 1);
 }

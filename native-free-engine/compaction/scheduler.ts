@@ -84,18 +84,18 @@ export class JobScheduler {
     trivialMoves: 0,
   };
   readonly #idleDetector: IdleDetector;
-  readonly #compactionSpace: CompactionSpaceLimiter;
+  readonly #diskSpaceLimiter: CompactionSpaceLimiter;
   readonly #pickState: PickState = { cursors: [] };
   #runningFlush: Promise<void> | undefined;
   #runningCompaction: Promise<void> | undefined;
-  #editQueue: Promise<void> = Promise.resolve();
+  #manifestEditQueue: Promise<void> = Promise.resolve();
   #manualCompactionCount = 0;
   #stopping = false;
   /** Set while the engine closes: flushes continue, but no compaction starts. */
   #draining = false;
   /** The disk-full error that stopped flushing during close. */
   #diskFullFailure: { readonly error: unknown } | undefined;
-  readonly #retries: Record<Job["kind"], ShortageRetries>;
+  readonly #resourceShortageRetries: Record<Job["kind"], ShortageRetries>;
   /**
    * Flushes or compactions pause when they run out of file descriptors or threads. This map holds
    * the errors. A later write restarts the job, because a retry timer would keep the process alive.
@@ -104,19 +104,19 @@ export class JobScheduler {
   #pausedAt = 0;
   #isIdleCheckScheduled = false;
   #failure: Error | undefined;
-  #writePressure = 0;
+  #writeStallIntensity = 0;
   /** Throughput of flushes and of level 0 compactions, in bytes per millisecond. */
   #flushBytesPerMs = initialBytesPerMs;
   #compactionBytesPerMs = initialBytesPerMs;
 
   constructor(deps: JobSchedulerDeps) {
     this.#deps = deps;
-    this.#retries = {
+    this.#resourceShortageRetries = {
       flush: new ShortageRetries(deps.clock),
       compaction: new ShortageRetries(deps.clock),
     };
     this.#idleDetector = new IdleDetector(deps);
-    this.#compactionSpace = new CompactionSpaceLimiter(deps.diskSpace);
+    this.#diskSpaceLimiter = new CompactionSpaceLimiter(deps.diskSpace);
   }
 
   get isStopping(): boolean {
@@ -138,7 +138,7 @@ export class JobScheduler {
    */
   get stallMsPerByte(): number {
     const { tree, settings } = this.#deps;
-    const compacting = (2 * this.#writePressure) / this.#compactionBytesPerMs;
+    const compacting = (2 * this.#writeStallIntensity) / this.#compactionBytesPerMs;
     if (tree.sealedSegments.length < settings.tuning.sealedMax) return compacting;
     // The flush queue is full, so writes will block when the active memtable fills. Slow writes
     // down gradually before they block.
@@ -182,7 +182,7 @@ export class JobScheduler {
       if (this.#pauseErrorByJobKind.has("compaction")) return;
       this.#scheduleIdleCheck();
       // A flush may have finished after the compaction loop exited.
-      if (this.#nextPlan() !== undefined) this.scheduleCompaction();
+      if (this.#nextCompactionPlan() !== undefined) this.scheduleCompaction();
     });
   }
 
@@ -230,24 +230,24 @@ export class JobScheduler {
     this.#draining = true;
     this.#stopping = true;
     await Promise.allSettled([this.#runningFlush, this.#runningCompaction]);
-    await this.#editQueue;
+    await this.#manifestEditQueue;
   }
 
   /** Appends an edit to the manifest, then installs the resulting version. */
   installEdit(edit: VersionEdit, metadataByTable?: MetadataByTable): Promise<void> {
-    const done = this.#editQueue.then(async () => {
+    const done = this.#manifestEditQueue.then(async () => {
       const { tree, tableCache, manifest, nextFile, settings } = this.#deps;
       assert(manifest !== undefined, "cannot edit the manifest of a read-only database");
       const version = applyEdit(tree.tableSet.version, edit);
       await manifest.append({ nextFile: nextFile(), ...edit });
       tree.replaceTableSet(new TableSet(tableCache, version, metadataByTable, tree.tableSet));
-      this.#writePressure = writePressure(
+      this.#writeStallIntensity = writePressure(
         version,
         settings.tuning.limits,
         tree.sealedSegments.length,
       );
     });
-    this.#editQueue = done.catch(() => {});
+    this.#manifestEditQueue = done.catch(() => {});
     return done;
   }
 
@@ -259,7 +259,7 @@ export class JobScheduler {
         await this.#flushSegment(segment);
         attempts = 1;
       } catch (error) {
-        if (this.#pauseOnShortage("flush", error)) return;
+        if (this.#pauseOnResourceShortage("flush", error)) return;
         if (!(await this.#handleJobError(error, attempts))) return;
         attempts += 1;
       }
@@ -284,7 +284,7 @@ export class JobScheduler {
     const { logNumber, firstSequence } = newer.memtable;
     const edit = { added, removed: [], logNumber, lastSequence: firstSequence };
     await this.installEdit(edit, result.metadataByTable);
-    this.#flushBytesPerMs = smoothedRate(
+    this.#flushBytesPerMs = updatedThroughputAverage(
       this.#flushBytesPerMs,
       memtable.end,
       this.#elapsedSince(startMs),
@@ -300,7 +300,7 @@ export class JobScheduler {
 
   async #compactAll(): Promise<void> {
     for (let attempts = 1; !this.#draining && this.#manualCompactionCount === 0; ) {
-      const plan = this.#nextPlan();
+      const plan = this.#nextCompactionPlan();
       if (plan === undefined) {
         // When idle, release the spare memtable buffers to the garbage collector.
         if (this.#idleDetector.isIdle) this.#deps.spareBuffers.take();
@@ -310,14 +310,14 @@ export class JobScheduler {
         await this.#executePlan(plan);
         attempts = 1;
       } catch (error) {
-        if (this.#pauseOnShortage("compaction", error)) return;
+        if (this.#pauseOnResourceShortage("compaction", error)) return;
         if (this.#draining || !(await this.#handleJobError(error, attempts))) return;
         attempts += 1;
       }
     }
   }
 
-  #nextPlan(): CompactionPlan | undefined {
+  #nextCompactionPlan(): CompactionPlan | undefined {
     const { tree, settings } = this.#deps;
     const version = tree.tableSet.version;
     const plan = pickCompaction(version, settings.tuning.limits, this.#pickState);
@@ -338,7 +338,7 @@ export class JobScheduler {
     const { runs, deeper } = plan;
     const bytes = totalTableBytes(runs.flat());
     const isManual = this.#manualCompactionCount > 0;
-    const budget = await this.#compactionSpace.admit(bytes, tree.tableSet.version, isManual);
+    const budget = await this.#diskSpaceLimiter.admit(bytes, tree.tableSet.version, isManual);
     const job = {
       kind: "compaction" as const,
       ...this.#commonJobFields(plan.to),
@@ -357,7 +357,7 @@ export class JobScheduler {
       // Use a second core only while writes are stalled or the database is idle, because the main
       // thread needs little CPU then.
       mayRunInParallel: () =>
-        workers.isParallel && (this.#writePressure > 0 || this.#idleDetector.isIdle),
+        workers.isParallel && (this.#writeStallIntensity > 0 || this.#idleDetector.isIdle),
       pause: () => clock.sleep(settings.tuning.idleMs),
       discard: ({ tables }) => {
         for (const { number } of tables) tableCache.removeInBackground(tableName(number));
@@ -368,7 +368,7 @@ export class JobScheduler {
     await this.installEdit({ added, removed: plan.removed }, result.metadataByTable);
     if (plan.from === 0) {
       const level0Bytes = totalTableBytes(plan.runs.slice(0, -1).flat());
-      this.#compactionBytesPerMs = smoothedRate(
+      this.#compactionBytesPerMs = updatedThroughputAverage(
         this.#compactionBytesPerMs,
         level0Bytes,
         this.#elapsedSince(startMs),
@@ -384,7 +384,7 @@ export class JobScheduler {
   }
 
   async #runJobWithRetries(job: Job): Promise<JobResult> {
-    const retries = this.#retries[job.kind];
+    const retries = this.#resourceShortageRetries[job.kind];
     for (;;) {
       try {
         const result = await this.#deps.workers.run(job);
@@ -399,7 +399,7 @@ export class JobScheduler {
     }
   }
 
-  #pauseOnShortage(kind: Job["kind"], error: unknown): boolean {
+  #pauseOnResourceShortage(kind: Job["kind"], error: unknown): boolean {
     if (!isResourceShortage(error)) return false;
     this.#pauseErrorByJobKind.set(kind, error);
     this.#pausedAt = this.#deps.clock.elapsed();
@@ -464,7 +464,7 @@ export class JobScheduler {
   }
 }
 
-function smoothedRate(rate: number, bytes: number, ms: number): number {
+function updatedThroughputAverage(rate: number, bytes: number, ms: number): number {
   return Math.max(1, rate + (bytes / ms - rate) * throughputSampleWeight);
 }
 
@@ -503,7 +503,7 @@ class IdleDetector {
 /** Maximum number of subcompactions on a nearly full disk. Each one reopens the input tables. */
 const lowSpaceSubcompactionsMax = 256;
 
-export interface SpaceBudget {
+export interface CompactionDiskBudget {
   readonly subcompactionBytesMax: number;
   /** Throws DISK_FULL if the output of one of `count` equal subcompactions may not fit on disk. */
   readonly checkFreeSpace: (count: number) => Promise<void>;
@@ -531,7 +531,7 @@ class CompactionSpaceLimiter {
    * Throws DISK_FULL if there is too little space to compact `bytes` of tables. A manual compaction
    * is attempted even if the last attempt failed and the tables have not changed since.
    */
-  async admit(bytes: number, version: Version, isManual: boolean): Promise<SpaceBudget> {
+  async admit(bytes: number, version: Version, isManual: boolean): Promise<CompactionDiskBudget> {
     const freeBytes = await this.#diskSpace.compactionBytesAvailable(isManual);
     const checkFreeSpace = async (count: number): Promise<void> => {
       const left = await this.#diskSpace.compactionBytesAvailable(isManual);

@@ -8,7 +8,7 @@ import { checkEntryCount } from "./compact.ts";
 import type { CompactionJob, JobResult } from "./job.ts";
 
 const preferredSubcompactionsMax = 8;
-const concurrencyMax = 2;
+const parallelSubcompactionsMax = 2;
 
 /**
  * Splits a compaction into subcompactions, in key order. Each subcompaction reads up to roughly
@@ -61,7 +61,10 @@ export async function runSubcompactions(
   while (next < jobs.length && failures.length === 0 && shouldContinue()) {
     const task = runNext().finally(() => running.delete(task));
     running.add(task);
-    while (next < jobs.length && running.size >= (mayRunInParallel() ? concurrencyMax : 1)) {
+    while (
+      next < jobs.length &&
+      running.size >= (mayRunInParallel() ? parallelSubcompactionsMax : 1)
+    ) {
       await Promise.race([...running, pause()]);
     }
   }

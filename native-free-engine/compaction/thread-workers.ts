@@ -64,7 +64,7 @@ class SharedThread {
 const primaryThread = new SharedThread();
 const secondaryThread = new SharedThread();
 let secondaryIdleTimer: NodeJS.Timeout | undefined;
-let openHandleCount = 0;
+let openEngineCount = 0;
 
 /** Whether the worker script exists. Bundlers usually omit it. */
 export function hasWorkerScript({ existsSync }: Pick<Disk, "existsSync">): boolean {
@@ -80,7 +80,7 @@ export async function preloadPiscina(): Promise<void> {
 /** Returns one engine's reference-counted handle to the shared threads. */
 export function threadWorkers(): Workers {
   let open = true;
-  openHandleCount += 1;
+  openEngineCount += 1;
   return {
     isParallel: threadsMax > 1,
     prepare(): void {
@@ -95,8 +95,8 @@ export function threadWorkers(): Workers {
     async close(): Promise<void> {
       if (!open) return;
       open = false;
-      openHandleCount -= 1;
-      if (openHandleCount === 0)
+      openEngineCount -= 1;
+      if (openEngineCount === 0)
         await Promise.all([primaryThread.close(), secondaryThread.close()]);
     },
   };

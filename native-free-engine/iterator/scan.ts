@@ -13,13 +13,13 @@ import { EngineError } from "../errors.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
 
 /** Estimated CPU cost of starting a batch, where a get costs 1. Used to decide when to yield. */
-const workUnitsPerCall = 8;
+const workUnitsPerBatch = 8;
 /** `EventLoopBudget` reads the clock after this much work, where a get counts as 1. */
 const unitsPerClockCheck = 16;
 const entriesPerClockCheck = 64;
 /** Limits on each batch that `for await` fetches. */
-const entriesPerChunk = 1024;
-const bytesPerChunk = 1 << 20;
+const batchEntriesMax = 1024;
+const batchBytesMax = 1 << 20;
 
 export interface ScanBounds {
   /** Inclusive lower bound, or undefined for none. */
@@ -50,10 +50,10 @@ export class EngineScan implements Scan {
   /** The value of every entry in a keys-only scan. */
   readonly #emptyValue = allocateResultBytes(0);
   #remainingEntryCount: number;
-  #started = false;
+  #isPositioned = false;
   #isReading = false;
   #closed = false;
-  #ended = false;
+  #hasReachedEnd = false;
   /** The last read error. A failed read may skip entries, so reads rethrow it until a seek. */
   #failure: { readonly error: unknown } | undefined;
 
@@ -82,7 +82,7 @@ export class EngineScan implements Scan {
       // yielding after the read slowed a 50-entry scan from 25 to 60 µs, and garbage collection
       // took a third of the time.
       const { budget, isLowPriority } = this.#options;
-      if (budget.shouldYield(workUnitsPerCall)) await budget.waitForBudget();
+      if (budget.shouldYield(workUnitsPerBatch)) await budget.waitForBudget();
       this.#iterator ??= this.#options.createIterator();
       while (this.#iterator === undefined && !this.#closed) {
         if (isLowPriority) await budget.throttle();
@@ -97,7 +97,7 @@ export class EngineScan implements Scan {
       const countMax = Math.min(count, this.#remainingEntryCount);
       for (let bytes = 0; ; ) {
         bytes += this.#fillBatch(iterator, pairs, countMax, bytesMax - bytes);
-        if (pairs.length === countMax || bytes >= bytesMax || this.#ended) break;
+        if (pairs.length === countMax || bytes >= bytesMax || this.#hasReachedEnd) break;
         if (iterator.state === blocked) await iterator.load();
         if (budget.shouldYield(entriesPerClockCheck)) await budget.resolveNextTurn(undefined);
         if (this.#closed) throw new EngineError("CLOSED", "the scan was closed while reading");
@@ -119,7 +119,7 @@ export class EngineScan implements Scan {
     if (this.#isReading)
       throw new TypeError("cannot seek while nextMany() is running; await it first");
     const length = loadKey(key);
-    this.#ended = false;
+    this.#hasReachedEnd = false;
     try {
       if (this.#iterator === undefined) this.#pendingSeekKey = keyBuffer.slice(0, length);
       else this.#seek(this.#iterator, keyBuffer, length);
@@ -132,8 +132,8 @@ export class EngineScan implements Scan {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Pair, void, undefined> {
     try {
-      for (let size = 16; ; size = Math.min(size * 2, entriesPerChunk)) {
-        const pairs = await this.#nextBatch(size, bytesPerChunk);
+      for (let size = 16; ; size = Math.min(size * 2, batchEntriesMax)) {
+        const pairs = await this.#nextBatch(size, batchBytesMax);
         if (pairs.length === 0) return;
         yield* pairs;
       }
@@ -145,7 +145,7 @@ export class EngineScan implements Scan {
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
-    this.#ended = true;
+    this.#hasReachedEnd = true;
     if (!this.#isReading) this.#options.onClose();
   }
 
@@ -154,7 +154,7 @@ export class EngineScan implements Scan {
     const startBound = reverse ? bounds.high : bounds.low;
     const order =
       startBound === undefined ? 0 : compareBytes(key, 0, length, startBound, 0, startBound.length);
-    this.#started = true;
+    this.#isPositioned = true;
     if (startBound !== undefined && (reverse ? order >= 0 : order < 0))
       this.#seekToRangeStart(iterator);
     else iterator.seek(key, 0, length, true);
@@ -162,7 +162,7 @@ export class EngineScan implements Scan {
 
   #seekToRangeStart(iterator: MergingIterator): void {
     const { reverse, bounds } = this.#options;
-    this.#started = true;
+    this.#isPositioned = true;
     const { low, high } = bounds;
     const from = reverse ? high : low;
     if (from === undefined) iterator.start();
@@ -175,7 +175,7 @@ export class EngineScan implements Scan {
    */
   #fillBatch(iterator: MergingIterator, pairs: Pair[], countMax: number, bytesMax: number): number {
     const { budget } = this.#options;
-    if (!this.#started) {
+    if (!this.#isPositioned) {
       const seekKey = this.#pendingSeekKey;
       if (seekKey === undefined) this.#seekToRangeStart(iterator);
       else this.#seek(iterator, seekKey, seekKey.length);
@@ -187,7 +187,7 @@ export class EngineScan implements Scan {
         unchecked = 0;
       }
       if (iterator.state === atEnd || this.#isPastEnd(iterator.current)) {
-        this.#ended = true;
+        this.#hasReachedEnd = true;
         break;
       }
       const pair = this.#copyEntry(iterator.current);

@@ -57,7 +57,7 @@ export type ManifestReadResult =
 
 /** The smallest unit of data that a disk can lose. */
 const sectorBytes = 512;
-const openingBrace = 0x7b;
+const jsonOpeningBraceByte = 0x7b;
 
 export class ManifestWriter {
   readonly number: number;
@@ -65,7 +65,7 @@ export class ManifestWriter {
   #fileBytes = 0;
   /** File offset up to which the manifest is synced. */
   #durableOffset = 0;
-  #snapshotBytes = 0;
+  #initialFileBytes = 0;
   #failure: EngineError | undefined;
   /**
    * Runs `append` and `finish` one at a time. The seal record after each edit declares all earlier
@@ -110,7 +110,7 @@ export class ManifestWriter {
       writer.close();
       throw ioError({ file: manifestName(number) }, "creation", cause);
     }
-    writer.#snapshotBytes = writer.#fileBytes;
+    writer.#initialFileBytes = writer.#fileBytes;
     return writer;
   }
 
@@ -125,7 +125,7 @@ export class ManifestWriter {
 
   /** Whether to start a new manifest: this one exceeds `fileBytes` and 5 times its initial size. */
   shouldRoll(fileBytes: number): boolean {
-    return this.#fileBytes > Math.max(fileBytes, 5 * this.#snapshotBytes);
+    return this.#fileBytes > Math.max(fileBytes, 5 * this.#initialFileBytes);
   }
 
   /** Resolves once the edit is durable. After a failure, every append rejects with that error. */
@@ -223,7 +223,7 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
     if (payload.kind === "tooNew") return payload;
     if (payload.kind === "damaged") return corruptAt(number, at, payload.what);
     const next =
-      state === undefined ? decodeState(payload.fields) : applyPayload(state, payload.fields);
+      state === undefined ? decodeState(payload.fields) : applyEditRecord(state, payload.fields);
     if (typeof next === "string") return corruptAt(number, at, next);
     state = next;
     durable = edit.next;
@@ -243,7 +243,7 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
   }
 }
 
-function applyPayload(state: ManifestState, fields: PayloadFields): ManifestState | string {
+function applyEditRecord(state: ManifestState, fields: PayloadFields): ManifestState | string {
   const edit = decodeEdit(fields);
   if (typeof edit === "string") return edit;
   const edited = tryApplyEdit(state.version, edit);
@@ -267,7 +267,7 @@ function findDurabilityProof(bytes: Uint8Array, from: number, number: number): s
     // Check the record type first: computing a checksum at every offset could take quadratic time.
     const type = bytes[at + 8];
     if (type === recordTypeSeal ? readU32(bytes, at + 4) !== 0 : type !== recordTypeEdit) continue;
-    if (type === recordTypeEdit && bytes[at + recordHeaderBytes] !== openingBrace) continue;
+    if (type === recordTypeEdit && bytes[at + recordHeaderBytes] !== jsonOpeningBraceByte) continue;
     const record = readRecord(bytes, at, bytes.length, number);
     if (record.kind === "record" && record.durableSequence > from) {
       return `the record at byte ${at} shows that this data was durable`;

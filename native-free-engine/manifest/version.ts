@@ -78,7 +78,7 @@ export function tryApplyEdit(version: Version, edit: VersionEdit): EditResult {
       return invalidEdit(`the edit removes table ${number}, which is not at level ${level}`);
     }
   }
-  const duplicate = findDuplicateNumber(levels, edit.added);
+  const duplicate = findDuplicateFileNumber(levels, edit.added);
   if (duplicate !== undefined)
     return invalidEdit(`the edit adds table ${duplicate}, which is already in the manifest`);
   for (const level of touched) {
@@ -145,7 +145,7 @@ function partitionPoint<T>(items: readonly T[], predicate: (item: T) => boolean)
   return low;
 }
 
-function findDuplicateNumber(
+function findDuplicateFileNumber(
   levels: readonly (readonly TableInfo[])[],
   added: readonly AddedTable[],
 ): number | undefined {

@@ -104,7 +104,7 @@ export function describeRecords(
   };
 }
 
-interface RecordOrGap {
+interface RecordOrCorruptRegion {
   readonly at: number;
   readonly record: ValidRecord | undefined;
   readonly what: string;
@@ -113,7 +113,7 @@ interface RecordOrGap {
 /**
  * Yields each record and the start of each corrupt region. Ignores zeros at the end of the file.
  */
-function* scanRecords(bytes: Uint8Array, number: number): Generator<RecordOrGap> {
+function* scanRecords(bytes: Uint8Array, number: number): Generator<RecordOrCorruptRegion> {
   const end = trimTrailingZeros(bytes, 0, bytes.length);
   let inGap = false;
   for (let at = fileHeaderBytes; at < end; ) {

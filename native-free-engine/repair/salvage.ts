@@ -59,7 +59,7 @@ export interface SalvageReport {
   readonly filesMoved: readonly string[];
 }
 
-const blockBytes = 4096;
+const outputBlockBytes = 4096;
 const tableBytes = 32 << 20;
 
 export async function salvageDatabase(
@@ -98,8 +98,8 @@ class Salvage {
   #tablesRewritten = 0;
   #tablesLost = 0;
   #logEntryCount = 0;
-  #recordsSkipped = 0;
-  #orderInferred = false;
+  #unreadableWalRegionCount = 0;
+  #isTableOrderGuessed = false;
 
   constructor(disk: Disk, clock: Clock, directory: string, inventory: SalvageInventory) {
     this.#disk = disk;
@@ -126,10 +126,10 @@ class Salvage {
       tablesRewritten: this.#tablesRewritten,
       tablesLost: this.#tablesLost + this.#inventory.missingTables.length,
       logEntries: this.#logEntryCount,
-      recordsSkipped: this.#recordsSkipped,
+      recordsSkipped: this.#unreadableWalRegionCount,
       bytesLost: this.#lostRegions.reduce((sum, { bytes }) => sum + bytes, 0),
       lost: this.#lostRegions,
-      orderInferred: this.#orderInferred,
+      orderInferred: this.#isTableOrderGuessed,
       filesMoved: [...this.#damagedFiles].sort(),
     };
   }
@@ -153,7 +153,7 @@ class Salvage {
     for (const { number, end } of sealedLogs) {
       if (number < logNumber || this.#inventory.logNumbers.includes(number)) continue;
       this.#lostRegions.push({ file: logName(number), offset: 0, bytes: end });
-      this.#recordsSkipped += 1;
+      this.#unreadableWalRegionCount += 1;
     }
     for (const number of this.#inventory.logNumbers) {
       if (number < logNumber) this.#replacedFiles.add(logName(number));
@@ -182,7 +182,7 @@ class Salvage {
     }
     if (sources.length === 0) return;
     const { runs, isOrderInferred } = orderByAge(sources);
-    this.#orderInferred = isOrderInferred;
+    this.#isTableOrderGuessed = isOrderInferred;
     const inputs = sources.map(({ info }) => info);
     const outputsMax = 2 * Math.ceil(totalTableBytes(inputs) / tableBytes) + inputs.length + 2;
     const built = await this.#runJob({
@@ -262,7 +262,7 @@ class Salvage {
 
   async #flushLog(log: SalvagedLog): Promise<readonly TableInfo[]> {
     this.#lostRegions.push(...log.lostRegions);
-    this.#recordsSkipped += log.lostRegions.length;
+    this.#unreadableWalRegionCount += log.lostRegions.length;
     this.#logEntryCount += log.operationCount;
     (log.lostRegions.length > 0 ? this.#damagedFiles : this.#replacedFiles).add(
       logName(log.number),
@@ -288,7 +288,7 @@ class Salvage {
 
   #tableFormat(level: number): TableFormat {
     const { hashSeed } = this.#inventory.identity;
-    return { hashSeed, blockBytes, compression: "none", level };
+    return { hashSeed, blockBytes: outputBlockBytes, compression: "none", level };
   }
 
   /** Hard-links each damaged file into `lost/`. */

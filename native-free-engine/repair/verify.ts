@@ -46,7 +46,7 @@ export interface VerifyReport {
  * in the meantime. A restart is fast, because it skips the tables that are already verified.
  */
 const attemptsMax = 20;
-const settings = resolveEngineSettings({ readOnly: true }, { memoryBytes: 0 });
+const readOnlySettings = resolveEngineSettings({ readOnly: true }, { memoryBytes: 0 });
 
 export async function verifyDatabase(disk: Disk, directory: string): Promise<VerifyReport> {
   await loadHash();
@@ -55,11 +55,14 @@ export async function verifyDatabase(disk: Disk, directory: string): Promise<Ver
   for (let attempts = 1; ; attempts++) {
     const problems: VerifyProblem[] = [];
     const found = runCheck(problems, currentFileName, () =>
-      readDirectoryState(disk, directory, settings),
+      readDirectoryState(disk, directory, readOnlySettings),
     );
     const report = verifyFiles(disk, directory, verifiedTables, found, problems);
     if (report.ok || attempts === attemptsMax) return report;
-    if (fingerprint(tryReadDirectoryState(disk, directory)) === fingerprint(found)) return report;
+    if (
+      directoryFingerprint(tryReadDirectoryState(disk, directory)) === directoryFingerprint(found)
+    )
+      return report;
   }
 }
 
@@ -93,14 +96,14 @@ function verifyFiles(
 
 function tryReadDirectoryState(disk: Disk, directory: string): DirectoryState | undefined {
   try {
-    return readDirectoryState(disk, directory, settings);
+    return readDirectoryState(disk, directory, readOnlySettings);
   } catch {
     return undefined;
   }
 }
 
 /** Returns a string that changes when the directory listing or the set of live tables changes. */
-function fingerprint(found: DirectoryState | undefined): string {
+function directoryFingerprint(found: DirectoryState | undefined): string {
   const numbers = found?.state?.version.levels.map((tables) => tables.map(({ number }) => number));
   return JSON.stringify([found?.fileNames, numbers, found?.state?.logNumber]);
 }

@@ -12,7 +12,7 @@ export interface BlockBody {
 
 const slabBytes = 64 << 10;
 let slab: Uint8Array = new Uint8Array(0);
-let slabEnd = 0;
+let slabUsedBytes = 0;
 
 /**
  * Appends `length` bytes to `target`, a shared buffer (slab) returned by `copyBody`. Returns their
@@ -24,20 +24,20 @@ export function appendToSlab(
   at: number,
   length: number,
 ): number {
-  if (target !== slab || slabEnd + length > slab.length) return -1;
+  if (target !== slab || slabUsedBytes + length > slab.length) return -1;
   return copyBody(bytes, at, at + length).at;
 }
 
 /** Copies `bytes[at, end)` to memory that is never overwritten. */
 export function copyBody(bytes: Uint8Array, at: number, end: number): BlockBody {
   const length = end - at;
-  if (slabEnd + length > slab.length) {
+  if (slabUsedBytes + length > slab.length) {
     slab = allocateUninitialized(Math.max(length, slabBytes));
-    slabEnd = 0;
+    slabUsedBytes = 0;
   }
-  const to = slabEnd;
+  const to = slabUsedBytes;
   slab.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length), to);
-  slabEnd = to + length;
+  slabUsedBytes = to + length;
   return { bytes: slab, at: to, end: to + length };
 }
 

@@ -31,15 +31,15 @@ export class BlockBuilder {
   readonly #bytesMax: number;
   #keyBuffer = new Uint8Array(16 << 10);
   #keyBufferEnd = 0;
-  #hashTags = new Uint8Array(128);
+  #keyHashTopBytes = new Uint8Array(128);
   #kinds = new Uint8Array(128);
   #keyLengths = new Int32Array(128);
-  readonly #valueSources: Uint8Array[] = [];
+  readonly #valueBuffers: Uint8Array[] = [];
   #valueOffsets = new Int32Array(128);
   #valueLengths = new Int32Array(128);
   #sequences = new Float64Array(128);
   #expiries = new Float64Array(128);
-  #hasSequences = false;
+  #hasSequenceNumbers = false;
   /** Length of the prefix common to all keys added so far. */
   #prefixLength = 0;
   /** Encoded size of the entries, without prefix compression or sequence numbers. */
@@ -75,7 +75,7 @@ export class BlockBuilder {
   ): boolean {
     if (this.entryCount === 0) return true;
     const entryBytes = this.#entryBytes + entrySizeBound(length, valueLength, kind);
-    const sequences = this.#hasSequences || sequence > 0;
+    const sequences = this.#hasSequenceNumbers || sequence > 0;
     const prefixLength = Math.min(this.#prefixLength, shared);
     return (
       bodySizeBound(this.entryCount + 1, prefixLength, entryBytes, sequences) <= this.#bytesMax
@@ -102,22 +102,22 @@ export class BlockBuilder {
     tag: number,
   ): void {
     const entryCount = this.entryCount;
-    if (entryCount === this.#hashTags.length) this.#growColumns();
+    if (entryCount === this.#keyHashTopBytes.length) this.#growEntryArrays();
     const at = this.#keyBufferEnd;
     this.#keyBufferEnd = at + keyLength;
     if (this.#keyBufferEnd > this.#keyBuffer.length) this.#growKeyBuffer();
     this.#prefixLength = entryCount === 0 ? keyLength : Math.min(this.#prefixLength, shared);
     const keyBuffer = this.#keyBuffer;
     for (let i = 0; i < keyLength; i++) keyBuffer[at + i] = key[keyAt + i]!;
-    this.#valueSources[entryCount] = value;
+    this.#valueBuffers[entryCount] = value;
     this.#valueOffsets[entryCount] = valueAt;
-    this.#hashTags[entryCount] = tag;
+    this.#keyHashTopBytes[entryCount] = tag;
     this.#kinds[entryCount] = kind;
     this.#keyLengths[entryCount] = keyLength;
     this.#valueLengths[entryCount] = valueLength;
     this.#sequences[entryCount] = sequence;
     this.#expiries[entryCount] = expiry;
-    if (sequence > 0) this.#hasSequences = true;
+    if (sequence > 0) this.#hasSequenceNumbers = true;
     this.#entryBytes += entrySizeBound(keyLength, valueLength, kind);
     this.#lastKeyAt = at;
     this.#lastKeyLength = keyLength;
@@ -126,7 +126,12 @@ export class BlockBuilder {
 
   /** Upper bound on the number of bytes that `encode` writes. */
   get sizeBound(): number {
-    return bodySizeBound(this.entryCount, this.#prefixLength, this.#entryBytes, this.#hasSequences);
+    return bodySizeBound(
+      this.entryCount,
+      this.#prefixLength,
+      this.#entryBytes,
+      this.#hasSequenceNumbers,
+    );
   }
 
   firstKey(): Uint8Array {
@@ -146,10 +151,11 @@ export class BlockBuilder {
     const prefixLength = Math.min(this.#prefixLength, prefixLengthMax);
     writeU32(target, at, entryCount);
     writeU16(target, at + 4, prefixLength);
-    target[at + 6] = (wide ? flagWideOffsets : 0) | (this.#hasSequences ? flagHasSequences : 0);
+    target[at + 6] =
+      (wide ? flagWideOffsets : 0) | (this.#hasSequenceNumbers ? flagHasSequences : 0);
     target[at + 7] = 0;
     const tagsAt = at + bodyHeaderBytes;
-    for (let i = 0; i < entryCount; i++) target[tagsAt + i] = this.#hashTags[i]!;
+    for (let i = 0; i < entryCount; i++) target[tagsAt + i] = this.#keyHashTopBytes[i]!;
     const offsetsAt = tagsAt + entryCount;
     let next = offsetsAt + entryCount * (wide ? 4 : 2);
     for (let i = 0; i < prefixLength; i++) target[next + i] = this.#keyBuffer[i]!;
@@ -177,7 +183,7 @@ export class BlockBuilder {
     target[at] = kind;
     let next = writeVarint(target, at + 1, suffixLength);
     next = writeVarint(target, next, valueLength);
-    if (this.#hasSequences) {
+    if (this.#hasSequenceNumbers) {
       writeU48(target, next, this.#sequences[i]!);
       next += 6;
     }
@@ -189,7 +195,7 @@ export class BlockBuilder {
     const suffixAt = from + prefixLength;
     for (let k = 0; k < suffixLength; k++) target[next + k] = keyBuffer[suffixAt + k]!;
     next += suffixLength;
-    const value = this.#valueSources[i]!;
+    const value = this.#valueBuffers[i]!;
     const valueAt = this.#valueOffsets[i]!;
     if (valueLength <= copyLoopBytesMax) {
       for (let k = 0; k < valueLength; k++) target[next + k] = value[valueAt + k]!;
@@ -202,9 +208,9 @@ export class BlockBuilder {
   #reset(): void {
     this.entryCount = 0;
     this.#keyBufferEnd = 0;
-    this.#valueSources.length = 0;
+    this.#valueBuffers.length = 0;
     this.#entryBytes = 0;
-    this.#hasSequences = false;
+    this.#hasSequenceNumbers = false;
     // Keep the last key, to compare it with the first key of the next block.
     const length = this.#lastKeyLength;
     this.#keyBuffer.copyWithin(0, this.#lastKeyAt, this.#lastKeyAt + length);
@@ -216,9 +222,9 @@ export class BlockBuilder {
     this.#keyBuffer = copyInto(this.#keyBuffer, larger);
   }
 
-  #growColumns(): void {
-    const size = 2 * this.#hashTags.length;
-    this.#hashTags = copyInto(this.#hashTags, new Uint8Array(size));
+  #growEntryArrays(): void {
+    const size = 2 * this.#keyHashTopBytes.length;
+    this.#keyHashTopBytes = copyInto(this.#keyHashTopBytes, new Uint8Array(size));
     this.#kinds = copyInto(this.#kinds, new Uint8Array(size));
     this.#keyLengths = copyInto(this.#keyLengths, new Int32Array(size));
     this.#valueOffsets = copyInto(this.#valueOffsets, new Int32Array(size));

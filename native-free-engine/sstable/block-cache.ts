@@ -11,16 +11,16 @@
 import { assert } from "../base/assert.ts";
 import { cacheBytesMax } from "../base/limits.ts";
 
-const unitShift = 9;
-const unitBytes = 1 << unitShift;
-const chunkShift = 14;
-const chunkUnits = 1 << chunkShift;
-const unitMask = chunkUnits - 1;
+const log2UnitBytes = 9;
+const allocationUnitBytes = 1 << log2UnitBytes;
+const log2UnitsPerChunk = 14;
+const unitsPerChunk = 1 << log2UnitsPerChunk;
+const unitIndexMask = unitsPerChunk - 1;
 /** Block size used to estimate how many blocks the cache holds; see `shouldAdmit`. */
 const typicalBlockBytes = 4 << 10;
 
 /** The first two chunks are smaller, so that a small database uses little memory. */
-const firstChunkUnits = [(512 << 10) >>> unitShift, (2 << 20) >>> unitShift];
+const firstChunkUnits = [(512 << 10) >>> log2UnitBytes, (2 << 20) >>> log2UnitBytes];
 
 interface Chunk {
   readonly unitCount: number;
@@ -53,13 +53,13 @@ export class BlockCache {
   #usedBytes = 0;
   #clockHandChunk = 0;
   #clockHandUnit = 0;
-  #hasClockWrapped = false;
+  #hasFilledOnce = false;
 
   constructor(bytesMax: number) {
     assert(bytesMax >= 0 && bytesMax <= cacheBytesMax, "block cache size is out of range");
     this.bytesMax = bytesMax;
-    this.#chunkSizes = planChunks(Math.floor(bytesMax / unitBytes));
-    this.#blockBytesMax = Math.floor(Math.max(0, ...this.#chunkSizes) / 4) * unitBytes;
+    this.#chunkSizes = computeChunkSizes(Math.floor(bytesMax / allocationUnitBytes));
+    this.#blockBytesMax = Math.floor(Math.max(0, ...this.#chunkSizes) / 4) * allocationUnitBytes;
     this.#missesPerAdmissionRound = Math.max(1, Math.floor(bytesMax / typicalBlockBytes));
   }
 
@@ -69,7 +69,7 @@ export class BlockCache {
 
   /** Whether blocks can still be inserted without eviction. */
   get hasRoom(): boolean {
-    return !this.#hasClockWrapped && this.#chunkSizes.length > 0;
+    return !this.#hasFilledOnce && this.#chunkSizes.length > 0;
   }
 
   /**
@@ -91,17 +91,17 @@ export class BlockCache {
    * index in the high bits and the offset / 512 in the low bits, plus 1 because 0 means uncached.
    */
   bytesAt(slot: number): Uint8Array {
-    return this.#chunks[(slot - 1) >>> chunkShift]!.bytes;
+    return this.#chunks[(slot - 1) >>> log2UnitsPerChunk]!.bytes;
   }
 
   offsetAt(slot: number): number {
-    return ((slot - 1) & unitMask) << unitShift;
+    return ((slot - 1) & unitIndexMask) << log2UnitBytes;
   }
 
   /** Marks a cached block as recently used. Returns the block's length in bytes. */
   touch(slot: number): number {
-    const states = this.#chunks[(slot - 1) >>> chunkShift]!.extentStates;
-    const unit = (slot - 1) & unitMask;
+    const states = this.#chunks[(slot - 1) >>> log2UnitsPerChunk]!.extentStates;
+    const unit = (slot - 1) & unitIndexMask;
     const state = states[unit]!;
     if ((state & 1) === 0) states[unit] = state | 1;
     return state >>> 1;
@@ -114,19 +114,19 @@ export class BlockCache {
     const unit = this.#allocate(units);
     const chunk = this.#chunks[this.#clockHandChunk]!;
     const view = new Uint8Array(source.buffer, source.byteOffset + at, length);
-    chunk.bytes.set(view, unit << unitShift);
+    chunk.bytes.set(view, unit << log2UnitBytes);
     chunk.extentStates[unit] = length << 1;
     chunk.ownerSlotArrays[unit] = slots;
     chunk.blockIndexes[unit] = block;
-    slots[block] = ((this.#clockHandChunk << chunkShift) | unit) + 1;
-    this.#usedBytes += units * unitBytes;
+    slots[block] = ((this.#clockHandChunk << log2UnitsPerChunk) | unit) + 1;
+    this.#usedBytes += units * allocationUnitBytes;
   }
 
   evictTable(slots: Int32Array): void {
     for (const slot of slots) {
       if (slot <= 0) continue;
-      const chunk = this.#chunks[(slot - 1) >>> chunkShift]!;
-      this.#evict(chunk, (slot - 1) & unitMask);
+      const chunk = this.#chunks[(slot - 1) >>> log2UnitsPerChunk]!;
+      this.#evict(chunk, (slot - 1) & unitIndexMask);
     }
   }
 
@@ -157,7 +157,7 @@ export class BlockCache {
       }
       this.#clockHandUnit = 0;
       this.#clockHandChunk = (this.#clockHandChunk + 1) % this.#chunkSizes.length;
-      if (this.#clockHandChunk === 0) this.#hasClockWrapped = true;
+      if (this.#clockHandChunk === 0) this.#hasFilledOnce = true;
     }
   }
 
@@ -172,14 +172,14 @@ export class BlockCache {
   #evict(chunk: Chunk, unit: number): void {
     chunk.ownerSlotArrays[unit]![chunk.blockIndexes[unit]!] = 0;
     chunk.ownerSlotArrays[unit] = undefined;
-    this.#usedBytes -= bytesToUnits(chunk.extentStates[unit]! >>> 1) * unitBytes;
+    this.#usedBytes -= bytesToUnits(chunk.extentStates[unit]! >>> 1) * allocationUnitBytes;
   }
 
   #addChunk(): void {
     const unitCount = this.#chunkSizes[this.#chunks.length]!;
     const chunk: Chunk = {
       unitCount,
-      bytes: new Uint8Array(unitCount * unitBytes),
+      bytes: new Uint8Array(unitCount * allocationUnitBytes),
       extentStates: new Int32Array(unitCount),
       ownerSlotArrays: new Array<Int32Array | undefined>(unitCount).fill(undefined),
       blockIndexes: new Int32Array(unitCount),
@@ -189,10 +189,10 @@ export class BlockCache {
   }
 }
 
-function planChunks(units: number): number[] {
+function computeChunkSizes(units: number): number[] {
   const planned: number[] = [];
   for (let left = units; left > 0; ) {
-    const size = Math.min(left, firstChunkUnits[planned.length] ?? chunkUnits);
+    const size = Math.min(left, firstChunkUnits[planned.length] ?? unitsPerChunk);
     planned.push(size);
     left -= size;
   }
@@ -200,10 +200,10 @@ function planChunks(units: number): number[] {
 }
 
 function markFree(chunk: Chunk, from: number, to: number): void {
-  chunk.extentStates[from] = ((to - from) << unitShift) << 1;
+  chunk.extentStates[from] = ((to - from) << log2UnitBytes) << 1;
   chunk.ownerSlotArrays[from] = undefined;
 }
 
 function bytesToUnits(length: number): number {
-  return (length + unitBytes - 1) >>> unitShift;
+  return (length + allocationUnitBytes - 1) >>> log2UnitBytes;
 }

@@ -53,7 +53,7 @@ export class BlockReader {
   end = 0;
   readonly #options: BlockReaderOptions;
   readonly #cache: BlockCache;
-  readonly #cacheSlots: Int32Array;
+  readonly #cacheSlotByBlock: Int32Array;
   #file: DiskFile | undefined;
   #refCount = 1;
 
@@ -64,11 +64,11 @@ export class BlockReader {
     this.#file = file;
     this.blockOffsets = blockOffsets;
     this.blockCount = blockOffsets.length - 1;
-    this.#cacheSlots = new Int32Array(this.blockCount);
+    this.#cacheSlotByBlock = new Int32Array(this.blockCount);
   }
 
   isCached(block: number): boolean {
-    return this.#cacheSlots[block]! > 0;
+    return this.#cacheSlotByBlock[block]! > 0;
   }
 
   /**
@@ -76,7 +76,7 @@ export class BlockReader {
    * Returns false if the block is not cached and `mayRead` is false.
    */
   fetchSync(block: number, mayRead: boolean): boolean {
-    const slot = this.#cacheSlots[block]!;
+    const slot = this.#cacheSlotByBlock[block]!;
     const cache = this.#cache;
     if (slot > 0) {
       cache.hits++;
@@ -187,7 +187,7 @@ export class BlockReader {
     assert(this.#refCount > 0, "table released more often than retained");
     this.#refCount--;
     if (this.#refCount > 0) return;
-    this.#cache.evictTable(this.#cacheSlots);
+    this.#cache.evictTable(this.#cacheSlotByBlock);
     this.#file?.closeSync();
     this.#file = undefined;
   }
@@ -210,7 +210,7 @@ export class BlockReader {
         break;
       this.#decodeAndCache(range, block);
     }
-    return this.#cache.shouldAdmit(this.#cacheSlots, wanted)
+    return this.#cache.shouldAdmit(this.#cacheSlotByBlock, wanted)
       ? this.#decodeAndCache(range, wanted)
       : this.decodeBody(range, wanted);
   }
@@ -222,7 +222,7 @@ export class BlockReader {
   }
 
   #insertIntoCache(block: number, body: BlockBody): void {
-    this.#cache.insert(this.#cacheSlots, block, body.bytes, body.at, body.end - body.at);
+    this.#cache.insert(this.#cacheSlotByBlock, block, body.bytes, body.at, body.end - body.at);
   }
 
   /** Returns the exclusive end of the block range to prefetch, starting at `block`. */

@@ -76,8 +76,8 @@ export function packBody(bytes: Uint8Array, at: number, length: number): PackedB
     writeU16(packedBuffer, offsetsAt + 2 * i, next);
     const end = readEntry(rawBuffer, from, flags, entry);
     if (entry.kind >= packedBit)
-      rawBytes += savedBytes(rawBuffer, entry.valueAt, entry.valueLength);
-    next = packEntry(from, end, flags, next, i > 0 || !hasReference);
+      rawBytes += bytesSavedByCompression(rawBuffer, entry.valueAt, entry.valueLength);
+    next = compressEntry(from, end, flags, next, i > 0 || !hasReference);
     from = end;
   }
   if (rawBytes === length && next > length - length / 8) return undefined;
@@ -88,7 +88,13 @@ export function packBody(bytes: Uint8Array, at: number, length: number): PackedB
  * Copies the entry at `rawBuffer[from, end)` to `packedBuffer[to]`, compressing its value if
  * `mayPack` is set. `entry` must hold the decoded entry. Returns the end offset of the output.
  */
-function packEntry(from: number, end: number, flags: number, to: number, mayPack: boolean): number {
+function compressEntry(
+  from: number,
+  end: number,
+  flags: number,
+  to: number,
+  mayPack: boolean,
+): number {
   const { kind, valueAt } = entry;
   const scratchAt = packableBytesMax;
   const packedEnd =
@@ -106,7 +112,7 @@ function packEntry(from: number, end: number, flags: number, to: number, mayPack
   return next + length;
 }
 
-function savedBytes(bytes: Uint8Array, valueAt: number, valueLength: number): number {
+function bytesSavedByCompression(bytes: Uint8Array, valueAt: number, valueLength: number): number {
   const length = readVarint(bytes, valueAt);
   return length - valueLength + varintBytes(length) - varintBytes(valueLength);
 }
@@ -144,7 +150,7 @@ export function unpackBody(
     writeU16(rawBuffer, offsetsAt + 2 * i, next);
     const entryEnd = readEntry(packedBuffer, from, flags, entry);
     if (entryEnd > length) return undefined;
-    next = unpackEntry(from, entryEnd, flags, next, keepsPacked);
+    next = decompressEntry(from, entryEnd, flags, next, keepsPacked);
     if (next === malformed) return undefined;
     if (i === 0 && entry.kind < packedBit) {
       dictionary.at = next - entry.valueLength;
@@ -159,7 +165,7 @@ export function unpackBody(
  * Copies the entry at `packedBuffer[from, end)` to `rawBuffer[to]`, decompressing its value.
  * `entry` must hold the decoded entry. Returns the end offset of the output, or `malformed`.
  */
-function unpackEntry(
+function decompressEntry(
   from: number,
   end: number,
   flags: number,
@@ -167,7 +173,7 @@ function unpackEntry(
   keepsPacked: boolean,
 ): number {
   const { kind, suffixLength, valueAt, valueLength } = entry;
-  const saved = kind < packedBit ? 0 : savedBytes(packedBuffer, valueAt, valueLength);
+  const saved = kind < packedBit ? 0 : bytesSavedByCompression(packedBuffer, valueAt, valueLength);
   const mayKeep =
     keepsPacked && (kind & usesReferenceBit) === 0 && saved < passThroughRatioMax * valueLength;
   const isCopiedUnchanged = kind < packedBit || mayKeep;

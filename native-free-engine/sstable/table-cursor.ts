@@ -18,10 +18,10 @@ const readAheadBytes = 128 << 10;
  * Block decoders from closed cursors, kept for reuse. Together with the shared buffers in
  * block-body.ts, this pool cuts a 10-entry scan from 20 to 14 µs.
  */
-const spareColumns: BlockColumns[] = [];
-const spareColumnsMax = 256;
+const decoderPool: BlockColumns[] = [];
+const pooledDecodersMax = 256;
 /** Placeholder until a cursor decodes its first block. */
-const noColumns = new BlockColumns();
+const noDecodedBlock = new BlockColumns();
 const noBytes = new Uint8Array(0);
 /** Reused when decompressing a single value. */
 const scratchValue = newLookupResult();
@@ -54,13 +54,13 @@ export class TableCursor implements Cursor {
   readonly #index: KeyIndex;
   readonly #commonPrefixLength: number;
   readonly #allowsSyncRead: () => boolean;
-  #columns = noColumns;
+  #decodedBlock = noDecodedBlock;
   #entryIndex = 0;
   /** Index of the current block within the table, or -1 if no block is loaded. */
   #blockIndex = -1;
   /** Offset of the current block in the buffer, or -1 if the block has no compressed values. */
   #compressedBodyOffset = -1;
-  #bufferedRange: BlockRange | undefined;
+  #readAheadBuffer: BlockRange | undefined;
   #readAheadBlocks = 1;
   /** The seek in progress, saved so that `load` can resume it. */
   #targetBlock = 0;
@@ -99,7 +99,7 @@ export class TableCursor implements Cursor {
   next(): void {
     if (this.state !== atEntry) return;
     const i = this.#entryIndex + 1;
-    if (i < this.#columns.entryCount) {
+    if (i < this.#decodedBlock.entryCount) {
       if (this.#compressedBodyOffset >= 0) this.#decompressCurrentBlock();
       this.#setCurrentEntry(i);
     } else {
@@ -127,7 +127,7 @@ export class TableCursor implements Cursor {
       } else {
         const { first, end } = this.#readAheadRange(block);
         const range = await this.#reader.readRangeAsync(first, end);
-        if (!this.#closed) this.#bufferedRange = range;
+        if (!this.#closed) this.#readAheadBuffer = range;
       }
       this.#readAheadBlocks = Math.min(2 * this.#readAheadBlocks, readAheadBlocksMax);
       this.#moveTo(block, this.#seekTarget);
@@ -138,8 +138,8 @@ export class TableCursor implements Cursor {
     if (this.#closed) return;
     this.#closed = true;
     this.state = atEnd;
-    this.#bufferedRange = undefined;
-    this.#releaseColumns();
+    this.#readAheadBuffer = undefined;
+    this.#releaseDecodedBlock();
     this.#reader.release();
   }
 
@@ -166,7 +166,7 @@ export class TableCursor implements Cursor {
         return;
       }
       const i = this.#findEntryIndex(target);
-      if (i >= 0 && i < this.#columns.entryCount) {
+      if (i >= 0 && i < this.#decodedBlock.entryCount) {
         this.#setCurrentEntry(i);
         if (this.kind >= packedBit) this.#decompressCurrentValue(i);
         return;
@@ -192,7 +192,7 @@ export class TableCursor implements Cursor {
    * this block, or the entry count if the target is after this block.
    */
   #findEntryIndex(target: SeekTarget): number {
-    const columns = this.#columns;
+    const columns = this.#decodedBlock;
     if (target === "first") return 0;
     if (target === "last") return columns.entryCount - 1;
     const order = target === "belowOrEqual" ? 1 : 0;
@@ -211,7 +211,7 @@ export class TableCursor implements Cursor {
   #tryLoadBlock(block: number): boolean {
     if (block === this.#blockIndex) return true;
     const reader = this.#reader;
-    const range = this.#bufferedRange;
+    const range = this.#readAheadBuffer;
     if (range !== undefined && block >= range.first && block < range.end) {
       this.#decode(block, reader.decompressBlock(range, block));
       return true;
@@ -227,7 +227,7 @@ export class TableCursor implements Cursor {
     } else {
       const { first, end } = this.#readAheadRange(block);
       const read = reader.readRange(first, end);
-      this.#bufferedRange = read;
+      this.#readAheadBuffer = read;
       this.#decode(block, reader.decompressBlock(read, block));
     }
     this.#readAheadBlocks = Math.min(2 * this.#readAheadBlocks, readAheadBlocksMax);
@@ -236,8 +236,14 @@ export class TableCursor implements Cursor {
 
   #decode(block: number, body: BlockBody): void {
     this.#blockIndex = -1;
-    if (this.#columns === noColumns) this.#columns = spareColumns.pop() ?? new BlockColumns();
-    const problem = this.#columns.open(body.bytes, body.at, body.end, this.#commonPrefixLength);
+    if (this.#decodedBlock === noDecodedBlock)
+      this.#decodedBlock = decoderPool.pop() ?? new BlockColumns();
+    const problem = this.#decodedBlock.open(
+      body.bytes,
+      body.at,
+      body.end,
+      this.#commonPrefixLength,
+    );
     if (problem !== undefined) throw this.#reader.corruptionError(block, problem);
     this.#blockIndex = block;
     this.#compressedBodyOffset = hasCompressedValues(body.bytes, body.at) ? body.at : -1;
@@ -245,7 +251,7 @@ export class TableCursor implements Cursor {
 
   #decodeFrom(i: number): void {
     const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";
-    const problem = this.#columns.decodeFrom(i, isSeek);
+    const problem = this.#decodedBlock.decodeFrom(i, isSeek);
     if (problem !== undefined) throw this.#corruptionError(problem);
   }
 
@@ -283,12 +289,12 @@ export class TableCursor implements Cursor {
   }
 
   #decompressCurrentBlock(): void {
-    const { bytes } = this.#columns;
+    const { bytes } = this.#decodedBlock;
     const at = this.#compressedBodyOffset;
     const block = this.#blockIndex;
     this.#decode(
       block,
-      this.#reader.decompressValues({ bytes, at, end: this.#columns.end }, block),
+      this.#reader.decompressValues({ bytes, at, end: this.#decodedBlock.end }, block),
     );
   }
 
@@ -298,13 +304,13 @@ export class TableCursor implements Cursor {
       : body;
   }
 
-  #releaseColumns(): void {
-    const columns = this.#columns;
-    if (columns === noColumns) return;
-    this.#columns = noColumns;
+  #releaseDecodedBlock(): void {
+    const columns = this.#decodedBlock;
+    if (columns === noDecodedBlock) return;
+    this.#decodedBlock = noDecodedBlock;
     this.#blockIndex = -1;
     columns.clear();
-    if (columns.isReusable && spareColumns.length < spareColumnsMax) spareColumns.push(columns);
+    if (columns.isReusable && decoderPool.length < pooledDecodersMax) decoderPool.push(columns);
   }
 
   /** Returns the block range to read ahead from `block`, in the direction of iteration. */
@@ -334,7 +340,7 @@ export class TableCursor implements Cursor {
   }
 
   #setCurrentEntry(i: number): void {
-    const columns = this.#columns;
+    const columns = this.#decodedBlock;
     if (i < columns.from || i >= columns.to) this.#decodeFrom(i);
     this.#entryIndex = i;
     this.bytes = columns.bytes;

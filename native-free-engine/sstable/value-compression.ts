@@ -24,7 +24,7 @@ const nibbleMax = 15;
 /** Maximum overhead in bytes of one LZ4-style sequence (literal bytes followed by a match). */
 const sequenceOverheadMax = 10;
 /** To skip incompressible data, the search step grows by 1 after every 32 bytes without a match. */
-const skipShift = 5;
+const log2BytesPerStepIncrease = 5;
 
 /** Location of the dictionary in `rawBuffer`. `isUsed`: the last compressed value refers to it. */
 export interface Dictionary {
@@ -52,7 +52,7 @@ export function indexDictionary({ at, end }: Dictionary): void {
     hashOffsetBase = packableBytesMax;
   }
   for (let i = at; i + matchBytesMin <= end; i++)
-    dictionaryHashTable[hashAt(i)] = hashOffsetBase + i;
+    dictionaryHashTable[hashFourBytesAt(i)] = hashOffsetBase + i;
 }
 
 /**
@@ -75,7 +75,7 @@ export function compressValue(
   let at = from | 0;
   reference.isUsed = false;
   while (at <= last) {
-    const slot = hashAt(at);
+    const slot = hashFourBytesAt(at);
     const referenceMatch = (dictionaryHashTable[slot]! - tableBase) | 0;
     const selfMatch = (valueHashTable[slot]! - tableBase) | 0;
     valueHashTable[slot] = (tableBase + at) | 0;
@@ -94,7 +94,7 @@ export function compressValue(
       }
     }
     if (matchLength < matchBytesMin) {
-      at = (at + 1 + ((at - literalStart) >>> skipShift)) | 0;
+      at = (at + 1 + ((at - literalStart) >>> log2BytesPerStepIncrease)) | 0;
       continue;
     }
     if (next + at - literalStart + sequenceOverheadMax > limit) return to;
@@ -188,7 +188,7 @@ export function copyToRaw(from: number, to: number, length: number): void {
   }
 }
 
-function hashAt(at: number): number {
+function hashFourBytesAt(at: number): number {
   return Math.imul(rawView.getInt32(at, true), 0x9e3779b1) >>> (32 - hashTableBits);
 }
 

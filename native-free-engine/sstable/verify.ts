@@ -48,7 +48,7 @@ class BlockVerifier {
   readonly counts = emptyTableCounts();
   readonly #metadata: TableMetadata;
   readonly #reader: BlockReader;
-  readonly #columns = new BlockColumns();
+  readonly #decodedBlock = new BlockColumns();
   #lastSequence = 0;
 
   constructor(metadata: TableMetadata, reader: BlockReader) {
@@ -57,7 +57,7 @@ class BlockVerifier {
   }
 
   verifyBlock(range: BlockRange, block: number): void {
-    const columns = this.#columns;
+    const columns = this.#decodedBlock;
     const { counts } = this;
     const body = this.#reader.decompressBlock(range, block);
     const problem = columns.decode(body.bytes, body.at, body.end, 0);
@@ -81,14 +81,14 @@ class BlockVerifier {
         );
       }
       if (order > 0) counts.keys++;
-      this.#checkHash(block, key, columns.hashTag(body.at, i));
+      this.#checkHashTagAndFilter(block, key, columns.hashTag(body.at, i));
       this.#countEntry(columns, i, key.length);
       this.lastKey = key;
       this.#lastSequence = sequence;
     }
   }
 
-  #checkHash(block: number, key: Uint8Array, tag: number): void {
+  #checkHashTagAndFilter(block: number, key: Uint8Array, tag: number): void {
     const { filter, hashSeed } = this.#metadata;
     const hash = hash32(key, 0, key.length, hashSeed);
     if (tag !== hash >>> 24)

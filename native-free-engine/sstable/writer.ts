@@ -43,7 +43,7 @@ export class TableWriter {
   readonly #fileNumber: number;
   readonly #format: TableFormat;
   readonly #file: DiskFile;
-  readonly #builder: BlockBuilder;
+  readonly #blockBuilder: BlockBuilder;
   #buffer = new Uint8Array(writeBufferBytes);
   #bufferEnd = 0;
   /** Bytes written to the file, excluding those still in `#buffer`. */
@@ -54,7 +54,7 @@ export class TableWriter {
   readonly #counts = emptyTableCounts();
   /** Whether the current block has values that compaction copied without decompressing. */
   #hasCompressedValues = false;
-  #lastHash = 0;
+  #lastKeyHash = 0;
   #lastSequence = 0;
 
   constructor(options: {
@@ -67,13 +67,13 @@ export class TableWriter {
     this.#path = options.path;
     this.#fileNumber = options.number;
     this.#format = options.format;
-    this.#builder = new BlockBuilder(options.format.blockBytes - trailerBytes);
+    this.#blockBuilder = new BlockBuilder(options.format.blockBytes - trailerBytes);
     this.#file = options.disk.openSync(options.path, "create");
   }
 
   /** Estimated file size if the table were finished now. */
   get estimatedBytes(): number {
-    const data = this.#writtenBytes + this.#bufferEnd + this.#builder.sizeBound;
+    const data = this.#writtenBytes + this.#bufferEnd + this.#blockBuilder.sizeBound;
     return data + metadataBytesPerKey * this.#counts.keys + footerBytes;
   }
 
@@ -102,21 +102,21 @@ export class TableWriter {
     expiry: number,
   ): void {
     assert(keyLength <= keyBytesMax && valueLength <= valueBytesMax, "key or value is too large");
-    const builder = this.#builder;
+    const builder = this.#blockBuilder;
     const counts = this.#counts;
     const shared =
       counts.entries === 0 ? 0 : builder.prefixSharedWithLastKey(key, keyAt, keyLength);
     const order = counts.entries === 0 ? -1 : builder.compareLastKey(key, keyAt, keyLength, shared);
     if (order < 0) {
-      this.#lastHash = hash32(key, keyAt, keyLength, this.#format.hashSeed);
-      this.#addKeyHash(this.#lastHash);
+      this.#lastKeyHash = hash32(key, keyAt, keyLength, this.#format.hashSeed);
+      this.#addKeyHash(this.#lastKeyHash);
       if (!builder.fits(shared, keyLength, valueLength, kind, sequence)) this.#finishBlock();
     } else {
       assert(order === 0, "table keys must ascend");
       assert(sequence < this.#lastSequence, "versions of a key must descend by sequence");
     }
     this.#lastSequence = sequence;
-    const tag = this.#lastHash >>> 24;
+    const tag = this.#lastKeyHash >>> 24;
     builder.add(
       key,
       keyAt,
@@ -152,7 +152,7 @@ export class TableWriter {
       minSequence: sequences.min,
       maxSequence: sequences.max,
       smallest: this.#firstKeys[0]!,
-      largest: this.#builder.lastKey(),
+      largest: this.#blockBuilder.lastKey(),
       ...this.#counts,
     };
     const encoded = encodeMetadata(metadataAt, {
@@ -179,7 +179,7 @@ export class TableWriter {
   }
 
   #finishBlock(): void {
-    const builder = this.#builder;
+    const builder = this.#blockBuilder;
     const bound = builder.sizeBound + trailerBytes;
     if (this.#bufferEnd + bound > this.#buffer.length) this.#flush();
     if (bound > this.#buffer.length) this.#buffer = new Uint8Array(bound);
