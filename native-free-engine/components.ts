@@ -44,6 +44,7 @@ interface EngineEnv extends Env {
 interface SharedState extends EngineEnv {
   readonly identity: DatabaseIdentity;
   readonly recoveryReport: RecoveryResult["report"];
+  /** File numbers and lengths of the WALs that the manifest lists as complete. */
   readonly sealedLogs: RecoveryResult["sealedLogs"];
   readonly budget: EventLoopBudget;
   readonly cache: BlockCache;
@@ -57,10 +58,12 @@ interface SharedState extends EngineEnv {
   /** Open scans, which are closed together with the engine. */
   readonly scans: Set<EngineScan>;
   readonly allocateFileNumber: () => number;
+  /** Returns the next unused file number without allocating it. */
   readonly nextFile: () => number;
 }
 
 interface WritePath {
+  /** Creates and rotates memtables and their WAL files. */
   readonly segments: SegmentManager;
   readonly commit: GroupCommit;
   readonly scheduler: JobScheduler;

@@ -233,6 +233,7 @@ export class LsmEngine implements Engine {
     }
   }
 
+  /** Validates read options. Returns the snapshot's sequence number and time, if one is given. */
   #prepareRead(options: ReadOptions, names = readOptionNames): SnapshotMark | undefined {
     this.#checkOpen();
     if (options === noOptions) return undefined;

@@ -62,6 +62,7 @@ export type Place = FileLocation;
 
 export interface EngineErrorOptions {
   readonly cause?: unknown;
+  /** Whether the failed operation took effect. The default depends on the error code. */
   readonly applied?: Applied;
   readonly place?: FileLocation;
 }

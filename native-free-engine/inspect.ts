@@ -9,6 +9,7 @@ import type { DescribedDamage } from "./repair/inspect-entry.ts";
 import { type DescribedRecords, describeRecords } from "./repair/inspect-records.ts";
 import { type DescribedTable, describeTableFile } from "./repair/inspect-table.ts";
 
+/** A decoded CURRENT file, which names the active manifest. */
 export interface DescribedCurrent {
   readonly kind: "current";
   readonly file: string;

@@ -20,6 +20,7 @@ import {
 
 /** Internal parameters for opening an engine. Tests can override them. */
 export interface OpenContext {
+  /** Memory available to the process. Determines the default block cache size. */
   readonly memoryBytes: number;
   readonly newIdentity: () => DatabaseIdentity;
   readonly tuning?: Partial<EngineTuning>;

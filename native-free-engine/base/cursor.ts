@@ -6,6 +6,7 @@
 /** Entry kinds. Part of the file format. */
 export const kindTombstone = 0;
 export const kindValue = 1;
+/** A value with an expiry time. */
 export const kindExpiring = 2;
 
 /** Cursor states. A `blocked` cursor needs a disk read to finish its seek or step; call `load`. */
@@ -21,6 +22,7 @@ export const blocked = 2;
  * The six bytes start after the common prefix of all keys in the merge.
  */
 export interface CursorEntry {
+  /** `atEnd`, `atEntry` or `blocked`. */
   state: number;
   bytes: Uint8Array;
   prefixAt: number;
@@ -34,6 +36,7 @@ export interface CursorEntry {
   sequence: number;
   /** Expiry time in Unix milliseconds, or 0 for none. */
   expiry: number;
+  /** Six key bytes packed into a number, for fast comparison. */
   head: number;
 }
 

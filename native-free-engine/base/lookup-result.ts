@@ -13,6 +13,7 @@ export interface LookupResult {
   bytes: Uint8Array;
   at: number;
   length: number;
+  /** `kindValue`, `kindExpiring` or `kindTombstone`. */
   kind: number;
   /** Expiry time in Unix milliseconds, or 0 for none. */
   expiry: number;

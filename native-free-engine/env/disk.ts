@@ -26,6 +26,7 @@ export interface DiskFile {
   /** Calls fdatasync, which persists the file's content and size. */
   syncSync(): void;
   sync(): Promise<void>;
+  /** Returns the file size. */
   bytesSync(): number;
   /** Idempotent. Never throws. */
   closeSync(): void;

@@ -104,6 +104,7 @@ class DirectoryLock implements DiskLock {
   readonly #cleanups: (() => unknown)[] = [];
   #socketDirectory: string;
   #ownRecord: LockRecord;
+  /** True if this process also bound the socket name that release 0.1.0 locks on Node 22. */
   #hasUnpaddedAbstractSocket = false;
   #releasePromise: Promise<void> | undefined;
 
@@ -195,6 +196,7 @@ class DirectoryLock implements DiskLock {
     }
   }
 
+  /** Locks the directory on macOS and Windows, using an exclusive open. */
   async #openExclusively(): Promise<void> {
     const { platform } = process;
     if (platform !== "darwin" && platform !== "win32") return;

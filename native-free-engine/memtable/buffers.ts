@@ -6,7 +6,9 @@ import { fileHeaderBytes } from "../wal/record.ts";
 
 export interface MemtableBuffers {
   readonly arena: SharedArrayBuffer;
+  /** Hash table from a key to the offset of its newest version in `arena`. */
   readonly index: Int32Array;
+  /** Offset in `arena` of each distinct key, in insertion order. */
   readonly keys: Int32Array;
 }
 

@@ -35,6 +35,7 @@ const initialBatchKeys = 64;
 
 const noKeys: Int32Array = new Int32Array(0);
 
+/** The memtable's keys in one key range. They are sorted when a scan reaches the range. */
 interface Bucket {
   /** Memtable offset of the key that starts this range. The first bucket has no lower limit. */
   readonly lowerBoundOffset: number;
@@ -42,6 +43,7 @@ interface Bucket {
   unsortedOffsets: number[];
 }
 
+/** A sorted view of a memtable. Keys are grouped into ranges (buckets), each sorted on demand. */
 export class MemtableOrder {
   #arena: Uint8Array;
   #arenaWords: Int32Array;
@@ -52,6 +54,7 @@ export class MemtableOrder {
   #lowerBoundKeyHeads = new Float64Array(0);
   /** Length of the prefix that all keys have in common. */
   #prefixLength = 0;
+  /** Offset of the memtable's oldest entry. The common prefix is read from its key. */
   #firstOperationOffset = 0;
   #keyCount = 0;
   #batchSize = initialBatchKeys;

@@ -45,6 +45,7 @@ export const memtableOverheadBytes = fileHeaderBytes + 4 * recordHeaderBytes;
 export interface MemtableOptions {
   readonly logNumber: number;
   readonly firstSequence: number;
+  /** File number and length of the preceding WAL. */
   readonly previous: { readonly number: number; readonly end: number };
   readonly hashSeed: number;
   /** Maximum size of the buffer that holds the memtable's entries. */
@@ -63,6 +64,7 @@ export class Memtable {
   readonly #hashSeed: number;
   readonly #bytesMax: number;
   #arena: Uint8Array;
+  /** Views of `#arena`: 32-bit words for headers, and a Buffer for encoding strings. */
   #arenaWords: Int32Array;
   #nodeBuffer: Buffer;
   /** Offset of the next operation or record. */
@@ -144,6 +146,7 @@ export class Memtable {
     };
   }
 
+  /** Bytes used, which is also the offset of the next write. */
   get end(): number {
     return this.#endOffset;
   }

@@ -11,6 +11,7 @@ import { assert } from "../base/assert.ts";
 import { compareBytes, sharedPrefixBytes } from "../base/bytes.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 
+/** Low bits of a sort key that hold the entry's position in the unsorted array. */
 const indexBits = 24;
 /** With at least this many keys, sort keys are built only from the bits that vary between keys. */
 const bitSelectionKeysMin = 4096;

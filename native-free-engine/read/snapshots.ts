@@ -40,6 +40,7 @@ export class SnapshotList {
 
 class LiveSnapshot implements Snapshot {
   readonly #openSnapshots: Set<LiveSnapshot>;
+  /** The sequence number and time at which the snapshot reads. */
   readonly mark: SnapshotMark;
 
   constructor(live: Set<LiveSnapshot>, mark: SnapshotMark) {

@@ -14,6 +14,7 @@ export interface ReadView {
 }
 
 export class LsmTree {
+  /** The memtable and WAL file that receive new writes. */
   activeSegment: Segment;
   /** Immutable memtables, with their WAL files, that are waiting to be flushed. Newest first. */
   sealedSegments: readonly Segment[];
@@ -56,6 +57,7 @@ export class LsmTree {
     previous.release();
   }
 
+  /** Total size of the memtables waiting to be flushed. */
   get sealedBytes(): number {
     return this.sealedSegments.reduce((sum, segment) => sum + segment.memtable.end, 0);
   }

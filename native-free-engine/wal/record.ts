@@ -25,6 +25,7 @@ export const manifestMagic = "EVRWTMAN";
 
 export interface FileHeader {
   readonly magic: string;
+  /** The file number, as in the file's name. */
   readonly number: number;
   /** In a WAL, an operation's sequence number is this value plus its offset. In a manifest, 0. */
   readonly firstSequence: number;

@@ -42,6 +42,7 @@ export interface ReplayResult {
   readonly nextSequence: number;
   /** Bytes discarded at the end of the WAL as a torn write. */
   readonly droppedBytes: number;
+  /** Where the discarded bytes start. Undefined if every WAL was replayed in full. */
   readonly stoppedAt: { readonly file: string; readonly offset: number } | undefined;
 }
 
@@ -56,11 +57,14 @@ interface LoadedLog {
 /** Describes the valid prefix of one WAL file. */
 interface ParsedLog {
   readonly firstSequence: number;
+  /** File number and length of the preceding WAL, according to this WAL's header. */
   readonly previousNumber: number;
   readonly previousEnd: number;
+  /** Offset after the last valid record. */
   readonly end: number;
   readonly records: number;
   readonly operations: number;
+  /** True if the WAL has a seal record, which marks the file as complete. */
   readonly sealed: boolean;
   /** Why parsing stopped early, or undefined if the whole file was valid. */
   readonly problem: string | undefined;
@@ -76,6 +80,7 @@ export function replayLogs(options: {
   readonly numbers: readonly number[];
   /** Number of the oldest WAL that has not been flushed. */
   readonly oldestNeeded: number;
+  /** The WALs that the manifest lists as complete. */
   readonly sealed: readonly SealedLog[];
   readonly nextSequence: number;
 }): ReplayResult {

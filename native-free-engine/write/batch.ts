@@ -10,6 +10,7 @@ import { EngineError } from "../errors.ts";
 import { operationBytes } from "../wal/operation.ts";
 
 export interface WriteEntry {
+  /** `kindValue`, `kindExpiring` or `kindTombstone`. */
   readonly kind: number;
   readonly key: BytesInput;
   readonly value: BytesInput;

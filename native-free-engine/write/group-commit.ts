@@ -37,6 +37,7 @@ const delayMsMax = 100;
 
 /** The engine operations that group commit depends on. */
 export interface GroupCommitHost extends WalSyncerHost {
+  /** Returns the memtable and WAL file that receive new writes. */
   activeSegment(): Segment;
   /** Starts a new memtable and WAL with space for `bytes`. Returns false if writes must stall. */
   rotate(bytes: number): boolean;
@@ -273,6 +274,7 @@ export class GroupCommit {
     return deferred.promise;
   }
 
+  /** Ensures that `bytes` fit in the memtable and that its WAL exists. False means stall. */
   #makeRoom(bytes: number): boolean {
     return (
       this.#ensureCapacity(bytes) && (this.#host.activeSegment().log.exists || this.#createLog())
@@ -306,6 +308,7 @@ export class GroupCommit {
     return this.#host.rotate(bytes) && this.#host.activeSegment().memtable.ensureCapacity(bytes);
   }
 
+  /** Returns the WAL record being built, starting one if needed, and schedules its commit. */
   #openGroup(): WriteGroup {
     if (this.#currentGroup === undefined) {
       const segment = this.#host.activeSegment();

@@ -28,9 +28,11 @@ export interface SegmentManagerDeps {
   readonly onWritten: () => void;
   /** Called once, ahead of the first flush, so that a worker thread can start early. */
   readonly prepareFlush: () => void;
+  /** Called after the active memtable becomes immutable and is queued for flushing. */
   readonly onSealed: () => void;
 }
 
+/** Rotates the memtable and its WAL file (together a segment), and frees both after a flush. */
 export class SegmentManager implements GroupCommitHost {
   readonly #deps: SegmentManagerDeps;
   #durableSequence: number;
@@ -89,6 +91,7 @@ export class SegmentManager implements GroupCommitHost {
     this.#deps.descriptorCache.shrink();
   }
 
+  /** Makes the operations below `sequence` visible to reads. */
   publish(sequence: number): void {
     const { tree, settings, prepareFlush, onWritten } = this.#deps;
     tree.sequence = sequence;
