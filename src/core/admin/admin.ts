@@ -65,14 +65,17 @@ const auditedCommands: ReadonlySet<string> = new Set([
 ]);
 const auditCharactersMax = 500;
 const broadcastTimeoutMs = 1_000;
-/** Fraction of a proposal's timeout that is reserved for diagnosing a missing voter quorum. */
+/** Fraction of a ring change's timeout that is reserved for finding out why a quorum failed. */
 const diagnosisTimeFraction = 0.2;
 
 export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | "force"> {
   /** The node's default read quorum `r` and write quorum `w`. */
   readonly r: number;
   readonly w: number;
-  /** Exempts this node from vote recovery in the generation that `ring force` will create. */
+  /**
+   * Records the ring generation that `ring force` is about to create. This node may vote in that
+   * generation even if it lost its earlier Paxos votes.
+   */
   expectForcedGeneration(generation: number): void;
   gcReport(): GcReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;

@@ -25,13 +25,13 @@ import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { StateReport } from "./report.ts";
 
 export interface ForceDeps extends NodeContext {
-  /** Collects a state report from every live node. Fails if too many surveys are running. */
+  /** Collects a state report from every live node. Fails if too many admin queries are running. */
   collectReports(
     timeoutMs: Millis,
     onError: (why: Failed) => void,
     done: (reports: Reports) => void,
   ): void;
-  /** Announces the next generation to every live node. */
+  /** Tells every live node the ring generation number that `ring force` is about to create. */
   announceGeneration(generation: number, done: () => void): void;
   force(lost: readonly NodeId[], done: RingCallback): void;
 }
@@ -60,7 +60,7 @@ export function forceRing(
     }
     deps.announceGeneration(state.generation + 1, () => {
       if (deps.ring().state.epoch === state.epoch) deps.force(lost, done);
-      else done(failed("NOT_READY", "the ring changed during the command; check it and try again"));
+      else done(failed("NOT_READY", 'the ring changed; run "kvctl status" and try again'));
     });
   });
 }
@@ -104,8 +104,8 @@ function checkPreconditions(cluster: ClusterView, lost: readonly NodeId[]): Fail
 }
 
 /**
- * True if a majority of voters can vote now. Also true if all voters are live and at most one is in
- * vote recovery, because that recovery can complete.
+ * True if a majority of voters can vote now. Also true if all voters are live and at most one has
+ * lost its Paxos votes, because that node can recover its votes from the others.
  */
 function hasVoterQuorum(cluster: ClusterView): boolean {
   const voters = votersOf(cluster.state);

@@ -78,7 +78,8 @@ function join(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequ
   const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
   const { protocol } = args;
   const change: RingChange = (state) => {
-    // Check the protocol inside the proposal, because the cluster may upgrade during the join.
+    // Check the joining node's protocol version on every consensus attempt, because the cluster's
+    // version may rise during the join.
     const mismatch = protocolMismatch(state, typeof protocol === "number" ? protocol : 1);
     if (mismatch !== undefined) return failed("PROTOCOL_UNSUPPORTED", mismatch);
     const sameAddress = state.members.filter(

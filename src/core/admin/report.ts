@@ -1,6 +1,6 @@
 /**
- * Builds a node's JSON replies to surveys. Reports come from current local state, because gossip
- * may be stale.
+ * Builds a node's JSON replies to cluster-wide admin queries. Reports come from current local
+ * state, because gossip may be stale.
  */
 
 import { type Hash, type Millis, type NodeId, type Partition, wordToHex } from "../base/ids.ts";
@@ -25,7 +25,7 @@ export interface StateReport {
   readonly version?: string;
   readonly protocol?: number;
   readonly epoch: number;
-  /** True while the node is in vote recovery and cannot vote. */
+  /** True if the node lost its Paxos votes and cannot vote until it recovers them from peers. */
   readonly hasForgottenVotes: boolean;
   readonly hints: readonly { readonly target: NodeId; readonly keys: number }[];
   /** Number of replicas that the node is rebuilding because their data is incomplete. */
@@ -43,7 +43,7 @@ export interface StateReport {
 }
 
 export interface VersionsReport {
-  /** The state of the node's replica of the key's partition. */
+  /** Whether the node's replica of the key is current, catching up on hints, or rebuilding. */
   readonly standing: ReplicaStatus;
   readonly versions: DescribedVersions;
 }
@@ -54,7 +54,7 @@ export interface TransfersReport {
 
 export interface ReportDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
-  /** True while this node is in vote recovery. */
+  /** True while this node must not vote because it may have lost its saved Paxos votes. */
   hasForgottenVotes(): boolean;
   transfers(): readonly TransferReport[];
 }
@@ -131,7 +131,7 @@ export function estimateRebalanceTime(
   if (estimates.includes(null)) return null;
   const leftMs = Math.max(0, ...estimates.map(Number));
   if (ring.moves.length === 0) return leftMs;
-  // The nodes have not started their transfers yet.
+  // Moves remain, but no node has started a transfer yet, so there is no estimate.
   if (leftMs === 0) return null;
   return Math.round((leftMs * ring.moves.length) / selectActiveMoves(ring).length);
 }

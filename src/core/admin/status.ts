@@ -56,8 +56,8 @@ export interface Status {
   /** Number of replicas in the cluster that are rebuilding. */
   readonly rebuilding: number;
   /**
-   * True if every member answered and `differing` is empty. A request can limit the comparison to
-   * the `differing` list of an earlier result. Other partitions are then not checked again.
+   * True if every member answered and the replicas' Merkle roots match. If the request included an
+   * earlier status result, only the partitions that differed in that result are compared.
    */
   readonly rootsAgree: boolean;
   /** Partitions for which a replica reported a different Merkle root, or no root. */

@@ -105,7 +105,7 @@ interface EpochWaiter {
   readonly reply: (answer: { readonly epoch: number }) => void;
 }
 
-/** Delays replies to `epoch` surveys until this node has installed the requested epoch. */
+/** Delays each reply until this node has installed the ring epoch that the sender asked for. */
 export class EpochWaiters {
   readonly #ring: () => RingView;
   #waiters: EpochWaiter[] = [];

@@ -119,7 +119,7 @@ export class ExchangeChannel {
     this.#timer = { at: now + ms, then };
   }
 
-  /** Throttles the exchange: pauses in proportion to the time that the last page took. */
+  /** Throttles the exchange: pauses in proportion to the time spent on the last page of keys. */
   endPage(now: Millis, then: (now: Millis) => void): void {
     const pause = (now - this.#pageStartedAt) * (1 / this.#deps.share() - 1);
     this.#pageStartedAt = now;

@@ -67,7 +67,7 @@ interface RunningExchange extends QueuedExchange {
 interface ExchangeOptions {
   /** Sync every differing Merkle leaf, including leaves that are still changing. */
   readonly isExhaustive: boolean;
-  /** The exchange is part of a rebuild, and is throttled by `rebuildShareMax`. */
+  /** True if the exchange fills an incomplete local replica. `rebuildShareMax` throttles it. */
   readonly isRebuild?: boolean;
   /** This node is a former owner, so it sends keys and pulls none. */
   readonly isPushOnly?: boolean;
@@ -92,7 +92,7 @@ export class Exchanges {
   readonly #syncingByPeer = new Map<NodeId, RunningExchange>();
   readonly #queuedExchanges: QueuedExchange[] = [];
   readonly #backoffUntil = new Map<string, Millis>();
-  /** Counter for request IDs. An ID's lowest bit identifies the sender (`#requestIdParity`). */
+  /** Counter from which request IDs are derived. */
   #requestCounter: number;
   #nextStartAt: Millis = 0;
 
@@ -144,7 +144,7 @@ export class Exchanges {
     if (pairs.length === 0) done(counts);
   }
 
-  /** Pushes a formerly held partition to the peer. Sends only the keys that differ. */
+  /** Sends the peer the differing keys of a partition that this node no longer owns. */
   handOver(pair: ExchangePair, done: (succeeded: boolean) => void): void {
     const ended = (end?: ExchangeResult): void => done(end !== undefined && end.kind !== "failed");
     const options = { isExhaustive: true, isPushOnly: true, done: ended };

@@ -23,7 +23,10 @@ const keysPerListingTarget = 1_024;
 /** Keys per pull or push. A batch is merged in one event-loop turn, at 10 to 15 µs per key. */
 const keysPerBatchInitial = 64;
 const keysPerBatchMax = 128;
-/** Merkle leaves to list in the first request. Later requests adapt to the keys found per leaf. */
+/**
+ * Number of Merkle leaves to fetch key digests for in the first request. Later requests are sized
+ * to return about `keysPerListingTarget` digests.
+ */
 const leavesPerListingInitial = 8;
 const leavesPerListingMax = 256;
 

@@ -19,7 +19,7 @@ const pendingStoreOpsMax = 64;
 const tokensPerPullMax = 1 << 12;
 
 export interface ResponderDeps extends NodeContext {
-  /** Called when the peer is in a different tombstone GC round, which prevents the exchange. */
+  /** Called if the peer has a different tombstone GC watermark, so the trees cannot be compared. */
   onRoundMismatch(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
 

@@ -48,8 +48,8 @@ export class ExchangeSchedule {
 }
 
 /**
- * Cycles through the partitions at a given rate. The caller picks peers only when a partition is
- * due. Precomputing all pairs would take several milliseconds at every ring change.
+ * Cycles through the partitions at a given rate. It returns partitions without their peers, because
+ * listing every (partition, peer) pair would take several milliseconds at each ring change.
  */
 class RoundRobin {
   #cursor = 0;

@@ -15,7 +15,7 @@ import { differingIndexes, KeySync, type KeySyncDeps } from "./key-sync.ts";
 import { fanOut } from "./merkle.ts";
 
 export interface TreeComparisonDeps extends ExchangeChannelDeps, KeySyncDeps {
-  /** Syncs every differing leaf without a recheck. Set for all but periodic exchanges. */
+  /** If true, syncs every differing Merkle leaf without waiting for in-flight writes to arrive. */
   readonly isExhaustive: boolean;
   readonly random: Random;
   readonly recheckMs: Millis;

@@ -37,7 +37,7 @@ export interface EpochDeps extends NodeContext {
 
 type VoteRequest = Extract<EpochMessage, { kind: "prepare" | "accept" }>;
 
-/** Minimum interval before sending the ring to the same peer again. Also limits ring requests. */
+/** Minimum interval between sending the ring to the same peer, or between requesting its ring. */
 const resendIntervalMs = 200;
 
 export class Epochs {
@@ -82,7 +82,10 @@ export class Epochs {
     return !this.#recovery.isDone;
   }
 
-  /** Exempts this node from vote recovery in the generation that `ring force` will create. */
+  /**
+   * Records the ring generation that `ring force` is about to create. This node may vote in that
+   * generation even if it lost its earlier Paxos votes.
+   */
   expectForcedGeneration(generation: number): void {
     this.#recovery.expectGeneration(generation);
   }

@@ -118,7 +118,10 @@ export class Proposer {
     this.#backOff(now);
   }
 
-  /** Abandons the current ballot, because this node's vote on it may contradict a lost vote. */
+  /**
+   * Called when this node finds that it lost its saved Paxos votes. Abandons the current ballot,
+   * because the node's vote on that ballot may contradict a lost vote.
+   */
   onVotesLost(): void {
     if (this.#attempt?.phase !== "deciding") this.#attempt = undefined;
   }

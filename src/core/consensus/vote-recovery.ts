@@ -36,7 +36,7 @@ export const allVotesLostRecord = Uint8Array.of(recordVersion, unknownEpoch);
 /** Sentinel epoch that means "no votes lost". No node ever votes on epoch 1. */
 const noVotesLost = 1;
 const resendIntervalMs = 1_000;
-/** Upper bound of the random ballot round. Randomness avoids reusing a forgotten ballot. */
+/** Upper bound of the ballot number, which is random to avoid reusing one from the lost votes. */
 const ballotRoundMax = 1 << 30;
 
 export class VoteRecovery {

@@ -21,7 +21,7 @@ export const gossipDefaults = {
   heartbeatsMax: 128,
   /** Number of peers that are asked whether they can reach a suspect. */
   indirectProbes: 2,
-  /** A longer gap between ticks means that this node stalled, so peers' timeouts restart. */
+  /** A gap between ticks above this value means a local stall. All suspicion timeouts restart. */
   stallMs: 500,
 } as const;
 
@@ -32,7 +32,7 @@ export interface GossipDeps extends NodeContext {
   readonly liveness: Liveness;
   /** Returns the number of hints and of rebuilding replicas, to publish in the heartbeat. */
   report(): { readonly hints: number; readonly rebuilding: number };
-  /** Returns the highest heartbeat counter that this node may publish; 0 means none yet. */
+  /** Returns the highest heartbeat counter that this node may gossip; 0 forbids any heartbeat. */
   heartbeatMax(): number;
   /** Called when a member's new heartbeat arrives, either directly or through another node. */
   onHeartbeat(heartbeat: Heartbeat, now: Millis): void;
@@ -89,7 +89,7 @@ export class Gossip {
         this.#onPong(from, message.sequence, now);
         return;
       case "ping-for":
-        // Reply from local liveness state instead of sending another probe.
+        // The sender asks whether `target` is reachable. Answer without probing `target` again.
         if (message.target === self || this.#deps.liveness.isLive(message.target)) {
           effects.send(from, { ...message, kind: "pong-for" });
         }

@@ -9,7 +9,7 @@ import type { Heartbeat } from "../messages.ts";
 
 /** A changed heartbeat has priority for log2(cluster size) gossip rounds plus this many. */
 const extraPriorityRounds = 4;
-/** Limit on superseded incarnations remembered per node. */
+/** Limit on the start times of earlier process runs that are remembered per node. */
 const supersededStartTimesMax = 8;
 
 export class Heartbeats {
@@ -78,9 +78,9 @@ export class Heartbeats {
   }
 
   /**
-   * Returns the heartbeats that the peer lacks. `theirs` is the list that the peer sent. A full
-   * list may have been truncated, so the reply then adds unlisted nodes only if they changed
-   * recently.
+   * Returns the heartbeats that are missing or older in `theirs`, the list that the peer sent. If
+   * that list is at the size limit, the peer may know more nodes than it listed. The reply then
+   * includes an unlisted node only if that node's status changed recently.
    */
   selectForReply(theirs: readonly Heartbeat[], own: Heartbeat | undefined): readonly Heartbeat[] {
     const received = new Map(theirs.map((heartbeat) => [heartbeat.node, heartbeat]));
@@ -125,7 +125,10 @@ function isNewer(a: Heartbeat, b: Heartbeat): boolean {
   return a.started !== b.started ? a.started > b.started : a.heartbeat > b.heartbeat;
 }
 
-/** Compares heartbeats, ignoring the counter and treating all non-zero counts as equal. */
+/**
+ * Compares heartbeats except for their counters. For `hints` and `rebuilding`, only the difference
+ * between zero and non-zero matters.
+ */
 function hasSameStatus(a: Heartbeat, b: Heartbeat): boolean {
   return (
     a.started === b.started &&

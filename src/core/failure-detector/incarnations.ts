@@ -32,7 +32,7 @@ const tuning = {
   heartbeatReservation: 120,
   /** Retry interval for unanswered queries and failed writes. */
   retryMs: 250,
-  /** Interval between saves of peers' heartbeats. A new incarnation is saved on the next tick. */
+  /** Interval between saves of peers' heartbeats. A peer's restart is saved on the next tick. */
   saveMs: 60_000,
 } as const;
 
@@ -56,7 +56,7 @@ export class Incarnations {
   #peerIncarnations: Map<NodeId, readonly Incarnation[]> | undefined;
   #heartbeatCeiling = 0;
   readonly #answeredPeers = new Set<NodeId>();
-  /** This node's incarnations that only peers remember. Cleared after the rebuild. */
+  /** Past runs of this node that peers saw but its disk does not record, proving a rollback. */
   #lostIncarnations: readonly Incarnation[] = [];
   #isRollbackDetected = false;
   #isSavingOwnRecord = false;
@@ -92,7 +92,10 @@ export class Incarnations {
     return this.#heartbeatCeiling;
   }
 
-  /** True once a majority of `voters`, counting this node, has answered the rollback check. */
+  /**
+   * True once a majority of `voters`, counting this node, has reported whether this node's data
+   * directory was rolled back to an older copy.
+   */
   isCheckedByMajority(voters: readonly NodeId[]): boolean {
     const { self } = this.#deps;
     const answered = voters.filter((node) => node === self || this.#answeredPeers.has(node));
@@ -137,8 +140,9 @@ export class Incarnations {
   }
 
   /**
-   * Answers a peer's rollback check. The reply lists the peer's past incarnations that are missing
-   * from its own record. This node then stops tracking the other past incarnations of that peer.
+   * Answers a restarted peer that asks whether its data directory was rolled back. The reply lists
+   * the peer's past runs that were seen locally but are missing from the peer's own list. Past runs
+   * that the peer did list no longer need to be tracked.
    */
   #onQuery(from: NodeId, { started, lives: incarnations }: MessageOf<"lives-ask">): void {
     if (this.#peerIncarnations === undefined) return;
@@ -177,7 +181,7 @@ export class Incarnations {
     this.#deps.onRollback(now);
   }
 
-  /** Adds the lost incarnations to the local record once the rebuild is complete. */
+  /** Adds the past runs that a rollback erased to this node's record, once its data is rebuilt. */
   #recordLostIncarnations(): void {
     for (const incarnation of this.#lostIncarnations) {
       this.#ownIncarnations = withIncarnation(

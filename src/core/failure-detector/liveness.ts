@@ -18,7 +18,10 @@ const tuning = {
    */
   silenceMs: 3_000,
   latencyFactor: 4,
-  /** Maximum idle time before a request that counts towards the peer's suspicion timeout. */
+  /**
+   * A peer's suspicion timeout starts at its last message, but at most this long before the first
+   * unanswered request.
+   */
   priorSilenceMs: 1_000,
   /** Replaces `priorSilenceMs` if other nodes already suspect the peer. */
   reportedSilenceMs: 2_000,

@@ -30,7 +30,7 @@ export class CatchUp {
     this.#peersWithNoHints.add(from);
   }
 
-  /** Returns true once, on the call that ends the catch-up. */
+  /** Returns true once, when all hints have arrived or the wait for them has timed out. */
   tryFinish(now: Millis): boolean {
     if (this.isDone) return false;
     this.isDone = now - this.#startedAt >= this.#timeoutMs();

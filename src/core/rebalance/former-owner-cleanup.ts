@@ -112,7 +112,7 @@ export class FormerOwnerCleanup {
       replica.isHandingOver = false;
       replica.isHandedOver ||= isHandedOver;
       this.#activeHandoverCount -= 1;
-      // After a failure, leave the next handover to the periodic check.
+      // Start the next queued handover only after a success. After a failure, `tick` starts it.
       if (isHandedOver) this.#startHandovers();
     };
     this.#deps.effects.store(rootQuery(partition), (outcome) => {

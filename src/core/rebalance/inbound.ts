@@ -53,7 +53,10 @@ interface ChunkRequest {
   readonly bufferedChunks: Map<number, Chunk>;
 }
 
-/** With fewer empty Merkle leaves than this, anti-entropy is cheaper than streaming. */
+/**
+ * Minimum number of empty local Merkle leaves for a bulk transfer. With fewer, the replica already
+ * has most of its data, and anti-entropy is cheaper.
+ */
 const emptyLeavesMin = leavesPerTree / 4;
 const attemptsMax = 3;
 /** Limit on the pause after a chunk, so that the source does not time out the transfer. */
@@ -86,7 +89,7 @@ export class InboundTransfer {
     this.partition = deps.partition;
   }
 
-  /** Checks whether the partition must be streamed. The check fetches no keys. */
+  /** Uses the Merkle tree to check whether the partition needs a bulk transfer. Fetches no keys. */
   probe(source: NodeId): void {
     this.source = source;
     this.#timeoutCount = 0;

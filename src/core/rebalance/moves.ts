@@ -122,7 +122,7 @@ export class MoveCoordinator {
     this.#proposeChange(now, (current) => redirectMoves(current, down));
   }
 
-  /** Rebalances the ring when a node in `#bypassedNodes` is live again and no moves remain. */
+  /** Rebalances the ring once no moves remain and a node that was skipped while down is back. */
   #replanForReturnedNodes(now: Millis): void {
     const { state } = this.#deps.ring();
     if (this.#isProposing || state.moves.length > 0) return;

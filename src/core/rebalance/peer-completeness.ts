@@ -20,7 +20,7 @@ const reportTtlMs = 3_000;
 
 export class PeerCompleteness {
   readonly #deps: PeerCompletenessDeps;
-  /** When each node last reported each partition as complete. */
+  /** Per peer and partition, when the peer last reported that its replica has all the data. */
   readonly #reportedAt = new Map<NodeId, Map<Partition, Millis>>();
   #lastRingState: RingState | undefined;
 

@@ -27,7 +27,10 @@ export class Rebalancer {
   readonly completeness: PeerCompleteness;
   readonly formerOwnerCleanup: FormerOwnerCleanup;
   readonly #moves: MoveCoordinator;
-  /** The replica state that anti-entropy sees. It omits rebuilds that have yet to be streamed. */
+  /**
+   * Tells anti-entropy which incomplete replicas to repair. A replica is listed only after its bulk
+   * transfer from another owner has finished or was skipped.
+   */
   readonly rebuildView: RebuildView;
 
   constructor({ propose, handOver, hasNoHints, replicaState, ...context }: RebalancerDeps) {

@@ -29,8 +29,8 @@ import { groupByNode } from "./peer-completeness.ts";
 import { decodeReplicaState, encodeReplicaState } from "./replica-state-record.ts";
 
 /**
- * After a ring change, a rebuild ignores exchanges that start within this delay. During the delay,
- * coordinators may still use the old ring and not send writes to the new owner.
+ * Time allowed for a new ring to reach all coordinators. Until then a new owner may miss writes, so
+ * an anti-entropy exchange that starts earlier does not count towards rebuilding its replica.
  */
 const ringPropagationDelayMs = 1_000;
 
@@ -46,7 +46,7 @@ export interface MembersView extends CompletenessView {
 interface RebuildProgress {
   /** The rebuild ignores exchanges that started before this time. */
   readonly since: Millis;
-  /** The epoch that peers must reach before syncing, so that their writes include this node. */
+  /** Sync only with peers at this ring epoch or later, which send new writes to the local node. */
   readonly epoch: number;
   readonly syncedPeers: Set<NodeId>;
   /** When each peer was first known to have a complete replica. */
@@ -113,7 +113,7 @@ export class ReplicaState implements ReplicaStateView {
     return isAligned ? this.#rebuilds.size : Math.max(1, this.#rebuilds.size);
   }
 
-  /** Yields each rebuild with the peers that it must still sync with. Prefers local peers. */
+  /** Yields each incomplete replica and the peers left to sync with, local data centre first. */
   *pendingRebuilds(): IterableIterator<PendingRebuild> {
     for (const [partition, progress] of this.#rebuilds) {
       const missing = (): readonly NodeId[] => this.#peersToSync(partition, progress);
@@ -201,15 +201,16 @@ export class ReplicaState implements ReplicaStateView {
     const record = decodeReplicaState(bytes, partitions);
     this.#completeFlags = record?.complete ?? new Uint8Array(partitions);
     for (const partition of this.#partitionsLostBeforeLoad) this.#completeFlags[partition] = 0;
-    // Delay rebuilds at startup too, because peers may not yet know that this node has joined.
+    // Apply the ring propagation delay at startup too: peers may not yet know that this node
+    // joined.
     this.#syncWithRing(record?.epoch ?? state.epoch, now + ringPropagationDelayMs);
     this.#checkCatchUp(now);
     this.#save(now);
   }
 
   /**
-   * Updates the replica states from `epoch` to the installed ring. New rebuilds count only the
-   * exchanges that start at or after `since`.
+   * Updates the replica states after the ring has advanced from `epoch`. A newly gained replica
+   * must be rebuilt by anti-entropy exchanges that start at or after `since`.
    */
   #syncWithRing(epoch: number, since: Millis): void {
     const ring = this.#deps.ring();
@@ -218,7 +219,8 @@ export class ReplicaState implements ReplicaStateView {
     const before = this.#lastRingState;
     this.#lastRingState = ring.state;
     this.#isDirty = true;
-    // Count the epochs since the last update, excluding the jump that `ring force` adds.
+    // Count the ring changes since `epoch`. The modulo removes the `epochsPerGeneration` that `ring
+    // force` adds to the epoch number.
     const epochGap = (ring.state.epoch - epoch) % epochsPerGeneration;
     const held = new Set(ring.heldPartitions());
     for (let partition = 0; partition < ring.partitions; partition++) {

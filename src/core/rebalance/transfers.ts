@@ -82,7 +82,8 @@ export class Transfers {
   readonly #outbound: OutboundTransfers;
   readonly #tasks = new Map<Partition, TransferTask>();
   /**
-   * A finished stream counts towards `inboundMax` until its cooldown ends at one of these times.
+   * End times of the throttling pauses that follow finished streams. Each stream counts towards the
+   * `inboundMax` concurrency limit until its pause ends.
    */
   #cooldownEndTimes: Millis[] = [];
   readonly #backoffUntil = new Map<NodeId, Millis>();
@@ -117,7 +118,7 @@ export class Transfers {
     this.#startTransfers(now);
   }
 
-  /** Yields the rebuilds that have finished streaming and are ready for anti-entropy. */
+  /** Yields the incomplete replicas that are past the bulk transfer and ready for anti-entropy. */
   *streamedRebuilds(): IterableIterator<PendingRebuild> {
     for (const rebuild of this.#deps.replicaState.pendingRebuilds()) {
       if (rebuild.since > this.#now) continue;

@@ -17,7 +17,7 @@ export interface PlacementProblem {
   readonly racks: readonly number[];
   /** For each rack, the maximum number of replicas of a single partition. */
   readonly rackMax: readonly number[];
-  /** The current owners of each partition. `pending` lists the targets of planned moves. */
+  /** The current owners of each partition. */
   readonly present: readonly (readonly number[])[];
   readonly pending: readonly (readonly number[])[];
 }
@@ -88,8 +88,8 @@ class PlacementSolver {
   }
 
   /**
-   * Assigns replicas to their current owners. A node that exceeds its share then releases replicas,
-   * starting with the partitions that have the fewest unplaced replicas.
+   * Assigns replicas to their current owners. A node above its target replica count then gives up
+   * the excess, starting with the partitions that have the fewest unplaced replicas.
    */
   keepCurrentReplicas(): void {
     const { partitions, present } = this.#problem;
@@ -153,7 +153,10 @@ class PlacementSolver {
     return best;
   }
 
-  /** Compares two nodes for partition `p`. Prefers the emptier rack, then the larger deficit. */
+  /**
+   * True if `node` is a better owner of partition `p` than `other`. Prefers the rack with fewer
+   * replicas of `p`, then the node that is further below its target replica count.
+   */
   #isBetterNode(p: number, node: number, other: number): boolean {
     const rackLoad =
       this.#replicasInRack[this.#rackIndex(p, node)]! -

@@ -99,8 +99,8 @@ function orderOwners(row: number[], present: number[], partition: number): numbe
 const tolerance = 1e-6;
 
 /**
- * Rounds the fair shares to integers by the largest remainder method. `held` lists each member's
- * current replica count. A tie favours the member that already holds more, to avoid moving data.
+ * Rounds each member's ideal replica count (`fair`) by the largest remainder method. A tie favours
+ * the member that currently has more replicas (`held`), to avoid moving data.
  */
 function roundShares(fair: number[], held: number[], partitions: number, replicas: number) {
   const shares = fair.map((share) => Math.floor(share + tolerance));

@@ -13,7 +13,7 @@ export function balancePrimaries(rows: NodeId[][]): void {
   for (const node of balancer.nodes) balancer.balance(node, "gain");
 }
 
-/** `shed`: the node is the primary of too many partitions. `gain`: of too few. */
+/** Whether a node must become the primary of fewer partitions (`shed`) or of more (`gain`). */
 type Direction = "shed" | "gain";
 
 interface PrimaryCountBounds {
@@ -45,9 +45,9 @@ class PrimaryBalancer {
   }
 
   /**
-   * Brings the number of partitions for which the node is primary within its bounds. Tries direct
-   * swaps with another owner first, then chains of swaps. One pass finds all direct swaps, because
-   * other nodes only move towards their own bounds.
+   * Brings the number of partitions for which the node is primary between its minimum and maximum.
+   * First swaps the primary role directly with other owners, then uses chains of swaps. One pass of
+   * direct swaps is enough, because an owner that has reached its own limit stays at that limit.
    */
   balance(node: NodeId, direction: Direction): void {
     for (let index = 0; index < this.#ownerLists.length; index++) {

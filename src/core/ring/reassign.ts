@@ -32,7 +32,10 @@ export function replicaRestoringMoves({ owners, members, n, moves }: RingState):
   });
 }
 
-/** Returns a function that lists a move's new owners. The list is empty if no owner is leaving. */
+/**
+ * Returns a function that lists the nodes that take over a partition from a leaving owner in a
+ * given move. The list is empty if none of the partition's owners is leaving.
+ */
 export function leaveTargetsFor({ members, owners }: RingState): (move: Move) => readonly NodeId[] {
   const leaving = members.filter((one) => one.state === "leaving").map(({ id }) => id);
   return ({ partition, to }) => {

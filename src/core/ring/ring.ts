@@ -15,7 +15,7 @@ const noGroups: readonly (readonly NodeId[])[] = [];
 interface FallbackCandidates {
   readonly staying: readonly NodeId[];
   readonly leaving: ReadonlySet<NodeId>;
-  /** Each partition's first eligible owner, or undefined if that node is leaving. */
+  /** Per partition, the first owner that may serve as a fallback; undefined if it is leaving. */
   readonly primaries: readonly (NodeId | undefined)[];
   readonly distinctPrimaries: ReadonlySet<NodeId>;
 }

@@ -23,10 +23,7 @@ export interface GcTuning extends GcRoundTuning {
   readonly surveyMs: Millis;
   /** Maximum expected clock skew. GC keeps an expired value for at least this long. */
   readonly skewMs: Millis;
-  /**
-   * Limit on GC rounds that are checking or syncing replicas. `attemptsMax` limits all concurrent
-   * rounds, including those that are still waiting for client retries to end.
-   */
+  /** Limit on concurrent GC rounds that have started their hint check and anti-entropy work. */
   readonly busyMax: number;
   readonly attemptsMax: number;
 }
@@ -36,7 +33,7 @@ export const gcDefaults: GcTuning = {
   retryMs: 30_000,
   surveyMs: 1_000,
   skewMs: 60_000,
-  // Twice the longest request deadline, so that no retry can still be in flight.
+  // Wait twice the longest request deadline before GC, so that no client retry is in flight.
   restMs: 120_000,
   answerMs: 10_000,
   looseAgainMs: 2_000,
@@ -74,9 +71,9 @@ export class TombstoneGc {
   readonly #watermarks: WatermarkSync;
   readonly #runningRounds = new Map<Partition, GcRound>();
   /**
-   * Per partition, the GC round that last requested this node's actor counters. The node confirms
-   * only that round. The map is deliberately not persisted: after a restart, the data directory may
-   * be an older copy without the data that the round synced.
+   * Per partition, the last GC round that this node joined, which is the only round it may confirm.
+   * The map is deliberately not persisted: after a restart, the data directory may be an older copy
+   * without the data that the round synced.
    */
   readonly #lastCounterRequests = new Map<
     Partition,
@@ -148,7 +145,7 @@ export class TombstoneGc {
     let [reapable, tombstones] = [0, 0];
     const held = new Set(this.#deps.ring().heldPartitions());
     for (const state of this.#partitionStates) {
-      // Former replicas are dropped whole and need no GC round.
+      // Skip partitions that this node no longer owns: all their data will be deleted anyway.
       if (!held.has(state.partition)) continue;
       reapable += state.reapable;
       tombstones += state.tombstones;
@@ -198,7 +195,9 @@ export class TombstoneGc {
     return false;
   }
 
-  /** True if this node is the lowest-ID owner of a stable partition and all members are live. */
+  /**
+   * True if this node is the lowest-ID owner, `#isPartitionStable` holds and all members are up.
+   */
   #canLeadRound(partition: Partition): boolean {
     const { self, liveness } = this.#deps;
     const ring = this.#deps.ring();

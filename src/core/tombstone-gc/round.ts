@@ -2,13 +2,13 @@
  * The leader's side of one GC round for one partition. The result is a GC watermark. Every owner
  * has each write up to the watermark, or a newer write that supersedes it.
  *
- * 1. `cut`: each owner reports the newest counter of every actor. These counters become the
+ * 1. `read-counters`: each owner reports the newest counter of every actor. These form the
  *    watermark. Later writes are excluded, since they may not reach every owner during the round.
- * 2. `rest`: the leader waits until clients can no longer retry the covered writes. GC removes the
- *    operation IDs that deduplicate retries.
+ * 2. `await-retries`: the leader waits until clients can no longer retry the covered writes,
+ *    because GC removes the operation IDs that deduplicate retries.
  * 3. `strays`: the leader checks that no member has hints or a former replica to hand over. Every
  *    covered write is then on at least one owner.
- * 4. `compare`: the leader syncs with all owners to collect their writes.
+ * 4. `gather`: the leader syncs with all owners to collect their writes.
  * 5. `spread`: the leader makes those writes durable, then syncs again to distribute them.
  * 6. `seal`: each owner makes its data durable and records that it took part in the round.
  *
@@ -83,7 +83,10 @@ export class GcRound {
     this.#owners = this.#ring.owners(deps.partition);
   }
 
-  /** True while the round checks or syncs replicas. `GcTuning.busyMax` limits such rounds. */
+  /**
+   * True from the end of the wait for client retries until the GC round finishes. At most
+   * `GcTuning.busyMax` rounds may be busy at the same time.
+   */
   get isBusy(): boolean {
     return this.#step !== "cut" && this.#step !== "rest" && this.#step !== "done";
   }
@@ -120,12 +123,15 @@ export class GcRound {
       case "sealed":
         if (this.#step !== "seal") return;
         if (message.isSealed) this.#onConfirmed(now, from);
-        else this.#fail(now, `node ${from} refused to seal the GC round`);
+        else this.#fail(now, `node ${from} refused to confirm the GC round`);
         return;
     }
   }
 
-  /** Advances the round. The round stays in its `rest` step until `hasFreeSlot` is true. */
+  /**
+   * Advances the GC round and checks its timeouts. If `hasFreeSlot` is false, too many other rounds
+   * are syncing replicas, so a waiting round keeps waiting.
+   */
   tick(now: Millis, hasFreeSlot: boolean): void {
     const { tuning, liveness, self } = this.#deps;
     if (this.#step === "done") return;
@@ -227,7 +233,7 @@ export class GcRound {
     else this.#persistRound(now);
   }
 
-  /** Makes the collected writes durable before distributing them. */
+  /** Makes the writes fetched from the other owners durable, then sends them to all owners. */
   #persistRound(now: Millis): void {
     const { partition, effects, self } = this.#deps;
     this.#enterStep(now, "seal", [self]);

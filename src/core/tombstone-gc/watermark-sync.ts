@@ -38,7 +38,7 @@ export class WatermarkSync {
   readonly #deps: WatermarkSyncDeps;
   /** For each partition, the GC round that produced its installed watermark. */
   readonly #installedRounds = new Map<Partition, number>();
-  /** Rounds of the watermarks that are being written to the store. */
+  /** Per partition, the GC round number of the watermark that is being written to the store. */
   readonly #installingRounds = new Map<Partition, number>();
   readonly #partitionsWithMissedRound = new Set<Partition>();
   readonly #confirmingPartitions = new Set<Partition>();
@@ -72,7 +72,8 @@ export class WatermarkSync {
     else {
       for (const theirs of message.rounds) {
         this.reconcile(now, from, theirs);
-        // If the peer is ahead, keep waiting until its watermark arrives.
+        // If the peer has a newer GC watermark, the check stays pending until that watermark
+        // arrives.
         const isBehind = theirs.round > this.roundOf(theirs.partition);
         if (!isBehind) this.#pendingChecks.get(theirs.partition)?.owners.delete(from);
       }
@@ -126,7 +127,7 @@ export class WatermarkSync {
           this.#installingRounds.delete(partition);
         if (kind === "durable") this.#advanceRound(partition, watermark.round);
         this.#pendingChecks.delete(partition);
-        // Restart the rebuild, because the store may just have discarded data that was synced.
+        // Restart the rebuild: installing the watermark may have discarded keys it already fetched.
         const isHeld = this.#deps.ring().heldPartitions().includes(partition);
         if (hasMissed && isHeld) this.#deps.replicaState.markLost(at, partition);
       });
@@ -214,7 +215,8 @@ export class WatermarkSync {
 
   #onMissedRound(now: Millis, partition: Partition, round: number): void {
     const { replicaState, effects } = this.#deps;
-    // A missed round indicates a rollback, unless the replica was already rebuilding.
+    // Every owner takes part in each GC round. If a complete replica has no record of the round,
+    // its data directory must have been restored from an older copy.
     const isRolledBack = replicaState.of(partition) !== "rebuilding";
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);
     this.#partitionsWithMissedRound.add(partition);
