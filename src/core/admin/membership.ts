@@ -41,13 +41,13 @@ export function membershipCommands(deps: MembershipDeps): Readonly<Record<string
       }
     };
   return {
-    join: (request) => join(deps, request),
+    join: (request) => handleJoin(deps, request),
     plan: (request) => plan(deps, request),
     leave: changeHandler("leave"),
     remove: changeHandler("remove"),
     weight: changeHandler("weight"),
     commit: ({ now, deadlineMs, args, answer }) => {
-      const change: RingChange = (state) => commit(state, args["plan"]);
+      const change: RingChange = (state) => commitReviewedPlan(state, args["plan"]);
       deps.propose(now, change, (outcome) => answer(toResult(outcome)), deadlineMs);
     },
     abort: ({ now, deadlineMs, answer }) => {
@@ -61,14 +61,14 @@ export function membershipCommands(deps: MembershipDeps): Readonly<Record<string
         answer(hasChanged || "kind" in outcome ? toResult(outcome) : nothingToAbort);
       deps.propose(now, change, done, deadlineMs);
     },
-    "ring-force": (request) => force(deps, request),
+    "ring-force": (request) => handleRingForce(deps, request),
   };
 }
 
 const nothingToAbort = failed("NOTHING_STAGED", "there are no staged changes or moves to abort");
 
 /** Adds a node to the ring and plans the moves that give it its share of partitions. */
-function join(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequest): void {
+function handleJoin(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequest): void {
   const candidate = parseCandidate(args);
   if (candidate === undefined) {
     answer(failed("INVALID_ARGUMENT", "join requires address, dc, rack and a weight in (0, 100]"));
@@ -134,7 +134,7 @@ function plan(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest):
   });
 }
 
-function commit(state: RingState, id: unknown): RingState | Failed {
+function commitReviewedPlan(state: RingState, id: unknown): RingState | Failed {
   if (state.staged.length === 0) {
     return failed("NOTHING_STAGED", "there are no staged changes to commit");
   }
@@ -145,7 +145,7 @@ function commit(state: RingState, id: unknown): RingState | Failed {
   return failed("PLAN_CHANGED", `the plan changed from ${id} to ${current}; review it again`);
 }
 
-function force(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest): void {
+function handleRingForce(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest): void {
   const { state } = deps.ring();
   const list = args["lost"];
   const lost = Array.isArray(list) ? list.map((name: unknown) => resolveNode(name, state)) : [];

@@ -26,7 +26,7 @@ export interface PlannedMove {
   readonly to: readonly NodeId[];
 }
 
-export interface NodeShare {
+export interface NodePartitionCounts {
   readonly node: NodeId;
   readonly address: string;
   readonly dc: string;
@@ -51,7 +51,7 @@ export interface Plan {
   /** Estimated bytes to transfer; null if no owner of a moving partition reported its size. */
   readonly bytes: number | null;
   /** Each node's number of partitions before and after the change. */
-  readonly balance: readonly NodeShare[];
+  readonly balance: readonly NodePartitionCounts[];
   readonly warnings: readonly string[];
 }
 
@@ -94,7 +94,7 @@ export function buildPlan(input: PlanInput): Plan | Failed {
   const moves = target
     .map((to, partition) => ({ partition, from: state.owners[partition] ?? [], to }))
     .filter(({ from, to }) => !isSameSet(from, to));
-  const balance = nodeShares(state, next, target);
+  const balance = nodePartitionCounts(state, next, target);
   return {
     id: planIdOf(next),
     epoch: state.epoch,
@@ -126,7 +126,11 @@ function countNewOwners(from: readonly NodeId[], to: readonly NodeId[]): number 
   return to.filter((node) => !from.includes(node)).length;
 }
 
-function nodeShares(state: RingState, next: RingState, target: Owners): readonly NodeShare[] {
+function nodePartitionCounts(
+  state: RingState,
+  next: RingState,
+  target: Owners,
+): readonly NodePartitionCounts[] {
   const before = countPartitionsByNode(state.owners);
   const after = countPartitionsByNode(target);
   return next.members

@@ -54,11 +54,12 @@ export const isAnswerTo: {
   transfers: isTransfersReport,
   versions: isVersionsReport,
   checkpoint: isCheckpointReport,
-  repair: (value): value is RepairReport => hasCounts(value, ["partitions", "sent", "received"]),
+  repair: (value): value is RepairReport =>
+    hasNonNegativeFields(value, ["partitions", "sent", "received"]),
   cleanup: (value): value is GcReport =>
-    hasCounts(value, ["reapable", "tombstones", "rounds", "running"]),
-  epoch: (value): value is SurveyAnswers["epoch"] => hasCounts(value, ["epoch"]),
-  force: (value): value is SurveyAnswers["force"] => hasCounts(value, ["generation"]),
+    hasNonNegativeFields(value, ["reapable", "tombstones", "rounds", "running"]),
+  epoch: (value): value is SurveyAnswers["epoch"] => hasNonNegativeFields(value, ["epoch"]),
+  force: (value): value is SurveyAnswers["force"] => hasNonNegativeFields(value, ["generation"]),
 };
 
 export function parseQuestion(value: unknown): SurveyQuestion | undefined {
@@ -66,7 +67,9 @@ export function parseQuestion(value: unknown): SurveyQuestion | undefined {
   const { ask, bucket, key, epoch, generation, name, node, partitions } = value;
   switch (ask) {
     case "state":
-      return partitions === undefined || isPartitions(partitions) ? { ask, partitions } : undefined;
+      return partitions === undefined || isPartitionList(partitions)
+        ? { ask, partitions }
+        : undefined;
     case "transfers":
     case "repair":
     case "cleanup":
@@ -74,12 +77,12 @@ export function parseQuestion(value: unknown): SurveyQuestion | undefined {
     case "versions":
       return isBucket(bucket) && isHexKey(key) ? { ask, bucket, key } : undefined;
     case "epoch":
-      return isCount(epoch) ? { ask, epoch } : undefined;
+      return isNonNegativeNumber(epoch) ? { ask, epoch } : undefined;
     case "force":
-      return isCount(generation) ? { ask, generation } : undefined;
+      return isNonNegativeNumber(generation) ? { ask, generation } : undefined;
     case "checkpoint": {
       const isValidName = typeof name === "string" && validateCheckpointName(name) === undefined;
-      return isValidName && isCount(node) ? { ask, name, node } : undefined;
+      return isValidName && isNonNegativeNumber(node) ? { ask, name, node } : undefined;
     }
     default:
       return undefined;
@@ -87,7 +90,7 @@ export function parseQuestion(value: unknown): SurveyQuestion | undefined {
 }
 
 export function isPreviousStatus(value: Fields): value is Fields & PreviousStatus {
-  return isCount(value["epoch"]) && isPartitions(value["differing"]);
+  return isNonNegativeNumber(value["epoch"]) && isPartitionList(value["differing"]);
 }
 
 export function isBucket(value: unknown): value is string {
@@ -106,10 +109,10 @@ function isStateReport(value: unknown): value is StateReport {
     (version === undefined || (typeof version === "string" && /^[\w.+-]{1,64}$/.test(version))) &&
     (protocol === undefined || Number.isInteger(protocol)) &&
     typeof diskFull === "boolean" &&
-    hasCounts(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
+    hasNonNegativeFields(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
     typeof hasForgottenVotes === "boolean" &&
-    (timeLeftMs === null || isCount(timeLeftMs)) &&
-    isListOf(hints, (hint) => hasCounts(hint, ["target", "keys"])) &&
+    (timeLeftMs === null || isNonNegativeNumber(timeLeftMs)) &&
+    isListOf(hints, (hint) => hasNonNegativeFields(hint, ["target", "keys"])) &&
     isObject(roots) &&
     Object.values(roots).every((root) => root === null || typeof root === "string")
   );
@@ -122,24 +125,26 @@ function isVersionsReport(value: unknown): value is SurveyAnswers["versions"] {
 }
 
 function isTransfersReport(value: unknown): value is TransfersReport {
-  const isTransfer = (one: unknown) => hasCounts(one, ["partition", "target", "keysDone"]);
+  const isTransfer = (one: unknown) =>
+    hasNonNegativeFields(one, ["partition", "target", "keysDone"]);
   return isObject(value) && isListOf(value["transfers"], isTransfer);
 }
 
 function isCheckpointReport(value: unknown): value is CheckpointReport {
   if (!isObject(value)) return false;
   const { kind, path, code, message } = value;
-  if (kind === "made") return typeof path === "string" && hasCounts(value, ["bytes", "keys"]);
+  if (kind === "made")
+    return typeof path === "string" && hasNonNegativeFields(value, ["bytes", "keys"]);
   if (kind === "refused") return typeof code === "string" && typeof message === "string";
   return kind === "not-asked";
 }
 
-function hasCounts(value: unknown, names: readonly string[]): boolean {
-  return isObject(value) && names.every((name) => isCount(value[name]));
+function hasNonNegativeFields(value: unknown, names: readonly string[]): boolean {
+  return isObject(value) && names.every((name) => isNonNegativeNumber(value[name]));
 }
 
-function isPartitions(value: unknown): value is readonly Partition[] {
-  return isListOf(value, isCount);
+function isPartitionList(value: unknown): value is readonly Partition[] {
+  return isListOf(value, isNonNegativeNumber);
 }
 
 function isListOf(value: unknown, isItem: (item: unknown) => boolean): boolean {
@@ -150,6 +155,6 @@ export function isObject(value: unknown): value is Fields {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-function isCount(value: unknown): value is number {
+function isNonNegativeNumber(value: unknown): value is number {
   return typeof value === "number" && value >= 0;
 }

@@ -39,8 +39,8 @@ interface OutstandingRequest {
   attemptCount: number;
 }
 
-const attemptsMax = 3;
-const pauseMsMax = 1_000;
+const sendAttemptsMax = 3;
+const throttlePauseMsMax = 1_000;
 
 export class ExchangeChannel {
   readonly #deps: ExchangeChannelDeps;
@@ -74,7 +74,7 @@ export class ExchangeChannel {
     }
     const pending = this.#pendingRequest;
     if (pending === undefined || now - pending.sentAt < this.#deps.timeoutMs) return;
-    if (pending.attemptCount >= attemptsMax) this.fail(now, "timeout");
+    if (pending.attemptCount >= sendAttemptsMax) this.fail(now, "timeout");
     else {
       pending.attemptCount += 1;
       pending.sentAt = now;
@@ -125,7 +125,7 @@ export class ExchangeChannel {
     this.#pageStartedAt = now;
     if (pause < 1) then(now);
     else {
-      this.sleep(now, Math.min(pause, pauseMsMax), (later) => {
+      this.sleep(now, Math.min(pause, throttlePauseMsMax), (later) => {
         this.#pageStartedAt = later;
         then(later);
       });

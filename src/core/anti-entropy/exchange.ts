@@ -41,7 +41,7 @@ const tuning = {
 const startIntervalMs = 50;
 /** Limit on rebuilds started at once. More would delay requests by tens of milliseconds. */
 const rebuildsPerBatchMax = 8;
-const timeShareMin = 0.02;
+const dutyCycleMin = 0.02;
 const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;
 
 export interface ExchangeDeps extends ResponderDeps {
@@ -229,10 +229,10 @@ export class Exchanges {
       timeoutMs: tuning.timeoutMs,
       recheckMs: tuning.recheckMs,
       nextRequestId: () => this.#nextRequestId(running),
-      share: () => (isUnthrottled ? 1 : Math.max(timeShareMin, shareMax * this.#deps.share())),
+      share: () => (isUnthrottled ? 1 : Math.max(dutyCycleMin, shareMax * this.#deps.share())),
       partitionOf: ({ key }) => this.#deps.ring().partitionOf(key),
       onReady: () => this.#syncQueue.push(running),
-      onEnd: (end, later) => this.#onEnd(later, running, end),
+      onEnd: (end, later) => this.#onExchangeEnd(later, running, end),
     });
     const running: RunningExchange = { comparison, pair, options, requestId: undefined };
     this.#runningByPair.set(name, running);
@@ -254,7 +254,7 @@ export class Exchanges {
     });
   }
 
-  #onEnd(now: Millis, running: RunningExchange, end: ExchangeResult): void {
+  #onExchangeEnd(now: Millis, running: RunningExchange, end: ExchangeResult): void {
     const { pair, comparison, options } = running;
     const { partition, peer } = pair;
     const name = pairKey(pair);

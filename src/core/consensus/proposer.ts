@@ -45,10 +45,10 @@ interface BallotAttempt {
   resendAt: Millis;
 }
 
-const proposalsMax = 64;
+const queuedProposalsMax = 64;
 const resendIntervalMs = 250;
 /** Timeout for saving the local promise, after which the proposer tries a new ballot. */
-const reserveTimeoutMs = 5_000;
+const promiseSaveTimeoutMs = 5_000;
 const backoffMsMin = 50;
 const backoffMsMax = 1_600;
 /** Cache for `votersOf`. Without it, that function took 6 % of CPU time in a 40-node cluster. */
@@ -69,8 +69,8 @@ export class Proposer {
   }
 
   propose(now: Millis, change: RingChange, done: RingCallback, timeoutMs: Millis): void {
-    if (this.#proposalQueue.length >= proposalsMax) {
-      done(failed("OVERLOADED", `${proposalsMax} ring changes are queued; try again later`));
+    if (this.#proposalQueue.length >= queuedProposalsMax) {
+      done(failed("OVERLOADED", `${queuedProposalsMax} ring changes are queued; try again later`));
       return;
     }
     this.#proposalQueue.push({ change, done, deadline: now + timeoutMs, proposedRings: [] });
@@ -148,7 +148,7 @@ export class Proposer {
       acceptedBy: new Set(),
       phase: "reserving",
       value: undefined,
-      resendAt: now + reserveTimeoutMs,
+      resendAt: now + promiseSaveTimeoutMs,
     };
     this.#attempt = attempt;
     if (voters.length === 1) this.#chooseValue(now, attempt);

@@ -114,8 +114,9 @@ export class Incarnations {
   }
 
   receive(now: Millis, from: NodeId, message: IncarnationMessage): void {
-    if (message.kind === "lives-ask") this.#onQuery(from, message);
-    else if (message.started === this.#deps.started) this.#onReply(now, from, message.forgotten);
+    if (message.kind === "lives-ask") this.#onRollbackQuery(from, message);
+    else if (message.started === this.#deps.started)
+      this.#onRollbackReply(now, from, message.forgotten);
   }
 
   tick(now: Millis): void {
@@ -144,7 +145,7 @@ export class Incarnations {
    * the peer's past runs that were seen locally but are missing from the peer's own list. Past runs
    * that the peer did list no longer need to be tracked.
    */
-  #onQuery(from: NodeId, { started, lives: incarnations }: MessageOf<"lives-ask">): void {
+  #onRollbackQuery(from: NodeId, { started, lives: incarnations }: MessageOf<"lives-ask">): void {
     if (this.#peerIncarnations === undefined) return;
     this.onHeartbeat({ node: from, started, heartbeat: 0 });
     const seen = this.#peerIncarnations.get(from) ?? [];
@@ -158,7 +159,7 @@ export class Incarnations {
     this.#deps.effects.send(from, { kind: "lives", started, forgotten });
   }
 
-  #onReply(now: Millis, from: NodeId, forgotten: readonly Incarnation[]): void {
+  #onRollbackReply(now: Millis, from: NodeId, forgotten: readonly Incarnation[]): void {
     this.#answeredPeers.add(from);
     const own = this.#ownIncarnations ?? [];
     const newlyLost = forgotten.filter(
@@ -233,7 +234,7 @@ export class Incarnations {
 }
 
 const recordVersion = 1;
-const nodeBytesMin = 2;
+const peerEntryBytesMin = 2;
 
 export function encodeIncarnations(incarnations: readonly Incarnation[]): Uint8Array {
   const writer = new WireWriter(64);
@@ -265,7 +266,9 @@ export function decodePeerIncarnations(
 ): Map<NodeId, readonly Incarnation[]> {
   const readPeer = (reader: WireReader) =>
     [reader.varint(), readIncarnations(reader, peerIncarnationsMax)] as const;
-  return new Map(decodeRecord(bytes, (reader) => reader.list(readPeer, nodeBytesMin, membersMax)));
+  return new Map(
+    decodeRecord(bytes, (reader) => reader.list(readPeer, peerEntryBytesMin, membersMax)),
+  );
 }
 
 /**

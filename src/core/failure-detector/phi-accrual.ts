@@ -4,7 +4,7 @@
  * 1 in 10^8 at phi 8.
  */
 
-const windowLength = 64;
+const intervalSamplesMax = 64;
 /** Minimum standard deviation. Without it, slight jitter would make a very regular peer suspect. */
 const deviationMsMin = 100;
 
@@ -46,7 +46,7 @@ export class PhiAccrualDetector {
       this.#sumOfSquares -= old * old;
     }
     this.#intervals[this.#nextSampleIndex] = interval;
-    this.#nextSampleIndex = (this.#nextSampleIndex + 1) % windowLength;
+    this.#nextSampleIndex = (this.#nextSampleIndex + 1) % intervalSamplesMax;
     this.#intervalSum += interval;
     this.#sumOfSquares += interval * interval;
   }

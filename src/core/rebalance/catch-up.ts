@@ -38,17 +38,17 @@ export class CatchUp {
   }
 
   #timeoutMs(): Millis {
-    if (this.#isAwaited(this.#awaitedPeer)) return liveTimeoutMs;
+    if (this.#mayStillSendHints(this.#awaitedPeer)) return liveTimeoutMs;
     const ring = this.#context.ring();
     const peers = ring.state.members.filter(({ id }) => id !== ring.self && ring.isMember(id));
     const pending = peers.filter(({ id }) => !this.#peersWithNoHints.has(id));
     if (pending.length === 0) return Number.NEGATIVE_INFINITY;
-    this.#awaitedPeer = pending.find(({ id }) => this.#isAwaited(id))?.id;
+    this.#awaitedPeer = pending.find(({ id }) => this.#mayStillSendHints(id))?.id;
     if (this.#awaitedPeer !== undefined) return liveTimeoutMs;
     return pending.length < peers.length ? unreachableTimeoutMs : isolatedTimeoutMs;
   }
 
-  #isAwaited(node: NodeId | undefined): boolean {
+  #mayStillSendHints(node: NodeId | undefined): boolean {
     if (node === undefined || this.#peersWithNoHints.has(node)) return false;
     return this.#context.ring().isMember(node) && this.#context.liveness.isLive(node);
   }

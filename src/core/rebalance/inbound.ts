@@ -58,10 +58,10 @@ interface ChunkRequest {
  * has most of its data, and anti-entropy is cheaper.
  */
 const emptyLeavesMin = leavesPerTree / 4;
-const attemptsMax = 3;
+const requestAttemptsMax = 3;
 /** Limit on the pause after a chunk, so that the source does not time out the transfer. */
 const pauseMsMax = 500;
-const timeShareMin = 0.01;
+const dutyCycleMin = 0.01;
 
 export class InboundTransfer {
   readonly #deps: InboundTransferDeps;
@@ -153,13 +153,13 @@ export class InboundTransfer {
     if (request === undefined || this.#isMerging) return;
     if (now - request.lastActivityAt < this.#deps.tuning.timeoutMs) return;
     this.#timeoutCount += 1;
-    if (this.#timeoutCount >= attemptsMax) this.#end(now, "timeout");
+    if (this.#timeoutCount >= requestAttemptsMax) this.#end(now, "timeout");
     else this.#sendRequest(now);
   }
 
   /** Returns how long to pause so that the transfer stays within its background time budget. */
   pauseMs(now: Millis): Millis {
-    const share = Math.max(timeShareMin, this.#deps.tuning.shareMax * this.#deps.share());
+    const share = Math.max(dutyCycleMin, this.#deps.tuning.shareMax * this.#deps.share());
     return Math.min(pauseMsMax, (now - this.#busySince) * (1 / share - 1));
   }
 

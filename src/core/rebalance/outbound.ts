@@ -45,8 +45,8 @@ interface SendTask {
 
 /** Limit on chunks per request, well above the number that a receiver asks for. */
 const chunksPerRequestMax = 16;
-const pauseMsMax = 1_000;
-const timeShareMin = 0.02;
+const throttlePauseMsMax = 1_000;
+const dutyCycleMin = 0.02;
 
 export class OutboundTransfers {
   readonly #deps: OutboundTransfersDeps;
@@ -151,8 +151,8 @@ export class OutboundTransfers {
 
   /** Pauses before the next chunk to stay within the time budget for background work. */
   #throttle(now: Millis, elapsedMs: Millis, task: SendTask): void {
-    const pause = elapsedMs * (1 / Math.max(timeShareMin, this.#deps.share()) - 1);
-    task.notBefore = now + Math.min(pause, pauseMsMax);
+    const pause = elapsedMs * (1 / Math.max(dutyCycleMin, this.#deps.share()) - 1);
+    task.notBefore = now + Math.min(pause, throttlePauseMsMax);
   }
 
   #sendClose(to: NodeId, { transfer, partition }: TransferRequest, outcome: Outcome): void {

@@ -156,7 +156,7 @@ export class ReplicaState implements ReplicaStateView {
   onHintsDelivered(now: Millis, from: NodeId, since: Millis): void {
     if (since !== this.#deps.started) return;
     this.#catchUp.hintsDelivered(from);
-    this.#checkCatchUp(now);
+    this.#checkHintsReceived(now);
   }
 
   /** Starts a rebuild because the partition's data is lost or cannot be trusted. */
@@ -188,11 +188,11 @@ export class ReplicaState implements ReplicaStateView {
       this.#nextCheckAt = now + checkIntervalMs;
       this.#queryPeerCompleteness(now);
       for (const [partition, progress] of this.#rebuilds) {
-        this.#trackCompleteness(now, partition, progress);
+        this.#updateCompletePeers(now, partition, progress);
         if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
       }
     }
-    this.#checkCatchUp(now);
+    this.#checkHintsReceived(now);
     this.#save(now);
   }
 
@@ -204,7 +204,7 @@ export class ReplicaState implements ReplicaStateView {
     // Apply the ring propagation delay at startup too: peers may not yet know that this node
     // joined.
     this.#syncWithRing(record?.epoch ?? state.epoch, now + ringPropagationDelayMs);
-    this.#checkCatchUp(now);
+    this.#checkHintsReceived(now);
     this.#save(now);
   }
 
@@ -307,7 +307,11 @@ export class ReplicaState implements ReplicaStateView {
     for (const [peer, partitions] of byPeer) this.#deps.members.queryCompleteness(peer, partitions);
   }
 
-  #trackCompleteness(now: Millis, partition: Partition, { completeSince }: RebuildProgress): void {
+  #updateCompletePeers(
+    now: Millis,
+    partition: Partition,
+    { completeSince }: RebuildProgress,
+  ): void {
     for (const peer of this.#otherOwners(partition)) {
       if (!this.#deps.members.isComplete(now, peer, partition)) completeSince.delete(peer);
       else if (!completeSince.has(peer)) completeSince.set(peer, now);
@@ -319,7 +323,7 @@ export class ReplicaState implements ReplicaStateView {
     return owners.filter((owner) => owner !== this.#deps.self);
   }
 
-  #checkCatchUp(now: Millis): void {
+  #checkHintsReceived(now: Millis): void {
     if (this.#completeFlags === undefined || !this.#catchUp.tryFinish(now)) return;
     for (const partition of this.#deps.ring().heldPartitions()) this.#logState(partition);
   }

@@ -148,7 +148,7 @@ export class Transfers {
     const inbound = new InboundTransfer({
       partition,
       nextRequestId: () => ++this.#lastRequestId,
-      onEnd: (now, end) => this.#onEnd(now, task, end),
+      onEnd: (now, end) => this.#onTransferEnd(now, task, end),
       ...this.#deps,
     });
     const task: TransferTask = {
@@ -213,7 +213,7 @@ export class Transfers {
     return best?.node;
   }
 
-  #onEnd(now: Millis, task: TransferTask, end: InboundResult): void {
+  #onTransferEnd(now: Millis, task: TransferTask, end: InboundResult): void {
     const { inbound } = task;
     const { partition, source, changedKeyCount, receivedBytes } = inbound;
     inbound.stop();

@@ -55,7 +55,7 @@ class PlacementSolver {
   readonly #replicasInRack: Uint8Array;
   /** Number of replicas still to place, for each partition. */
   readonly #unplacedReplicas: Int32Array;
-  readonly #nodeDeficit: Int32Array;
+  readonly #freeSlots: Int32Array;
   readonly #nodesOfRack: readonly (readonly number[])[];
   readonly #firstNodeVertex: number;
   readonly #distance: Int32Array;
@@ -71,7 +71,7 @@ class PlacementSolver {
     this.#costs = new Int32Array(partitions * this.#nodeCount).fill(newMoveCost);
     this.#replicasInRack = new Uint8Array(partitions * this.#rackCount);
     this.#unplacedReplicas = new Int32Array(partitions).fill(replicas);
-    this.#nodeDeficit = Int32Array.from(shares);
+    this.#freeSlots = Int32Array.from(shares);
     this.#nodesOfRack = rackMax.map((_, rack) =>
       racks.flatMap((of, node) => (of === rack ? [node] : [])),
     );
@@ -97,11 +97,11 @@ class PlacementSolver {
       for (const node of present[p] ?? []) if (this.#canAssign(p, node)) this.#assign(p, node);
     }
     for (let node = 0; node < this.#nodeCount; node++) {
-      const surplus = -this.#nodeDeficit[node]!;
+      const surplus = -this.#freeSlots[node]!;
       if (surplus <= 0) continue;
       const heldPartitions: number[] = [];
       for (let p = 0; p < partitions; p++) if (this.#isAssigned(p, node)) heldPartitions.push(p);
-      const rackLoad = (p: number): number => this.#replicasInRack[this.#rackIndex(p, node)]!;
+      const rackLoad = (p: number): number => this.#replicasInRack[this.#rackPairIndex(p, node)]!;
       heldPartitions.sort(
         (a, b) =>
           this.#unplacedReplicas[a]! - this.#unplacedReplicas[b]! ||
@@ -128,7 +128,7 @@ class PlacementSolver {
     while (this.#augment(infiniteDistance - 1)) {}
     assert(
       this.#unplacedReplicas.every((unplaced) => unplaced === 0) &&
-        this.#nodeDeficit.every((deficit) => deficit === 0),
+        this.#freeSlots.every((deficit) => deficit === 0),
       "rack limits must leave room for every replica",
     );
   }
@@ -145,8 +145,7 @@ class PlacementSolver {
   #bestNode(p: number, cost: number): number | undefined {
     let best: number | undefined;
     for (let node = 0; node < this.#nodeCount; node++) {
-      if (this.#nodeDeficit[node]! <= 0 || this.#costs[p * this.#nodeCount + node] !== cost)
-        continue;
+      if (this.#freeSlots[node]! <= 0 || this.#costs[p * this.#nodeCount + node] !== cost) continue;
       if (this.#canAssign(p, node) && (best === undefined || this.#isBetterNode(p, node, best)))
         best = node;
     }
@@ -159,38 +158,39 @@ class PlacementSolver {
    */
   #isBetterNode(p: number, node: number, other: number): boolean {
     const rackLoad =
-      this.#replicasInRack[this.#rackIndex(p, node)]! -
-      this.#replicasInRack[this.#rackIndex(p, other)]!;
-    const deficit = this.#nodeDeficit[node]! - this.#nodeDeficit[other]!;
+      this.#replicasInRack[this.#rackPairIndex(p, node)]! -
+      this.#replicasInRack[this.#rackPairIndex(p, other)]!;
+    const deficit = this.#freeSlots[node]! - this.#freeSlots[other]!;
     if (rackLoad !== 0) return rackLoad < 0;
     return deficit !== 0 ? deficit > 0 : tieBreakHash(p, node) < tieBreakHash(p, other);
   }
 
   #canAssign(p: number, node: number): boolean {
     const rack = this.#problem.racks[node]!;
-    const isFull = this.#replicasInRack[this.#rackIndex(p, node)]! >= this.#problem.rackMax[rack]!;
+    const isFull =
+      this.#replicasInRack[this.#rackPairIndex(p, node)]! >= this.#problem.rackMax[rack]!;
     return this.#unplacedReplicas[p]! > 0 && !isFull && !this.#isAssigned(p, node);
   }
 
   #assign(p: number, node: number): void {
     this.#assignments[p * this.#nodeCount + node] = 1;
-    this.#replicasInRack[this.#rackIndex(p, node)]! += 1;
+    this.#replicasInRack[this.#rackPairIndex(p, node)]! += 1;
     this.#unplacedReplicas[p]! -= 1;
-    this.#nodeDeficit[node]! -= 1;
+    this.#freeSlots[node]! -= 1;
   }
 
   #release(p: number, node: number): void {
     this.#assignments[p * this.#nodeCount + node] = 0;
-    this.#replicasInRack[this.#rackIndex(p, node)]! -= 1;
+    this.#replicasInRack[this.#rackPairIndex(p, node)]! -= 1;
     this.#unplacedReplicas[p]! += 1;
-    this.#nodeDeficit[node]! += 1;
+    this.#freeSlots[node]! += 1;
   }
 
   #isAssigned(p: number, node: number): boolean {
     return this.#assignments[p * this.#nodeCount + node] === 1;
   }
 
-  #rackIndex(p: number, node: number): number {
+  #rackPairIndex(p: number, node: number): number {
     return p * this.#rackCount + this.#problem.racks[node]!;
   }
 
@@ -201,11 +201,11 @@ class PlacementSolver {
     this.#findShortestPaths();
     let end: number | undefined;
     for (let node = 0; node < this.#nodeCount; node++) {
-      if (this.#nodeDeficit[node]! <= 0) continue;
+      if (this.#freeSlots[node]! <= 0) continue;
       if (end === undefined || this.#distanceTo(node) < this.#distanceTo(end)) end = node;
     }
     if (end === undefined || this.#distanceTo(end) > costMax) return false;
-    this.#nodeDeficit[end]! -= 1;
+    this.#freeSlots[end]! -= 1;
     let vertex = this.#firstNodeVertex + end;
     for (;;) {
       const before = this.#predecessor[vertex]!;
@@ -278,7 +278,7 @@ class PlacementSolver {
     for (let p = 0; p < this.#problem.partitions; p++) {
       if (!this.#isAssigned(p, node)) continue;
       const cost = this.#costs[p * this.#nodeCount + node]!;
-      const rackVertex = this.#problem.partitions + this.#rackIndex(p, node);
+      const rackVertex = this.#problem.partitions + this.#rackPairIndex(p, node);
       this.#relax(vertex, rackVertex, distance - cost, queue);
     }
   }

@@ -56,8 +56,8 @@ class PrimaryBalancer {
       const [first] = row;
       if ((first === node) !== (direction === "shed") || !row.includes(node)) continue;
       const other =
-        direction === "shed" ? row.find((next) => this.#hasSlack(next, direction)) : first;
-      if (other === undefined || !this.#hasSlack(other, direction)) continue;
+        direction === "shed" ? row.find((next) => this.#canSwapPrimary(next, direction)) : first;
+      if (other === undefined || !this.#canSwapPrimary(other, direction)) continue;
       this.#setPrimary(index, direction === "shed" ? other : node);
     }
     while (this.#isOutOfBounds(node, direction)) this.#augment(node, direction);
@@ -83,7 +83,7 @@ class PrimaryBalancer {
         for (const next of direction === "shed" ? row : [first ?? at]) {
           if (reachedBy.has(next)) continue;
           reachedBy.set(next, [index, at]);
-          if (!this.#hasSlack(next, direction)) continue;
+          if (!this.#canSwapPrimary(next, direction)) continue;
           this.#applyPath(next, reachedBy, direction);
           return;
         }
@@ -92,7 +92,7 @@ class PrimaryBalancer {
     throw new Error("assertion failed: no augmenting path balances the primaries");
   }
 
-  #hasSlack(node: NodeId, direction: Direction): boolean {
+  #canSwapPrimary(node: NodeId, direction: Direction): boolean {
     const { max, min } = this.#bounds.get(node) ?? { max: 0, min: 0 };
     return direction === "shed"
       ? this.#primaryCountOf(node) < max

@@ -76,7 +76,7 @@ export function replaceOwner(state: RingState, replaced: NodeId, replacement: No
 
 /** Drops obsolete staged changes, and clears `weightBefore` once a member's moves are complete. */
 export function normalizeRing(state: RingState): RingState {
-  const members = state.members.map((member) => withFinalWeight(member, state));
+  const members = state.members.map((member) => clearOldWeightIfRebalanced(member, state));
   return { ...state, members, staged: pruneStagedChanges(state.staged, members) };
 }
 
@@ -96,7 +96,7 @@ export function withLeftState(member: Member): Member {
   return { ...member, state: "left" };
 }
 
-function withFinalWeight(member: Member, { owners, moves }: RingState): Member {
+function clearOldWeightIfRebalanced(member: Member, { owners, moves }: RingState): Member {
   const { weightBefore, ...rest } = member;
   if (weightBefore === undefined) return member;
   const isMoved = moves.some(

@@ -10,7 +10,7 @@ import { isSameSet, unionOf } from "./check-ring.ts";
 import type { Member, Move, RingState } from "./ring-state.ts";
 
 const noNodes: readonly NodeId[] = [];
-const noGroups: readonly (readonly NodeId[])[] = [];
+const noRemoteReplicas: readonly (readonly NodeId[])[] = [];
 
 interface FallbackCandidates {
   readonly staying: readonly NodeId[];
@@ -152,7 +152,7 @@ export class Ring {
   }
 
   #findRemoteReplicas(partition: Partition): readonly (readonly NodeId[])[] {
-    if (!this.#isMultiDc) return noGroups;
+    if (!this.#isMultiDc) return noRemoteReplicas;
     const local = unionOf(this.localOwners(partition), this.localPendingOwners(partition) ?? []);
     const groups = new Map<string | undefined, NodeId[]>();
     for (const node of this.replicas(partition)) {

@@ -41,8 +41,8 @@ export class WatermarkSync {
   /** Per partition, the GC round number of the watermark that is being written to the store. */
   readonly #installingRounds = new Map<Partition, number>();
   readonly #partitionsWithMissedRound = new Set<Partition>();
-  readonly #confirmingPartitions = new Set<Partition>();
-  readonly #requestedAt = new Map<Partition, Millis>();
+  readonly #partitionsSavingRound = new Set<Partition>();
+  readonly #watermarkRequestedAt = new Map<Partition, Millis>();
   /** Peers that have been sent this node's GC round numbers in the current epoch. */
   readonly #notifiedPeers = new Set<NodeId>();
   #announcedRing: RingView | undefined;
@@ -202,9 +202,9 @@ export class WatermarkSync {
 
   #requestWatermark(now: Millis, peer: NodeId, partition: Partition): void {
     if (this.#installingRounds.has(partition)) return;
-    const requestedAt = this.#requestedAt.get(partition);
+    const requestedAt = this.#watermarkRequestedAt.get(partition);
     if (requestedAt !== undefined && now - requestedAt < retryMs) return;
-    this.#requestedAt.set(partition, now);
+    this.#watermarkRequestedAt.set(partition, now);
     const rounds = [{ partition, round: this.roundOf(partition) }];
     this.#deps.effects.send(peer, { kind: "rounds", rounds });
   }
@@ -231,7 +231,7 @@ export class WatermarkSync {
     if (
       !isHeld ||
       replicaState.of(partition) === "rebuilding" ||
-      this.#confirmingPartitions.has(partition)
+      this.#partitionsSavingRound.has(partition)
     )
       return;
     if (this.#installingRounds.has(partition)) return;
@@ -239,9 +239,9 @@ export class WatermarkSync {
       this.#partitionsWithMissedRound.delete(partition);
       return;
     }
-    this.#confirmingPartitions.add(partition);
+    this.#partitionsSavingRound.add(partition);
     effects.store({ kind: "promise-round", partition, round }, ({ kind }) => {
-      this.#confirmingPartitions.delete(partition);
+      this.#partitionsSavingRound.delete(partition);
       if (kind === "durable") this.#partitionsWithMissedRound.delete(partition);
     });
   }
