@@ -20,7 +20,7 @@ export type Command =
       readonly key: Key;
       /** The causal context from the client's last read; undefined for a blind write. */
       readonly context: CausalContext | undefined;
-      /** Preferred coordinator, taken from the signed context. Not sent between nodes. */
+      /** Preferred coordinator: the fastest replica of the last read. Not sent between nodes. */
       readonly fastest?: NodeId;
       /** The value to store; undefined for a delete. */
       readonly value: Uint8Array | undefined;

@@ -43,7 +43,7 @@ export type Effect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: Message }
   | { readonly kind: "store"; readonly ticket: Ticket; readonly work: StoreWork }
   | { readonly kind: "reply"; readonly id: RequestId; readonly result: Result }
-  /** A new epoch is installed: update peer addresses and notify clients. */
+  /** The node has switched to a new ring: update peer addresses and notify clients. */
   | { readonly kind: "ring"; readonly state: RingState }
   /** Lists unreachable members (`nodes`) and rebuilding members. Clients query both last. */
   | {
@@ -60,13 +60,13 @@ export interface EffectSink {
   notice(notice: Notice): void;
 }
 
-/** An operation on the local store. The store responds twice to `write`, and once to the rest. */
+/** An operation on the local store. A `write` reports two outcomes; other kinds report one. */
 export type StoreWork =
   /** Reads a key's versions. With `targets`, reads the hints stored for those nodes instead. */
   | { readonly kind: "read"; readonly key: Key; readonly targets: readonly NodeId[] }
   /**
-   * Applies a client write under a new dot. The store reports `written` when replication can start,
-   * and `durable` later. If `targets` is not empty, the write is stored as hints for those nodes.
+   * Applies a client write as a new version. The store reports `written` when replication can
+   * start, and `durable` later. If `targets` is not empty, it stores hints for those nodes.
    */
   | {
       readonly kind: "write";
@@ -127,17 +127,17 @@ export type StoreWork =
   /** Loads or saves node metadata, such as the ring. Outcome: `meta` or `durable`. */
   | { readonly kind: "load-meta"; readonly name: string }
   | { readonly kind: "save-meta"; readonly name: string; readonly bytes: Uint8Array }
-  /** Assigns a new actor ID to future writes in the partition. Outcome: `durable`. */
+  /** Gives future writes in the partition a new version vector actor ID. Outcome: `durable`. */
   | { readonly kind: "renew-actor"; readonly partition: Partition }
-  /** Reports tombstone GC progress of partitions that have any GC state. Outcome: `rounds`. */
+  /** Reads the tombstone GC state of each partition that has one. Outcome: `rounds`. */
   | { readonly kind: "read-gc-states" }
-  /** Reads the newest counter of each actor in the partition. Outcome: `actor-counters`. */
+  /** Reads the partition's highest write counter per actor ID. Outcome: `actor-counters`. */
   | { readonly kind: "actor-counters"; readonly partition: Partition }
   /** Checks if this node still stores hints or (unless `hintsOnly`) keys of the partition. */
   | { readonly kind: "stray-data"; readonly partition: Partition; readonly hintsOnly: boolean }
-  /** Records that this store has all data up to the round's GC watermark. Outcome: `durable`. */
+  /** Records that this store has every write that the GC round covers. Outcome: `durable`. */
   | { readonly kind: "promise-round"; readonly partition: Partition; readonly round: number }
-  /** Installs a GC watermark and starts a background sweep. Outcome: `durable`. */
+  /** Saves a GC watermark and starts removing the tombstones below it. Outcome: `durable`. */
   | {
       readonly kind: "install-watermark";
       readonly partition: Partition;
@@ -155,7 +155,7 @@ export type StoreWorkOf<K extends StoreWork["kind"]> = Extract<StoreWork, { kind
 /** The local tombstone GC state of one partition. */
 export interface PartitionGcState {
   readonly partition: Partition;
-  /** The round of the installed GC watermark, or 0 if there is none. */
+  /** Number of the latest tombstone GC round that this store has applied, or 0 for none. */
   readonly round: number;
   /**
    * The last GC round for which this store confirmed that it has all data. If this is below
@@ -168,7 +168,7 @@ export interface PartitionGcState {
   readonly tombstones: number;
   /** Earliest time at which GC could remove an expired sibling, or 0 for never. */
   readonly expiresFrom: Millis;
-  /** True while the background sweep applies the watermark to stored keys. */
+  /** True while a background scan removes the tombstones and metadata that `round` covers. */
   readonly isSweeping: boolean;
 }
 
@@ -219,7 +219,7 @@ export type StoreOutcome =
       readonly round: number;
     }
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionGcState[] }
-  /** `ready` is false while the actors' counters are being collected after startup. */
+  /** `events` has each actor's highest write counter. `ready` is false during the startup scan. */
   | {
       readonly kind: "actor-counters";
       readonly ready: boolean;

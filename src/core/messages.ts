@@ -27,7 +27,7 @@ type ReplicaBody =
   | {
       readonly kind: "read-reply";
       readonly replicaState: ReplicaStatus;
-      /** The replica's tombstone GC round for the partition. */
+      /** Number of the latest tombstone GC round that the replica has applied to the partition. */
       readonly round: number;
       readonly digest: Hash;
       /** Absent when only a digest was asked for. */
@@ -145,7 +145,7 @@ export type TransferMessage =
       readonly partition: Partition;
       readonly outcome: "equal" | "differs" | "busy" | "refused";
     }
-  /** Asks for which of these partitions the receiver has all the data. */
+  /** Asks the receiver which of these partitions it holds a complete replica of. */
   | {
       readonly kind: "filled-ask";
       readonly epoch: number;
@@ -265,7 +265,7 @@ export type MessageOf<K extends Message["kind"]> = Extract<Message, { readonly k
 /** Each lane is a separate connection, so bulk data cannot delay requests or probes. */
 export type Lane = "control" | "data" | "bulk";
 
-/** A node's tombstone GC round for one partition. */
+/** The number of the latest tombstone GC round that a node has applied to one partition. */
 export interface PartitionRound {
   readonly partition: Partition;
   readonly round: number;
@@ -273,18 +273,20 @@ export interface PartitionRound {
 
 export type GcMessage =
   | ({ readonly partition: Partition; readonly attempt: number } & GcRoundBody)
-  /** Announces a GC watermark that all owners have confirmed. */
+  /** Announces that every owner has all writes up to `watermark`, so GC may proceed. */
   | { readonly kind: "floor"; readonly partition: Partition; readonly watermark: WatermarkUpdate }
   /** The sender's GC round per partition. A receiver that is ahead replies with its watermark. */
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionRound[] };
 
 /** Messages of a tombstone GC round (tombstone-gc/round.ts). Replies echo `attempt`. */
 type GcRoundBody =
-  /** Asks an owner for the newest counter of each actor. */
+  /** Asks an owner for its highest write counter per actor ID. The reply has kind `cut`. */
   | {
       readonly kind: "cut-ask";
       readonly epoch: number;
-      /** Cutoff for removing expired siblings. An owner declines a cutoff in its future. */
+      /**
+       * GC may remove values that expired by this time. An owner whose clock is earlier declines.
+       */
       readonly expiredBefore: Millis;
     }
   | {
@@ -295,21 +297,21 @@ type GcRoundBody =
       /** The newest write counter of each actor, sorted by actor. */
       readonly events: readonly Dot[];
     }
-  /** Asks a member whether it has hints or leftover data that an owner may lack. */
+  /** Asks if a member has hints or leftover keys that an owner may lack. The reply is `loose`. */
   | { readonly kind: "loose-ask"; readonly epoch: number }
   | { readonly kind: "loose"; readonly hasNoStrays: boolean }
-  /** After anti-entropy, asks an owner to confirm the epoch and make its data durable. */
+  /** Asks an owner to check that its ring is still at `epoch`, and to make its data durable. */
   | { readonly kind: "seal"; readonly epoch: number; readonly round: number }
   | { readonly kind: "sealed"; readonly isSealed: boolean };
 
-/** One run of a node's process. `heartbeat` is the last value observed, or an upper bound. */
+/** One run of a node's process. `heartbeat` is its last known gossip counter, or an upper bound. */
 export interface Incarnation {
   /** Process start time, which identifies the run. */
   readonly started: Millis;
   readonly heartbeat: number;
 }
 
-/** Messages with which a node learns from its peers that its data directory was rolled back. */
+/** Messages with which a node detects that its data directory was replaced by an older copy. */
 export type IncarnationMessage =
   /** Lists the process runs that the sender has recorded in its data directory. */
   | { readonly kind: "lives-ask"; readonly started: Millis; readonly lives: readonly Incarnation[] }

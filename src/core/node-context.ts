@@ -16,7 +16,7 @@ export interface NodeContext {
   readonly effects: EffectSink;
   readonly random: Random;
   readonly liveness: LivenessView;
-  /** Returns the ring of the installed epoch. */
+  /** Returns this node's current ring. */
   readonly ring: () => RingView;
   /** Returns the start time of a member's process, as last reported by gossip. */
   readonly startedOf: (node: NodeId) => Millis | undefined;
@@ -43,7 +43,7 @@ export type Propose = (
 /** The local failure detector. A node always considers itself live. */
 export interface LivenessView {
   isLive(node: NodeId): boolean;
-  /** Moving average of reply latency, or 1 if unknown. Inflated for rebuilding nodes. */
+  /** Moving average of reply latency, or 1 if unknown. Raised to rank rebuilding nodes last. */
   latencyMs(node: NodeId): number;
   /** Records a latency sample, which also shows that the node is live. */
   recordReply(node: NodeId, now: number, latencyMs: number): void;
@@ -60,7 +60,7 @@ export interface ReplicaStateView {
   of(partition: Partition): ReplicaStatus;
 }
 
-/** A rebuilding partition. This node must still run anti-entropy with each of `peers`. */
+/** A partition with missing local data, which anti-entropy with each of `peers` must restore. */
 export interface PendingRebuild {
   readonly partition: Partition;
   /** Only anti-entropy exchanges that began at or after this time count towards the rebuild. */
@@ -76,8 +76,8 @@ export interface RebuildView extends ReplicaStateView {
 
 export interface CompletenessView {
   /**
-   * True if the node recently reported in this epoch that its replica is complete. For a former
-   * owner, true if the node reported that it has handed over the partition's data.
+   * True if `node` recently reported, under the current ring, that it has all of the partition's
+   * data. For a former owner, true if it reported that it has handed that data over.
    */
   isComplete(now: Millis, node: NodeId, partition: Partition): boolean;
   queryCompleteness(node: NodeId, partitions: readonly Partition[]): void;

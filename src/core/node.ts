@@ -82,7 +82,8 @@ export class Node implements EffectSink {
       share: () => this.#backgroundBudget.share(),
     } satisfies NodeContext;
     const propose: Propose = (...args) => this.#epochs.propose(...args);
-    // Spread the context last: V8 gives each object that starts with a spread its own hidden class.
+    // `...context` comes last for speed: a leading spread gives each object its own V8 hidden
+    // class.
     const replicaState = new ReplicaState({
       members: {
         epochOf: (node) => this.#gossip.heartbeatOf(node)?.epoch,
@@ -337,7 +338,10 @@ export class Node implements EffectSink {
     return this.#liveness.updateRebuilding(node, count, () => this.#ring.countHeldBy(node));
   }
 
-  /** Rebuilds all replicas and recovers Paxos votes, because a rollback may have lost both. */
+  /**
+   * Handles a data directory that was replaced by an older copy. Both data and Paxos votes may be
+   * missing, so the node recovers them from its peers.
+   */
   #onRollbackDetected(now: Millis): void {
     for (const partition of this.#ring.heldPartitions()) {
       this.#replicaState.markLost(now, partition);
@@ -367,7 +371,7 @@ export class Node implements EffectSink {
     this.#coordinator.deliverDeferred(now);
   }
 
-  /** Assigns a new actor ID. Required whenever the node gains or loses a partition's data. */
+  /** Assigns a new version vector actor ID. Required after gaining or losing a partition's data. */
   #renewActor(partition: Partition): void {
     this.store({ kind: "renew-actor", partition }, () => {});
   }

@@ -3,7 +3,7 @@
  * every read would only add load (scylladb#7979).
  */
 
-/** Maximum burst of hedged reads. A burst covers the reads of a short latency spike. */
+/** Maximum number of hedged reads in one burst, such as during a short latency spike. */
 const burstMax = 16;
 
 export class HedgeBudget {

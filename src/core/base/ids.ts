@@ -4,8 +4,8 @@
 export type NodeId = number;
 
 /**
- * The writer ID in a dot: 64 bits of timestamp and randomness, as 16 lower-case hex digits. A node
- * generates a new one at each start and whenever it loses or acquires a partition's data.
+ * Identifies a writer in version vectors: 64 bits of timestamp and randomness, as 16 lower-case hex
+ * digits. A node gets a new ID at each start and whenever it loses or acquires a partition's data.
  */
 export type Actor = string;
 

@@ -16,7 +16,10 @@ export const siblingsMax = 64;
  * network partition must still fit in one 16 MiB engine record after they merge.
  */
 export const siblingBytesMax = 4 << 20;
-/** Limits of `putSiblings`, which must accept any sibling set that replication can produce. */
+/**
+ * Maximum count and total size of the values in one `putSiblings` call. They exceed the limits
+ * above, because replication can produce larger sibling sets than client writes.
+ */
 export const siblingSetMax = 512;
 export const siblingSetBytesMax = 16 << 20;
 export const contextBytesMax = 8 << 10;
@@ -31,8 +34,8 @@ export const bucketsMax = 1000;
 /** Maximum number of membership changes that can be staged for one commit. */
 export const stagedChangesMax = 100;
 /**
- * Size of the range of epoch numbers that each ring generation uses. `ring force` skips to a new
- * range, so the members that it excludes can never reach a higher epoch.
+ * Epochs (ring versions) are numbered in ranges of this size. Removing lost members with `ring
+ * force` skips to a new range, so those members can never reach a higher epoch.
  */
 export const epochsPerGeneration = 1_000_000;
 /** Limits on the incarnations (process runs) that a node records for itself and for each peer. */
@@ -48,8 +51,8 @@ export const expiresAtMax = 2 ** 48 - 1;
 /** Maximum concurrent client requests per coordinator. Further requests fail with OVERLOADED. */
 export const requestsMax = 4_096;
 /**
- * Each key keeps the operation IDs of its overwritten writes to detect duplicates, up to these
- * limits. The larger limit applies if a write was retried, or was stored while an owner was down. A
+ * Maximum operation IDs that a key keeps for its overwritten writes, to detect duplicate writes.
+ * The larger limit applies if a write was retried, or was stored while an owner was down. A
  * duplicate that arrives after its ID was evicted becomes a sibling, so no data is lost. The
  * smaller limit is low because every write must merge all of the key's IDs.
  */

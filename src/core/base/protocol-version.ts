@@ -9,7 +9,7 @@ export const protocolVersionMax = 2;
 /** The release and protocol versions assumed for a node that reports neither. */
 export const firstRelease = { version: "0.1.0", protocol: 1 } as const;
 
-/** The cluster protocol version of a ring encoded by `encodeRing`. */
+/** Returns the protocol version in the first byte of a ring that `encodeRing` encoded. */
 export function savedRingVersion(bytes: Uint8Array): number {
   return bytes[0] ?? 0;
 }

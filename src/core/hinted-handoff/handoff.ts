@@ -41,12 +41,12 @@ const tuning = {
 const noHintsSendsMax = 3;
 const noHintsIntervalMs = 1_000;
 const pauseMsMax = 2_000;
-/** Pages per hint batch for a remote data centre. Larger batches offset the longer round trip. */
+/** Hint batches for a remote data centre are this many times larger, to offset the round trip. */
 const remoteBatchPages = 4;
 const timeShareMin = 0.02;
 
 export interface HintedHandoffDeps extends NodeContext {
-  /** Called when a peer reports that it has no hints for this node. `since` is our start time. */
+  /** Called when peer `from` has no hints for the local node, which started at time `since`. */
   onNoHints(now: Millis, from: NodeId, since: Millis): void;
 }
 
@@ -165,8 +165,8 @@ export class HintedHandoff {
         target.hintCount = keys.get(node) ?? 0;
         if (target.hintCount > 0) target.noHintsSendCount = 0;
         else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
-        // Send `no-hints` only if the count began after the target came up. An earlier count may
-        // have missed hints.
+        // Tell the target that it has no hints here only if counting began after the target became
+        // reachable. An earlier count may have missed hints.
         else if (now >= target.reachableSince) this.#sendNoHints(at, node, target);
       }
     });
@@ -242,7 +242,9 @@ export class HintedHandoff {
     this.#deleteHints(sent.sentAt, node, target, sent.entries);
   }
 
-  /** Readdresses hints to the keys' current owners. Also merges the keys that this node owns. */
+  /**
+   * Readdresses hints to their keys' current owners. Applies a hint locally if this node is one.
+   */
   #reassignHints(now: Millis, node: NodeId, target: TargetState, entries: readonly Entry[]): void {
     const { effects, self } = this.#deps;
     const ring = this.#deps.ring();
@@ -301,15 +303,15 @@ export class HintedHandoff {
   }
 
   /**
-   * Merges an inbound batch, or stores it as hints if `keepFor` is set. A batch from another data
-   * centre is also stored as hints for the other local owners before it is acknowledged.
+   * Applies received hints to local data, or stores them as hints for node `keepFor` if set. A
+   * batch from another data centre is also stored as hints for this data centre's other owners.
    */
   #receiveBatch(from: NodeId, message: MessageOf<"hints">): void {
     const { liveness, effects } = this.#deps;
     const { request, entries, keepFor } = message;
     const ring = this.#deps.ring();
     const held = new Set(ring.heldPartitions());
-    // Reject keys that this node does not replicate. Its ring or the sender's ring is outdated.
+    // Reject keys that the local node does not replicate: one of the two nodes has an old ring.
     const isValidRecipient =
       keepFor === undefined
         ? entries.every(({ key }) => held.has(ring.partitionOf(key)))

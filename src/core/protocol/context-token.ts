@@ -31,7 +31,7 @@ export interface ContextScope {
   readonly key: Key;
 }
 
-/** A key that signs contexts. Keys are numbered from 1; a token stores the number's low byte. */
+/** A key that signs contexts. `number` counts from 1; a signed context stores its low byte. */
 export interface MacKey {
   readonly number: number;
   readonly bytes: Uint8Array;
@@ -50,7 +50,7 @@ const readAgainAdvice = "read the key again and use the returned context";
 /** Sharing one buffer is safe because signing and verification are synchronous. */
 const writer = new WireWriter(1024);
 
-/** Caches the last parsed cluster ID, which saves 0.2 µs per token. */
+/** Caches the last parsed cluster ID, which saves 0.2 µs per signed context. */
 let clusterId = "";
 let clusterTag = 0;
 let clusterBytes = new Uint8Array(16);

@@ -1,4 +1,4 @@
-/** The wire code and lane of each message kind. */
+/** The wire code of each message kind, and the connection (lane) that carries it. */
 import type * as messages from "../messages.ts";
 import type { Lane, Message } from "../messages.ts";
 
@@ -61,7 +61,7 @@ export const kinds = {
   rounds: 0x87,
 } as const satisfies Record<MessageKind, number>;
 
-/** Message groups in wire code order. The `control` lane never queues behind client traffic. */
+/** Message groups in wire code order. `lane` selects one of the three connections to a peer. */
 const groups = [
   { name: "replica", lane: "data" },
   { name: "hint", lane: "bulk" },
@@ -91,7 +91,7 @@ export function isInGroup<G extends keyof Groups>(message: Message, name: G): me
 }
 
 export function laneOf(kind: MessageKind): Lane {
-  // Scan pages are large, so send them on the bulk lane, where they cannot delay point reads.
+  // Scan pages are large, so use the bulk connection, where they cannot delay point reads.
   if (kind === "list" || kind === "list-reply") return "bulk";
   return groups[kinds[kind] >> 4]?.lane ?? "data";
 }

@@ -122,7 +122,7 @@ function readDot(reader: WireReader, vector: Vector): Dot {
   const actor = index === 0 ? reader.actor() : entry?.actor;
   if (actor === undefined || (index === 0 && indexOfActor(vector, actor) !== -1)) {
     return reader.fail(
-      "dot has an invalid actor index, or repeats an actor ID in the vector",
+      "dot's actor index is out of range, or its inline actor ID is already in the vector",
       start,
     );
   }
@@ -197,7 +197,7 @@ function readSibling(reader: WireReader, vector: Vector): Sibling {
   return { dot, operation, time, expiresAt, value: reader.block() };
 }
 
-/** Reads an operation ID. Its timestamp must fit in 48 bits, the limit for stored ID lists. */
+/** Reads an operation ID. Its timestamp must fit in 48 bits, or the ID could not be stored. */
 export function readOperation(reader: WireReader, retried: boolean): Operation {
   const start = reader.offset;
   const at = reader.varint();

@@ -40,7 +40,7 @@ interface ReplicaReply {
 export class Coordinator {
   readonly #deps: RequestDeps;
   readonly #pendingRequests = new NumberTable<PendingRequest>();
-  /** A snapshot of pending request IDs, oldest first, consumed by `#oldestAnswered`. */
+  /** Pending request IDs, oldest first: the candidates to end early when too many are pending. */
   #shedQueue: readonly RequestId[] = [];
   #shedCursor = 0;
   /** Holds IDs, not requests, so that a finished request can be freed before its timer fires. */
@@ -48,7 +48,7 @@ export class Coordinator {
   readonly #startTimes = new Float64Array(startTimeHistorySize);
   readonly #forwardReceiver: ForwardReceiver;
   readonly #loadShedder = new LoadShedder();
-  /** Replica replies that are held back until this node installs the replica's newer epoch. */
+  /** Replies from replicas that have a newer ring, held until the coordinator has that ring. */
   #deferredReplies: ReplicaReply[] = [];
   #unansweredCount = 0;
   #lastRequestId: RequestId;
@@ -96,8 +96,8 @@ export class Coordinator {
   }
 
   /**
-   * Defers a reply to a strict request if the replica is in a newer epoch. Returns true if the
-   * reply was deferred. The partition may have moved in that epoch, and quorums of its old and new
+   * Defers a reply to a strict-quorum request if the replica has a newer ring (a higher epoch), and
+   * returns true if so. The partition may have moved in that ring, and quorums of its old and new
    * owners need not intersect. The replica cannot make this check: it does not know whether a
    * request is strict, and other requests must succeed even with an outdated ring.
    */
@@ -109,7 +109,7 @@ export class Coordinator {
     return true;
   }
 
-  /** Delivers each deferred reply once its epoch is installed or its request is answered. */
+  /** Processes each deferred reply once this node has the sender's ring or the client a result. */
   deliverDeferred(now: Millis): void {
     if (this.#deferredReplies.length === 0) return;
     const replies = this.#deferredReplies;

@@ -196,11 +196,11 @@ export class ForwardReceiver {
 }
 
 /**
- * Returns the error for a write addressed to an earlier run of this node. That run may have applied
- * the write, unless the sender knew no start time (`receiver` is 0).
+ * Returns the error for a write that was forwarded to this node before it restarted. The previous
+ * process may have applied the write, unless `receiver`, the expected start time, is 0 (unknown).
  */
 function wrongIncarnationError(receiver: Millis): Failed {
-  const message = "the forwarding node does not know this node's latest start time yet; retry";
+  const message = "the forwarding node has not learned of the receiver's latest restart yet; retry";
   return failed("NOT_READY", message, { applied: receiver === 0 ? "no" : "maybe" });
 }
 
@@ -208,7 +208,7 @@ function validateForward(command: Command, senderStarted: Millis | undefined): F
   if (command.kind === "admin") {
     return failed("INVALID_ARGUMENT", "admin commands cannot be forwarded");
   }
-  // This node cannot detect a stale message until gossip reports the sender's start time.
+  // Until gossip reports the sender's start time, the message could predate a sender restart.
   if (senderStarted !== undefined) return undefined;
   return failed("NOT_READY", "node is starting and has no heartbeat from the sender yet; retry");
 }

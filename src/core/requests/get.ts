@@ -130,7 +130,9 @@ export class PendingGet extends PendingCommand<GetCommand> {
     if (this.isAnswered) this.end();
   }
 
-  /** Queries all live current and pending owners at once, to get a quorum from each set. */
+  /**
+   * For a moving partition, queries all live current and future owners: each set needs a quorum.
+   */
   #startJointQuorumRead(now: Millis, pending: readonly NodeId[], r: number): void {
     const { liveness, self } = this.deps;
     this.#pendingOwners = pending;
@@ -162,8 +164,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
   }
 
   /**
-   * True if enough pending owners have replied. Rebuilding pending owners count too, because the
-   * quorum of current owners supplies all writes from before the move.
+   * True if enough future owners of a moving partition have replied. Those still receiving its data
+   * count too, because the quorum of current owners supplies all writes from before the move.
    */
   #hasPendingQuorum(): boolean {
     if (this.#pendingQuorumSize === 0) return true;
@@ -330,10 +332,10 @@ export class PendingGet extends PendingCommand<GetCommand> {
   }
 
   /**
-   * Sends a full read to one more owner if the hedge budget allows. The budget is ignored if two
-   * consecutive checks found an unresponsive replica. This adds little load, because later reads
-   * query that replica last. One check is not enough: this node may itself have paused and not yet
-   * read the replies.
+   * Sends a hedged read to one more owner, subject to a rate limit. The limit is ignored if two
+   * consecutive calls found an unresponsive replica. This adds little load, because later reads
+   * query that replica last. One call is not enough: the coordinator itself may have paused and not
+   * yet read the replies.
    */
   #hedge(now: Millis): void {
     const wasSilent = this.#sawSilentReplica;

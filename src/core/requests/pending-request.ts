@@ -66,7 +66,7 @@ export abstract class PendingRequest {
   protected readonly deps: RequestDeps;
   isAnswered = false;
   isDone = false;
-  /** Set by strict reads and writes, which must not count replies from a newer epoch. */
+  /** True for a strict quorum. Replies from replicas that have a newer ring are then deferred. */
   isStrict = false;
 
   constructor(deps: RequestDeps, id: RequestId) {
@@ -107,7 +107,9 @@ export abstract class PendingCommand<C extends DataCommand> extends PendingReque
     this.answer(result);
   }
 
-  /** Ends this request and starts a new local one. The new request replies to the client. */
+  /**
+   * Ends this request and coordinates `command` locally instead, passing its result to `answer`.
+   */
   protected replaceWith(now: Millis, command: C, answer: ResultCallback): void {
     this.isAnswered = true;
     this.deps.table.onAnswered();

@@ -12,11 +12,11 @@ import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { QuorumTally } from "./quorum.ts";
 
-/** Bit flags for the two owner sets of a joint quorum. */
+/** Bit flags for the two quorums of a moving partition: its current and its future owners. */
 export const currentOwnersBit = 1;
 export const pendingOwnersBit = 2;
 
-/** The state of a write on one node. */
+/** Tracks one destination node of a replicated write, and whether that node has acknowledged. */
 export interface ReplicaWrite {
   readonly node: NodeId;
   /** The node is an owner or a pending owner of the partition. */
@@ -35,7 +35,7 @@ export interface WritePlacement {
   readonly writes: ReplicaWrite[];
   /** Owners that have no fallback node, so the coordinator stores their hints. */
   readonly localHintTargets: NodeId[];
-  /** The quorums (as bit flags) that the local write counts towards once its hints are durable. */
+  /** Bits to add to the `ownerSets` of the coordinator's write once its hints are durable. */
   localHintSets: number;
   /** Unused fallback nodes in preference order. Computed on first use. */
   unusedFallbacks: NodeId[] | undefined;
@@ -107,7 +107,7 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
   return placement;
 }
 
-/** Whether the partition has the same local owners and pending owners in both rings. */
+/** Whether both rings give the partition the same current and future owners in this data centre. */
 export function hasSameQuorums(a: RingView, b: RingView, partition: Partition): boolean {
   if (a === b) return true;
   return (
@@ -207,7 +207,7 @@ export interface ReadCandidates {
   /** Number of local owners at the start of `nodes`. Remote owners are at the end. */
   readonly owners: number;
   readonly remoteOwners: number;
-  /** The largest possible quorum: live owners plus one substitute per unreachable owner. */
+  /** Maximum replies that can count: live owners plus at most one other node per down owner. */
   readonly reachable: number;
 }
 

@@ -78,8 +78,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
       const message = `node ${self} is leaving and no longer stores hints`;
       this.#fail(failed("QUORUM_UNAVAILABLE", `${message}; retry on another node`));
     } else {
-      // A down owner or a local hint may deliver a duplicate of a write much later. In that case,
-      // tell the store to keep the key's operation IDs longer.
+      // An owner that is down, or a stored hint, may deliver a duplicate write much later. In that
+      // case, the store must keep the key's operation IDs longer to detect the duplicate.
       const isAnyOwnerDown = ring.replicas(partition).some((node) => !liveness.isLive(node));
       this.#writeLocally(now, local.hintFor, isAnyOwnerDown || local.hintFor.length > 0);
     }

@@ -5,7 +5,7 @@ import type { ReplicaStatus } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import { merge, noVersions, type Versions } from "../versions/versions.ts";
 
-/** The state of a read on one replica. */
+/** Tracks the read request that was sent to one replica, and its reply. */
 export interface ReplicaRead {
   readonly node: NodeId;
   readonly isOwner: boolean;

@@ -19,7 +19,7 @@ export class PendingRelay extends PendingRequest {
   readonly #message: RelayedWrite;
   #replicas: WriteReplicas | undefined;
   #hasReplied = false;
-  /** Always true, because no client waits for a relayed write. This permits `finishEarly`. */
+  /** No client waits for a relayed write, so it counts as answered and may end early under load. */
   override isAnswered = true;
 
   constructor(deps: RequestDeps, id: RequestId, from: NodeId, message: RelayedWrite) {

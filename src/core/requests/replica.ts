@@ -16,7 +16,10 @@ import type { Entry } from "../versions/versions.ts";
 const repairBacklogMax = 512;
 const listKeysMax = 1_000;
 
-/** Reads get this reply after startup, until the node has checked for missed GC rounds. */
+/**
+ * The reply to reads after startup, until the node has checked whether it missed a tombstone GC
+ * round. If it did, its store may hold values that were deleted elsewhere.
+ */
 const notReadyReply = {
   kind: "read-reply",
   replicaState: "rebuilding",

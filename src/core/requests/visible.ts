@@ -41,7 +41,7 @@ export function toFoundResult(
   };
 }
 
-/** Removes hidden siblings but keeps their dots in the context, as a delete would. */
+/** Removes the siblings that expiry hides from clients, and records them as overwritten. */
 export function withoutHidden(versions: Versions, options: VisibilityOptions): Versions {
   const { vector, dots, operations } = versions;
   const siblings = visibleSiblings(versions.siblings, options);

@@ -21,7 +21,7 @@ import {
 import { evaluateJointQuorum, type QuorumStatus, type QuorumTally } from "./quorum.ts";
 import type { Trace } from "./trace.ts";
 
-/** The key's versions after the local write, and the partition's tombstone GC round. */
+/** What replicas receive: the key's new versions, and the sender's tombstone GC round number. */
 export interface WritePayload {
   readonly versions: Versions;
   readonly round: number;
@@ -227,7 +227,7 @@ export class WriteReplicas {
   }
 }
 
-/** Returns the write's hint targets, plus the receiving node if that node is an owner. */
+/** Returns the owners that this write is for: its hint targets, and `node` if that is an owner. */
 function targetsOf({ node, isReplica, hintFor }: ReplicaWrite): NodeId[] {
   return isReplica ? [node, ...hintFor] : [...hintFor];
 }

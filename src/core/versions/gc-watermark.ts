@@ -109,9 +109,9 @@ function withoutOperation({ dot, time, expiresAt, value }: Sibling): Sibling {
 }
 
 /**
- * Filters incoming versions from an older GC round: drops siblings that are below the watermark and
- * unknown locally. The dropped siblings are not recorded as overwritten. If this store merely lost
- * them, such a record would delete them on other replicas too.
+ * Filters versions from a peer that is behind on tombstone GC. A sibling below the watermark that
+ * the local store does not know was already deleted, so it is dropped. It is not recorded as
+ * overwritten: if the local store merely lost it, that record would delete it on other replicas.
  */
 export function dropStaleSiblings(
   incoming: Versions,

@@ -29,7 +29,7 @@ export function containsOperation(operations: Operations, operation: Operation):
   return false;
 }
 
-/** Whether each ID marked `retried` in `others` has that mark in `operations`. Both are sorted. */
+/** Whether `operations` contains every retried ID of `others`, also flagged. Both are sorted. */
 export function containsAllRetriedOperations(operations: Operations, others: Operations): boolean {
   let i = 0;
   return others.every((other) => {

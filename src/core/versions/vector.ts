@@ -21,7 +21,7 @@ export function counterOf(vector: Vector, actor: Actor): number {
   return 0;
 }
 
-/** Returns a copy of the vector that also covers `event`. */
+/** Returns a copy of the vector with `event.actor`'s counter raised to at least `event.counter`. */
 export function withEvent(vector: Vector, event: VectorEntry): Vector {
   const next: VectorEntry[] = [];
   let isPlaced = false;

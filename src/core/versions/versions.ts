@@ -64,9 +64,9 @@ export interface Change {
   readonly time: Millis;
   readonly expiresAt: Millis;
   readonly value: Uint8Array | undefined;
-  /** An owner is down and may hold duplicates, so keep the key's operation IDs longer. */
+  /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
   readonly isOwnerDown?: boolean;
-  /** Overwrite all of the coordinator's siblings. Set for blind writes under last-write-wins. */
+  /** Overwrite every sibling stored locally. Set for last-write-wins writes without a context. */
   readonly replacesAll?: boolean;
 }
 
@@ -264,9 +264,9 @@ function normalize(
 }
 
 /**
- * Merges the operation IDs of two replicas, including the `retried` flags on their siblings. The
- * flags must be applied in the same step, because retried IDs are kept longer and could otherwise
- * be evicted first.
+ * Merges two replicas' lists of overwritten operation IDs. An ID also gets the `retried` flag if a
+ * sibling with that ID has it. This happens before old IDs are evicted, because retried IDs are
+ * kept longer.
  */
 function mergeOperations(a: Versions, b: Versions): Operations {
   const retried: Operation[] = [];
@@ -322,9 +322,9 @@ function contextAfterWrite(
   const unseen = versions.siblings.filter(
     ({ dot }) => !isSameDot(dot, own.dot) && !coversDot(context, dot),
   );
-  // Do not extend the client's vector if an unseen sibling comes from a retried write. Another
-  // replica may hold that write only under a different dot, and the extended vector could cover
-  // that dot.
+  // A retried write may exist under a second dot on another replica. If the client has not seen
+  // such a write, leave the client's vector unchanged: a larger vector could cover the second dot,
+  // and the client's next write would then overwrite a value that it never read.
   const mayHaveDuplicate = unseen.some(({ operation }) => operation?.retried);
   const beyond = [...ownDots, ...unseen.map(({ dot }) => dot)];
   const vector = mayHaveDuplicate
