@@ -306,7 +306,7 @@ export class Node implements EffectSink {
     this.#incarnations.tick(now);
     this.#epochs.tick(now);
     this.#replicaState.tick(now);
-    this.#checkLocalRebuild();
+    this.#publishLocalRebuildStatus();
     this.#rebalancer.tick(now);
     this.#handoff.tick(now);
     this.#antiEntropy.tick(now);
@@ -329,7 +329,7 @@ export class Node implements EffectSink {
     this.#effects.push({ kind: "down", nodes, rebuilding });
   }
 
-  #checkLocalRebuild(): void {
+  #publishLocalRebuildStatus(): void {
     if (this.#updateRebuildCount(this.#self, this.#replicaState.rebuildingCount()))
       this.#onLivenessChange();
   }

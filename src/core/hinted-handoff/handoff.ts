@@ -40,7 +40,7 @@ const tuning = {
 /** How many times a `no-hints` message is sent. It is repeated because it has no reply. */
 const noHintsSendsMax = 3;
 const noHintsIntervalMs = 1_000;
-const pauseMsMax = 2_000;
+const batchPauseMsMax = 2_000;
 /** Hint batches for a remote data centre are this many times larger, to offset the round trip. */
 const remoteBatchPages = 4;
 const timeShareMin = 0.02;
@@ -50,7 +50,7 @@ export interface HintedHandoffDeps extends NodeContext {
   onNoHints(now: Millis, from: NodeId, since: Millis): void;
 }
 
-class TargetState {
+class HintTargetState {
   hintCount = 0;
   isLive = false;
   processStartedAt: Millis | undefined;
@@ -60,12 +60,12 @@ class TargetState {
   failureCount = 0;
   /** True while a batch is being read, sent, reassigned or deleted. */
   isBusy = false;
-  batchInFlight: Batch | undefined;
+  batchInFlight: HintBatch | undefined;
   noHintsSendCount = 0;
   nextNoHintsAt: Millis = 0;
 }
 
-interface Batch {
+interface HintBatch {
   readonly to: NodeId;
   readonly request: RequestId;
   readonly entries: readonly Entry[];
@@ -74,7 +74,7 @@ interface Batch {
 
 export class HintedHandoff {
   readonly #deps: HintedHandoffDeps;
-  readonly #targets = new Map<NodeId, TargetState>();
+  readonly #targets = new Map<NodeId, HintTargetState>();
   #lastRequestId: RequestId;
   #nextHintCountAt: Millis = 0;
   #isCountingHints = false;
@@ -120,7 +120,7 @@ export class HintedHandoff {
         if (isLate || !this.#deps.liveness.isLive(batchInFlight.to)) this.#backOff(now, target);
       }
       const isReady = target.hintCount > 0 && !target.isBusy && now >= target.nextSendAt;
-      if (isReady && this.#isReachable(node)) this.#readBatch(now, node, target);
+      if (isReady && this.#mayAttemptDelivery(node)) this.#readBatch(now, node, target);
     }
   }
 
@@ -142,7 +142,7 @@ export class HintedHandoff {
     target.processStartedAt = started;
   }
 
-  #isReachable(node: NodeId): boolean {
+  #mayAttemptDelivery(node: NodeId): boolean {
     const { liveness } = this.#deps;
     const ring = this.#deps.ring();
     if (!ring.isMember(node) || liveness.isLive(node) || !canStoreHints(ring)) return true;
@@ -172,7 +172,7 @@ export class HintedHandoff {
     });
   }
 
-  #sendNoHints(now: Millis, node: NodeId, target: TargetState): void {
+  #sendNoHints(now: Millis, node: NodeId, target: HintTargetState): void {
     const { isLive, processStartedAt, noHintsSendCount, nextNoHintsAt } = target;
     if (!isLive || processStartedAt === undefined) return;
     if (noHintsSendCount >= noHintsSendsMax || now < nextNoHintsAt) return;
@@ -181,7 +181,7 @@ export class HintedHandoff {
     this.#deps.effects.send(node, { kind: "no-hints", since: processStartedAt });
   }
 
-  #readBatch(now: Millis, node: NodeId, target: TargetState): void {
+  #readBatch(now: Millis, node: NodeId, target: HintTargetState): void {
     target.isBusy = true;
     const pages = isInRemoteDc(this.#deps.ring(), node) ? remoteBatchPages : 1;
     const bytes = pages * pageBytesTarget;
@@ -204,7 +204,7 @@ export class HintedHandoff {
   }
 
   /** Picks a live recipient, and sends the entries that the recipient can accept. */
-  #sendBatch(now: Millis, node: NodeId, target: TargetState, batch: readonly Entry[]): void {
+  #sendBatch(now: Millis, node: NodeId, target: HintTargetState, batch: readonly Entry[]): void {
     const { liveness } = this.#deps;
     const ring = this.#deps.ring();
     const liveCandidates = (find: typeof hintRecipientsOf): readonly NodeId[] =>
@@ -245,7 +245,12 @@ export class HintedHandoff {
   /**
    * Readdresses hints to their keys' current owners. Applies a hint locally if this node is one.
    */
-  #reassignHints(now: Millis, node: NodeId, target: TargetState, entries: readonly Entry[]): void {
+  #reassignHints(
+    now: Millis,
+    node: NodeId,
+    target: HintTargetState,
+    entries: readonly Entry[],
+  ): void {
     const { effects, self } = this.#deps;
     const ring = this.#deps.ring();
     const reassigned: Entry[] = [];
@@ -276,7 +281,12 @@ export class HintedHandoff {
     }
   }
 
-  #deleteHints(since: Millis, node: NodeId, target: TargetState, entries: readonly Entry[]): void {
+  #deleteHints(
+    since: Millis,
+    node: NodeId,
+    target: HintTargetState,
+    entries: readonly Entry[],
+  ): void {
     const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
     const work = { kind: "drop-hints", target: node, entries: dropped } as const;
     this.#deps.effects.store(work, (outcome, now) => {
@@ -287,13 +297,13 @@ export class HintedHandoff {
       const pause = (now - since) * (1 / Math.max(timeShareMin, this.#deps.share()) - 1);
       target.isBusy = false;
       target.failureCount = 0;
-      target.nextSendAt = now + Math.min(pause, pauseMsMax);
+      target.nextSendAt = now + Math.min(pause, batchPauseMsMax);
       target.hintCount = Math.max(1, target.hintCount - entries.length);
       this.#nextHintCountAt = Math.min(this.#nextHintCountAt, now);
     });
   }
 
-  #backOff(now: Millis, target: TargetState): void {
+  #backOff(now: Millis, target: HintTargetState): void {
     const { retryMs, retryMsMax } = tuning;
     const pause = Math.min(retryMsMax, retryMs * 2 ** Math.min(target.failureCount, 10));
     target.failureCount += 1;
@@ -349,10 +359,10 @@ export class HintedHandoff {
     effects.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
   }
 
-  #getOrAddTarget(node: NodeId): TargetState {
+  #getOrAddTarget(node: NodeId): HintTargetState {
     let target = this.#targets.get(node);
     if (target === undefined) {
-      target = new TargetState();
+      target = new HintTargetState();
       this.#targets.set(node, target);
     }
     return target;

@@ -15,7 +15,7 @@ const outcomes: readonly MessageOf<"tree-close">["outcome"][] = [
   "refused",
 ];
 
-export function writeTree(writer: WireWriter, message: TreeMessage): void {
+export function writeTreeMessage(writer: WireWriter, message: TreeMessage): void {
   writer.varint(message.exchange);
   writer.varint(message.partition);
   switch (message.kind) {
@@ -51,7 +51,7 @@ export function writeTree(writer: WireWriter, message: TreeMessage): void {
   }
 }
 
-export function readTree(reader: WireReader, code: number): TreeMessage {
+export function readTreeMessage(reader: WireReader, code: number): TreeMessage {
   const header = { exchange: reader.varint(), partition: reader.varint() };
   switch (code) {
     case kinds["tree-open"]:

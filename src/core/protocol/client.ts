@@ -9,7 +9,7 @@ import { readResult, writeResult } from "./result.ts";
 import { readRing, writeRing } from "./ring.ts";
 import type { WireWriter } from "./writer.ts";
 
-export function writeClient(writer: WireWriter, message: ClientMessage): void {
+export function writeClientMessage(writer: WireWriter, message: ClientMessage): void {
   switch (message.kind) {
     case "request":
     case "result":
@@ -31,16 +31,16 @@ export function writeClient(writer: WireWriter, message: ClientMessage): void {
   }
 }
 
-export function readClient(reader: WireReader, code: number): ClientMessage {
+export function readClientMessage(reader: WireReader, code: number): ClientMessage {
   switch (code) {
     case kinds.request: {
       const request = reader.varint();
-      const token = readToken(reader);
+      const token = readSignedContext(reader);
       return { kind: "request", request, command: readCommand(reader), token };
     }
     case kinds.result: {
       const request = reader.varint();
-      const token = readToken(reader);
+      const token = readSignedContext(reader);
       return { kind: "result", request, result: readResult(reader), token };
     }
     case kinds["watch-ring"]:
@@ -54,6 +54,6 @@ export function readClient(reader: WireReader, code: number): ClientMessage {
   }
 }
 
-function readToken(reader: WireReader): Uint8Array | undefined {
+function readSignedContext(reader: WireReader): Uint8Array | undefined {
   return reader.u8Below(2, "context flag") === 0 ? undefined : reader.block();
 }

@@ -7,16 +7,16 @@ import { failed } from "../base/failure.ts";
 import { frameBytesMax, frameBytesTarget } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import type { Message } from "../messages.ts";
-import { readTree, writeTree } from "./anti-entropy.ts";
-import { readClient, writeClient } from "./client.ts";
+import { readTreeMessage, writeTreeMessage } from "./anti-entropy.ts";
+import { readClientMessage, writeClientMessage } from "./client.ts";
 import { readContextKeys, writeContextKeys } from "./context-keys.ts";
-import { readEpoch, writeEpoch } from "./epoch.ts";
+import { readEpochMessage, writeEpochMessage } from "./epoch.ts";
 import { readExtensions, versionRequiredBy, writeExtensions } from "./extensions.ts";
 import { readGossip, readSurvey, writeGossip, writeSurvey } from "./gossip.ts";
-import { readHint, writeHint } from "./hint.ts";
+import { readHintMessage, writeHintMessage } from "./hint.ts";
 import { kinds } from "./kinds.ts";
 import { MalformedError, UnsupportedError, WireReader } from "./reader.ts";
-import { readReplica, writeReplica } from "./replica.ts";
+import { readReplicaMessage, writeReplicaMessage } from "./replica.ts";
 import { readGcMessage, writeGcMessage } from "./tombstone-gc.ts";
 import { readTransfer, writeTransfer } from "./transfer.ts";
 import { TooLongError, WireWriter } from "./writer.ts";
@@ -207,20 +207,20 @@ function buildUnsupportedReply(
   return { kind: "result", request, result, token: undefined };
 }
 
-interface GroupCodec {
+interface MessageGroupCodec {
   write(writer: WireWriter, message: Message): void;
   read(reader: WireReader, code: number): Message;
 }
 
 /** Indexed by message group (kinds.ts). Each codec receives only the messages of its group. */
-const codecs: readonly GroupCodec[] = [
-  { write: writeReplica, read: readReplica },
-  { write: writeHint, read: readHint },
-  { write: writeTree, read: readTree },
-  { write: writeEpoch, read: readEpoch },
+const codecs: readonly MessageGroupCodec[] = [
+  { write: writeReplicaMessage, read: readReplicaMessage },
+  { write: writeHintMessage, read: readHintMessage },
+  { write: writeTreeMessage, read: readTreeMessage },
+  { write: writeEpochMessage, read: readEpochMessage },
   { write: writeGossip, read: readGossip },
   { write: writeSurvey, read: readSurvey },
-  { write: writeClient, read: readClient },
+  { write: writeClientMessage, read: readClientMessage },
   { write: writeTransfer, read: readTransfer },
   { write: writeGcMessage, read: readGcMessage },
 ];

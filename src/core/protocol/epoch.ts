@@ -5,7 +5,7 @@ import type { WireReader } from "./reader.ts";
 import { readRing, writeRing } from "./ring.ts";
 import type { WireWriter } from "./writer.ts";
 
-export function writeEpoch(writer: WireWriter, message: EpochMessage): void {
+export function writeEpochMessage(writer: WireWriter, message: EpochMessage): void {
   if (message.kind === "ring-ask") return;
   if (message.kind !== "ring") {
     writer.varint(message.epoch);
@@ -20,7 +20,7 @@ export function writeEpoch(writer: WireWriter, message: EpochMessage): void {
   }
 }
 
-export function readEpoch(reader: WireReader, code: number): EpochMessage {
+export function readEpochMessage(reader: WireReader, code: number): EpochMessage {
   switch (code) {
     case kinds.prepare:
       return { kind: "prepare", epoch: reader.varint(), ballot: readBallot(reader) };

@@ -9,7 +9,7 @@ import type { WireWriter } from "./writer.ts";
 /** Encodes "no node". Real node IDs start at 1. */
 const noNode = 0;
 
-export function writeHint(writer: WireWriter, message: HintMessage): void {
+export function writeHintMessage(writer: WireWriter, message: HintMessage): void {
   switch (message.kind) {
     case "hints":
       writer.varint(message.request);
@@ -29,7 +29,7 @@ export function writeHint(writer: WireWriter, message: HintMessage): void {
   }
 }
 
-export function readHint(reader: WireReader, code: number): HintMessage {
+export function readHintMessage(reader: WireReader, code: number): HintMessage {
   switch (code) {
     case kinds.hints: {
       const request = reader.varint();

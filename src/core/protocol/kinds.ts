@@ -74,7 +74,7 @@ const groups = [
   { name: "gc", lane: "bulk" },
 ] as const;
 
-interface Groups {
+interface MessagesByGroup {
   replica: messages.ReplicaMessage;
   hint: messages.HintMessage;
   tree: messages.TreeMessage;
@@ -86,7 +86,10 @@ interface Groups {
   gc: messages.GcMessage;
 }
 
-export function isInGroup<G extends keyof Groups>(message: Message, name: G): message is Groups[G] {
+export function isInGroup<G extends keyof MessagesByGroup>(
+  message: Message,
+  name: G,
+): message is MessagesByGroup[G] {
   return groups[kinds[message.kind] >> 4]?.name === name;
 }
 

@@ -14,7 +14,7 @@ import type { WireWriter } from "./writer.ts";
 const replicaStates: readonly ReplicaStatus[] = ["current", "catching-up", "rebuilding"];
 const outcomes = ["stored", "stale-round", "not-owner", "refused"] as const;
 
-export function writeReplica(writer: WireWriter, message: ReplicaMessage): void {
+export function writeReplicaMessage(writer: WireWriter, message: ReplicaMessage): void {
   writer.varint(message.request);
   switch (message.kind) {
     case "read":
@@ -62,7 +62,7 @@ export function writeReplica(writer: WireWriter, message: ReplicaMessage): void 
   }
 }
 
-export function readReplica(reader: WireReader, code: number): ReplicaMessage {
+export function readReplicaMessage(reader: WireReader, code: number): ReplicaMessage {
   const request = reader.varint();
   switch (code) {
     case kinds.read: {
@@ -80,7 +80,7 @@ export function readReplica(reader: WireReader, code: number): ReplicaMessage {
         versions: readVersions(reader),
         round: reader.varint(),
         hintFor: readNodes(reader),
-        relay: (flags & 2) === 0 ? [] : readRelay(reader),
+        relay: (flags & 2) === 0 ? [] : readRelayTargets(reader),
         repair: (flags & 1) !== 0,
         deadlineMs: reader.varint(),
       };
@@ -128,7 +128,7 @@ export function readNodes(reader: WireReader): readonly NodeId[] {
 }
 
 /** Reads the nodes to relay a write to. The list is only encoded if it is not empty. */
-function readRelay(reader: WireReader): readonly NodeId[] {
+function readRelayTargets(reader: WireReader): readonly NodeId[] {
   const start = reader.offset;
   const nodes = readNodes(reader);
   if (nodes.length === 0) reader.fail("relay flag is set but the relay list is empty", start);

@@ -22,7 +22,7 @@ export function writeResult(writer: WireWriter, result: Result): void {
   writer.u8(resultCodes[result.kind]);
   switch (result.kind) {
     case "found":
-      writeFound(writer, result);
+      writeGetResult(writer, result);
       break;
     case "stored":
       writer.u8(result.trace === undefined ? 0 : traceFlag);
@@ -54,7 +54,7 @@ export function readResult(reader: WireReader): Result {
   const code = reader.u8();
   switch (code) {
     case resultCodes.found:
-      return readFound(reader);
+      return readGetResult(reader);
     case resultCodes.stored: {
       const flags = reader.u8Below(2, "put result flags");
       const context = readContext(reader);
@@ -80,7 +80,7 @@ export function readResult(reader: WireReader): Result {
   }
 }
 
-function writeFound(writer: WireWriter, result: ResultOf<"found">): void {
+function writeGetResult(writer: WireWriter, result: ResultOf<"found">): void {
   const { values, written, trace } = result;
   assert(values.length === written.length, "each value must have a write time");
   writer.u8((trace === undefined ? 0 : traceFlag) | (result.degraded ? degradedFlag : 0));
@@ -95,7 +95,7 @@ function writeFound(writer: WireWriter, result: ResultOf<"found">): void {
   if (trace !== undefined) writer.text(trace);
 }
 
-function readFound(reader: WireReader): Result {
+function readGetResult(reader: WireReader): Result {
   const flags = reader.u8Below(4, "get result flags");
   const context = readContext(reader);
   const fastest = reader.varint();

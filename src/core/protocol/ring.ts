@@ -50,11 +50,11 @@ export function writeRing(writer: WireWriter, state: RingState): void {
     return;
   }
   const from = writer.at;
-  writeState(writer, state);
+  writeRingFields(writer, state);
   encodedRings.set(state, writer.bytes.slice(from, writer.at));
 }
 
-function writeState(writer: WireWriter, state: RingState): void {
+function writeRingFields(writer: WireWriter, state: RingState): void {
   const { members, owners, moves } = state;
   const bits = Math.log2(owners.length);
   assert(
@@ -93,12 +93,12 @@ function writeState(writer: WireWriter, state: RingState): void {
 
 export function readRing(reader: WireReader): RingState {
   const { bytes, at } = reader;
-  const state = readState(reader);
+  const state = readRingFields(reader);
   if (reader.bytes === bytes) encodedRings.set(state, bytes.slice(at, reader.at));
   return state;
 }
 
-function readState(reader: WireReader): RingState {
+function readRingFields(reader: WireReader): RingState {
   const clusterId = reader.hex(16);
   const generation = reader.varint();
   const epoch = reader.varint();
@@ -117,7 +117,7 @@ function readState(reader: WireReader): RingState {
     moves.push({ partition, to: readNodes(reader) });
   }
   const buckets = reader.list(readBucket, bucketBytesMin, bucketsMax);
-  const staged = reader.list(readChange, 2, stagedChangesMax);
+  const staged = reader.list(readStagedChange, 2, stagedChangesMax);
   return { clusterId, generation, epoch, n, members, owners, moves, buckets, staged };
 }
 
@@ -129,7 +129,7 @@ function readBucket(reader: WireReader): BucketRecord {
   return { name, r, w, resolver, ttlMs: reader.varint() };
 }
 
-function readChange(reader: WireReader): StagedChange {
+function readStagedChange(reader: WireReader): StagedChange {
   const kind = stagedChangeKinds[reader.u8Below(stagedChangeKinds.length, "staged change kind")]!;
   const node = reader.varint();
   if (node === 0) reader.fail("invalid node ID: 0");

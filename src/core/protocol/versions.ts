@@ -25,7 +25,7 @@ const retriedFlag = 2;
 const expiryFlag = 4;
 
 /** Minimum encoded sizes, used to validate list lengths. */
-const entryBytesMin = 10;
+const vectorEntryBytesMin = 10;
 const dotBytesMin = 2;
 const operationBytesMin = 5;
 const siblingBytesMin = 5;
@@ -130,7 +130,7 @@ function readDot(reader: WireReader, vector: Vector): Dot {
 }
 
 function readVector(reader: WireReader): Vector {
-  const count = reader.count(entryBytesMin);
+  const count = reader.count(vectorEntryBytesMin);
   if (count === 0) return emptyVector;
   let last = readVectorEntry(reader);
   // Start with one element, because V8 reserves 17 slots on the first push to an empty array.

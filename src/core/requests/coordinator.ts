@@ -172,7 +172,7 @@ export class Coordinator {
   /** Relays a write from another data centre to the local owners. */
   #relay(now: Millis, from: NodeId, message: RelayedWrite): void {
     this.#startRequest(now, new PendingRelay(this.#deps, ++this.#lastRequestId, from, message));
-    this.#shedOldest();
+    this.#limitBackgroundRequests();
   }
 
   /**
@@ -201,10 +201,10 @@ export class Coordinator {
     this.#unansweredCount -= 1;
     if (this.#unansweredCount > 0) this.#loadShedder.recordCompletion(this.#now);
     else this.#loadShedder.onIdle();
-    this.#shedOldest();
+    this.#limitBackgroundRequests();
   }
 
-  #shedOldest(): void {
+  #limitBackgroundRequests(): void {
     if (
       this.#pendingRequests.size - this.#unansweredCount <=
       this.#deps.tuning.backgroundRequestsMax

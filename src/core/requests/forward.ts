@@ -145,7 +145,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   }
 }
 
-type Coordinate = RequestTable["coordinate"];
+type CoordinateFunction = RequestTable["coordinate"];
 type ForwardMessage = MessageOf<"forward">;
 
 /** Size of the cache of rejected writes, enough for a few seconds on a busy node. */
@@ -154,14 +154,14 @@ const rejectionCacheSize = 4_096;
 /** Coordinates forwarded writes, whether or not this node owns the key. */
 export class ForwardReceiver {
   readonly #context: NodeContext;
-  readonly #coordinate: Coordinate;
+  readonly #coordinate: CoordinateFunction;
   /**
    * Recently rejected writes. The client was told that they were not applied, so a duplicate of the
    * forwarded message must get the same rejection.
    */
   readonly #rejections = new Map<string, Failed>();
 
-  constructor(context: NodeContext, coordinate: Coordinate) {
+  constructor(context: NodeContext, coordinate: CoordinateFunction) {
     this.#context = context;
     this.#coordinate = coordinate;
   }

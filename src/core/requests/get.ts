@@ -140,7 +140,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     this.#trace?.add(now, self, `joint quorum: pending owners ${pending.join(" ")}`);
     const live = pending.filter((node) => liveness.isLive(node));
     if (live.length < this.#pendingQuorumSize) {
-      this.#failPendingQuorum(now, "QUORUM_UNAVAILABLE", "can be reached", live.length);
+      this.#failPendingOwnerQuorum(now, "QUORUM_UNAVAILABLE", "can be reached", live.length);
       return;
     }
     const nodes = unionOf(this.#candidates.nodes, live);
@@ -167,12 +167,12 @@ export class PendingGet extends PendingCommand<GetCommand> {
    * True if enough future owners of a moving partition have replied. Those still receiving its data
    * count too, because the quorum of current owners supplies all writes from before the move.
    */
-  #hasPendingQuorum(): boolean {
+  #hasPendingOwnerQuorum(): boolean {
     if (this.#pendingQuorumSize === 0) return true;
     return countReplies(this.#reads, this.#pendingOwners) >= this.#pendingQuorumSize;
   }
 
-  #failPendingQuorum(now: Millis, code: string, condition: string, got: number): void {
+  #failPendingOwnerQuorum(now: Millis, code: string, condition: string, got: number): void {
     const problem = `${got} of ${this.#pendingQuorumSize} required pending owners ${condition}`;
     const move = `the partition is moving to nodes ${this.#pendingOwners.join(", ")}`;
     this.#replyToClient(now, failed(code, `${problem} (${move}); retry, or read without strict`));
@@ -199,7 +199,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
   #checkQuorum(now: Millis): void {
     this.#fetchMismatches(now);
     let count = this.#countVotes();
-    if (count.strong >= this.#quorumSize && this.#hasPendingQuorum()) {
+    if (count.strong >= this.#quorumSize && this.#hasPendingOwnerQuorum()) {
       this.#succeed(now, false);
       return;
     }
@@ -216,9 +216,14 @@ export class PendingGet extends PendingCommand<GetCommand> {
    */
   #finishWithWeakVotes(now: Millis, count: VoteCount, code: string, condition: string): void {
     if (count.strong + count.weak < this.#quorumSize) this.#failQuorum(code, condition, []);
-    else if (this.#hasPendingQuorum()) this.#succeed(now, true);
+    else if (this.#hasPendingOwnerQuorum()) this.#succeed(now, true);
     else
-      this.#failPendingQuorum(now, code, condition, countReplies(this.#reads, this.#pendingOwners));
+      this.#failPendingOwnerQuorum(
+        now,
+        code,
+        condition,
+        countReplies(this.#reads, this.#pendingOwners),
+      );
   }
 
   #onDeadline(now: Millis): void {
@@ -231,11 +236,11 @@ export class PendingGet extends PendingCommand<GetCommand> {
 
   /** Requests full data from each replica whose digest matches none of the data received so far. */
   #fetchMismatches(now: Millis): void {
-    const isMismatch = this.#reads.some(({ versions }) => versions !== undefined);
+    const hasFullReply = this.#reads.some(({ versions }) => versions !== undefined);
     for (const read of this.#reads) {
       if (read.state !== "answered" || isDigestResolved(read, this.#reads)) continue;
       // Wait for the outstanding full read first, because its versions may match this digest.
-      if (!isMismatch && this.#hasFullRead()) continue;
+      if (!hasFullReply && this.#hasFullRead()) continue;
       read.wantsFull = true;
       read.state = "waiting";
       read.sentAt = now;
@@ -303,7 +308,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
   /** Queries another node for each replica that is down or slow. Retries after NOT_READY. */
   #checkTimeouts(now: Millis): void {
     const { liveness, tuning } = this.deps;
-    const missAfterMs = Math.min(tuning.replicaTimeoutMs, this.command.deadlineMs / 2);
+    const overdueAfterMs = Math.min(tuning.replicaTimeoutMs, this.command.deadlineMs / 2);
     let isChanged = false;
     for (const read of this.#reads) {
       if (read.state === "starting" && now - read.sentAt >= tuning.notReadyRetryMs) {
@@ -313,7 +318,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
       if (!liveness.isLive(read.node)) {
         read.state = "failed";
         read.failure = "down";
-      } else if (!read.isOverdue && now - read.sentAt >= missAfterMs) {
+      } else if (!read.isOverdue && now - read.sentAt >= overdueAfterMs) {
         liveness.recordTimeout(read.node, now);
         read.isOverdue = true;
       } else continue;
@@ -356,7 +361,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     return isAny;
   }
 
-  #succeed(now: Millis, isWeak: boolean): void {
+  #succeed(now: Millis, mayBeStale: boolean): void {
     const { self } = this.deps;
     this.#mergedVersions = mergeReplies(this.#reads);
     this.#mergedDigest = mergedDigestOf(this.#reads, this.#mergedVersions);
@@ -364,7 +369,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     for (const { node } of stale) this.#trace?.add(now, node, "is stale: read repair scheduled");
     this.#trace?.add(now, self, `answers: ${this.#mergedVersions.siblings.length} values`);
     const fastest = this.#fastestOwner ?? self;
-    const degraded = isWeak && isEmpty(this.#mergedVersions);
+    const degraded = mayBeStale && isEmpty(this.#mergedVersions);
     const trace = this.#trace?.text();
     const { resolver } = requestDefaultsOf(this.deps, this.command.key.bucket);
     this.#replyToClient(

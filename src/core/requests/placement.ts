@@ -294,13 +294,13 @@ function addHintToExistingWrite(
     if (write.node === placement.writes[0]?.node) continue;
     // Skip a replica that already counts towards the same quorums, because it would add no ack.
     if (write.isReplica && (write.ownerSets & ownerSets) === ownerSets) continue;
-    if (best === undefined || hintLoad(write) < hintLoad(best)) best = write;
+    if (best === undefined || hintPlacementCost(write) < hintPlacementCost(best)) best = write;
   }
   best?.hintFor.push(owner);
   if (best !== undefined) best.ownerSets |= ownerSets;
   return best;
 }
 
-function hintLoad(write: ReplicaWrite): number {
+function hintPlacementCost(write: ReplicaWrite): number {
   return write.hintFor.length + (write.isReplica ? 100 : 0);
 }

@@ -14,7 +14,7 @@ import type { Entry } from "../versions/versions.ts";
 
 /** Read repairs are dropped while this many store operations are pending. */
 const repairBacklogMax = 512;
-const listKeysMax = 1_000;
+const scanPageKeysMax = 1_000;
 
 /**
  * The reply to reads after startup, until the node has checked whether it missed a tombstone GC
@@ -154,7 +154,7 @@ export class ReplicaHandler {
     if (!this.#isReplicaOf(partition)) reply("not-owner");
     else if (!tombstoneGc.isWatermarkCurrent(partition)) reply("NOT_READY");
     else {
-      const limit = Math.min(Math.max(1, requested), listKeysMax);
+      const limit = Math.min(Math.max(1, requested), scanPageKeysMax);
       const bytes = pageBytesTarget;
       effects.store(
         { kind: "list", partition, after, limit, bytes, isAwaited: true },

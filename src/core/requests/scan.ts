@@ -29,7 +29,7 @@ interface ReplicaScan {
   sentAt: Millis;
   /** The replica replied NOT_READY and will be retried. */
   isStarting: boolean;
-  isAbandoned: boolean;
+  isDownOrTimedOut: boolean;
   reply: ListReply | undefined;
 }
 
@@ -66,12 +66,12 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     const { liveness, tuning } = this.deps;
     const timeoutMs = Math.min(tuning.replicaTimeoutMs, deadlineMs / 2);
     for (const scan of this.#scans) {
-      if (scan.reply !== undefined || scan.isAbandoned) continue;
+      if (scan.reply !== undefined || scan.isDownOrTimedOut) continue;
       if (scan.isStarting && now - scan.sentAt >= tuning.notReadyRetryMs) this.#query(now, scan);
       const isDead = !liveness.isLive(scan.node);
       if (!isDead && now - scan.sentAt < timeoutMs) continue;
       if (!isDead) liveness.recordTimeout(scan.node, now);
-      scan.isAbandoned = true;
+      scan.isDownOrTimedOut = true;
     }
     this.#checkQuorum(now);
     if (now - this.startedAt >= deadlineMs) {
@@ -157,8 +157,8 @@ function isSuccessfulReply(reply: ListReply | undefined): reply is ListReply {
   return reply !== undefined && reply.failure === undefined;
 }
 
-function isReplyExpected({ reply, isStarting, isAbandoned }: ReplicaScan): boolean {
-  return reply === undefined && !isStarting && !isAbandoned;
+function isReplyExpected({ reply, isStarting, isDownOrTimedOut }: ReplicaScan): boolean {
+  return reply === undefined && !isStarting && !isDownOrTimedOut;
 }
 
 export interface ReplicaPage {

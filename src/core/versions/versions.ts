@@ -131,8 +131,10 @@ export function applyWrite(
     const versions = operation.retried ? markRetried(current, operation) : current;
     return { versions, isDuplicate: true, context: seen };
   }
-  const implicit = current.siblings.filter((sibling) => replacesAll || isExpired(sibling, time));
-  const context = addSiblingsToContext(clientContext, implicit);
+  const implicitlySuperseded = current.siblings.filter(
+    (sibling) => replacesAll || isExpired(sibling, time),
+  );
+  const context = addSiblingsToContext(clientContext, implicitlySuperseded);
   const kept: Sibling[] = [];
   const supersededDots: Dot[] = [];
   const superseded: Operation[] = value === undefined ? [operation] : [];
