@@ -19,7 +19,7 @@ export interface ClosedLoopOptions {
   readonly callers: number;
   readonly seconds: number;
   readonly operate: (caller: number) => unknown;
-  /** Throws if the result is wrong. */
+  /** Validates the result of `operate`. Throwing counts the request as failed. */
   readonly onResult: (answer: unknown) => void;
 }
 

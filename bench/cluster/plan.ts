@@ -22,7 +22,7 @@ export interface ClientPlan {
   readonly valueBytes: number;
   readonly seconds: number;
   readonly warmUpSeconds: number;
-  /** Requests per second for `paced`. */
+  /** Requests per second for the fixed-rate workload, `paced`. */
   readonly rate: number;
   readonly rows: readonly ClusterRow[];
 }
@@ -42,7 +42,7 @@ export interface ClusterMeasurement {
   readonly diskBytes: number;
   readonly writtenBytes: number;
   readonly wireBytes: number;
-  /** Increase in the store's own counters. Empty if the store has none. */
+  /** Increase in the servers' request and message counters. Empty if the store has no counters. */
   readonly counts: Readonly<Record<string, number>>;
 }
 

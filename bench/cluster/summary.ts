@@ -51,7 +51,7 @@ export function toReportRows({
   }));
 }
 
-/** A throughput goal: Everwrite should reach `least` percent of the store named by `peer`. */
+/** A goal for Everwrite's throughput: at least `least` percent of the `peer` store's throughput. */
 interface RateGoal {
   readonly variant: string;
   readonly peer: string;

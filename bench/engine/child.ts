@@ -1,6 +1,6 @@
 /**
- * Child process that runs one plan and sends each result to the parent. Each engine gets its own
- * process, so that engines share no heap, JIT state or page faults.
+ * Child process that runs a list of workloads on one engine and sends each result to the parent.
+ * Each engine gets its own process, so that engines share no heap, JIT state or page faults.
  */
 
 import { runChildTask, sendToParent } from "../lib/child-process.ts";

@@ -56,9 +56,9 @@ function estimateRowSeconds(
 
 export interface PlanLimits {
   readonly secondsMax: number;
-  /** Whether the plan loads the database first. */
+  /** Whether the database is filled with data before the workloads run. */
   readonly preloads: boolean;
-  /** The engine's speed relative to a typical engine, which has speed 1. */
+  /** The engine's throughput as a multiple of a typical engine's: 2 means twice as fast. */
   readonly speed: number;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Runs plans in child processes and collects the results. Engines are interleaved (A B C A B C …),
- * so that machine noise affects all of them alike.
+ * Runs engine workloads in child processes and collects the results. Engines are interleaved (A B C
+ * A B C …), so that machine noise affects all of them alike.
  */
 
 import { runChild } from "../lib/child-process.ts";
@@ -31,7 +31,7 @@ export interface StagesOptions {
   readonly directory: string;
   readonly log: (line: string) => void;
   readonly progress: BenchProgress;
-  /** Called after each stage, so that results can be saved incrementally. */
+  /** Receives results as each group of workloads completes, so that they can be saved early. */
   readonly onRows: (rows: readonly ReportRow[]) => void;
 }
 

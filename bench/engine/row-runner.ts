@@ -120,7 +120,7 @@ function operationCount({ workload, n, operations = n }: MeasureWorkloadOptions)
 export async function drainBackgroundWork(target: BenchTarget, endedAt: number): Promise<number> {
   if (target.drain === undefined) return endedAt;
   await target.drain();
-  // Exclude the idle period that `waitUntilIdle` needed to detect completion.
+  // `drain` may detect completion by waiting for the process to stay idle. Exclude that idle time.
   return Math.max(endedAt, takeLastActive() ?? performance.now());
 }
 
@@ -252,7 +252,7 @@ function readOperation(
   }
 }
 
-/** Builds the entries at positions [from, from + count) of the load order. */
+/** Builds a batch of `count` entries. `indexOf` maps each position from `from` to a key index. */
 export function buildEntries(
   from: number,
   count: number,

@@ -1,7 +1,7 @@
 /** Result types. A row holds one workload's measurements for every engine and round. */
 import type { Percentiles } from "./latency.ts";
 
-/** Identifies a row. `bench compare` matches rows by these fields. */
+/** The parameters that identify a benchmark result. `bench compare` matches results by them. */
 export interface RowKey {
   readonly workload: string;
   readonly callers: number;

@@ -26,14 +26,14 @@ const retryFlags = ["--fetch-retries=1", "--fetch-retry-mintimeout=1000", "--pre
 const benchUrl = import.meta.url.endsWith(".ts") ? "../" : "../../bench/";
 const benchDirectory = fileURLToPath(new URL(benchUrl, import.meta.url));
 const isCheckout = existsSync(join(benchDirectory, "run.ts"));
-/** Passes the installation directory to child processes. */
+/** Environment variable that passes the package installation directory to child processes. */
 const directoryVariable = "EVERWRITE_BENCH_PEERS";
 
 export function usePeersDirectory(path: string): void {
   process.env[directoryVariable] = resolve(path);
 }
 
-/** Imports a package from the peers directory. Rejects if it is missing or fails to load. */
+/** Imports a package that the benchmark installed. Rejects if it is missing or fails to load. */
 export async function loadPeer<T>(name: string): Promise<T> {
   const require = createRequire(join(peersDirectory(), "package.json"));
   return (await import(pathToFileURL(require.resolve(name)).href)) as T;
@@ -87,7 +87,7 @@ export function loadTool<T>(name: string, importFromCheckout: () => Promise<T>):
   return isCheckout ? importFromCheckout() : loadPeer<T>(name);
 }
 
-/** Returns the directory that contains the peers' node_modules. */
+/** Returns the directory in which the benchmark installs other databases and measurement tools. */
 function peersDirectory(): string {
   const chosen = process.env[directoryVariable];
   if (chosen !== undefined && chosen !== "") return chosen;
@@ -126,7 +126,7 @@ function readPackageJson(directory: string): PackageJson {
   return JSON.parse(readFileSync(join(directory, "package.json"), "utf8")) as PackageJson;
 }
 
-/** Runs npm in the peers directory. Returns an error line, or "" on success. */
+/** Runs npm in the package installation directory. Returns an error line, or "" on success. */
 function runNpm(args: readonly string[]): string {
   const run = spawnSync("npm", [...args, "--prefix", peersDirectory()], {
     encoding: "utf8",

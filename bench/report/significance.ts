@@ -19,7 +19,7 @@ export type ChangeVerdict = "better" | "worse" | "same" | "unsure";
 export interface SamplePair {
   /** Workload label. Results of different engines on the same workload share a label. */
   readonly row: string;
-  /** True for a database other than Everwrite. Such a database is unchanged between the runs. */
+  /** True for a database other than Everwrite. Its code is the same in both benchmark runs. */
   readonly isPeer: boolean;
   readonly lessIsBetter: boolean;
   readonly before: readonly number[];
@@ -40,7 +40,7 @@ interface PairStats {
   readonly variance: number;
 }
 
-/** Returns one verdict per pair, in order. */
+/** Classifies each before/after pair as better, worse, same or unsure. Keeps the input order. */
 export function classifyChanges(pairs: readonly SamplePair[]): ChangeVerdict[] {
   const allStats = pairs.map(computeStats);
   const known = allStats.flatMap((stats) => stats ?? []);

@@ -143,7 +143,10 @@ function rejectExistingFiles({ certificate, key }: CertificatePair): void {
   }
 }
 
-/** Writes both files. On failure, removes the key file, because it would block a retry. */
+/**
+ * Writes a key and its certificate. If the certificate write fails, deletes the key file, because a
+ * retry would refuse to overwrite it.
+ */
 async function writePair(files: CertificatePair, pair: CertificatePair): Promise<void> {
   await writeNewFile(files.key, pair.key, 0o600);
   try {

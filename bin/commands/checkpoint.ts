@@ -55,7 +55,7 @@ async function checkpointCluster(invocation: Invocation): Promise<number> {
     client.admin("checkpoint", { name, node }, { timeoutMs }),
   )) as CheckpointReply;
   const [first] = reply.missing;
-  // If every node failed, report the first error instead of a partial result.
+  // If the checkpoint failed on every node, report the first error instead of a partial result.
   if (reply.nodes.length === 0 && first !== undefined) {
     const exit = isClusterCode(first.code) ? clusterCodes[first.code].exit : exitCodes.failure;
     throw new CommandError(first.code, first.message, { exit });

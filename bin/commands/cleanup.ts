@@ -16,7 +16,7 @@ export const cleanupCommand: CommandSpec = {
 interface CleanupReply {
   readonly nodes: readonly {
     readonly node: number;
-    /** Number of tombstones plus the number of live keys with version metadata for GC to remove. */
+    /** Number of keys awaiting GC: tombstones, plus live keys with removable version metadata. */
     readonly reapable: number;
     readonly tombstones: number;
     /** Number of GC rounds that the node has completed as coordinator since it started. */

@@ -18,7 +18,9 @@ interface Explanation {
   readonly code: string;
   /** The exit code of kvctl for this error. */
   readonly exit: number;
-  /** Whether the failed write took effect. An individual error can override this default. */
+  /**
+   * Whether a write that fails with this code took effect, unless the error itself says otherwise.
+   */
   readonly applied: "no" | "maybe" | "yes";
   readonly meaning: string;
   readonly advice: string | undefined;

@@ -114,8 +114,9 @@ async function exportCluster(invocation: Invocation): Promise<void> {
     formatter.warnOfOmittedFields();
     if (!allBuckets) await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
   };
-  // Nodes on release 0.1.0 cannot coordinate --all-buckets. "any" routing sends requests only to
-  // the nodes listed in -e, so the user can pick an upgraded node during a rolling upgrade.
+  // A node on release 0.1.0 cannot coordinate an --all-buckets export. For such an export, connect
+  // only to the nodes listed in -e (routing mode "any"), so that the user can pick an upgraded
+  // node.
   await withClient(invocation, run, allBuckets ? "any" : "aware");
 }
 

@@ -100,7 +100,9 @@ async function printResult(
   const encoding = parseEncoding(options);
   const showSiblings = options["siblings"] === true;
   if (found.degraded === true) {
-    output.note("degraded read: too few complete replicas replied, so a value may be missing");
+    output.note(
+      "degraded read: too few replicas with complete data replied; a value may be missing",
+    );
   }
   const [only] = values;
   if (only === undefined) throw notFoundError(key);

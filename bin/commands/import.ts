@@ -62,7 +62,7 @@ class ImportProgress {
   skippedLineCount = 0;
   /** Number of imported entries whose values had all expired. Such keys read as absent. */
   expired = 0;
-  /** Number of entries for which the bucket name in the input was ignored. */
+  /** Number of entries imported into a different bucket than the one named in their input line. */
   redirectedEntryCount = 0;
   bytesRead = 0;
   interrupted = false;
@@ -163,8 +163,8 @@ function checkTargetBucket(
   if (bucket === undefined || bucket === onlyBucket) return undefined;
   if (onlyBucket === undefined) return writer.checkBucketName?.(bucket);
   if ("key" in line && line.isFromNode) {
-    // Release 0.1.0 ignored the bucket name in lines exported from a node's directory. For
-    // compatibility, accept these lines and count them for a warning.
+    // The line was exported from a node's data directory and names another bucket. Release 0.1.0
+    // imported such lines into the target bucket, so do the same, and count them for a warning.
     progress.redirectedEntryCount += 1;
     return undefined;
   }

@@ -41,13 +41,13 @@ async function serve(invocation: Invocation): Promise<number> {
   // Restrict new files to the current user, because they contain data and secrets.
   process.umask(0o077);
   const { logSink, serveNode } = await import("../../src/server/serve.ts");
-  // Print through the log sink, so that a full or blocked stdout or stderr cannot stall the node.
+  // Print through the logger's writer, so that a blocked stdout or stderr cannot stall the node.
   output.redirect(logSink);
   const { config, json: _, ...flags } = options;
   const file = typeof config === "string" ? config : undefined;
   const node = await serveNode(file, process.env, flags);
   const { address, id } = node;
-  // SIGHUP reloads the certificate, secret and token files without waiting for the next poll.
+  // The node checks its certificate, secret and token files periodically. SIGHUP reloads them now.
   process.on("SIGHUP", () => node.reload());
   const stopped = waitForStopSignal(invocation);
   if (node.state === "joining") {
@@ -61,7 +61,8 @@ async function serve(invocation: Invocation): Promise<number> {
     output.result({ ready: true, address, id }, `node ${id} is ready at ${address}\n`),
   );
   const signal = await Promise.race([stopped, node.died, node.left.then(() => "left" as const)]);
-  // The node closed itself after a disk failure. Exit with an error so a supervisor can restart it.
+  // A result that is not a string is the disk error that shut the node down. Exit with that error,
+  // so that a supervisor can restart the node.
   if (typeof signal !== "string") throw signal;
   if (signal === "left") {
     output.note(`node ${id} has left the cluster; its data directory is no longer needed`);

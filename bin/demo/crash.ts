@@ -16,7 +16,7 @@ const writerTimeoutMs = 20_000;
 
 /**
  * Starts the writer process. Kills it after a random 800 to 1,600 ms of writing, but not before
- * `acksMin` puts have been acknowledged.
+ * `acksBeforeKill` puts have been acknowledged.
  */
 export function writeAndKill(directory: string, firstRecord: number): Promise<WriterCrashResult> {
   const durationMs = 800 + Math.random() * 800;

@@ -31,9 +31,9 @@ export async function readValue(
   const fileBytes = stdinFileBytes();
   const value = await readAll("-", valueBytesMax);
   const word = valueSyntax?.ambiguousArgument;
-  // The user may have meant `word` as data and not intended to read stdin. In that case stdin is
-  // usually empty, or is a file that a shell loop has partly read (`while read …; done < file`).
-  // Reject both cases.
+  // `word` is an argument, such as "-", that caused the read from stdin but may have been meant as
+  // a literal key or value. Assume that mistake, and fail, if stdin was empty or was a file that a
+  // shell loop had partly read (`while read …; done < file`).
   if (word === undefined || (value.length > 0 && value.length >= fileBytes)) return value;
   const state = value.length === 0 ? "empty" : "a partly read file";
   throw usageError(

@@ -7,7 +7,10 @@ export function isHealthy({ underReplicated, nodes }: Status): boolean {
   return underReplicated === 0 && !nodes.some(({ diskFull }) => diskFull);
 }
 
-/** True if all replicas are complete and their Merkle roots match. */
+/**
+ * True if the cluster is healthy, no hints, transfers or replica rebuilds are pending, and the
+ * Merkle roots of all replicas match.
+ */
 export function isConverged(status: Status): boolean {
   return areReplicasComplete(status) && status.rootsAgree;
 }

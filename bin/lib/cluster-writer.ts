@@ -66,8 +66,8 @@ export class ClusterWriter {
   }
 
   /**
-   * Creates the bucket that a settings line describes. Never changes an existing bucket, because
-   * the keys already stored there depend on the current resolver and quorums.
+   * Creates a bucket with the settings from an import line. Never changes an existing bucket,
+   * because the keys already stored there depend on the current resolver and quorums.
    */
   async createBucket({ bucket, settings }: SettingsLine): Promise<LineProblem | undefined> {
     await this.finish();
@@ -174,7 +174,7 @@ export class ClusterWriter {
   }
 }
 
-/** The values that a read at `now` would return, oldest first. */
+/** Returns the imported values that are still readable at time `now`, oldest first. */
 function liveSiblings(entry: EntryLine, bucket: BucketRecord | undefined, now: number): Sibling[] {
   const defaultExpiry = bucket === undefined || bucket.ttlMs === 0 ? undefined : now + bucket.ttlMs;
   let live: Sibling[] = [];

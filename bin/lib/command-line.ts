@@ -93,8 +93,8 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
 
   if (!isPut || key === undefined || operands.length >= forms.length) return;
   const next = tokens[tokens.indexOf(key) + 1];
-  // Accept a two-word option after the key, such as `--ttl 1h`. The user cannot have meant it as
-  // the value, because a quoted shell variable expands to only one word.
+  // In `put KEY --ttl 1h`, "--ttl" is clearly an option because its own argument follows. Only a
+  // lone flag, as in `put KEY --sync`, could be the value to store.
   if (next === undefined || next.value !== undefined) return;
   if (tokens.some((token) => token !== next && /^--file(=|$)/.test(optionText(token)))) return;
   throw usageError(

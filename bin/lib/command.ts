@@ -63,7 +63,7 @@ export const flags = {
   yes: ["--yes", "skip the confirmation prompt (implied if stdin is not a terminal)"],
 } as const;
 
-/** How to interpret the value of a put, based on its position on the command line. */
+/** Tells `kvctl put` whether its value argument is literal data or a request to read stdin. */
 export interface ValueSyntax {
   /** True if the value comes after `--`. A value of `-` then means a literal dash, not stdin. */
   readonly followsDoubleDash: boolean;

@@ -49,11 +49,11 @@ export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
    */
   readonly expiries?: readonly (number | null)[];
   readonly bucket?: string;
-  /** True if the line was exported from a node's data directory. Unset if `bucket` is unset. */
+  /** True if the line came from exporting a node's data directory. Set only along with `bucket`. */
   readonly isFromNode?: boolean;
 };
 
-/** An import line that describes a bucket to create. The cluster validates the contents. */
+/** An import line with the name and settings of a bucket to create. The server validates both. */
 export interface SettingsLine {
   readonly bucket: string;
   readonly settings: object;

@@ -22,7 +22,7 @@ export async function* readLineBatches(
       pending.add(chunk);
       continue;
     }
-    // The first line feed of this chunk completes the pending line.
+    // If the previous chunk ended in mid-line, that line ends at this chunk's first line feed.
     const first = pending.isEmpty ? 0 : chunk.indexOf(lineFeed) + 1;
     const lines = first === 0 ? [] : [pending.finish(chunk.subarray(0, first - 1))];
     if (last >= first) appendLines(lines, chunk.subarray(first, last));

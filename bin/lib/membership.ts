@@ -47,7 +47,7 @@ export function runMembershipChange(invocation: Invocation, command: ChangeComma
   return withClient(invocation, async (client) => {
     const preview =
       planArgs && (await sendAdminRequest<Plan>(invocation, client, "plan", planArgs));
-    // An empty plan needs no preview or prompt; the server replies with NOTHING_STAGED.
+    // Skip the prompt if the plan has no changes. The request below then fails with NOTHING_STAGED.
     const isEmpty = preview?.changes.length === 0;
     if (preview !== undefined && !isEmpty && !output.json) output.note(planText(preview).trimEnd());
     const answer = isEmpty ? "yes" : await confirm(invocation, command.question);
@@ -71,9 +71,9 @@ async function confirm({ options, output }: Invocation, question: string): Promi
 }
 
 /**
- * Formats the result of an applied change. `copies` is the number of replicas to transfer. That
- * number comes from the plan, because `ChangeReply.moves` omits the replicas that are rebuilt after
- * a node is removed.
+ * Formats the result of an applied membership change. `copies` is the number of replicas to
+ * transfer. That number comes from the plan, because the reply's `moves` count omits the replicas
+ * that are rebuilt after a node is removed.
  */
 export function appliedChangeText(verb: string, { epoch }: ChangeReply, copies: number): string {
   if (copies === 0) return `${verb} in epoch ${epoch}; no data moves\n`;

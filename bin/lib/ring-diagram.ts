@@ -1,4 +1,4 @@
-/** Draws the ring as a circle of characters. Each shows the first live owner of a partition. */
+/** Draws the ring as a circle of characters, each the symbol of a partition's first live owner. */
 
 import type { RingState } from "../../src/index.ts";
 

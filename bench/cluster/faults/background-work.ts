@@ -102,7 +102,7 @@ export async function measureCompaction(request: FaultOptions): Promise<BenchMet
 
 interface ClusterChange {
   readonly name: string;
-  /** Sets up the change. Runs under load, after the baseline and before the measured period. */
+  /** Runs any setup that `trigger` needs. Request latency during the setup is not measured. */
   prepare(): Promise<void>;
   trigger(): Promise<void>;
 }

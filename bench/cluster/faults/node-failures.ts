@@ -12,8 +12,8 @@ import {
 } from "./recording.ts";
 
 /**
- * Acceptable increase in p99 latency while a node is frozen. A read waits 10 ms, or four times the
- * usual latency, and then sends a hedged request. This limit allows for both steps.
+ * Acceptable increase in p99 latency while a node is frozen. The limit covers the delay before a
+ * hedged read (10 ms, or four times the usual latency) plus the hedged read itself.
  */
 const addedP99MsMax = 50;
 /** Acceptable request failure rate when a node is killed. Equals 99.999 % availability. */

@@ -66,7 +66,7 @@ function createStore(name: string, durability: NodeDurability): StoreAdapter {
   };
 }
 
-/** Starts a new cluster and waits until it is stable. */
+/** Starts a new cluster and waits until all nodes are live and no data is being transferred. */
 export async function spawnBenchCluster(request: BenchNodesOptions): Promise<StartedNode[]> {
   const started: StartedNode[] = [];
   try {

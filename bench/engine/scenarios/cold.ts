@@ -27,7 +27,9 @@ interface SlowDisk {
   isDelayEnabled: boolean;
   blockingReadCount: number;
   readCount: number;
-  /** Waits for a free simulated thread, then for the read latency. */
+  /**
+   * Simulates an asynchronous disk read: waits for a free pool thread, then for `readLatencyMs`.
+   */
   readonly simulateRead: () => Promise<void>;
 }
 

@@ -11,7 +11,7 @@ import type { LoadStats } from "./load.ts";
 
 export interface DashboardState {
   phase: string;
-  /** Progress of the phase from 0 to 1, or undefined if its length is unknown. */
+  /** Returns the completed fraction of the demo phase. Undefined if the total work is unknown. */
   progress?: (() => number) | undefined;
   /** Counters of the current phase. */
   stats: LoadStats;
