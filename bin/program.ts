@@ -45,13 +45,13 @@ import { weightCommand } from "./commands/weight.ts";
 import { rejectInvalidUtf8 } from "./lib/arguments.ts";
 import { type CommandSpec, globalOptions, type Invocation, withQuorumHint } from "./lib/command.ts";
 import {
+  classifyPutValue,
+  doubleDashHint,
   hasOption,
   normalizedArguments,
   rejectAmbiguousOptions,
-  separatorHint,
   startsWithVersion,
   tokenize,
-  valueSyntaxOf,
 } from "./lib/command-line.ts";
 import { describeFailure, exitCodes, usageError } from "./lib/exit.ts";
 import { readText } from "./lib/files.ts";
@@ -121,7 +121,12 @@ export async function runProgram(argv: readonly string[], streams: Streams): Pro
       const command = addCommand(program, spec);
       command.action(async () => {
         const { db: _, endpoints: __, ...options } = command.optsWithGlobals();
-        const request = { options, args: command.args, valueSyntax: valueSyntaxOf(line), output };
+        const request = {
+          options,
+          args: command.args,
+          valueSyntax: classifyPutValue(line),
+          output,
+        };
         if (options["version"] === true) await printVersion(output);
         else exitCode = await run(spec, { ...resolveTarget(program), ...request });
       });
@@ -231,7 +236,7 @@ function convertCommanderError(error: unknown): unknown {
   const message = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");
   const hint = '"kvctl COMMAND --help" shows examples';
   const mayBeData = /unknownOption|missingArgument/i.test(error.code);
-  return usageError(message, mayBeData ? `${hint}; ${separatorHint}` : hint);
+  return usageError(message, mayBeData ? `${hint}; ${doubleDashHint}` : hint);
 }
 
 async function printVersion(output: Output): Promise<number> {

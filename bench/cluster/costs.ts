@@ -31,7 +31,11 @@ const rows: readonly ClusterRow[] = [
   { workload: "read", callers: concurrentCallers },
   { workload: "read-one", callers: concurrentCallers },
 ];
-const messagesMax: Readonly<Record<string, number>> = { write: 6, read: 4, "read-one": 2 };
+const messagesPerOperationMax: Readonly<Record<string, number>> = {
+  write: 6,
+  read: 4,
+  "read-one": 2,
+};
 const hedgesPercentMax = 5;
 const clientTimeoutMinutes = 10;
 const profileNames: Readonly<Record<ProcessRole, string>> = {
@@ -117,7 +121,7 @@ function toMetrics({ row: { workload }, measurement, cpuShares }: ProfiledResult
   const messages = messagesPerOperation(counts, operations) - 2 * hedges;
   const facts = [
     metric("operations", "/s", operations / measurement.seconds),
-    metric("messages but for hedges", "messages", messages, messagesMax[workload]),
+    metric("messages but for hedges", "messages", messages, messagesPerOperationMax[workload]),
     metric("bytes on the wire", "B", wireBytes / operations),
   ];
   if (workload === "write") facts.push(metric("bytes to disks", "B", writtenBytes / operations));

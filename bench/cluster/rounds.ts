@@ -34,7 +34,7 @@ const estimatedStartupSeconds = 4;
 const timeoutMarginMs = 60_000;
 /** The client's timeout assumes that preloading achieves at least this many writes per second. */
 const loadRateMin = 500;
-const typicalLoadRate = 8_000;
+const typicalPreloadKeysPerSecond = 8_000;
 
 export async function runRounds(request: RoundsOptions): Promise<RoundResult[]> {
   const { stores, rounds, progress, log, n, valueBytes } = request;
@@ -74,7 +74,11 @@ function estimateStoreSeconds(
   { n, seconds }: { n: number; seconds: number },
   rows: number,
 ): number {
-  return estimatedStartupSeconds + n / typicalLoadRate + rows * (seconds + warmUpSeconds(seconds));
+  return (
+    estimatedStartupSeconds +
+    n / typicalPreloadKeysPerSecond +
+    rows * (seconds + warmUpSeconds(seconds))
+  );
 }
 
 function supportedRows(

@@ -34,8 +34,8 @@ const faults: readonly Fault[] = [
   { name: "compaction", durationMultiplier: 2, execute: measureCompaction },
 ];
 const estimatedStartupSeconds = 10;
-const gcSeconds = 20;
-const fillRate = 8_000;
+const estimatedTombstoneGcSeconds = 20;
+const preloadKeysPerSecond = 8_000;
 
 export function planScenarios(options: ClusterBenchOptions, directory: string): PlannedScenario[] {
   const { parts } = options;
@@ -57,7 +57,7 @@ function planCosts(options: ClusterBenchOptions, directory: string): PlannedScen
     scene: "costs",
     n,
     rounds,
-    seconds: starts * (estimatedStartupSeconds + n / fillRate) + 4 * seconds,
+    seconds: starts * (estimatedStartupSeconds + n / preloadKeysPerSecond) + 4 * seconds,
     execute: (round) => measureCosts({ ...request, round }),
   };
 }
@@ -68,7 +68,8 @@ function planVersions({ n, valueBytes }: ClusterBenchOptions, directory: string)
     scene: "versions",
     n,
     rounds: 1,
-    seconds: 2 * estimatedStartupSeconds + (3 * n) / fillRate + gcSeconds,
+    seconds:
+      2 * estimatedStartupSeconds + (3 * n) / preloadKeysPerSecond + estimatedTombstoneGcSeconds,
     execute: () => measureVersionBytes({ n, valueBytes, directory }),
   };
 }
@@ -82,7 +83,7 @@ function planFaults(options: ClusterBenchOptions, directory: string): PlannedSce
       scene: name,
       n,
       rounds,
-      seconds: estimatedStartupSeconds + n / fillRate + durationMultiplier * seconds,
+      seconds: estimatedStartupSeconds + n / preloadKeysPerSecond + durationMultiplier * seconds,
       execute: () =>
         withTempDirectory(directory, (scratch) => execute({ ...load, directory: scratch })),
     }));

@@ -53,7 +53,7 @@ export function toReportRows({
 
 /** A goal for Everwrite's throughput: at least `least` percent of the `peer` store's throughput. */
 interface RateGoal {
-  readonly variant: string;
+  readonly everwriteStore: string;
   readonly peer: string;
   readonly workload: ClusterRow["workload"];
   readonly least: number;
@@ -61,17 +61,17 @@ interface RateGoal {
 
 const concurrentCallers = 64;
 const rateGoals: readonly RateGoal[] = [
-  { variant: "everwrite", peer: "redis", workload: "write", least: 100 },
-  { variant: "everwrite", peer: "redis-wait", workload: "write", least: 400 },
-  { variant: "everwrite", peer: "nats", workload: "write", least: 400 },
-  { variant: "everwrite-sync", peer: "etcd", workload: "write", least: 500 },
-  { variant: "everwrite-sync", peer: "redis-wait", workload: "write", least: 100 },
-  { variant: "everwrite", peer: "redis", workload: "read", least: 100 },
-  { variant: "everwrite", peer: "redis", workload: "read-one", least: 120 },
+  { everwriteStore: "everwrite", peer: "redis", workload: "write", least: 100 },
+  { everwriteStore: "everwrite", peer: "redis-wait", workload: "write", least: 400 },
+  { everwriteStore: "everwrite", peer: "nats", workload: "write", least: 400 },
+  { everwriteStore: "everwrite-sync", peer: "etcd", workload: "write", least: 500 },
+  { everwriteStore: "everwrite-sync", peer: "redis-wait", workload: "write", least: 100 },
+  { everwriteStore: "everwrite", peer: "redis", workload: "read", least: 100 },
+  { everwriteStore: "everwrite", peer: "redis", workload: "read-one", least: 120 },
 ];
 /** Goals for Everwrite's median latency with one caller, as a multiple of Redis's latency. */
 const medianLatencyGoals = { write: 2.5, read: 2.5, "read-one": 1.2 } as const;
-const peers = ["redis", "redis-wait", "nats", "etcd"];
+const competingStores = ["redis", "redis-wait", "nats", "etcd"];
 
 /**
  * Computes Everwrite's throughput and latency relative to the other stores. Each ratio uses results
@@ -100,12 +100,12 @@ export function computePeerRatios(
           result.store === store &&
           matchesRow(result, { workload, callers }),
       )?.measurement;
-    for (const { variant, peer, workload, least } of rateGoals) {
+    for (const { everwriteStore, peer, workload, least } of rateGoals) {
       const share =
-        (100 * throughput(findMeasurement(variant, workload, concurrentCallers))) /
+        (100 * throughput(findMeasurement(everwriteStore, workload, concurrentCallers))) /
         throughput(findMeasurement(peer, workload, concurrentCallers));
       metric(
-        `${variant}, ${workload} ×${concurrentCallers}: of ${peer}'s rate`,
+        `${everwriteStore}, ${workload} ×${concurrentCallers}: of ${peer}'s rate`,
         "%",
         { least },
         share,
@@ -114,7 +114,7 @@ export function computePeerRatios(
     for (const workload of ["write", "read", "paced"] as const) {
       const callers = workload === "paced" ? 0 : concurrentCallers;
       const p999Ms = findMeasurement(everwriteName, workload, callers)?.latency.p999Ms;
-      const theirs = peers.flatMap(
+      const theirs = competingStores.flatMap(
         (peer) => findMeasurement(peer, workload, callers)?.latency.p999Ms ?? [],
       );
       if (p999Ms === undefined || theirs.length === 0) continue;

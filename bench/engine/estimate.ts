@@ -40,7 +40,7 @@ export function estimateLoadSeconds({ n, valueBytes }: DatasetSize): number {
   return n / typicalRates.batch + bytes / writtenBytesPerSecond;
 }
 
-function estimateRowSeconds(
+function estimateWorkloadSeconds(
   { operation, share, durability, mix }: Workload,
   { n, valueBytes }: DatasetSize,
   secondsMax: number,
@@ -54,21 +54,23 @@ function estimateRowSeconds(
   return Math.min(operation === "scan" ? Number.POSITIVE_INFINITY : secondsMax, seconds);
 }
 
-export interface PlanLimits {
+export interface DurationEstimateOptions {
   readonly secondsMax: number;
   /** Whether the database is filled with data before the workloads run. */
   readonly preloads: boolean;
   /** The engine's throughput as a multiple of a typical engine's: 2 means twice as fast. */
-  readonly speed: number;
+  readonly relativeSpeed: number;
 }
 
 export function estimatePlanSeconds(
   rows: readonly Workload[],
   dataset: DatasetSize,
-  { secondsMax, preloads, speed }: PlanLimits,
+  { secondsMax, preloads, relativeSpeed }: DurationEstimateOptions,
 ): number {
-  const loading = preloads ? pauseSeconds + estimateLoadSeconds(dataset) / speed : 0;
-  const durations = rows.map((row) => estimateRowSeconds(row, dataset, secondsMax * speed) / speed);
+  const loading = preloads ? pauseSeconds + estimateLoadSeconds(dataset) / relativeSpeed : 0;
+  const durations = rows.map(
+    (row) => estimateWorkloadSeconds(row, dataset, secondsMax * relativeSpeed) / relativeSpeed,
+  );
   return processStartupSeconds + loading + durations.reduce((sum, seconds) => sum + seconds, 0);
 }
 

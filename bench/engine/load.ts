@@ -1,6 +1,6 @@
 /** Loads a database in random key order. Uses batches, the fastest method for every engine. */
 import { keyBytes, Permutation, type ValuePool } from "../lib/keys.ts";
-import { batchEntries } from "../lib/workloads.ts";
+import { entriesPerBatch } from "../lib/workloads.ts";
 import { buildEntries, drainBackgroundWork } from "./row-runner.ts";
 import type { BenchTarget } from "./target.ts";
 
@@ -23,8 +23,8 @@ export async function loadDatabase({
   onBatch,
 }: DatabaseLoadOptions): Promise<number> {
   const shuffle = new Permutation(n, 1);
-  for (let from = 0; from < n; from += batchEntries) {
-    const count = Math.min(batchEntries, n - from);
+  for (let from = 0; from < n; from += entriesPerBatch) {
+    const count = Math.min(entriesPerBatch, n - from);
     await target.batch(buildEntries(from, count, (i) => shuffle.at(i), values));
     onBatch?.(from + count);
   }

@@ -8,7 +8,7 @@ import {
 import { keysMax } from "../lib/keys.ts";
 import { workloads } from "../lib/workloads.ts";
 import type { DatasetSize } from "./estimate.ts";
-import { microNames } from "./micro/runner.ts";
+import { microSuiteNames } from "./micro/runner.ts";
 import { type EngineScenarioName, engineScenarioNames } from "./scenario-runner.ts";
 import { allTargets } from "./targets/all.ts";
 
@@ -37,7 +37,7 @@ export const benchUsage = `\
 bench [all]                  micro; engine with values of 100, 1024 and 4096 bytes; then engine and
                              growth to cold with ten times the keys (takes hours)
 bench engine                 compare storage engines on db_bench and YCSB workloads
-bench micro [SUITE…]         microbenchmarks: ${microNames.join(", ")}
+bench micro [SUITE…]         microbenchmarks: ${microSuiteNames.join(", ")}
 bench growth                 load rate, and read rates with 10 % and 100 % of the keys
 bench loop                   event-loop delay while loading a database
 bench paced                  latency at 50,000 puts per second
@@ -94,13 +94,13 @@ export function parseBenchOptions(argv: readonly string[]): BenchOptions | undef
 const operandsMax: Readonly<Record<string, number>> = {
   compare: 2,
   chart: 1,
-  micro: microNames.length,
+  micro: microSuiteNames.length,
 };
 
 function checkOperands(command: string, operands: readonly string[]): void {
   const extra = operands[operandsMax[command] ?? 0];
   if (extra !== undefined) throw new UsageError(`bench ${command}: unexpected argument ${extra}`);
-  if (command === "micro") parseNames("micro", operands.join(","), microNames);
+  if (command === "micro") parseNames("micro", operands.join(","), microSuiteNames);
   const needed = command === "compare" ? 2 : command === "chart" ? 1 : 0;
   if (operands.length >= needed) return;
   throw new UsageError(

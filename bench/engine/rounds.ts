@@ -66,13 +66,13 @@ async function runStage(request: StagesOptions, stage: Stage, title: string): Pr
   const { targets, unavailable, rounds, progress, secondsMax } = request;
   const resultsByEngine = new Map<string, RowResult[]>();
   for (let round = 1; round <= rounds; round++) {
-    for (const { name, speed } of targets) {
+    for (const { name, relativeSpeed } of targets) {
       if (unavailable.has(name)) continue;
       progress.beginStep(`${title}, round ${round} of ${rounds}: ${name}`);
       const done = await withTempDirectory(request.directory, (directory) =>
         runPlan({ ...stage, secondsMax, directory, engine: name, round }, request.log),
       );
-      progress.endStep(estimateStageSeconds(stage, secondsMax, speed));
+      progress.endStep(estimateStageSeconds(stage, secondsMax, relativeSpeed));
       resultsByEngine.set(name, [...(resultsByEngine.get(name) ?? []), ...done]);
     }
   }
@@ -129,13 +129,13 @@ function stageTitle({ kind, rows, n, valueBytes }: Stage): string {
   return `${rowLabel({ workload, callers, n, valueBytes })}, ${size}`;
 }
 
-function estimateStageSeconds(stage: Stage, secondsMax: number, speed = 1): number {
+function estimateStageSeconds(stage: Stage, secondsMax: number, relativeSpeed = 1): number {
   const { kind, rows, n, valueBytes } = stage;
   const chosen = rows.map(({ workload }) => getWorkload(workload));
   return estimatePlanSeconds(
     chosen,
     { n, valueBytes },
-    { secondsMax, preloads: kind !== "fill", speed },
+    { secondsMax, preloads: kind !== "fill", relativeSpeed },
   );
 }
 

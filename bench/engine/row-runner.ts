@@ -19,9 +19,9 @@ import {
   peakBytes,
   resetPeakMemory,
   sampleResources,
-  takeLastActive,
+  takeLastActivityTime,
 } from "../lib/resources.ts";
-import { batchEntries, keysPerGetMany, type Workload } from "../lib/workloads.ts";
+import { entriesPerBatch, keysPerGetMany, type Workload } from "../lib/workloads.ts";
 import { type OperationLoopResult, runOperations, runOperationsSync } from "./drive.ts";
 import type { BatchEntry, BenchTarget } from "./target.ts";
 import { emptyWorkloadCounters, mixOperation, type WorkloadCounters } from "./ycsb.ts";
@@ -121,7 +121,7 @@ export async function drainBackgroundWork(target: BenchTarget, endedAt: number):
   if (target.drain === undefined) return endedAt;
   await target.drain();
   // `drain` may detect completion by waiting for the process to stay idle. Exclude that idle time.
-  return Math.max(endedAt, takeLastActive() ?? performance.now());
+  return Math.max(endedAt, takeLastActivityTime() ?? performance.now());
 }
 
 interface OperationHandlers {
@@ -156,8 +156,8 @@ function createOperation(
     case "batch":
       return {
         operate: (i) => {
-          counters.userBytes += batchEntries * entryBytes;
-          return target.batch(buildEntries(i * batchEntries, batchEntries, indexOf, values));
+          counters.userBytes += entriesPerBatch * entryBytes;
+          return target.batch(buildEntries(i * entriesPerBatch, entriesPerBatch, indexOf, values));
         },
       };
     case "delete":

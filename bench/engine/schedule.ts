@@ -1,7 +1,7 @@
 /** Expands a command into the benchmarks to run, and estimates their duration. */
 
 import type { DatasetSize } from "./estimate.ts";
-import { estimateMicroSeconds, microNames } from "./micro/runner.ts";
+import { estimateMicroSeconds, microSuiteNames } from "./micro/runner.ts";
 import type { BenchOptions } from "./options.ts";
 import { estimateStagesSeconds } from "./rounds.ts";
 import {
@@ -25,13 +25,13 @@ export function buildSchedule({ command, operands, sizes }: BenchOptions): Bench
       const n = sizes[0]?.n ?? 0;
       const large = { n: 10 * n, valueBytes: 100 };
       return {
-        suites: microNames,
+        suites: microSuiteNames,
         sizes: [...[100, 1024, 4096].map((valueBytes) => ({ n, valueBytes })), large],
         scenarios: engineScenarioNames.map((scene) => ({ scene, ...large })),
       };
     }
     case "micro":
-      return { ...none, suites: operands.length > 0 ? operands : microNames };
+      return { ...none, suites: operands.length > 0 ? operands : microSuiteNames };
     case "engine":
       return { ...none, sizes };
     case "compare":
@@ -49,7 +49,7 @@ export function estimateScheduleSeconds(
 ): number {
   const { rounds } = options;
   const engines = targets.map(({ name }) => name);
-  const speeds = targets.map(({ speed = 1 }) => speed);
+  const speeds = targets.map(({ relativeSpeed = 1 }) => relativeSpeed);
   const durations = scenarios.map((scene) =>
     estimateScenarioSeconds(scene.scene, { ...scene, engines, rounds }),
   );

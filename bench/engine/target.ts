@@ -46,6 +46,6 @@ export interface TargetAdapter {
   readonly package?: string;
   readonly notes: readonly string[];
   /** Speed relative to a typical engine, for duration estimates. Defaults to 1. */
-  readonly speed?: number;
+  readonly relativeSpeed?: number;
   open(request: TargetOpenOptions): Promise<BenchTarget>;
 }

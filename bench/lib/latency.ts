@@ -18,7 +18,7 @@ export interface Percentiles {
 
 type Library = typeof import("hdr-histogram-js");
 
-const unitsPerMs = 100_000;
+const histogramUnitsPerMs = 100_000;
 const highestMs = 60_000;
 
 let library: Library | undefined;
@@ -36,7 +36,7 @@ export class LatencyRecorder {
     if (library === undefined) throw new Error("await loadHistograms() before recording latencies");
     this.#histogram = library.build({
       lowestDiscernibleValue: 1,
-      highestTrackableValue: highestMs * unitsPerMs,
+      highestTrackableValue: highestMs * histogramUnitsPerMs,
       numberOfSignificantValueDigits: 3,
       bitBucketSize: 32,
       autoResize: true,
@@ -45,17 +45,17 @@ export class LatencyRecorder {
   }
 
   record(ms: number): void {
-    this.#histogram.recordValue(Math.max(1, Math.min(highestMs, ms) * unitsPerMs));
+    this.#histogram.recordValue(Math.max(1, Math.min(highestMs, ms) * histogramUnitsPerMs));
   }
 
   percentiles(): Percentiles {
     const at = (percentile: number): number =>
-      this.#histogram.getValueAtPercentile(percentile) / unitsPerMs;
+      this.#histogram.getValueAtPercentile(percentile) / histogramUnitsPerMs;
     return {
       p50Ms: at(50),
       p99Ms: at(99),
       p999Ms: at(99.9),
-      maxMs: this.#histogram.maxValue / unitsPerMs,
+      maxMs: this.#histogram.maxValue / histogramUnitsPerMs,
       samples: this.#histogram.totalCount,
     };
   }

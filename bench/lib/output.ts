@@ -17,7 +17,7 @@ export function formatRoughDuration(seconds: number): string {
 
 /** Logs each step with the elapsed time and the estimated remaining time. */
 export class BenchProgress {
-  readonly #totalSeconds: number;
+  readonly #estimatedTotalSeconds: number;
   readonly #log: (line: string) => void;
   readonly #now: () => number;
   readonly #startedAt: number;
@@ -29,7 +29,7 @@ export class BenchProgress {
     log: (line: string) => void,
     now: () => number = () => performance.now() / 1000,
   ) {
-    this.#totalSeconds = seconds;
+    this.#estimatedTotalSeconds = seconds;
     this.#log = log;
     this.#now = now;
     this.#startedAt = now();
@@ -39,10 +39,10 @@ export class BenchProgress {
     const elapsed = this.#now() - this.#startedAt;
     // Scale the remaining estimate by the ratio of actual to estimated time so far. That ratio is
     // noisy at first, so its weight grows from 0 to 1 over the first 10 % of the run.
-    const weight = Math.min(1, (10 * this.#completedSeconds) / this.#totalSeconds);
+    const weight = Math.min(1, (10 * this.#completedSeconds) / this.#estimatedTotalSeconds);
     const pace =
       this.#completedSeconds === 0 ? 1 : 1 - weight + (weight * elapsed) / this.#completedSeconds;
-    const left = Math.max(0, this.#totalSeconds - this.#completedSeconds) * pace;
+    const left = Math.max(0, this.#estimatedTotalSeconds - this.#completedSeconds) * pace;
     this.#log(
       `${step} (${formatRoughDuration(elapsed)} elapsed, about ${formatRoughDuration(left)} left)`,
     );

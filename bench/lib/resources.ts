@@ -95,7 +95,7 @@ function sampleActivity(): Activity {
 let lastActiveAt: number | undefined;
 
 /** Returns and clears the time of the last activity that `waitUntilIdle` observed. */
-export function takeLastActive(): number | undefined {
+export function takeLastActivityTime(): number | undefined {
   const at = lastActiveAt;
   lastActiveAt = undefined;
   return at;

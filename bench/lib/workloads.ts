@@ -49,7 +49,7 @@ export interface Workload {
   readonly mix?: YcsbMix;
 }
 
-export const batchEntries = 1000;
+export const entriesPerBatch = 1000;
 export const keysPerGetMany = 100;
 /** Maximum scan length in YCSB E. */
 export const scanEntriesMax = 100;
@@ -94,7 +94,7 @@ export const workloads: readonly Workload[] = [
     what: "batches of 1,000 puts, each key once, in random order",
     operation: "batch",
     callers: singleCaller,
-    entriesPerOperation: batchEntries,
+    entriesPerOperation: entriesPerBatch,
   },
   {
     ...fillDefaults,

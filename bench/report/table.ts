@@ -74,7 +74,7 @@ export function rateSummary({ rounds }: EngineRow): MedianAndRange | undefined {
 }
 
 /** Returns the fastest engine other than Everwrite and the baselines. */
-export function bestPeer(
+export function fastestOtherEngine(
   row: ReportRow,
 ): { readonly engine: string; readonly rate: MedianAndRange } | undefined {
   let best: { readonly engine: string; readonly rate: MedianAndRange } | undefined;
@@ -127,7 +127,7 @@ export function rateCell(engine: EngineRow): string {
 
 function ratioCell(row: ReportRow): string {
   const everwrite = row.engines.find(({ engine }) => engine === everwriteName);
-  const best = bestPeer(row);
+  const best = fastestOtherEngine(row);
   const rate = everwrite === undefined ? undefined : rateSummary(everwrite);
   if (everwrite === undefined || everwrite.absent !== undefined) return "—";
   if (rate === undefined || best === undefined) return "—";

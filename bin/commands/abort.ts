@@ -13,7 +13,7 @@ export const abortCommand: CommandSpec = {
 
 function abort(invocation: Invocation): Promise<number> {
   return runMembershipChange(invocation, {
-    question: "cancel staged changes and unfinished moves?",
+    confirmationPrompt: "cancel staged changes and unfinished moves?",
     planArgs: undefined,
     name: "abort",
     args: () => ({}),

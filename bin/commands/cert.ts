@@ -35,7 +35,7 @@ export const certCommand: CommandSpec = {
 
 const defaultCaDays = 3650;
 const defaultLeafDays = 825;
-const daysMax = 36_500;
+const validityDaysMax = 36_500;
 const roles: readonly CertificateRole[] = ["admin", "write", "read"];
 
 async function cert(invocation: Invocation): Promise<void> {
@@ -50,16 +50,16 @@ async function cert(invocation: Invocation): Promise<void> {
 }
 
 async function createCa(invocation: Invocation): Promise<void> {
-  refuseOptions(invocation, ["role", "name"]);
+  rejectInapplicableOptions(invocation, ["role", "name"]);
   if (invocation.args[1] !== undefined) throw usageError("create-ca takes no name");
   const days = parseDays(invocation, defaultCaDays);
   const directory = certificateDirectory(invocation);
   await makePrivateDirectory(directory);
-  const files = pairPaths(directory, "ca");
+  const files = certificatePaths(directory, "ca");
   rejectExistingFiles(files);
   const { createAuthority, validFor } = await import("../lib/certificates/authority.ts");
   const pair = createAuthority(validFor(days));
-  await writePair(files, pair);
+  await writeKeyAndCertificate(files, pair);
   return printCreated(invocation, { files, pair }, [
     `Keep ${files.key} offline: it can issue node and client certificates for this cluster.`,
     "next: create one certificate per node, listing that node's host names and IP addresses",
@@ -68,7 +68,7 @@ async function createCa(invocation: Invocation): Promise<void> {
 }
 
 async function createNodeCertificate(invocation: Invocation): Promise<void> {
-  refuseOptions(invocation, ["role"]);
+  rejectInapplicableOptions(invocation, ["role"]);
   const [, list] = invocation.args;
   if (list === undefined) {
     throw usageError(
@@ -92,7 +92,7 @@ async function createNodeCertificate(invocation: Invocation): Promise<void> {
 }
 
 async function createClientCertificate(invocation: Invocation): Promise<void> {
-  refuseOptions(invocation, ["name"]);
+  rejectInapplicableOptions(invocation, ["name"]);
   const [, given] = invocation.args;
   if (given === undefined)
     throw usageError("missing client name", "example: kvctl cert create-client NAME --role read");
@@ -116,8 +116,8 @@ function tlsFlags(directory: string, { certificate, key }: CertificatePair): str
 async function issueAndWrite(invocation: Invocation, stem: string, identity: CertificateIdentity) {
   const directory = certificateDirectory(invocation);
   const days = parseDays(invocation, defaultLeafDays);
-  const files = pairPaths(directory, stem);
-  const authority = pairPaths(directory, "ca");
+  const files = certificatePaths(directory, stem);
+  const authority = certificatePaths(directory, "ca");
   if (!exists(authority.certificate) || !exists(authority.key)) {
     throw new CommandError("FILE", `no CA in ${directory}: ca.crt or ca.key is missing`, {
       hint: `create one with "kvctl cert create-ca --dir ${directory}"`,
@@ -128,11 +128,11 @@ async function issueAndWrite(invocation: Invocation, stem: string, identity: Cer
   const certificate = await readText(authority.certificate, decodePem);
   const key = await readText(authority.key, decodePem);
   const pair = issueCertificate({ certificate, key }, identity, validFor(days));
-  await writePair(files, pair);
+  await writeKeyAndCertificate(files, pair);
   return { files, pair };
 }
 
-function pairPaths(directory: string, stem: string): CertificatePair {
+function certificatePaths(directory: string, stem: string): CertificatePair {
   return { certificate: join(directory, `${stem}.crt`), key: join(directory, `${stem}.key`) };
 }
 
@@ -147,7 +147,10 @@ function rejectExistingFiles({ certificate, key }: CertificatePair): void {
  * Writes a key and its certificate. If the certificate write fails, deletes the key file, because a
  * retry would refuse to overwrite it.
  */
-async function writePair(files: CertificatePair, pair: CertificatePair): Promise<void> {
+async function writeKeyAndCertificate(
+  files: CertificatePair,
+  pair: CertificatePair,
+): Promise<void> {
   await writeNewFile(files.key, pair.key, 0o600);
   try {
     await writeNewFile(files.certificate, pair.certificate, 0o644);
@@ -181,8 +184,10 @@ function parseDays({ options }: Invocation, defaultDays: number): number {
   const { days } = options;
   if (days === undefined) return defaultDays;
   const count = /^\d+$/.test(String(days)) ? Number(days) : 0;
-  if (count >= 1 && count <= daysMax) return count;
-  throw usageError(`--days must be an integer from 1 to ${daysMax}, got ${JSON.stringify(days)}`);
+  if (count >= 1 && count <= validityDaysMax) return count;
+  throw usageError(
+    `--days must be an integer from 1 to ${validityDaysMax}, got ${JSON.stringify(days)}`,
+  );
 }
 
 function parseRole({ options }: Invocation): CertificateRole {
@@ -192,7 +197,7 @@ function parseRole({ options }: Invocation): CertificateRole {
   throw usageError(`--role must be read, write or admin, got ${JSON.stringify(role)}`);
 }
 
-function refuseOptions({ options }: Invocation, names: readonly string[]): void {
+function rejectInapplicableOptions({ options }: Invocation, names: readonly string[]): void {
   const misplaced = names.find((name) => options[name] !== undefined);
   if (misplaced !== undefined)
     throw usageError(`--${misplaced} does not apply to this cert action`);

@@ -1,7 +1,7 @@
 /** checkpoint: a consistent copy of a database, or of each node's directory. */
 
 import { clusterCodes, isClusterCode } from "../../src/errors.ts";
-import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
 import { timeoutOption, withClient } from "../lib/connection.ts";
 import { withDatabase } from "../lib/database.ts";
 import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
@@ -36,7 +36,7 @@ interface CheckpointReply {
 }
 
 async function checkpoint(invocation: Invocation): Promise<number> {
-  if (isForCluster(invocation)) return checkpointCluster(invocation);
+  if (targetsCluster(invocation)) return checkpointCluster(invocation);
   const { args, output } = invocation;
   const directory = args[0] ?? "";
   if (directory === "")

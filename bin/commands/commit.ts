@@ -14,7 +14,7 @@ export const commitCommand: CommandSpec = {
 function commit(invocation: Invocation): Promise<number> {
   const { options } = invocation;
   return runMembershipChange(invocation, {
-    question: "commit this plan?",
+    confirmationPrompt: "commit this plan?",
     planArgs: {},
     name: "commit",
     // The plan ID makes the commit fail if more changes were staged after the preview.

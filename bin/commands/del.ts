@@ -2,7 +2,7 @@
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import { parseKeyArgument } from "../lib/arguments.ts";
-import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
 import {
   parseContextOption,
   parseQuorumOptions,
@@ -31,7 +31,7 @@ export const delCommand: CommandSpec = {
 };
 
 async function del(invocation: Invocation): Promise<void> {
-  if (isForCluster(invocation)) return delOnCluster(invocation);
+  if (targetsCluster(invocation)) return delOnCluster(invocation);
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
   const sync = options["sync"] === true ? true : undefined;

@@ -9,7 +9,7 @@ import type { BucketRecord, Resolver, Status } from "../../src/index.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../lib/arguments.ts";
 import { quote } from "../lib/bytes.ts";
-import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
 import {
   parseClusterScanOptions,
   sendAdminRequest,
@@ -17,7 +17,7 @@ import {
   withClient,
 } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
-import { ExportFormatter, settingsLine } from "../lib/export-formatter.ts";
+import { bucketSettingsLine, ExportFormatter } from "../lib/export-formatter.ts";
 import { scanNodeEntries, toExportEntry } from "../lib/node-directory.ts";
 import { printLines, warn } from "../lib/output.ts";
 import { createProgress } from "../lib/progress.ts";
@@ -46,7 +46,7 @@ export const exportCommand: CommandSpec = {
 const progressIntervalEntries = 1000;
 
 async function exportEntries(invocation: Invocation): Promise<void> {
-  if (isForCluster(invocation)) return exportCluster(invocation);
+  if (targetsCluster(invocation)) return exportCluster(invocation);
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);
   const range = { ...parseRange(options), expiries: true };
@@ -66,7 +66,8 @@ async function exportEntries(invocation: Invocation): Promise<void> {
   };
   // Exports a node's data directory. Nodes with equal data produce byte-identical output.
   const exportNode = async (directory: NodeDirectory): Promise<void> => {
-    if (options["allBuckets"]) await output.write(directory.buckets.map(settingsLine).join(""));
+    if (options["allBuckets"])
+      await output.write(directory.buckets.map(bucketSettingsLine).join(""));
     const entries = scanNodeEntries(invocation, directory);
     await printLines(output, entries, (entry) => formatter.formatLine(toExportEntry(entry)));
   };
@@ -91,7 +92,7 @@ async function exportCluster(invocation: Invocation): Promise<void> {
     const started = performance.now();
     const progress = createProgress(output);
     let done = 0;
-    if (allBuckets) await output.write(created.map(settingsLine).join(""));
+    if (allBuckets) await output.write(created.map(bucketSettingsLine).join(""));
     await printLines(output, client.exportEntries({ ...range, bucket, allBuckets }), (entry) => {
       done += 1;
       progress.update(() => progressLine(done, started));

@@ -6,7 +6,7 @@ import type { ResolverName } from "../../src/client/resolvers.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseKeyArgument } from "../lib/arguments.ts";
 import { escapeBytes, parseEncoding } from "../lib/bytes.ts";
-import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
 import { parseQuorumOptions, selectBucket, withClient } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
 import { entryObject } from "../lib/entry-lines.ts";
@@ -38,10 +38,12 @@ export const getCommand: CommandSpec = {
 };
 
 async function get(invocation: Invocation): Promise<number> {
-  if (isForCluster(invocation)) return getFromCluster(invocation);
+  if (targetsCluster(invocation)) return getFromCluster(invocation);
   const key = parseKeyArgument(invocation);
   const readEngine = (engine: Engine) => getFromEngine(invocation, engine, key);
-  return readDirectory(invocation, readEngine, (node) => getFromNode(invocation, node, key));
+  return readDirectory(invocation, readEngine, (node) =>
+    getFromNodeDirectory(invocation, node, key),
+  );
 }
 
 async function getFromEngine({ options, output }: Invocation, engine: Engine, key: Uint8Array) {
@@ -52,7 +54,11 @@ async function getFromEngine({ options, output }: Invocation, engine: Engine, ke
   return exitCodes.ok;
 }
 
-async function getFromNode({ options, output }: Invocation, node: NodeDirectory, key: Uint8Array) {
+async function getFromNodeDirectory(
+  { options, output }: Invocation,
+  node: NodeDirectory,
+  key: Uint8Array,
+) {
   const entry = await node.get("", key);
   const [only] = entry?.values ?? [];
   if (entry === undefined || only === undefined) throw notFoundError(key);

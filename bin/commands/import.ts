@@ -10,15 +10,15 @@ import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/b
 import { parseFormat } from "../lib/arguments.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
 import { describeKey, parseEncoding, quote } from "../lib/bytes.ts";
-import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
 import { parseQuorumOptions, withClient } from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
 import {
+  type BucketSettingsLine,
   type EntryLimits,
   type EntryLine,
-  type LineProblem,
+  type InvalidLine,
   lineParser,
-  type SettingsLine,
 } from "../lib/entry-lines.ts";
 import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
 import { type Input, openInput } from "../lib/files.ts";
@@ -107,8 +107,8 @@ interface ImportWriter {
    * Undefined if each input line chooses its own bucket.
    */
   readonly onlyBucket: string | undefined;
-  checkBucketName?(name: string): LineProblem | undefined;
-  createBucket?(line: SettingsLine): Promise<LineProblem | undefined>;
+  checkBucketName?(name: string): InvalidLine | undefined;
+  createBucket?(line: BucketSettingsLine): Promise<InvalidLine | undefined>;
   /**
    * Queues an entry. Returns true if the caller must await `waitForCapacity` before adding more.
    */
@@ -122,7 +122,7 @@ async function withWriter(
   progress: ImportProgress,
   use: (writer: ImportWriter) => Promise<void>,
 ): Promise<void> {
-  if (!isForCluster(invocation)) {
+  if (!targetsCluster(invocation)) {
     return writeDirectory(invocation, "create", (engine) => use(engineWriter(engine, progress)));
   }
   const { ClusterWriter } = await import("../lib/cluster-writer.ts");
@@ -154,10 +154,10 @@ function engineWriter(engine: Engine, progress: ImportProgress): ImportWriter {
  * were imported into one, entries with the same key would overwrite each other.
  */
 function checkTargetBucket(
-  line: EntryLine | SettingsLine,
+  line: EntryLine | BucketSettingsLine,
   writer: ImportWriter,
   progress: ImportProgress,
-): LineProblem | undefined {
+): InvalidLine | undefined {
   const { bucket } = line;
   const { onlyBucket } = writer;
   if (bucket === undefined || bucket === onlyBucket) return undefined;
@@ -178,7 +178,7 @@ function checkTargetBucket(
 
 /** Returns the size limits for keys and values. A cluster has lower limits than the engine. */
 async function loadEntryLimits(invocation: Invocation): Promise<EntryLimits> {
-  if (isForCluster(invocation)) {
+  if (targetsCluster(invocation)) {
     return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
   }
   const engine = await import("../../native-free-engine/index.ts");

@@ -1,7 +1,7 @@
 /** locate: the replicas and fallback nodes of a key. */
 
 import { type CommandSpec, flags } from "../lib/command.ts";
-import { keyArguments, printAdminReply } from "../lib/connection.ts";
+import { adminKeyArguments, printAdminReply } from "../lib/connection.ts";
 
 export const locateCommand: CommandSpec = {
   name: "locate",
@@ -10,7 +10,7 @@ export const locateCommand: CommandSpec = {
   options: [flags.bucket, flags.timeout, ...flags.encodings],
   examples: ["kvctl -e localhost:7400 locate user:42"],
   run: async (invocation) =>
-    printAdminReply(invocation, "locate", locateText, await keyArguments(invocation)),
+    printAdminReply(invocation, "locate", locateText, await adminKeyArguments(invocation)),
 };
 
 interface NodeInfo {

@@ -3,7 +3,7 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { parseKeyArgument, readValue } from "../lib/arguments.ts";
-import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
 import {
   parseContextOption,
   parseQuorumOptions,
@@ -50,7 +50,7 @@ export const putCommand: CommandSpec = {
 };
 
 async function put(invocation: Invocation): Promise<void> {
-  if (isForCluster(invocation)) return putOnCluster(invocation);
+  if (targetsCluster(invocation)) return putOnCluster(invocation);
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
   const ttlMs = parseTtl(options["ttl"]);

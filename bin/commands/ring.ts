@@ -7,7 +7,7 @@ import type { Plan, RingState } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { sendAdminRequest, withClient } from "../lib/connection.ts";
 import { usageError } from "../lib/exit.ts";
-import { type ChangeReply, planText } from "../lib/membership.ts";
+import { type MembershipChangeReply, planText } from "../lib/membership.ts";
 import { memberSymbol, renderRing } from "../lib/ring-diagram.ts";
 import { formatTable } from "../lib/table.ts";
 import { size } from "../lib/units.ts";
@@ -105,7 +105,9 @@ async function forceRingChange(invocation: Invocation): Promise<void> {
       const [message, hint] = lost.length === 0 ? voteResetWarning : dataLossWarning;
       throw usageError(message, hint);
     }
-    const reply = await sendAdminRequest<ChangeReply>(invocation, client, "ring-force", { lost });
+    const reply = await sendAdminRequest<MembershipChangeReply>(invocation, client, "ring-force", {
+      lost,
+    });
     const { epoch, generation } = reply;
     await output.result(reply, `generation ${generation} is active from epoch ${epoch}\n`);
   });

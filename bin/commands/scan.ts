@@ -5,7 +5,7 @@ import type { Client } from "../../src/client/api.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../lib/arguments.ts";
 import { encode, escapeBytes, parseEncoding } from "../lib/bytes.ts";
-import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
 import { parseClusterScanOptions, selectBucket, withClient } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
 import { entryLine } from "../lib/entry-lines.ts";
@@ -37,14 +37,16 @@ const countBatchSize = 1000;
 
 async function scan(invocation: Invocation): Promise<void> {
   const { options } = invocation;
-  if (isForCluster(invocation)) return scanCluster(invocation);
+  if (targetsCluster(invocation)) return scanCluster(invocation);
   const format = entryFormatter(invocation);
   const range = { ...parseRange(options), values: !options["keysOnly"] && !options["count"] };
   const scanEngine = (engine: Engine) =>
     options["count"] === true
       ? printCount(invocation.output, engine, range)
       : printLines(invocation.output, engine.scan(range), (pair) => format(pair[0], [pair[1]]));
-  await readDirectory(invocation, scanEngine, (directory) => scanNode(invocation, directory));
+  await readDirectory(invocation, scanEngine, (directory) =>
+    scanNodeDirectory(invocation, directory),
+  );
 }
 
 async function printCount(output: Output, engine: Engine, range: ScanOptions): Promise<void> {
@@ -59,7 +61,7 @@ async function printCount(output: Output, engine: Engine, range: ScanOptions): P
   await output.result({ count }, `${count}\n`);
 }
 
-async function scanNode(invocation: Invocation, directory: NodeDirectory): Promise<void> {
+async function scanNodeDirectory(invocation: Invocation, directory: NodeDirectory): Promise<void> {
   const { options, output } = invocation;
   const keysOnly = options["keysOnly"] === true;
   if (options["count"] === true) {

@@ -31,7 +31,7 @@ interface TransfersReply {
   readonly transfers: readonly Transfer[];
 }
 
-const rowsMax = 20;
+const displayedTransfersMax = 20;
 
 function transfersText({ moves, timeLeftMs, transfers: all }: TransfersReply): string {
   if (all.length === 0 && moves === 0) return "no transfers in progress\n";
@@ -39,7 +39,7 @@ function transfersText({ moves, timeLeftMs, transfers: all }: TransfersReply): s
   const inPhase = (wanted: Transfer["phase"]) => all.filter(({ phase }) => phase === wanted);
   const active = [...inPhase("streaming"), ...inPhase("verifying")];
   const waiting = all.length - active.length;
-  const rows = active.slice(0, rowsMax);
+  const rows = active.slice(0, displayedTransfersMax);
   const table = formatTable(rows, {
     partition: (row) => row.partition,
     from: (row) => row.source ?? "-",

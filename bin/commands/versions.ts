@@ -3,7 +3,7 @@
 import type { DescribedVersions } from "../../src/index.ts";
 import { escapeBytes } from "../lib/bytes.ts";
 import { type CommandSpec, flags } from "../lib/command.ts";
-import { keyArguments, printAdminReply } from "../lib/connection.ts";
+import { adminKeyArguments, printAdminReply } from "../lib/connection.ts";
 import { count } from "../lib/units.ts";
 
 export const versionsCommand: CommandSpec = {
@@ -13,7 +13,7 @@ export const versionsCommand: CommandSpec = {
   options: [flags.bucket, flags.timeout, ...flags.encodings],
   examples: ["kvctl -e localhost:7400 versions cart:7"],
   run: async (invocation) =>
-    printAdminReply(invocation, "versions", versionsText, await keyArguments(invocation)),
+    printAdminReply(invocation, "versions", versionsText, await adminKeyArguments(invocation)),
 };
 
 interface VersionsReply {

@@ -11,7 +11,7 @@ export interface WriterCrashResult {
   readonly isKilled: boolean;
 }
 
-const acksMin = 200;
+const acksBeforeKill = 200;
 const writerTimeoutMs = 20_000;
 
 /**
@@ -34,14 +34,15 @@ export function writeAndKill(directory: string, firstRecord: number): Promise<Wr
       stdout += text;
       started ||= performance.now();
       for (const character of text) if (character === "\n") lines += 1;
-      if (lines >= acksMin && performance.now() - started >= durationMs) child.kill("SIGKILL");
+      if (lines >= acksBeforeKill && performance.now() - started >= durationMs)
+        child.kill("SIGKILL");
     });
     child.on("error", reject);
     child.on("close", (_code, signal) => {
       clearTimeout(killTimer);
       // Discard the last line, which may be incomplete.
       const acknowledged = stdout.split("\n").slice(0, -1).map(Number);
-      resolve({ acknowledged, isKilled: signal === "SIGKILL" && lines >= acksMin });
+      resolve({ acknowledged, isKilled: signal === "SIGKILL" && lines >= acksBeforeKill });
     });
   });
 }

@@ -9,7 +9,7 @@ import { siblingBytesMax, siblingsMax } from "../../src/core/base/limits.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { describeKey, quote, toMapKey } from "./bytes.ts";
-import type { EntryLine, LineProblem, SettingsLine } from "./entry-lines.ts";
+import type { BucketSettingsLine, EntryLine, InvalidLine } from "./entry-lines.ts";
 
 const putsInFlightMax = 256;
 /** Limit on unacknowledged value bytes. Bounds memory use and the queueing delay of large puts. */
@@ -44,7 +44,7 @@ export class ClusterWriter {
   #buckets: Promise<readonly BucketRecord[]> | undefined;
   #putsInFlight = 0;
   #bytesInFlight = 0;
-  #onCapacity: (() => void) | undefined;
+  #wakeCapacityWaiter: (() => void) | undefined;
   #failure: { readonly error: unknown } | undefined;
 
   constructor(client: Client, counts: ImportCounts, options: WriterOptions) {
@@ -55,7 +55,7 @@ export class ClusterWriter {
     this.#options = options;
   }
 
-  checkBucketName(name: string): LineProblem | undefined {
+  checkBucketName(name: string): InvalidLine | undefined {
     try {
       checkBucket(name);
       return undefined;
@@ -69,7 +69,7 @@ export class ClusterWriter {
    * Creates a bucket with the settings from an import line. Never changes an existing bucket,
    * because the keys already stored there depend on the current resolver and quorums.
    */
-  async createBucket({ bucket, settings }: SettingsLine): Promise<LineProblem | undefined> {
+  async createBucket({ bucket, settings }: BucketSettingsLine): Promise<InvalidLine | undefined> {
     await this.finish();
     // Skip creation if the bucket exists with the same settings. Creation needs the admin role, and
     // importing into existing buckets should need only the write role.
@@ -81,7 +81,7 @@ export class ClusterWriter {
     } catch (error) {
       const subject = `cannot create bucket ${quote(bucket)}`;
       if (!isClusterError(error) || !invalidSettingsCodes.includes(error.code))
-        throw prefixError(subject, error);
+        throw prefixErrorMessage(subject, error);
       const remedy = error.code === "BUCKET_EXISTS" ? '; change it with "kvctl bucket set"' : "";
       return { problem: `${subject}: ${error.message}${remedy}` };
     }
@@ -104,13 +104,13 @@ export class ClusterWriter {
         this.#counts.imported += 1;
       })
       .catch((error: unknown) => {
-        this.#failure ??= { error: prefixError(describeKey(put.key, bucket), error) };
+        this.#failure ??= { error: prefixErrorMessage(describeKey(put.key, bucket), error) };
       });
     const finished = written.then(() => {
       if (this.#lastPutByKey.get(name) === finished) this.#lastPutByKey.delete(name);
       this.#putsInFlight -= 1;
       this.#bytesInFlight -= bytes;
-      this.#onCapacity?.();
+      this.#wakeCapacityWaiter?.();
     });
     this.#lastPutByKey.set(name, finished);
     return this.#isFull || this.#failure !== undefined;
@@ -120,7 +120,7 @@ export class ClusterWriter {
   async waitForCapacity(): Promise<void> {
     while (this.#isFull) {
       await new Promise<void>((resolve) => {
-        this.#onCapacity = resolve;
+        this.#wakeCapacityWaiter = resolve;
       });
     }
     if (this.#failure !== undefined) throw this.#failure.error;
@@ -220,7 +220,7 @@ function totalBytes(values: readonly (string | Uint8Array)[]): number {
   return values.reduce((sum, value) => sum + Buffer.byteLength(value), 0);
 }
 
-function prefixError(subject: string, cause: unknown): unknown {
+function prefixErrorMessage(subject: string, cause: unknown): unknown {
   if (!isClusterError(cause)) return cause;
   const { code, message, applied } = cause;
   return new ClusterError(code, `${subject}: ${message}`, { applied, cause });

@@ -5,7 +5,12 @@
  */
 
 import { quote } from "./bytes.ts";
-import { type CommandSpec, globalOptions, type OptionSpec, type ValueSyntax } from "./command.ts";
+import {
+  type CommandSpec,
+  globalOptions,
+  type OptionSpec,
+  type PutValueSyntax,
+} from "./command.ts";
 import { usageError } from "./exit.ts";
 
 interface Token {
@@ -21,7 +26,7 @@ export interface CommandLine {
   readonly tokens: readonly Token[];
 }
 
-export const separatorHint = 'write "--" before arguments that begin with a dash';
+export const doubleDashHint = 'write "--" before arguments that begin with a dash';
 
 /** Matches negative numbers, which commander treats as operands despite the leading dash. */
 const negativeNumber = /^-(\d+|\d*\.\d+)(e[+-]?\d+)?$/;
@@ -87,7 +92,7 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
     // would exit 0 without writing.
     const skipsWrite = isPut && key !== undefined && (isHelp(token) || isVersion(token));
     if (consumesOption || skipsWrite) {
-      throw usageError(`${quote(token.text)} could be an option or an argument`, separatorHint);
+      throw usageError(`${quote(token.text)} could be an option or an argument`, doubleDashHint);
     }
   }
 
@@ -103,7 +108,7 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
   );
 }
 
-export function valueSyntaxOf({ tokens: all }: CommandLine): ValueSyntax {
+export function classifyPutValue({ tokens: all }: CommandLine): PutValueSyntax {
   const tokens = tokensAfterCommand(all);
   const last = tokens.findLastIndex(isOperand);
   if (tokens.slice(0, last).some(({ kind }) => kind === "separator")) {

@@ -64,7 +64,7 @@ export const flags = {
 } as const;
 
 /** Tells `kvctl put` whether its value argument is literal data or a request to read stdin. */
-export interface ValueSyntax {
+export interface PutValueSyntax {
   /** True if the value comes after `--`. A value of `-` then means a literal dash, not stdin. */
   readonly followsDoubleDash: boolean;
   /**
@@ -80,7 +80,7 @@ export interface Invocation {
   readonly db: string | undefined;
   readonly endpoints: string | undefined;
   readonly args: readonly (string | undefined)[];
-  readonly valueSyntax?: ValueSyntax | undefined;
+  readonly valueSyntax?: PutValueSyntax | undefined;
   readonly options: Options;
   readonly output: Output;
   /** Registers a handler that stops the command on the next SIGINT. A second SIGINT exits kvctl. */
@@ -102,7 +102,7 @@ const clusterOnlyOptions = [
 const directoryOnlyOptions = ["sync", "gte", "lt", "reverse"];
 
 /** True if the target is a cluster. Throws USAGE if the options conflict with the target. */
-export function isForCluster({ db, endpoints, options }: Invocation): boolean {
+export function targetsCluster({ db, endpoints, options }: Invocation): boolean {
   if (db && endpoints) {
     throw usageError(
       "--db and -e are mutually exclusive",

@@ -63,7 +63,7 @@ export async function printAdminReply<T>(
  * Builds the key and bucket arguments of an admin request. Validates the key locally, because a
  * server error would describe the hex-encoded key instead of the key that the user typed.
  */
-export async function keyArguments(invocation: Invocation): Promise<object> {
+export async function adminKeyArguments(invocation: Invocation): Promise<object> {
   const { checkBucket, checkedKey } = await import("../../src/client/input.ts");
   const { bucket: name } = invocation.options;
   if (typeof name === "string") checkBucket(name);

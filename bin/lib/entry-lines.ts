@@ -36,7 +36,7 @@ export interface EntryLimits {
   readonly siblingBytesMax?: number;
 }
 
-export interface LineProblem {
+export interface InvalidLine {
   readonly problem: string;
 }
 
@@ -54,12 +54,12 @@ export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
 };
 
 /** An import line with the name and settings of a bucket to create. The server validates both. */
-export interface SettingsLine {
+export interface BucketSettingsLine {
   readonly bucket: string;
   readonly settings: object;
 }
 
-type LineParser = (line: string) => EntryLine | SettingsLine | LineProblem | undefined;
+type LineParser = (line: string) => EntryLine | BucketSettingsLine | InvalidLine | undefined;
 
 /** Creates a parser for import lines. The parser returns undefined for a blank line. */
 export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
@@ -85,7 +85,7 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
     const entry = "problem" in values ? values : withMetadata(values, found);
     return "problem" in entry ? { problem: `${entry.problem} (${describeKey(key)})` } : entry;
   };
-  const readValues = (key: TextOrBytes, found: LineFields): EntryLine | LineProblem => {
+  const readValues = (key: TextOrBytes, found: LineFields): EntryLine | InvalidLine => {
     const value = read("value", found.value, found.valueBase64);
     if (isProblem(value)) return value;
     const others = found.siblings ?? [];
@@ -145,7 +145,7 @@ interface LineFields extends ValueFields {
 }
 
 /** Validates the line's bucket and expiry times, and adds them to the entry. */
-function withMetadata(plain: EntryLine, fields: LineFields): EntryLine | LineProblem {
+function withMetadata(plain: EntryLine, fields: LineFields): EntryLine | InvalidLine {
   const { bucket = "", expiresAt, versions } = fields;
   if (typeof bucket !== "string") return { problem: '"bucket" is not a string' };
   const entry = bucket === "" ? plain : { ...plain, bucket, isFromNode: versions !== undefined };
@@ -164,7 +164,7 @@ function isExpiry(time: unknown): time is number | null {
   return Number.isInteger(time) && time > 0 && time <= expiresAtMax;
 }
 
-function parseSettingsLine(bucket: unknown, settings: unknown): SettingsLine | LineProblem {
+function parseSettingsLine(bucket: unknown, settings: unknown): BucketSettingsLine | InvalidLine {
   if (typeof bucket !== "string" || bucket === "")
     return { problem: '"settings" needs a "bucket" name' };
   const isObject = typeof settings === "object" && settings !== null && !Array.isArray(settings);
@@ -174,7 +174,7 @@ function parseSettingsLine(bucket: unknown, settings: unknown): SettingsLine | L
   return { problem: '"settings" must be an object with r, w, resolver and ttlMs' };
 }
 
-function parseTsvFields(line: string): LineFields | LineProblem | undefined {
+function parseTsvFields(line: string): LineFields | InvalidLine | undefined {
   const text = line.endsWith("\r") ? line.slice(0, -1) : line;
   if (text === "") return undefined;
   const tab = text.indexOf("\t");
@@ -182,7 +182,7 @@ function parseTsvFields(line: string): LineFields | LineProblem | undefined {
   return { key: text.slice(0, tab), value: text.slice(tab + 1) };
 }
 
-function parseJsonFields(line: string): LineFields | SettingsLine | LineProblem | undefined {
+function parseJsonFields(line: string): LineFields | BucketSettingsLine | InvalidLine | undefined {
   let parsed: unknown;
   try {
     parsed = JSON.parse(line);
@@ -234,7 +234,7 @@ function decodeField(
   text: string | undefined,
   base64: string | undefined,
   encoding: Encoding,
-): TextOrBytes | LineProblem {
+): TextOrBytes | InvalidLine {
   if (base64 !== undefined) {
     if (text !== undefined) return { problem: `use "${name}" or "${name}Base64", not both` };
     return decode(base64, "base64") ?? { problem: `"${name}Base64" is not base64` };
@@ -244,11 +244,11 @@ function decodeField(
   return decode(text, encoding) ?? { problem: `${name} is not ${encoding}: ${quote(text)}` };
 }
 
-function isProblem(value: TextOrBytes | LineProblem): value is LineProblem {
+function isProblem(value: TextOrBytes | InvalidLine): value is InvalidLine {
   return typeof value === "object" && "problem" in value;
 }
 
-function validateField(name: string, value: TextOrBytes, max: number): LineProblem | undefined {
+function validateField(name: string, value: TextOrBytes, max: number): InvalidLine | undefined {
   const bytes = typeof value === "string" ? Buffer.byteLength(value, "utf8") : value.length;
   if (bytes > max) return { problem: `${name} is ${bytes} bytes, limit ${max}` };
   if (typeof value !== "string" || !/[\ud800-\udfff]/.test(value)) return undefined;

@@ -53,12 +53,13 @@ export class CommandError extends Error {
   constructor(code: string, message: string, options: CommandErrorOptions = {}) {
     super(message, "cause" in options ? { cause: options.cause } : undefined);
     this.code = code;
-    this.exit = options.exit ?? (isCommandCode(code) ? commandCodes[code].exit : exitCodes.usage);
+    this.exit =
+      options.exit ?? (isKvctlErrorCode(code) ? commandCodes[code].exit : exitCodes.usage);
     this.hint = options.hint ?? advice[code];
   }
 }
 
-function isCommandCode(code: string): code is keyof typeof commandCodes {
+function isKvctlErrorCode(code: string): code is keyof typeof commandCodes {
   return Object.hasOwn(commandCodes, code);
 }
 

@@ -81,6 +81,6 @@ export function jsonLine(entry: Entry, encoding: Encoding): string {
   return extra === "" ? line : `${line.slice(0, -"}\n".length)}${extra}}\n`;
 }
 
-export function settingsLine({ name, r, w, resolver, ttlMs }: BucketRecord): string {
+export function bucketSettingsLine({ name, r, w, resolver, ttlMs }: BucketRecord): string {
   return `${JSON.stringify({ bucket: name, settings: { r, w, resolver, ttlMs } })}\n`;
 }

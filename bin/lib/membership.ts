@@ -8,7 +8,7 @@ import { exitCodes } from "./exit.ts";
 import { formatTable } from "./table.ts";
 import { plural, size } from "./units.ts";
 
-export interface ChangeReply {
+export interface MembershipChangeReply {
   readonly epoch: number;
   readonly generation: number;
   /** Number of pending partition moves. */
@@ -22,7 +22,7 @@ export function runNodeChange(invocation: Invocation, kind: string, extra = {}):
   const [node] = args;
   const stage = options["stage"] === true;
   return runMembershipChange(invocation, {
-    question: stage ? "stage this change?" : "apply this change?",
+    confirmationPrompt: stage ? "stage this change?" : "apply this change?",
     planArgs: { changes: [{ kind, node, ...extra }] },
     name: kind,
     args: () => ({ node, stage, ...extra }),
@@ -31,17 +31,17 @@ export function runNodeChange(invocation: Invocation, kind: string, extra = {}):
   });
 }
 
-interface ChangeCommand {
-  readonly question: string;
+interface MembershipCommand {
+  readonly confirmationPrompt: string;
   /** Arguments for the `plan` request that previews the change. Undefined skips the preview. */
   readonly planArgs: object | undefined;
   readonly name: string;
   args(preview: Plan | undefined): object;
   /** Formats the success message. `copies` is the number of replicas that the plan transfers. */
-  formatResult(changed: ChangeReply, copies: number): string;
+  formatResult(changed: MembershipChangeReply, copies: number): string;
 }
 
-export function runMembershipChange(invocation: Invocation, command: ChangeCommand) {
+export function runMembershipChange(invocation: Invocation, command: MembershipCommand) {
   const { output } = invocation;
   const { planArgs, name } = command;
   return withClient(invocation, async (client) => {
@@ -50,14 +50,14 @@ export function runMembershipChange(invocation: Invocation, command: ChangeComma
     // Skip the prompt if the plan has no changes. The request below then fails with NOTHING_STAGED.
     const isEmpty = preview?.changes.length === 0;
     if (preview !== undefined && !isEmpty && !output.json) output.note(planText(preview).trimEnd());
-    const answer = isEmpty ? "yes" : await confirm(invocation, command.question);
+    const answer = isEmpty ? "yes" : await confirm(invocation, command.confirmationPrompt);
     if (answer === "interrupted") return exitCodes.interrupted;
     if (answer === "no") {
       output.note("nothing was changed");
       return exitCodes.ok;
     }
     const args = command.args(preview);
-    const changed = await sendAdminRequest<ChangeReply>(invocation, client, name, args);
+    const changed = await sendAdminRequest<MembershipChangeReply>(invocation, client, name, args);
     await output.result(changed, command.formatResult(changed, preview?.copies ?? 0));
     return exitCodes.ok;
   });
@@ -75,13 +75,17 @@ async function confirm({ options, output }: Invocation, question: string): Promi
  * transfer. That number comes from the plan, because the reply's `moves` count omits the replicas
  * that are rebuilt after a node is removed.
  */
-export function appliedChangeText(verb: string, { epoch }: ChangeReply, copies: number): string {
+export function appliedChangeText(
+  verb: string,
+  { epoch }: MembershipChangeReply,
+  copies: number,
+): string {
   if (copies === 0) return `${verb} in epoch ${epoch}; no data moves\n`;
   const count = plural(copies, "replica");
   return `${verb} in epoch ${epoch}; transferring ${count}, see "kvctl transfers"\n`;
 }
 
-function stagedText({ staged }: ChangeReply): string {
+function stagedText({ staged }: MembershipChangeReply): string {
   const others = staged < 2 ? "" : ` with ${plural(staged - 1, "other change")}`;
   return `staged${others}; review with "kvctl plan", then run "kvctl commit"\n`;
 }

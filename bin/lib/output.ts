@@ -137,7 +137,7 @@ function failureText({ message, code, hint, applied }: CommandFailure): string {
   return lines.join("\n");
 }
 
-const chunkCharacters = 64 << 10;
+const outputBufferCharacters = 64 << 10;
 
 export async function printLines<T>(
   output: Output,
@@ -148,7 +148,7 @@ export async function printLines<T>(
   for await (const entry of entries) {
     text += format(entry);
     if (output.isClosed) break;
-    if (text.length < chunkCharacters) continue;
+    if (text.length < outputBufferCharacters) continue;
     await output.write(text);
     text = "";
   }

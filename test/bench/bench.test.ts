@@ -29,7 +29,7 @@ import {
   minDetectableRegression,
   type SamplePair,
 } from "../../bench/report/significance.ts";
-import { bestPeer, metricsTable, ratesTable } from "../../bench/report/table.ts";
+import { fastestOtherEngine, metricsTable, ratesTable } from "../../bench/report/table.ts";
 import { kvctl, kvctlPath } from "../cli/run-kvctl.ts";
 
 describe("keys", () => {
@@ -255,7 +255,7 @@ describe("a report", () => {
 
   test("shows medians and the ratio to the best peer, excluding the baseline", () => {
     expect(medianAndRange([4, 1, 3, 2])).toEqual({ median: 2.5, min: 1, max: 4 });
-    expect(bestPeer(shown.rows[0]!)?.engine).toBe("lmdb");
+    expect(fastestOtherEngine(shown.rows[0]!)?.engine).toBe("lmdb");
     const text = ratesTable(shown);
     expect(text).toContain("300 (200–400)");
     expect(text).toContain("2.00 (1.00–4.00) lmdb");

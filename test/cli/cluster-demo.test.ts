@@ -132,7 +132,7 @@ describe("dashboard", () => {
       phase: "now",
       progress: () => 0.5,
       stats,
-      previousTotals: { writes: 90, reads: 7 },
+      earlierPhaseTotals: { writes: 90, reads: 7 },
       ring,
       status: undefined,
     };

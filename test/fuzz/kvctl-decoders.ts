@@ -8,7 +8,7 @@ import {
 } from "../../bin/lib/arguments.ts";
 import { decode } from "../../bin/lib/bytes.ts";
 import { parseHosts } from "../../bin/lib/certificates/authority.ts";
-import { type Invocation, isForCluster } from "../../bin/lib/command.ts";
+import { type Invocation, targetsCluster } from "../../bin/lib/command.ts";
 import { parseQuorumOptions, timeoutOption } from "../../bin/lib/connection.ts";
 import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
 import { CommandError } from "../../bin/lib/exit.ts";
@@ -153,7 +153,7 @@ function argumentCases(): CaseGenerator {
       () => parseQuorumOptions(invocation),
       () => timeoutOption(invocation),
       () => Context.parse(String(invocation.options["context"])),
-      () => isForCluster(invocation),
+      () => targetsCluster(invocation),
       () => parseDuration(timeout),
       () => parseHosts(hosts),
       () => parseEndpoints(invocation.endpoints ?? ""),

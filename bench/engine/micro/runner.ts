@@ -5,10 +5,16 @@ import type { BenchProgress } from "../../lib/output.ts";
 import type { MicroResult } from "../../report/report.ts";
 import { alignColumns } from "../../report/table.ts";
 
-const minutesMax = 5;
+const suiteTimeoutMinutes = 5;
 /** Estimated duration of a suite: setup, plus a few cases of about one second. */
 const suiteSeconds = 8;
-export const microNames = ["block-search", "filter", "memtable", "record", "checksum"] as const;
+export const microSuiteNames = [
+  "block-search",
+  "filter",
+  "memtable",
+  "record",
+  "checksum",
+] as const;
 
 export async function runMicro(
   names: readonly string[],
@@ -19,7 +25,11 @@ export async function runMicro(
     progress.beginStep(`micro: ${name}`);
     const argument = JSON.stringify(name);
     results.push(
-      ...(await runChildForResult<MicroResult[]>({ script: "micro-child", argument, minutesMax })),
+      ...(await runChildForResult<MicroResult[]>({
+        script: "micro-child",
+        argument,
+        minutesMax: suiteTimeoutMinutes,
+      })),
     );
     progress.endStep(suiteSeconds);
   }

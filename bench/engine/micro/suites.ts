@@ -28,11 +28,11 @@ const latestSequence = Number.MAX_SAFE_INTEGER;
 const lookupResult = newLookupResult();
 
 export const microSuites: readonly MicroSuite[] = [
-  { name: "block-search", prepare: blockSearch },
-  { name: "filter", prepare: filterProbe },
-  { name: "memtable", prepare: memtable },
-  { name: "record", prepare: recordCodec },
-  { name: "checksum", prepare: checksums },
+  { name: "block-search", prepare: blockSearchCases },
+  { name: "filter", prepare: bloomFilterCases },
+  { name: "memtable", prepare: memtableCases },
+  { name: "record", prepare: walRecordCases },
+  { name: "checksum", prepare: checksumCases },
 ];
 
 /** Accumulates results to prevent dead-code elimination. */
@@ -62,7 +62,7 @@ function repeatedCase(name: string, run: (i: number) => number): MicroCase {
   };
 }
 
-function blockSearch(): MicroCase[] {
+function blockSearchCases(): MicroCase[] {
   const blocks = 20_000;
   const entries = 32;
   const values = new ValuePool(100);
@@ -111,7 +111,7 @@ function blockSearch(): MicroCase[] {
   ];
 }
 
-async function filterProbe(): Promise<MicroCase[]> {
+async function bloomFilterCases(): Promise<MicroCase[]> {
   await loadFilterPackage();
   const keys = 250_000;
   const hashes = Int32Array.from({ length: keys }, (_, i) => hashOf(toUint8Array(keyAt(i))));
@@ -137,7 +137,7 @@ async function filterProbe(): Promise<MicroCase[]> {
   ];
 }
 
-function memtable(): MicroCase[] {
+function memtableCases(): MicroCase[] {
   const bytesMax = 16 << 20;
   const entries = 64_000;
   const values = new ValuePool(100);
@@ -176,7 +176,7 @@ function memtable(): MicroCase[] {
   ];
 }
 
-async function recordCodec(): Promise<MicroCase[]> {
+async function walRecordCases(): Promise<MicroCase[]> {
   await loadHash();
   const sizes = [
     { name: "of one put", payloadBytes: 128 },
@@ -199,7 +199,7 @@ async function recordCodec(): Promise<MicroCase[]> {
   });
 }
 
-async function checksums(): Promise<MicroCase[]> {
+async function checksumCases(): Promise<MicroCase[]> {
   await loadHash();
   const bytes = new Uint8Array(1 << 20).fill(7);
   const sizes = [16, 100, 1024, 4096, 65_536];

@@ -38,7 +38,7 @@ export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
   const target = await everwrite.open({ directory, durable: false });
   await loadAndQuiesce({ target, n, values: new ValuePool(request.valueBytes) });
   await target.close();
-  const slow = slowDisk();
+  const slow = createSlowDisk();
   const world = { disk: slow.disk, clock: systemClock };
   const opened = await openWithEnv(
     // As in production, compactions read their input on worker threads.
@@ -82,22 +82,22 @@ export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
   ];
 }
 
-function slowDisk(): SlowDisk {
+function createSlowDisk(): SlowDisk {
   const disk = nodeDisk();
   const state: SlowDisk = {
     isDelayEnabled: false,
     blockingReadCount: 0,
     readCount: 0,
-    simulateRead: threadPool(),
+    simulateRead: createReadSimulator(),
     disk: {
       ...disk,
-      openSync: (path, mode) => slowFile(disk.openSync(path, mode), () => state),
+      openSync: (path, mode) => withReadLatency(disk.openSync(path, mode), () => state),
     },
   };
   return state;
 }
 
-function slowFile(file: DiskFile, state: () => SlowDisk): DiskFile {
+function withReadLatency(file: DiskFile, state: () => SlowDisk): DiskFile {
   const pause = new Int32Array(new SharedArrayBuffer(4));
   return {
     readSync: (target, at, length, position) => {
@@ -124,7 +124,7 @@ function slowFile(file: DiskFile, state: () => SlowDisk): DiskFile {
   };
 }
 
-function threadPool(): () => Promise<void> {
+function createReadSimulator(): () => Promise<void> {
   const waiting: (() => void)[] = [];
   let free = poolThreads;
   return async () => {

@@ -16,7 +16,7 @@ import type { BenchTarget } from "../target.ts";
 import { getTarget } from "../targets/all.ts";
 
 const secondsMax = 10;
-const retainedPercentMin = 75;
+const retainedReadRatePercentMin = 75;
 
 /** Measures reads with n / 10 keys. */
 export async function growthSmall(request: ScenarioInput): Promise<BenchMetric[]> {
@@ -49,7 +49,7 @@ export function compareSizes(
     return [
       { ...before, name: `${name}, a tenth of the keys` },
       { ...metric, name: `${name}, all keys` },
-      { ...retained, unit: "%", goal: { least: retainedPercentMin } },
+      { ...retained, unit: "%", goal: { least: retainedReadRatePercentMin } },
     ];
   });
 }

@@ -2,7 +2,7 @@
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { keyAt, Permutation, ValuePool } from "../../lib/keys.ts";
 import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
-import { batchEntries } from "../../lib/workloads.ts";
+import { entriesPerBatch } from "../../lib/workloads.ts";
 import { runOperations } from "../drive.ts";
 import { buildEntries } from "../row-runner.ts";
 import { getTarget } from "../targets/all.ts";
@@ -20,8 +20,8 @@ export async function loop(request: ScenarioInput): Promise<BenchMetric[]> {
   const shuffle = new Permutation(n, 1);
   const half = Math.floor(n / 2);
   const indexOf = (i: number): number => shuffle.at(i);
-  const batches = await measureLoopDelay(half / batchEntries, 1, (i) =>
-    target.batch(buildEntries(i * batchEntries, batchEntries, indexOf, values)),
+  const batches = await measureLoopDelay(half / entriesPerBatch, 1, (i) =>
+    target.batch(buildEntries(i * entriesPerBatch, entriesPerBatch, indexOf, values)),
   );
   const puts = await measureLoopDelay(n - half, 128, (i) => {
     const index = indexOf(half + i);
@@ -33,7 +33,7 @@ export async function loop(request: ScenarioInput): Promise<BenchMetric[]> {
     { engine, name: "batches of 1,000: delay max", value: batches.max, unit: "ms", ...maxGoal },
     { engine, name: "puts ×128: delay p99", value: puts.p99, unit: "ms", ...p99Goal },
     { engine, name: "puts ×128: delay max", value: puts.max, unit: "ms", ...maxGoal },
-    { engine, name: "batches of 1,000: rate", value: batches.rate * batchEntries, unit: "/s" },
+    { engine, name: "batches of 1,000: rate", value: batches.rate * entriesPerBatch, unit: "/s" },
     { engine, name: "puts ×128: rate", value: puts.rate, unit: "/s" },
   ];
 }

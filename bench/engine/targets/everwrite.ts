@@ -7,7 +7,7 @@ const drainPollMs = 2;
 export const everwrite: TargetAdapter = {
   name: "everwrite",
   notes: ["all options at their defaults; scans by nextMany(1000)"],
-  speed: 3,
+  relativeSpeed: 3,
   async open({ directory }): Promise<BenchTarget> {
     const engine = await openEngine(directory);
     return {

@@ -9,7 +9,7 @@ const value = Buffer.alloc(0);
 export const noopTarget: TargetAdapter = {
   name: "(driver)",
   notes: ["no-op baseline: the highest rate that the harness can measure"],
-  speed: 20,
+  relativeSpeed: 20,
   open: async (): Promise<BenchTarget> => ({
     put: () => Promise.resolve(),
     putDurable: () => Promise.resolve(),

@@ -24,7 +24,7 @@ import { compareReplicas, exportReplica } from "./replicas.ts";
 
 const replicaCount = 3;
 const nodesMax = 9;
-const writesWithoutNodeMax = 20_000;
+const killPhaseWritesMax = 20_000;
 const pollIntervalMs = 200;
 const convergenceTimeoutMs = 60_000;
 
@@ -46,7 +46,7 @@ export async function clusterDemo(invocation: Invocation): Promise<number> {
   const dashboard: DashboardState = {
     phase: "",
     stats: newLoadStats(),
-    previousTotals: { writes: 0, reads: 0 },
+    earlierPhaseTotals: { writes: 0, reads: 0 },
   };
   const stopDashboard = startDashboard(output, dashboard);
   try {
@@ -150,7 +150,7 @@ class ClusterDemo {
 
   /** Kills the node after 5% of the writes, and finishes the workload without it. */
   async #killUnderLoad(node: NodeProcess, cities: readonly City[]) {
-    const total = Math.min(writesWithoutNodeMax, cities.length);
+    const total = Math.min(killPhaseWritesMax, cities.length);
     const stats = this.#beginPhase("writing with one node down", (now) => now.writes / total);
     await using client = await connect(this.#nodes.map(({ address }) => address));
     const started = performance.now();
@@ -211,11 +211,11 @@ class ClusterDemo {
   }
 
   #beginPhase(phase: string, progress?: (now: LoadStats) => number): LoadStats {
-    const { stats: before, previousTotals } = this.#dashboard;
+    const { stats: before, earlierPhaseTotals } = this.#dashboard;
     const stats = newLoadStats();
-    this.#dashboard.previousTotals = {
-      writes: previousTotals.writes + before.writes,
-      reads: previousTotals.reads + before.reads,
+    this.#dashboard.earlierPhaseTotals = {
+      writes: earlierPhaseTotals.writes + before.writes,
+      reads: earlierPhaseTotals.reads + before.reads,
     };
     this.#dashboard.stats = stats;
     this.#dashboard.phase = phase;

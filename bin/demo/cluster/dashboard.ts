@@ -15,7 +15,7 @@ export interface DashboardState {
   progress?: (() => number) | undefined;
   /** Counters of the current phase. */
   stats: LoadStats;
-  previousTotals: { readonly writes: number; readonly reads: number };
+  earlierPhaseTotals: { readonly writes: number; readonly reads: number };
   ring?: RingState | undefined;
   status?: Status | undefined;
 }
@@ -43,7 +43,7 @@ export function renderDashboard(dashboard: DashboardState): readonly string[] {
 }
 
 function renderStatusPanel(dashboard: DashboardState): readonly string[] {
-  const { phase, progress, stats, previousTotals, ring, status } = dashboard;
+  const { phase, progress, stats, earlierPhaseTotals, ring, status } = dashboard;
   const { writes, reads, errors, mismatches } = stats;
   const nodes = (status?.nodes ?? []).map((node) => {
     const memberIndex = ring?.members.findIndex(({ id }) => id === node.id) ?? 0;
@@ -58,8 +58,8 @@ function renderStatusPanel(dashboard: DashboardState): readonly string[] {
     progress === undefined ? "" : progressBar(progress(), barWidth),
     ...nodes,
     "",
-    `  writes ${count(previousTotals.writes + writes).padStart(9)}    errors ${count(errors)}`,
-    `  reads  ${count(previousTotals.reads + reads).padStart(9)}    wrong  ${count(mismatches)}`,
+    `  writes ${count(earlierPhaseTotals.writes + writes).padStart(9)}    errors ${count(errors)}`,
+    `  reads  ${count(earlierPhaseTotals.reads + reads).padStart(9)}    wrong  ${count(mismatches)}`,
     `  hints  ${count(status?.hintsPending ?? 0).padStart(9)}    ${agree}`,
   ];
 }

@@ -33,7 +33,8 @@ export interface Validity {
   readonly until: Date;
 }
 
-const renewalHint = 'run "kvctl cert create-ca --dir NEW"; the --tls-ca file can contain both CAs';
+const caRenewalHint =
+  'run "kvctl cert create-ca --dir NEW"; the --tls-ca file can contain both CAs';
 const dayMs = 86_400_000;
 /** Certificates become valid this long before creation, to allow for machines with slow clocks. */
 const backdateMs = 300_000;
@@ -66,7 +67,7 @@ export function issueCertificate(
   }
   const { end } = signer;
   if (end <= validity.from) {
-    throw usageError(`the CA certificate expired at ${end.toISOString()}`, renewalHint);
+    throw usageError(`the CA certificate expired at ${end.toISOString()}`, caRenewalHint);
   }
   const { publicKey, privateKey } = newKeyPair();
   const template: CertificateTemplate = {
