@@ -68,12 +68,12 @@ export class PageReader {
   }
 
   async readHintPage({ target, bytes }: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
-    const { hints: readHintPage } = this.#context;
+    const { hints } = this.#context;
     const range = rangeOfHints(target);
-    const updateScanStartKey = readHintPage.scanStartKeyUpdater(target);
+    const updateScanStartKey = hints.scanStartKeyUpdater(target);
     const page: Entry[] = [];
     const fill = pageFiller(page, bytes);
-    const gte = readHintPage.scanStartKey(target) ?? range.gte;
+    const gte = hints.scanStartKey(target) ?? range.gte;
     const isLast = await this.#scanRange({ ...range, gte }, (entry, pair) => {
       if (page.length === 0) updateScanStartKey(pair[0]);
       return fill(entry, pair);
