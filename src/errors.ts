@@ -114,6 +114,7 @@ export const clusterCodes = {
   INTERNAL: describeCode(1, "maybe", "internal error; this is a bug in Everwrite"),
 } as const;
 
+/** The error code of a `ClusterError`. */
 export type ClusterCode = keyof typeof clusterCodes;
 
 export interface ClusterErrorOptions {

@@ -14,6 +14,7 @@ import type { NodeClock } from "./clock.ts";
 import { type Log, throttleLog } from "./logging/log.ts";
 import type { NodeCounters } from "./operations/counters.ts";
 
+/** The node's state machine. Each call returns the I/O actions (effects) to perform. */
 export interface Core {
   start(now: Millis): readonly Effect[];
   step(event: Event): readonly Effect[];
@@ -29,6 +30,7 @@ export interface DriverDeps {
   send(to: NodeId, message: Message): void;
   reply(id: RequestId, result: Result): void;
   ringChanged(state: RingState): void;
+  /** Reports the nodes that clients should query last: those unreachable or rebuilding. */
   downChanged(nodes: readonly NodeId[]): void;
 }
 
@@ -77,6 +79,7 @@ export class Driver {
     this.#dispatch({ kind: "request", now: this.#now(), id, command, by });
   }
 
+  /** Reports that the local store found unreadable data in `partition`. */
   onDamage(partition: Partition): void {
     this.#dispatch({ kind: "damage", now: this.#now(), partition });
   }
@@ -165,6 +168,7 @@ export class Driver {
     this.#deps.send(to, message);
   }
 
+  /** Runs a storage operation. `ticket` is the ID that matches the outcome to the operation. */
   #runStoreWork(ticket: number, work: StoreWork): void {
     this.#deps.store.run(work, (outcome) =>
       this.#dispatch({ kind: "stored", now: this.#now(), ticket, outcome }),

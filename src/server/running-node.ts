@@ -58,6 +58,7 @@ export class NodeServer implements RunningNode {
   readonly address: string;
   readonly id: NodeId;
   readonly clusterId: string;
+  /** Resolves with the fatal error after the node has shut itself down. */
   readonly died: Promise<ClusterError>;
   readonly #deps: NodeServerDeps;
   readonly #keepAlive = new KeepAlive();
@@ -186,6 +187,7 @@ export class NodeServer implements RunningNode {
     return this.#membershipStatus.joined;
   }
 
+  /** Resolves when the node has left the cluster or was removed. */
   get left(): Promise<void> {
     return this.#membershipStatus.left;
   }

@@ -9,6 +9,7 @@ import { protocolMismatch, type RingState } from "../core/ring/ring-state.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Headers } from "./sockets.ts";
 
+/** The handshake data that a node sends when it opens or accepts a peer connection. */
 export interface Hello {
   readonly clusterId: string;
   readonly node: NodeId;
@@ -17,6 +18,7 @@ export interface Hello {
   /** Start time of the sender's process, by its own clock. */
   readonly started: number;
   readonly epoch: number;
+  /** The traffic class of this connection: control, data or bulk. */
   readonly lane: Lane;
   /** The sender's current time. */
   readonly clock: number;
@@ -28,6 +30,7 @@ export const addressHeader = "everwrite-address";
 /** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
 export const skewMsMax = 60_000;
 
+/** The traffic classes. A node opens one connection per class to each peer. */
 export const lanes: readonly Lane[] = ["control", "data", "bulk"];
 const unassignedNodeId = 0;
 

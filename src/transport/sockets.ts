@@ -149,6 +149,7 @@ export function dial(options: DialOptions): Socket {
 export interface AdmittedConnection {
   /** Headers to add to the WebSocket upgrade response. */
   readonly headers: Headers;
+  /** Called when the upgrade completes. Returns the callbacks for the new socket. */
   attach(socket: Socket): SocketEvents;
 }
 
@@ -207,6 +208,7 @@ class WebSocketConnection implements Socket {
   readonly #events: SocketEvents;
   /** The underlying TCP or TLS stream, once the connection is open. */
   #stream: Duplex | undefined;
+  /** True on outbound connections, because WebSocket clients must mask their frames. */
   #isMasked = false;
   #isCloseReported = false;
   #isClosing = false;

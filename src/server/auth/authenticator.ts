@@ -27,6 +27,7 @@ import {
 import { type Proof, ProofVerifier, prove } from "./peer-proof.ts";
 import type { TokenEntry } from "./tokens.ts";
 
+/** A WebSocket upgrade to authenticate: headers, remote IP address and client certificate. */
 export interface ConnectionRequest {
   readonly headers: Readonly<Record<string, unknown>>;
   readonly remote: string;
@@ -36,7 +37,9 @@ export interface ConnectionRequest {
 /** An authenticated client. Its credential is kept to check later for expiry or revocation. */
 export interface ClientGrant {
   readonly principal: Principal;
+  /** The token file entry, if the client authenticated with a token. */
   readonly entry?: TokenEntry | undefined;
+  /** The identity in the certificate, if the client authenticated with one. */
   readonly identity?: VerifiedIdentity | undefined;
 }
 
@@ -74,6 +77,7 @@ export interface AuthenticatorDeps {
 const anonymousPrincipal: Principal = { name: "anyone", role: "admin", scopes: undefined };
 const emptyProof: Proof = { headers: {}, verifyResponse: () => true };
 
+/** Connects to peers in plaintext and without credentials. */
 export const noOutboundAuth: OutboundAuth = { tls: () => undefined, prove: () => emptyProof };
 
 export class Authenticator implements OutboundAuth {

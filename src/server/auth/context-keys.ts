@@ -17,6 +17,7 @@ import {
 export interface ContextKeysDeps {
   readonly clusterId: string;
   readonly keys: MacKeys;
+  /** Generates a random key. `number` is the key's version, which each rotation increments. */
   newKey(number: number): MacKey;
   save(keys: MacKeys): Promise<void>;
   broadcast(keys: MacKeys): void;
@@ -118,4 +119,5 @@ function mergeKeys(known: MacKeys, received: readonly MacKey[]): MacKeys {
 /** The keys that sign and verify causal contexts, newest first. */
 export type MacKeys = readonly [MacKey, ...MacKey[]];
 
+/** Signs (`seal`) and verifies (`open`) the causal contexts that clients hold. */
 export type ContextSigner = Pick<ContextKeys, "seal" | "open">;

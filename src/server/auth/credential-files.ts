@@ -44,6 +44,7 @@ interface WatchedFiles {
   readonly paths: readonly string[];
   /** Loads the files and returns which credentials were replaced. Replaces none if it throws. */
   load(): readonly CredentialKind[];
+  /** The files' timestamps, sizes and inodes at the last poll, used to detect changes. */
   fingerprint: string;
 }
 

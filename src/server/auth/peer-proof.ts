@@ -36,6 +36,7 @@ export function derivePeerSecrets(inputs: readonly Buffer[]): PeerSecrets | unde
   return first === undefined ? undefined : [first, ...others];
 }
 
+/** Request headers that prove knowledge of the peer secret, and a check of the peer's response. */
 export interface Proof {
   readonly headers: Headers;
   /** Returns true if the response proves that the peer also knows the secret. */

@@ -51,6 +51,7 @@ export class ClientConnection {
   #drainTimer: NodeJS.Timeout | undefined;
   #pausedAt = 0;
   #isClosed = false;
+  /** True if the client has subscribed to ring updates. */
   isWatchingRing = false;
 
   constructor(deps: ClientConnectionDeps) {

@@ -87,6 +87,7 @@ export class Clients {
     return this.#replyTargets.size;
   }
 
+  /** Authenticates a client connection, then accepts or refuses it. */
   admit(incoming: IncomingConnection): Admission {
     const result = this.#deps.auth.authenticateClient(incoming);
     if (result.kind === "refused") return result;
@@ -164,6 +165,7 @@ export class Clients {
     this.#notifyRingWatchers();
   }
 
+  /** Tells subscribed clients which nodes to query last: those unreachable or rebuilding. */
   setDown(nodes: readonly NodeId[]): void {
     this.#downNodes = nodes;
     this.#notifyRingWatchers();

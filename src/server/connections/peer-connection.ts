@@ -19,10 +19,12 @@ export interface PeerConnectionDeps {
   readonly address: string;
   /** The advertised address of the local node. `address` is the peer's. */
   readonly ownAddress: string;
+  /** Maximum unsent bytes. Further messages are dropped. */
   readonly bytesMax: number;
   readonly flusher: OutboxFlusher;
   readonly keepAlive: KeepAlive;
   readonly auth: OutboundAuth;
+  /** Returns the handshake headers that identify the local node. */
   hello(): Headers;
   now(): number;
   /** The oldest protocol version that the peer may select. */
@@ -55,6 +57,7 @@ export class PeerConnection {
   readonly #initialQueueDeadline = performance.now() + initialQueueMsMax;
   #reconnectTimer: NodeJS.Timeout | undefined;
   #backoffMs = backoffMsMin;
+  /** The peer's time minus local time, learned when the peer refuses authentication. */
   #clockOffsetMs = 0;
   #dialledAt = 0;
   #droppedCount = 0;

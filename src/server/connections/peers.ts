@@ -45,6 +45,7 @@ export interface PeersDeps {
   readonly log: Log;
   readonly auth: PeerAuthenticator;
   now(): number;
+  /** Handles a received message. `epoch` is the sender's ring epoch. */
   deliver(from: NodeId, message: Message, epoch: number): void;
   /** Called when peer `by` refuses the local node's connection with NODE_UNKNOWN (not a member). */
   onRefusedAsUnknown(by: NodeId, address: string): void;
@@ -52,6 +53,7 @@ export interface PeersDeps {
   onForeignClusterPeer(peer: ForeignClusterPeer): void;
   /** Reports a change in connectivity. `up` is true if all three connections to `peer` are open. */
   onLinkChanged(peer: NodeId, up: boolean): void;
+  /** Called when a peer sends its keys for signing causal contexts. */
   onContextKeys(keys: readonly MacKey[]): void;
 }
 
@@ -314,6 +316,7 @@ function parseAddressHeader(headers: Readonly<Record<string, unknown>>): string 
   return typeof address === "string" && parseAddress(address) ? address : undefined;
 }
 
+/** Returns the first 32 bits of the cluster ID, which every peer frame carries in its header. */
 function clusterTagOf({ clusterId }: RingState): number {
   return Number.parseInt(clusterId.slice(0, 8), 16);
 }

@@ -32,6 +32,7 @@ export interface IncomingConnection extends ConnectionRequest {
   readonly version: number;
 }
 
+/** The decision to accept or refuse an inbound connection. */
 export type Admission = ({ readonly kind: "admitted" } & AdmittedConnection) | Refused;
 
 type AdmissionHandler = (incoming: IncomingConnection) => Admission;
@@ -55,6 +56,7 @@ export interface Listener {
   readonly address: Address;
   /** Replaces the certificate for new connections. Has no effect on a plaintext listener. */
   setTls(tls: NodeTls): void;
+  /** Replaces the function that accepts or refuses new connections. */
   setAdmit(admit: AdmissionHandler): void;
   /** Stops accepting new connections, and leaves existing connections open. */
   stopAccepting(): void;

@@ -25,6 +25,7 @@ export interface JoinResult {
 
 export interface JoinOptions {
   readonly settings: Settings;
+  /** The joining node's address, data centre, rack and weight. */
   readonly candidate: JoinCandidate;
   /** Identifies this join across retries, so that a seed node can repeat a reply that was lost. */
   readonly attempt: string;

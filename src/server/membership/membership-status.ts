@@ -25,6 +25,7 @@ const fetchTimeoutMs = 5_000;
 export class MembershipStatus {
   /** Resolves when the node is a member: at once, unless an operator must first commit the join. */
   readonly joined: Promise<void>;
+  /** Resolves when the node has left the cluster or was removed. */
   readonly left: Promise<void>;
   readonly #deps: MembershipStatusDeps;
   #state: Member["state"] = "joining";

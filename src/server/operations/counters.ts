@@ -14,6 +14,7 @@ export class NodeCounters {
   readonly requests = new CountsByKind();
   /** Messages sent to peers. Excludes messages that the node sends to itself. */
   readonly sent = new CountsByKind();
+  /** Internal events, such as a read repair or a peer going down. */
   readonly notices = new CountsByKind();
 
   snapshot() {
