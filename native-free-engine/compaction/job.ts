@@ -18,12 +18,14 @@ interface JobBase {
   readonly format: TableFormat;
   /** Live snapshots in ascending sequence order. */
   readonly snapshots: readonly SnapshotMark[];
+  /** Time in milliseconds since the epoch, used to decide which entries have expired. */
   readonly now: number;
 }
 
 /** Writes a memtable as one table. Writes no table if every entry is dropped. */
 export interface FlushJob extends JobBase {
   readonly kind: "flush";
+  /** File number of the output table. */
   readonly number: number;
   /** The memtable's bytes, in shared memory so that a worker thread reads them without a copy. */
   readonly arena: Uint8Array;

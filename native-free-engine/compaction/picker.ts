@@ -31,11 +31,13 @@ export interface PickState {
 export type CompactionPlan =
   | {
       readonly kind: "merge";
+      /** The input level. `to` is the output level. */
       readonly from: number;
       readonly to: number;
       /** The sorted runs to merge, newest first. */
       readonly runs: readonly SortedTables[];
       readonly removed: readonly RemovedTable[];
+      /** Key ranges of the tables below the output level, where tombstones must be kept. */
       readonly deeper: readonly KeyRange[];
     }
   | {

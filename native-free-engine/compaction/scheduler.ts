@@ -69,7 +69,9 @@ export interface JobSchedulerDeps {
   readonly snapshots: () => SnapshotMark[];
   /** Called once a memtable has been flushed and its table is recorded in the manifest. */
   readonly onFlushed: (segment: Segment) => void;
+  /** Buffers of a flushed memtable, kept for reuse by a new memtable. */
   readonly spareBuffers: SpareBuffers;
+  /** Returns the next unused file number without allocating it. */
   readonly nextFile: () => number;
 }
 

@@ -15,6 +15,7 @@ export interface SerializedError {
   readonly stack?: string | undefined;
   /** An engine or operating system error code. */
   readonly code?: string;
+  /** Whether the failed operation took effect. */
   readonly applied?: Applied;
   readonly place?: FileLocation | undefined;
   readonly cause?: SerializedError;

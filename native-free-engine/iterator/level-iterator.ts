@@ -43,6 +43,7 @@ export class LevelIterator implements Cursor {
     return this.#tableCursor.bytes;
   }
 
+  /** Offset in `bytes` of the key's prefix. A key is stored as a shared prefix and a suffix. */
   get prefixAt(): number {
     return this.#tableCursor.prefixAt;
   }
@@ -79,6 +80,7 @@ export class LevelIterator implements Cursor {
     return this.#tableCursor.expiry;
   }
 
+  /** Six bytes of the current key as a number, for fast comparison. */
   get head(): number {
     return this.#tableCursor.head;
   }
@@ -133,6 +135,7 @@ export class LevelIterator implements Cursor {
     if (this.#tableCursor.state === atEnd) this.#skipExhaustedTables();
   }
 
+  /** Does the disk reads that the last move is waiting for, then completes the move. */
   async load(): Promise<void> {
     while (this.#tableCursor.state === blocked) {
       if (this.#tableCursor === blockedCursor) await this.#openAsync();

@@ -34,8 +34,10 @@ export interface EngineScanOptions {
   readonly bounds: ScanBounds;
   readonly reverse: boolean;
   readonly limit: number;
+  /** Whether results include values. `expiries` does the same for expiry times. */
   readonly values: boolean;
   readonly expiries: boolean;
+  /** Decides when the scan must yield to the event loop. */
   readonly budget: EventLoopBudget;
   readonly isLowPriority: boolean;
   /** Releases the scan's memtables and tables. Called once. */

@@ -357,6 +357,7 @@ export function parseCurrent(content: string): CurrentReadResult {
 interface RollingManifestOptions {
   readonly disk: Disk;
   readonly directory: string;
+  /** File size that a manifest must exceed before a new one is started. */
   readonly rollBytes: number;
   readonly allocateFileNumber: () => number;
   /** Returns the current state, before the pending edit is applied. */

@@ -22,6 +22,7 @@ export class TableHandle {
   #hasShadowedVersions: boolean | undefined;
   /** Number of live table sets that contain this table. */
   refCount = 0;
+  /** Value of `TableCache.accessCounter` at the last use, for LRU eviction. */
   lastAccess = 0;
 
   constructor(tableCache: TableCache, info: TableInfo, metadata: CloneableMetadata | undefined) {
@@ -106,6 +107,7 @@ export class TableCache {
     this.#deps = deps;
   }
 
+  /** Registers an open table. Above the limit, closes the least recently used tables. */
   trackOpen(handle: TableHandle): void {
     this.#openHandles.add(handle);
     if (this.#openHandles.size <= openTablesMax) return;

@@ -194,5 +194,6 @@ export interface ManifestState {
   readonly nextFile: number;
   readonly lastSequence: number;
   readonly logNumber: number;
+  /** WAL files synced by a clean close or by recovery, with their lengths. */
   readonly sealedLogs: readonly SealedLog[];
 }

@@ -50,6 +50,7 @@ export interface RecoveryResult {
   readonly metadataByTable: MetadataByTable;
   /** Undefined in read-only mode. */
   readonly manifest: ManifestWriter | undefined;
+  /** The memtable and WAL file that receive new writes. */
   readonly activeSegment: Segment;
   /** Replayed WAL files, newest first. Empty unless the database is read-only. */
   readonly sealedSegments: readonly Segment[];
@@ -57,6 +58,7 @@ export interface RecoveryResult {
   readonly sealedLogs: readonly SealedLog[];
   readonly nextFile: number;
   readonly sequence: number;
+  /** WAL records and entries replayed, and bytes discarded as an incomplete write. */
   readonly report: { records: number; entries: number; droppedBytes: number };
 }
 

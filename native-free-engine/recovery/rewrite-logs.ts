@@ -31,6 +31,7 @@ export interface LogRewriteDeps {
 export interface LogRewriteResult {
   readonly version: Version;
   readonly metadataByTable: MetadataByTable;
+  /** The new memtable and WAL file. Undefined if no records were copied. */
   readonly activeSegment: Segment | undefined;
 }
 

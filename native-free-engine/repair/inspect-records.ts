@@ -41,12 +41,14 @@ export interface DescribedRecord {
   readonly edit?: unknown;
 }
 
+/** The contents of a WAL or manifest file, as printed by `kvctl dump`. */
 export interface DescribedRecords {
   readonly kind: "log" | "manifest";
   readonly file: string;
   readonly bytes: number;
   readonly number: number;
   readonly firstSequence?: number;
+  /** File number and end offset of the preceding WAL file. */
   readonly continues?: { readonly number: number; readonly end: number };
   /** Number of records in the whole file, including records omitted because of `limit`. */
   readonly recordCount: number;

@@ -9,6 +9,7 @@ import { compare } from "../base/bytes.ts";
 import { overlaps } from "../manifest/version.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 
+/** A table and the properties from which salvage infers its age. */
 export interface TableAge {
   readonly info: TableInfo;
   /** The original file number, even if salvage has copied the table. */

@@ -90,6 +90,7 @@ class Salvage {
   readonly #lostRegions: LostRegion[];
   /** Files to preserve in `lost/`. */
   readonly #damagedFiles: Set<string>;
+  /** Intact files that are no longer needed once the new manifest is installed. */
   readonly #replacedFiles = new Set<string>();
   readonly #tables: AddedTable[] = [];
   #nextFileNumber: number;

@@ -61,6 +61,7 @@ export class ReadBufferPool {
     return this.#freeBuffers.pop() ?? allocateUninitialized(compactionReadBytes);
   }
 
+  /** Returns a buffer to the pool. It is not reused until `recycleRetired` is called. */
   retire(bytes: Uint8Array): void {
     if (bytes.length === compactionReadBytes) this.#retiredBuffers.push(bytes);
   }

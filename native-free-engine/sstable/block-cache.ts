@@ -35,6 +35,7 @@ interface Chunk {
    * clears the block's element in that array. Indexed by offset / 512; undefined for free space.
    */
   readonly ownerSlotArrays: (Int32Array | undefined)[];
+  /** For each cached block, its index within its table. Indexed by offset / 512. */
   readonly blockIndexes: Int32Array;
 }
 
@@ -94,6 +95,7 @@ export class BlockCache {
     return this.#chunks[(slot - 1) >>> log2UnitsPerChunk]!.bytes;
   }
 
+  /** Returns the byte offset of a cached block within its memory chunk. */
   offsetAt(slot: number): number {
     return ((slot - 1) & unitIndexMask) << log2UnitBytes;
   }

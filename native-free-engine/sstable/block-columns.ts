@@ -29,6 +29,7 @@ export interface KeySpan {
   readonly high?: Uint8Array | undefined;
 }
 
+/** A decoded data block, with one array (column) per entry field. */
 export class BlockColumns {
   entryCount = 0;
   /** The index range [from, to) of the entries that have been decoded. */
@@ -37,6 +38,7 @@ export class BlockColumns {
   bytes: Uint8Array = noBytes;
   /** Offset in `bytes` at which the block body ends. */
   end = 0;
+  /** Offset in `bytes` of the prefix that all keys in the block share. */
   prefixAt = 0;
   prefixLength = 0;
   suffixAt = new Int32Array(64);
@@ -46,6 +48,7 @@ export class BlockColumns {
   kind = new Uint8Array(64);
   sequence = new Float64Array(64);
   expiry = new Float64Array(64);
+  /** Six bytes of each key as a number, for fast comparison. */
   keyHeads = new Float64Array(64);
   #bodyOffset = 0;
   #commonPrefixLength = 0;
@@ -57,6 +60,7 @@ export class BlockColumns {
     this.bytes = noBytes;
   }
 
+  /** Whether the arrays are small enough to keep in a pool. */
   get isReusable(): boolean {
     return this.kind.length <= reusableCapacityMax;
   }

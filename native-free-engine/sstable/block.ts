@@ -44,6 +44,7 @@ export const malformed = -1;
 /** One decoded block entry. Callers reuse the object, so that decoding allocates nothing. */
 export interface EntryView {
   kind: number;
+  /** Offset of the key's suffix: the bytes after the block's common key prefix. */
   suffixAt: number;
   suffixLength: number;
   valueAt: number;

@@ -16,6 +16,7 @@ export function codecName(codec: number): Codec {
   return codec === codecDeflate ? "deflate" : "none";
 }
 
+/** The codec and size of a block as written to disk, excluding its trailer. */
 export interface StoredBody {
   readonly codec: number;
   readonly storedBytes: number;

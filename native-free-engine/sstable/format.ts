@@ -19,6 +19,7 @@ export const footerBytes = 80;
 
 export const codecNone = 0;
 export const codecDeflate = 1;
+/** Codec ID of a block in which each value is compressed separately. */
 export const codecValues = 2;
 
 /** Maximum size of an uncompressed block. Offsets within a block must fit in an int32. */

@@ -10,9 +10,11 @@ export function emptyTableCounts() {
   return {
     entries: 0,
     tombstones: 0,
+    /** Number of distinct keys. `entries` counts every version. */
     keys: 0,
     keyBytes: 0,
     valueBytes: 0,
+    /** Earliest expiry time of any entry, or 0 if none expires. */
     firstExpiry: 0,
     /** Total size of the block bodies before compression. */
     rawBytes: 0,

@@ -40,6 +40,7 @@ export interface TableCursorOptions {
 export class TableCursor implements Cursor {
   state = atEnd;
   bytes: Uint8Array = noBytes;
+  /** Offset in `bytes` of the key's prefix. A key is stored as a shared prefix and a suffix. */
   prefixAt = 0;
   prefixLength = 0;
   suffixAt = 0;
@@ -49,6 +50,7 @@ export class TableCursor implements Cursor {
   kind = 0;
   sequence = 0;
   expiry = 0;
+  /** Six bytes of the current key as a number, for fast comparison. */
   head = 0;
   readonly #reader: BlockReader;
   readonly #index: KeyIndex;
@@ -118,6 +120,7 @@ export class TableCursor implements Cursor {
     }
   }
 
+  /** Does the disk reads that the last move is waiting for, then completes the move. */
   async load(): Promise<void> {
     while (this.state === blocked && !this.#closed) {
       const block = this.#targetBlock;

@@ -20,6 +20,7 @@ const packedView = new DataView(packedBuffer.buffer);
 
 /** Minimum match length. A shorter match takes as many bytes to encode as it saves. */
 const matchBytesMin = 4;
+/** Largest value of a 4-bit length field. At this value, a varint holds the rest of the length. */
 const nibbleMax = 15;
 /** Maximum overhead in bytes of one LZ4-style sequence (literal bytes followed by a match). */
 const sequenceOverheadMax = 10;
