@@ -245,6 +245,7 @@ export class Admin {
     });
   }
 
+  /** Sends the question to every live node and responds with the reports, sorted by node ID. */
   #listReports(ask: "repair" | "cleanup", { deadlineMs, answer }: AdminRequest): void {
     this.#runSurvey({ ask }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, report]) => ({ node, ...report }));
@@ -282,6 +283,7 @@ export class Admin {
     this.#deps.propose(now, change, onOutcome, (1 - diagnosisTimeFraction) * timeoutMs);
   };
 
+  /** Sends the question to every live node and passes the replies to `done`. */
   #runSurvey<Ask extends keyof SurveyAnswers>(
     question: SurveyQuestion & { readonly ask: Ask },
     deadlineMs: Millis,
@@ -293,6 +295,7 @@ export class Admin {
     onError(failed("OVERLOADED", "too many admin commands are running; try again later"));
   }
 
+  /** Builds this node's reply to an admin query that was sent to every live node. */
   #answerSurvey(question: SurveyQuestion | undefined, reply: (answer: unknown) => void): void {
     if (question === undefined) reply({ failure: "unknown question" });
     else if (question.ask === "state") reportState(this.#deps, question.partitions, reply);

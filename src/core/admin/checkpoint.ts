@@ -18,6 +18,7 @@ export interface CheckpointQuestion {
   readonly node: NodeId;
 }
 
+/** One node's checkpoint result. `not-asked` means that the command named a different node. */
 export type CheckpointReport =
   | { readonly kind: "made"; readonly path: string; readonly bytes: number; readonly keys: number }
   | { readonly kind: "refused"; readonly code: string; readonly message: string }

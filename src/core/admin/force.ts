@@ -33,6 +33,7 @@ export interface ForceDeps extends NodeContext {
   ): void;
   /** Tells every live node the ring generation number that `ring force` is about to create. */
   announceGeneration(generation: number, done: () => void): void;
+  /** Installs a new ring without the `lost` nodes, bypassing consensus. */
   force(lost: readonly NodeId[], done: RingCallback): void;
 }
 

@@ -8,6 +8,7 @@ export interface AdminRequest {
   readonly now: Millis;
   readonly deadlineMs: Millis;
   readonly args: AdminArguments;
+  /** Sends the command's result to the client. */
   readonly answer: ResultCallback;
 }
 

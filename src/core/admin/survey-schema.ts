@@ -15,6 +15,7 @@ import {
 import type { ReportQuestion, StateReport, TransfersReport, VersionsReport } from "./report.ts";
 import type { PreviousStatus } from "./status.ts";
 
+/** An admin query that is sent to every live node. `ask` is the query type. */
 export type SurveyQuestion =
   | ReportQuestion
   | CheckpointQuestion
@@ -40,6 +41,7 @@ export interface SurveyAnswers {
   readonly versions: VersionsReport | { readonly failure: string };
   readonly checkpoint: CheckpointReport;
   readonly repair: RepairReport;
+  /** Tombstone GC statistics. */
   readonly cleanup: GcReport;
   readonly epoch: { readonly epoch: number };
   readonly force: { readonly generation: number };
@@ -47,6 +49,7 @@ export interface SurveyAnswers {
 
 type Fields = Readonly<Record<string, unknown>>;
 
+/** For each query type, a type guard that validates a node's reply. */
 export const isAnswerTo: {
   readonly [Ask in keyof SurveyAnswers]: (value: unknown) => value is SurveyAnswers[Ask];
 } = {

@@ -103,6 +103,7 @@ export class ExchangeChannel {
     effects.send(peer, message);
   }
 
+  /** Runs a store operation. Fails the exchange unless the outcome is of the expected `kind`. */
   store<Kind extends StoreOutcome["kind"]>(
     work: StoreWork,
     kind: Kind,
@@ -132,6 +133,7 @@ export class ExchangeChannel {
     }
   }
 
+  /** Starts timing a page of keys, so that `endPage` can compute the throttling pause. */
   beginPage(now: Millis): void {
     this.#pageStartedAt = now;
   }

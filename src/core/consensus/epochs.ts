@@ -78,6 +78,7 @@ export class Epochs {
     this.#proposer.onVotesLost();
   }
 
+  /** True while this node must not vote because it may have lost its saved Paxos votes. */
   get hasForgottenVotes(): boolean {
     return !this.#recovery.isDone;
   }

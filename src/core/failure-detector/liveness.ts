@@ -125,6 +125,7 @@ export class Liveness implements LivenessView {
     if (node !== this.#self) this.onMessage(node, now);
   }
 
+  /** Records an overdue reply. Returns true if the peer has sent nothing since `askedAt`. */
   recordSlowRequest(node: NodeId, askedAt: Millis): boolean {
     if (node === this.#self) return false;
     const peer = this.#getOrAddPeer(node);

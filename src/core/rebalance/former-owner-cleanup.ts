@@ -17,6 +17,7 @@ export const formerOwnerDefaults = {
   checkMs: 500,
   /** Delay before the handover, during which coordinators may still write with the old ring. */
   settleMs: 2_000,
+  /** Minimum time to keep a partition's data after this node stops being its replica. */
   graceMs: 600_000,
 };
 
@@ -29,6 +30,7 @@ export interface FormerOwnerCleanupDeps extends NodeContext, CompletenessView {
 }
 
 interface FormerReplica {
+  /** When this node noticed that it is no longer a replica of the partition. */
   readonly releasedAt: Millis;
   isHandedOver: boolean;
   isHandingOver: boolean;

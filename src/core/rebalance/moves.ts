@@ -132,6 +132,7 @@ export class MoveCoordinator {
     this.#proposeChange(now, (current) => reassignOwners(current, current.members));
   }
 
+  /** True if the leaving node has handed all its data over to the current owners. */
   #isDrained(now: Millis, node: NodeId): boolean {
     const { owners } = this.#deps.ring().state;
     return owners.every((_, partition) => this.#deps.isComplete(now, node, partition));

@@ -18,7 +18,9 @@ import { Transfers, transferDefaults } from "./transfers.ts";
 export interface RebalancerDeps extends NodeContext {
   readonly replicaState: RebuildView;
   readonly propose: Propose;
+  /** Copies a partition that this node no longer owns to a current owner. */
   readonly handOver: FormerOwnerCleanupDeps["handOver"];
+  /** True if this node has no hinted writes left to deliver. */
   hasNoHints(): boolean;
 }
 

@@ -95,6 +95,7 @@ export class ReplicaState implements ReplicaStateView {
     });
   }
 
+  /** Returns the status of this node's replica of the partition. */
   of(partition: Partition): ReplicaStatus {
     const ring = this.#deps.ring();
     // A fallback node has only some writes, so its "not found" is not authoritative.

@@ -66,6 +66,7 @@ interface TransferTask {
   readonly refusedBy: Map<NodeId, Millis>;
   /** True once the Merkle root comparison has shown that the partition must be streamed. */
   needsStream: boolean;
+  /** True once the bulk copy has finished or was skipped. Anti-entropy fetches the rest. */
   isStreamed: boolean;
   /** Earliest time to start or resume. */
   notBefore: Millis;

@@ -19,6 +19,7 @@ export interface PlacementProblem {
   readonly rackMax: readonly number[];
   /** The current owners of each partition. */
   readonly present: readonly (readonly number[])[];
+  /** For each partition, the nodes that will own it after its planned move, if any. */
   readonly pending: readonly (readonly number[])[];
 }
 

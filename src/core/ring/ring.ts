@@ -13,6 +13,7 @@ const noNodes: readonly NodeId[] = [];
 const noRemoteReplicas: readonly (readonly NodeId[])[] = [];
 
 interface FallbackCandidates {
+  /** Members that are neither joining nor leaving the cluster. */
   readonly staying: readonly NodeId[];
   readonly leaving: ReadonlySet<NodeId>;
   /** Per partition, the first owner that may serve as a fallback; undefined if it is leaving. */

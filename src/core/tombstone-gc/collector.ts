@@ -25,6 +25,7 @@ export interface GcTuning extends GcRoundTuning {
   readonly skewMs: Millis;
   /** Limit on concurrent GC rounds that have started their hint check and anti-entropy work. */
   readonly busyMax: number;
+  /** Limit on all concurrent GC rounds that this node leads, including rounds that are waiting. */
   readonly attemptsMax: number;
 }
 
@@ -252,6 +253,7 @@ export class TombstoneGc {
     this.#deps.exchanges.exchangeNow((counts) => done(counts.partitions === others), [partition]);
   }
 
+  /** Sends the GC leader each actor's highest write counter, from which it builds the watermark. */
   #sendActorCounters(now: Millis, from: NodeId, message: MessageOf<"cut-ask">): void {
     const { partition, attempt, epoch, expiredBefore } = message;
     const { effects } = this.#deps;
@@ -272,6 +274,7 @@ export class TombstoneGc {
     });
   }
 
+  /** Tells the GC leader whether this node has hints or old replica data left to deliver. */
   #reportUndeliveredData(from: NodeId, message: MessageOf<"loose-ask">): void {
     const { partition, attempt, epoch } = message;
     const { effects, self, formerOwnerCleanup } = this.#deps;
@@ -285,6 +288,7 @@ export class TombstoneGc {
     });
   }
 
+  /** Handles the last step of a GC round: persists that this node took part, then replies. */
   #confirmRound(from: NodeId, message: MessageOf<"seal">): void {
     const { partition, attempt, epoch, round } = message;
     const { effects } = this.#deps;

@@ -49,11 +49,12 @@ export interface GcRoundDeps extends NodeContext {
   onRoundMismatch(now: Millis, peer: NodeId, round: number): void;
 }
 
+/** `proven` means that the GC round succeeded: every owner has all writes up to `watermark`. */
 export type GcRoundResult =
   | { readonly kind: "proven"; readonly watermark: WatermarkUpdate }
   | { readonly kind: "failed"; readonly why: string };
 
-type Step = "cut" | "rest" | "strays" | "compare" | "spread" | "seal" | "done";
+type Step = "read-counters" | "await-retries" | "strays" | "gather" | "spread" | "seal" | "done";
 type ActorCounters = StoreOutcome & { readonly kind: "actor-counters" };
 type RoundReply = MessageOf<"cut" | "loose" | "sealed">;
 
@@ -65,7 +66,7 @@ export class GcRound {
   readonly #deps: GcRoundDeps;
   readonly #ring: RingView;
   readonly #owners: readonly NodeId[];
-  #step: Step = "cut";
+  #step: Step = "read-counters";
   #startedAt: Millis = 0;
   #stepStartedAt: Millis = 0;
   #handoffCheckSentAt: Millis = 0;
@@ -88,13 +89,15 @@ export class GcRound {
    * `GcTuning.busyMax` rounds may be busy at the same time.
    */
   get isBusy(): boolean {
-    return this.#step !== "cut" && this.#step !== "rest" && this.#step !== "done";
+    return (
+      this.#step !== "read-counters" && this.#step !== "await-retries" && this.#step !== "done"
+    );
   }
 
   start(now: Millis): void {
     const { self, partition, attempt, effects, expiredBefore } = this.#deps;
     this.#startedAt = now;
-    this.#enterStep(now, "cut", this.#owners);
+    this.#enterStep(now, "read-counters", this.#owners);
     const { epoch } = this.#ring.state;
     for (const owner of this.#owners) {
       if (owner === self) continue;
@@ -110,7 +113,7 @@ export class GcRound {
   receive(now: Millis, from: NodeId, message: RoundReply): void {
     switch (message.kind) {
       case "cut":
-        if (this.#step !== "cut") return;
+        if (this.#step !== "read-counters") return;
         if (message.isReady) this.#onActorCounters(now, from, message);
         else {
           this.#deps.onRoundMismatch(now, from, message.round);
@@ -138,10 +141,10 @@ export class GcRound {
     const dead = this.#owners.find((owner) => owner !== self && !liveness.isLive(owner));
     if (this.#deps.ring().state !== this.#ring.state) this.#fail(now, "the ring has changed");
     else if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
-    else if (this.#step === "rest") {
+    else if (this.#step === "await-retries") {
       if (now - this.#startedAt >= tuning.restMs && hasFreeSlot) this.#startHandoffCheck(now);
     } else if (this.#step === "strays") this.#tickHandoffCheck(now);
-    else if (this.#step === "compare" || this.#step === "spread") this.#tickExchange(now);
+    else if (this.#step === "gather" || this.#step === "spread") this.#tickExchange(now);
     else if (now - this.#stepStartedAt >= tuning.answerMs) {
       this.#fail(now, `no answer from node ${[...this.#awaitedNodes].join(", ")}`);
     }
@@ -158,7 +161,7 @@ export class GcRound {
     from: NodeId,
     { round, promised, events }: Omit<ActorCounters, "kind" | "ready">,
   ) {
-    if (this.#step !== "cut" || !this.#awaitedNodes.delete(from)) return;
+    if (this.#step !== "read-counters" || !this.#awaitedNodes.delete(from)) return;
     this.#roundsByOwner.set(from, { round, promised });
     for (const { actor, counter } of events) {
       if ((this.#maxCounters.get(actor) ?? 0) < counter) this.#maxCounters.set(actor, counter);
@@ -174,9 +177,10 @@ export class GcRound {
       this.#fail(now, `node ${owner} is in a different GC round (${cut.round})`);
       return;
     }
-    this.#enterStep(now, "rest", []);
+    this.#enterStep(now, "await-retries", []);
   }
 
+  /** Starts waiting for all members to deliver their hints and former replicas ("strays"). */
   #startHandoffCheck(now: Millis): void {
     this.#enterStep(now, "strays", dataBearingMembers(this.#ring));
     this.#sendHandoffCheck(now);
@@ -213,10 +217,11 @@ export class GcRound {
 
   #onHandoffComplete(now: Millis, from: NodeId): void {
     this.#awaitedNodes.delete(from);
-    if (this.#awaitedNodes.size === 0) this.#syncWithOwners(now, "compare");
+    if (this.#awaitedNodes.size === 0) this.#syncWithOwners(now, "gather");
   }
 
-  #syncWithOwners(now: Millis, step: "compare" | "spread"): void {
+  /** Runs anti-entropy with all owners, first to gather their writes and then to spread them. */
+  #syncWithOwners(now: Millis, step: "gather" | "spread"): void {
     this.#enterStep(now, step, []);
     this.#exchangeSucceeded = undefined;
     this.#deps.compare((succeeded) => {
@@ -247,6 +252,7 @@ export class GcRound {
     );
   }
 
+  /** Sends `seal`, which asks each owner to make its data durable and confirm the GC round. */
   #requestConfirmations(now: Millis): void {
     const { self, partition, attempt, effects } = this.#deps;
     const { epoch } = this.#ring.state;
