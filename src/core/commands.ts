@@ -30,6 +30,7 @@ export type Command =
       readonly expiresAt?: Millis | undefined;
       /** More values to write atomically as siblings, oldest first. Needs protocol 2. */
       readonly olderSiblings?: readonly ExpiringValue[] | undefined;
+      /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
       readonly w: number | undefined;
       readonly strict: boolean;

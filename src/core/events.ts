@@ -227,6 +227,7 @@ export type StoreOutcome =
       readonly promised: number;
       readonly events: readonly Dot[];
     }
+  /** `hasNoStrays` is true if the store has no hints or leftover keys of the partition. */
   | { readonly kind: "stray-data"; readonly hasNoStrays: boolean }
   | { readonly kind: "watermark"; readonly watermark: WatermarkUpdate; readonly promised: number }
   | { readonly kind: "meta"; readonly bytes: Uint8Array | undefined }
@@ -235,6 +236,7 @@ export type StoreOutcome =
   /** A storage engine error. `applied` says whether the write may have taken effect. */
   | Omit<Failed, "retryAfterMs">;
 
+/** Returns the store operation that reads the partition's Merkle root. */
 export function rootQuery(partition: Partition): StoreWork {
   return { kind: "tree", partition, level: "root", parents: [] };
 }
@@ -249,6 +251,7 @@ export type Notice =
   | { readonly kind: "down"; readonly node: NodeId; readonly why: string }
   | { readonly kind: "up"; readonly node: NodeId }
   | { readonly kind: "epoch"; readonly epoch: number; readonly why: string }
+  /** The local replica of the partition changed to the state `standing`. */
   | { readonly kind: "standing"; readonly partition: Partition; readonly standing: ReplicaStatus }
   /**
    * The data directory was rolled back: the peer `teller` saw this node start at time `started`,

@@ -271,6 +271,7 @@ export interface PartitionRound {
   readonly round: number;
 }
 
+/** Tombstone garbage collection (GC), which runs in numbered rounds for each partition. */
 export type GcMessage =
   | ({ readonly partition: Partition; readonly attempt: number } & GcRoundBody)
   /** Announces that every owner has all writes up to `watermark`, so GC may proceed. */
@@ -293,6 +294,7 @@ type GcRoundBody =
       readonly kind: "cut";
       readonly isReady: boolean;
       readonly round: number;
+      /** The last GC round for which the sender confirmed that it has all data. */
       readonly promised: number;
       /** The newest write counter of each actor, sorted by actor. */
       readonly events: readonly Dot[];

@@ -74,6 +74,7 @@ export interface RebuildView extends ReplicaStateView {
   recordExchange(partition: Partition, peer: NodeId, begunAt: Millis): void;
 }
 
+/** Tracks which nodes have all the data of a partition. */
 export interface CompletenessView {
   /**
    * True if `node` recently reported, under the current ring, that it has all of the partition's

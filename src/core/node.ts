@@ -55,7 +55,9 @@ export class Node implements EffectSink {
   #lastTicket = 0;
   readonly #liveness: Liveness;
   readonly #gossip: Gossip;
+  /** Records process runs, to detect that the data directory was replaced by an older copy. */
   readonly #incarnations: Incarnations;
+  /** Agrees on ring changes with Paxos. */
   readonly #epochs: Epochs;
   readonly #rebalancer: Rebalancer;
   readonly #replicaState: ReplicaState;
@@ -334,6 +336,7 @@ export class Node implements EffectSink {
       this.#onLivenessChange();
   }
 
+  /** Records how many partitions `node` is rebuilding. Returns true if its status changed. */
   #updateRebuildCount(node: NodeId, count: number): boolean {
     return this.#liveness.updateRebuilding(node, count, () => this.#ring.countHeldBy(node));
   }

@@ -18,6 +18,7 @@ export interface Key {
 const encoder = new TextEncoder();
 const emptyBytes = new Uint8Array(0);
 
+/** Builds a key and computes its ring token. */
 export function keyOf(bucket: string, bytes: Uint8Array): Key {
   const prefix = bucket === "" ? emptyBytes : encoder.encode(`${bucket}\0`);
   const { high, low } = md5First64(prefix, bytes);

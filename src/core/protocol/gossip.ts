@@ -78,6 +78,7 @@ export function readGossip(reader: WireReader, code: number): GossipMessage | In
   }
 }
 
+/** Encodes a query that an admin command sends to every live node, or a node's reply. */
 export function writeSurvey(writer: WireWriter, message: SurveyMessage): void {
   writer.varint(message.request);
   writer.text(message.kind === "survey" ? message.question : message.answer);
@@ -114,6 +115,7 @@ function readHeartbeat(reader: WireReader): Heartbeat {
   };
 }
 
+/** Encodes a list of a node's process runs. */
 export function writeIncarnations(writer: WireWriter, incarnations: readonly Incarnation[]): void {
   writer.count(incarnations.length);
   for (const { started, heartbeat } of incarnations) {

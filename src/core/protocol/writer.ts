@@ -79,6 +79,7 @@ export class WireWriter {
     this.varint(value > 0 ? Math.ceil(value) : 0);
   }
 
+  /** Writes the length of a list. */
   count(value: number): void {
     if (value > listLengthMax)
       throw new TooLongError(`list has ${value} elements, limit ${listLengthMax}`);

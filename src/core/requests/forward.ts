@@ -28,6 +28,7 @@ const failoverCodes: ReadonlySet<string> = new Set([
   "INTERNAL",
 ]);
 
+/** Forwards a client's write to one owner after another, until one of them coordinates it. */
 export class PendingForward extends PendingCommand<PutCommand> {
   /** Nodes tried so far. The last one is the current target. */
   readonly #triedNodes: NodeId[] = [];
@@ -115,6 +116,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     this.replaceWith(now, command, answer);
   }
 
+  /** Returns the command, flagged as a retry if an earlier attempt may have been applied. */
   #commandForAttempt(): PutCommand {
     const { operation } = this.command;
     if (!this.#mayBeApplied || operation.retried) return this.command;

@@ -159,6 +159,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     return true;
   }
 
+  /** Counts the replica replies towards the read quorum. */
   #countVotes(): VoteCount {
     return this.isStrict ? countStrictVotes(this.#reads, this.#owners) : countVotes(this.#reads);
   }
@@ -249,6 +250,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     }
   }
 
+  /** True if some replica has sent full data instead of a digest, or is still expected to. */
   #hasFullRead(): boolean {
     return this.#reads.some(
       ({ state, wantsFull, versions, isOverdue }) =>

@@ -64,6 +64,7 @@ export const timeoutCheckIntervalMs = 50;
 export abstract class PendingRequest {
   readonly id: RequestId;
   protected readonly deps: RequestDeps;
+  /** The client has its result. Replication or read repair may continue until `isDone`. */
   isAnswered = false;
   isDone = false;
   /** True for a strict quorum. Replies from replicas that have a newer ring are then deferred. */

@@ -30,6 +30,7 @@ export interface ReplicaWrite {
   isReplaced: boolean;
 }
 
+/** The nodes that receive one write, as owners or as holders of hints. */
 export interface WritePlacement {
   /** The first element is the coordinator's local write. */
   readonly writes: ReplicaWrite[];
@@ -41,6 +42,7 @@ export interface WritePlacement {
   unusedFallbacks: NodeId[] | undefined;
   readonly options: PlacementOptions;
   currentOwners: readonly NodeId[];
+  /** The partition's future owners while it is moving; otherwise empty. */
   pendingOwners: readonly NodeId[];
 }
 
@@ -164,6 +166,7 @@ function fallbackCandidatesOf({ options, currentOwners, pendingOwners }: WritePl
   return ring.preferenceList(partition).filter((node) => !excluded.includes(node));
 }
 
+/** Returns bit flags that say whether `node` is a current owner, a future owner or both. */
 function ownerSetsOf({ currentOwners, pendingOwners }: WritePlacement, node: NodeId): number {
   return (
     (currentOwners.includes(node) ? currentOwnersBit : 0) |

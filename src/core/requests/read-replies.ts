@@ -55,6 +55,7 @@ export interface VoteCount {
   readonly waiting: number;
 }
 
+/** Counts replies towards the read quorum. `weigh` decides how far each reply can be trusted. */
 export function countVotes(reads: readonly ReplicaRead[], weigh = voteOf): VoteCount {
   let strong = 0;
   let weak = 0;

@@ -46,6 +46,7 @@ export class RemoteReplicas {
     for (const group of this.#remoteDcs) this.#tryNextRelay(now, group);
   }
 
+  /** Records a relay node's reply. `refusal` is its error, or undefined on success. */
   acknowledge(now: Millis, from: NodeId, refusal: string | undefined): void {
     const group = this.#remoteDcs.find(({ triedRelays }) => triedRelays.includes(from));
     if (group === undefined || group.isDone) return;

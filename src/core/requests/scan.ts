@@ -163,6 +163,7 @@ function isReplyExpected({ reply, isStarting, isDownOrTimedOut }: ReplicaScan): 
 
 export interface ReplicaPage {
   readonly entries: readonly Entry[];
+  /** True if the page reaches the end of the partition. */
   readonly isEnd: boolean;
 }
 
@@ -176,6 +177,7 @@ export interface MergePagesOptions extends VisibilityOptions {
 
 export interface MergedPage {
   readonly entries: readonly Entry[];
+  /** The next page starts after this key. Undefined at the end of the partition. */
   readonly next: Key | undefined;
 }
 

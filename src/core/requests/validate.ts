@@ -16,6 +16,7 @@ type ScanCommand = Command & { readonly kind: "scan" };
 export type DataCommand = Command & { readonly kind: "get" | "put" | "scan" };
 
 export interface RingLimits {
+  /** The replication factor, which is the upper limit for r and w. */
   readonly n: number;
   readonly partitions: number;
 }

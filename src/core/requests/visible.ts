@@ -18,6 +18,7 @@ export interface VisibilityOptions {
   readonly resolver: Resolver;
 }
 
+/** Builds the client's result for a successful get. */
 export function toFoundResult(
   versions: Versions,
   options: VisibilityOptions & {

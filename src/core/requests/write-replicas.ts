@@ -111,6 +111,7 @@ export class WriteReplicas {
       this.#storeHints(localHintTargets, this.#options.placement.localHintSets);
   }
 
+  /** Records a replica's reply. `refusal` is its error, or undefined on success. */
   acknowledge(now: Millis, from: NodeId, refusal: string | undefined): void {
     const write = this.#options.placement.writes.find(({ node }) => node === from);
     if (write === undefined || write.state === "acked") return;
@@ -167,6 +168,7 @@ export class WriteReplicas {
     return this.payload === undefined ? 0 : now - this.#sentAt;
   }
 
+  /** Stops waiting for acks, and stores hints for the replicas that have no fallback node yet. */
   convertPendingToHints(now: Millis): void {
     this.stopUsingFallbacks();
     if (this.payload === undefined) return;

@@ -49,6 +49,7 @@ export interface CausalContext {
   readonly vector: Vector;
   /** Dots that the vector does not cover, sorted by actor, then counter. */
   readonly dots: readonly Dot[];
+  /** Client-assigned IDs of recent writes, used to detect duplicates caused by retries. */
   readonly operations: Operations;
 }
 
@@ -84,6 +85,7 @@ export const noVersions: Versions = {
   siblings: [],
 };
 
+/** Whether the context includes the write that `dot` identifies. */
 export function coversDot(context: CausalContext, dot: Dot): boolean {
   return vectorCovers(context.vector, dot) || hasDot(context.dots, dot);
 }
