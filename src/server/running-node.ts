@@ -111,13 +111,7 @@ export class NodeServer implements RunningNode {
     this.#deps = deps;
     this.#store = store;
     this.#diskMonitor = new DiskMonitor(engine, settings.data, log);
-    const connectionDeps = {
-      ring,
-      flusher: new OutboxFlusher(),
-      keepAlive: this.#keepAlive,
-      log,
-      auth,
-    };
+    const shared = { ring, flusher: new OutboxFlusher(), keepAlive: this.#keepAlive, log, auth };
     const now = (): number => clock.now();
     this.#contextKeys = createContextKeys(identity, engine, log, (keys) =>
       this.#peers.broadcast({ kind: "context-keys", keys }),
@@ -139,7 +133,7 @@ export class NodeServer implements RunningNode {
       request: (command, answer) => this.#clients.request(command, "a node", answer),
     });
     this.#clients = new Clients({
-      ...connectionDeps,
+      ...shared,
       contexts: this.#contextKeys,
       limits: clientLimits,
       submit: (id, command, by) => this.#driver.onRequest(id, command, by),
@@ -147,7 +141,7 @@ export class NodeServer implements RunningNode {
         runLocalCommand(localNode, command.name, by, answer) || joinHandler.handle(command, answer),
     });
     this.#peers = new Peers({
-      ...connectionDeps,
+      ...shared,
       self: identity.id,
       started: identity.started,
       now,

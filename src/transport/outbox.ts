@@ -26,9 +26,7 @@ export class OutboxFlusher {
 export interface OutboxDeps {
   readonly flusher: OutboxFlusher;
   readonly socket: Socket;
-  /**
-   * New messages are dropped while the socket and current frame hold more unsent bytes than this.
-   */
+  /** Limit on unsent bytes in the socket and current frame. Above it, messages are dropped. */
   readonly bytesMax: number;
   readonly frame: FrameWriter;
 }

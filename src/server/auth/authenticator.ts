@@ -176,13 +176,13 @@ export class Authenticator implements OutboundAuth {
     if (problem !== undefined) return this.#refuse(request, "AUTH_FAILED", problem);
     const token = tokens === undefined ? undefined : parseBearerToken(request.headers);
     if (tokens !== undefined && token !== undefined) {
-      const grant = this.#resolveClientGrant({ entry: tokens.find(token) });
+      const grant = this.#grantFor({ entry: tokens.find(token) });
       if (grant !== undefined) return { kind: "pass", ...grant };
       // Unknown and expired tokens get the same message, to reveal nothing about the token file.
       return this.#refuse(request, "AUTH_FAILED", "the token is not valid");
     }
     if (identity !== undefined) {
-      const grant = this.#resolveClientGrant({ identity });
+      const grant = this.#grantFor({ identity });
       if (grant !== undefined) return { kind: "pass", ...grant };
       const message = `the certificate of ${identity.name} has no role`;
       return this.#refuse(request, "AUTH_FAILED", message);
@@ -195,17 +195,13 @@ export class Authenticator implements OutboundAuth {
 
   /** Returns the client's current permissions, or undefined if they were revoked or expired. */
   revalidateClient({ principal, entry, identity }: ClientGrant): ClientGrant | undefined {
-    if (identity !== undefined) return this.#resolveClientGrant({ identity });
+    if (identity !== undefined) return this.#grantFor({ identity });
     if (entry === undefined) return { principal };
-    return this.#resolveClientGrant({
-      entry: this.#credentialFiles.current.tokens?.findCurrent(entry),
-    });
+    return this.#grantFor({ entry: this.#credentialFiles.current.tokens?.findCurrent(entry) });
   }
 
-  #resolveClientGrant({
-    entry,
-    identity,
-  }: Omit<ClientGrant, "principal">): ClientGrant | undefined {
+  /** Returns the permissions of a token or certificate, or undefined if it is not valid. */
+  #grantFor({ entry, identity }: Omit<ClientGrant, "principal">): ClientGrant | undefined {
     const now = this.#deps.now();
     if (identity !== undefined) {
       if (identity.kind !== "client" || identity.expiresAt <= now) return undefined;

@@ -31,9 +31,7 @@ const activationDelayMs = 5_000;
 export class ContextKeys {
   readonly #deps: ContextKeysDeps;
   #keys: MacKeys;
-  /**
-   * `#keys` with the signing key first. Just after a rotation, the signing key is the older one.
-   */
+  /** `#keys` with the signing key first. Just after a rotation, the older key still signs. */
   #activeKeys: MacKeys;
   /** Runs key updates one at a time, because each update starts from the last saved keys. */
   #pendingSave: Promise<unknown> = Promise.resolve();

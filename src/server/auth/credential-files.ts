@@ -59,7 +59,7 @@ export class CredentialFiles {
   constructor(paths: CredentialPaths, log: Log, onChecked: FilesCheckedListener) {
     this.#log = log;
     this.#onChecked = onChecked;
-    this.#watchedFiles = this.#listWatchedFiles(paths);
+    this.#watchedFiles = this.#watch(paths);
     for (const watched of this.#watchedFiles) {
       watched.fingerprint = fingerprintFiles(watched.paths);
       watched.load();
@@ -102,13 +102,7 @@ export class CredentialFiles {
     }
   }
 
-  #listWatchedFiles({
-    tlsCert,
-    tlsKey,
-    tlsCa,
-    peerSecretFile,
-    tokenFile,
-  }: CredentialPaths): WatchedFiles[] {
+  #watch({ tlsCert, tlsKey, tlsCa, peerSecretFile, tokenFile }: CredentialPaths): WatchedFiles[] {
     const watched: WatchedFiles[] = [];
     if (tlsCert !== undefined && tlsKey !== undefined) {
       const paths = [tlsCert, tlsKey, ...(tlsCa === undefined ? [] : [tlsCa])];

@@ -63,9 +63,7 @@ export class TokenRegistry {
     return this.#byCertificate.get(name);
   }
 
-  /**
-   * Returns the reloaded version of an entry from an earlier token file, or undefined if revoked.
-   */
+  /** Looks up an entry loaded before the token file changed. Returns undefined if revoked. */
   findCurrent(earlier: TokenEntry): TokenEntry | undefined {
     const entry = this.#byName.get(earlier.name);
     if (entry === undefined || entry.certificate !== earlier.certificate) return undefined;
@@ -162,9 +160,7 @@ function parseScopes(prefixes: unknown, report: (problem: string) => void): Scop
   return scopes.filter((scope) => scope !== undefined);
 }
 
-/**
- * Returns the first 128 bits of a token's hash, for use as a map key. Collisions are negligible.
- */
+/** Returns the first 128 bits of a token's hash as a map key. Collisions are negligible. */
 function digestPrefix(digest: Buffer): string {
   return digest.toString("hex", 0, 16);
 }

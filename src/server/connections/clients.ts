@@ -39,9 +39,7 @@ export interface ClientsDeps {
   readonly auth: ClientAuthenticator;
   /** Passes a command to the node's state machine. `by` names the caller in the audit log. */
   submit(id: RequestId, command: Command, by: string): void;
-  /**
-   * Handles join, stats and other commands that the server intercepts. Returns false for others.
-   */
+  /** Handles commands that the server intercepts, such as join. Returns false for others. */
   handleLocally(command: AdminCommand, by: string, answer: (result: Result) => void): boolean;
 }
 
@@ -253,9 +251,7 @@ export class Clients {
     this.#deps.submit(this.#lastRequestId, command, by);
   }
 
-  /**
-   * Verifies `token`, the client's signed causal context, and adds the context to a put command.
-   */
+  /** Verifies the client's signed causal context (`token`) and adds it to a put command. */
   #verifyContext(command: Command, token: Uint8Array | undefined): Command | Failed {
     if (command.kind !== "put") return command;
     if (token === undefined || token.length === 0) {

@@ -88,9 +88,7 @@ export function decodeMacKeys(value: unknown): MacKeys | undefined {
   return newest === undefined ? undefined : [newest, ...older];
 }
 
-/**
- * Creates the holder of the keys that sign causal contexts. It saves them in the identity record.
- */
+/** Creates the causal context signer, which saves its keys in the identity record. */
 export function createContextKeys(
   identity: Identity,
   engine: Engine,

@@ -38,9 +38,7 @@ export class JoinHandler {
     this.#deps = deps;
   }
 
-  /**
-   * Handles `join` and `ring-record` (fetch the encoded ring). Returns false for other commands.
-   */
+  /** Handles the `join` and `ring-record` (fetch the ring) commands. Returns false for others. */
   handle(command: AdminCommand, reply: ReplyCallback): boolean {
     if (command.name === "ring-record") this.#replyWithRing(reply);
     if (command.name !== "join") return command.name === "ring-record";
@@ -92,9 +90,7 @@ export class JoinHandler {
     });
   }
 
-  /**
-   * Builds the join reply: the node ID and ring from `json`, plus the causal context signing keys.
-   */
+  /** Builds the join reply: the node ID and ring from `json`, plus the context signing keys. */
   #buildJoinReply(json: string): Result {
     const { id, ring } = JSON.parse(json) as { id: number; ring: RingState };
     const contextKeys = encodeMacKeys(this.#deps.contextKeys());

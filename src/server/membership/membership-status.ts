@@ -63,9 +63,7 @@ export class MembershipStatus {
     }
   }
 
-  /**
-   * Fetches the ring from peer `by`, which refused the local node as a non-member (NODE_UNKNOWN).
-   */
+  /** Fetches the ring from peer `by`, which refused the local node as a non-member. */
   async fetchRing(by: NodeId, address: string): Promise<void> {
     const { auth, now } = this.#deps;
     if (now() < this.#nextRingFetchAt || this.#state === "left") return;

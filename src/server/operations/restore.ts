@@ -191,8 +191,7 @@ async function assignNewCluster(
         ? { type: "del", key: metaKey("vote") }
         : { type: "put", key: metaKey("vote"), value: encodeVote(newVote) },
       // Delete the records of node starts (incarnations), which peers compare to detect a rollback.
-      // Nodes take their checkpoints at different times, so the comparison could report a false
-      // one.
+      // Nodes take their checkpoints at different times, so a rollback could be falsely detected.
       { type: "del", key: metaKey(ownIncarnationsRecordName) },
       { type: "del", key: metaKey(peerIncarnationsRecordName) },
     ],
