@@ -16,6 +16,7 @@ import { warmUpSeconds } from "./rounds.ts";
 import { pinnedStore } from "./stores/everwrite.ts";
 
 export interface CostsOptions {
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
   readonly seconds: number;

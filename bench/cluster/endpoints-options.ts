@@ -7,8 +7,10 @@ export type YcsbLetter = (typeof ycsbLetters)[number];
 export interface EndpointsOptions {
   readonly endpoints: string;
   readonly ycsbLetters: readonly YcsbLetter[];
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
+  /** Number of concurrent request loops. */
   readonly callers: number;
   readonly seconds: number;
   /** Fixed request rate per second. If undefined, each caller sends requests back to back. */
@@ -20,6 +22,7 @@ export interface EndpointsOptions {
   readonly prefix: string;
   readonly loadRecords: boolean;
   readonly keepRecords: boolean;
+  /** Path of the JSON result file. */
   readonly json: string | undefined;
 }
 

@@ -16,6 +16,7 @@ export interface LoadResult {
 }
 
 export interface ClosedLoopOptions {
+  /** Number of concurrent request loops. */
   readonly callers: number;
   readonly seconds: number;
   readonly operate: (caller: number) => unknown;

@@ -7,8 +7,11 @@ export interface NodeStatsReply {
   readonly uptimeMs: number;
   readonly cpuMs: number;
   readonly residentBytes: number;
+  /** Client requests received, by type. */
   readonly requests: Readonly<Record<string, number>>;
+  /** Messages sent to other nodes, by type. */
   readonly sent: Readonly<Record<string, number>>;
+  /** Counts of internal events, such as hedged reads, by event name. */
   readonly notices: Readonly<Record<string, number>>;
 }
 

@@ -7,15 +7,19 @@ import {
 } from "../lib/arguments.ts";
 import { allStores } from "./stores/all.ts";
 
+/** The benchmark groups that `bench cluster` accepts as arguments. */
 export const partNames = ["speed", "paced", "costs", "profile", "faults"] as const;
 export type ClusterBenchPart = (typeof partNames)[number];
 
 export interface ClusterBenchOptions {
   readonly parts: readonly ClusterBenchPart[];
   readonly stores: readonly string[];
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
+  /** Number of times to repeat each measurement. */
   readonly rounds: number;
+  /** Concurrency levels to measure. */
   readonly callers: readonly number[];
   readonly seconds: number;
   readonly rate: number;
@@ -24,7 +28,9 @@ export interface ClusterBenchOptions {
   /** Name prefixes of the fault scenarios to run. Empty selects all. */
   readonly faults: readonly string[];
   readonly directory: string | undefined;
+  /** Directory in which to install the other databases' npm packages. */
   readonly peersDirectory: string | undefined;
+  /** Path of the JSON result file. */
   readonly json: string | undefined;
 }
 

@@ -4,12 +4,14 @@ import type { Percentiles } from "../lib/latency.ts";
 export const workloadNames = ["write", "read", "read-one", "paced"] as const;
 export type ClusterWorkload = (typeof workloadNames)[number];
 
+/** A workload at one concurrency level. Produces one row of the result table. */
 export interface ClusterRow {
   readonly workload: ClusterWorkload;
   /** Concurrent callers, or 0 for the open-loop workload `paced`. */
   readonly callers: number;
 }
 
+/** Tells the benchmark client process which servers to use and which workloads to run. */
 export interface ClientPlan {
   readonly store: string;
   readonly round: number;
@@ -18,6 +20,7 @@ export interface ClientPlan {
   readonly pids: readonly number[];
   /** The servers' data directory. */
   readonly directory: string;
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
   readonly seconds: number;
@@ -41,6 +44,7 @@ export interface ClusterMeasurement {
   /** Disk space used by the servers. */
   readonly diskBytes: number;
   readonly writtenBytes: number;
+  /** Network traffic on the loopback interface during the workload. */
   readonly wireBytes: number;
   /** Increase in the servers' request and message counters. Empty if the store has no counters. */
   readonly counts: Readonly<Record<string, number>>;

@@ -14,7 +14,9 @@ import type { StoreAdapter } from "./store.ts";
 export interface RoundsOptions {
   readonly stores: readonly StoreAdapter[];
   readonly rows: readonly ClusterRow[];
+  /** Number of times to repeat each measurement. */
   readonly rounds: number;
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
   readonly seconds: number;

@@ -10,8 +10,11 @@ import type { ClusterBenchOptions } from "./options.ts";
 import { measureVersionBytes } from "./versions.ts";
 
 export interface PlannedScenario {
+  /** Name of the benchmark scenario. */
   readonly scene: string;
+  /** Number of keys in the data set. */
   readonly n: number;
+  /** Number of times to repeat each measurement. */
   readonly rounds: number;
   /** Estimated duration of one round. */
   readonly seconds: number;

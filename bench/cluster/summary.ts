@@ -8,6 +8,7 @@ import type { RoundResult } from "./rounds.ts";
 import type { StoreAdapter } from "./store.ts";
 
 export interface ClusterDataset {
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
 }

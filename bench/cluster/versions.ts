@@ -13,6 +13,7 @@ import {
 } from "./stores/everwrite.ts";
 
 export interface VersionsOptions {
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
   readonly directory: string;

@@ -14,6 +14,7 @@ export type YcsbOperationKind = (typeof ycsbOperationKinds)[number];
 
 export interface YcsbRecordsOptions {
   readonly bucket: Bucket;
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly values: ValuePool;
   readonly prefix: string;

@@ -9,6 +9,7 @@ export interface OperationLoopOptions {
   readonly operations: number;
   /** Time limit for starting new operations. */
   readonly secondsMax: number;
+  /** Number of concurrent request loops. */
   readonly callers: number;
   /** Latency is recorded for one in every `sampleEvery` operations. */
   readonly sampleEvery: number;

@@ -6,6 +6,7 @@ import { keyBytes } from "../lib/keys.ts";
 import type { Workload, WorkloadOperation } from "../lib/workloads.ts";
 
 export interface DatasetSize {
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
 }

@@ -6,6 +6,7 @@ import type { BenchTarget } from "./target.ts";
 
 export interface DatabaseLoadOptions {
   readonly target: BenchTarget;
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly values: ValuePool;
   /** Called after each batch with the number of entries loaded so far. */

@@ -16,14 +16,20 @@ export interface BenchOptions {
   readonly command: "all" | "engine" | "micro" | "compare" | "chart" | EngineScenarioName;
   readonly operands: readonly string[];
   readonly sizes: readonly DatasetSize[];
+  /** Names of the other engines to compare with Everwrite. */
   readonly peers: readonly string[];
+  /** Number of times to repeat each measurement. */
   readonly rounds: number;
   readonly selectedWorkloads: readonly string[];
+  /** Concurrency levels to measure. */
   readonly callers: readonly number[];
   readonly secondsMax: number;
   readonly directory: string | undefined;
+  /** Directory in which to install the other databases' npm packages. */
   readonly peersDirectory: string | undefined;
+  /** Path of the JSON result file. */
   readonly json: string | undefined;
+  /** Path of the SVG file that `bench chart` writes. */
   readonly out: string | undefined;
 }
 

@@ -7,6 +7,7 @@ export interface EnginePlan {
   readonly kind: PlanKind;
   readonly engine: string;
   readonly round: number;
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
   readonly secondsMax: number;

@@ -24,8 +24,10 @@ export interface StagesOptions {
   /** Maps an engine name to the reason why the engine could not be installed. */
   readonly unavailable: ReadonlyMap<string, string>;
   readonly selectedWorkloads: readonly string[];
+  /** Concurrency levels to measure. */
   readonly callers: readonly number[];
   readonly sizes: readonly DatasetSize[];
+  /** Number of times to repeat each measurement. */
   readonly rounds: number;
   readonly secondsMax: number;
   readonly directory: string;
@@ -35,6 +37,7 @@ export interface StagesOptions {
   readonly onRows: (rows: readonly ReportRow[]) => void;
 }
 
+/** A group of workloads that run in order on one new database. */
 interface Stage extends DatasetSize {
   readonly kind: PlanKind;
   readonly rows: EnginePlan["rows"];

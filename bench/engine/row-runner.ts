@@ -29,6 +29,7 @@ import { emptyWorkloadCounters, mixOperation, type WorkloadCounters } from "./yc
 export interface MeasureWorkloadOptions {
   readonly target: BenchTarget;
   readonly workload: Workload;
+  /** Number of concurrent request loops. */
   readonly callers: number;
   /** Number of keys in the data set. */
   readonly n: number;

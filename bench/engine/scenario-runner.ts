@@ -19,11 +19,14 @@ export const engineScenarioNames = [
 export type EngineScenarioName = (typeof engineScenarioNames)[number];
 
 export interface ScenarioRunOptions {
+  /** Name of the benchmark scenario. */
   readonly scene: EngineScenarioName;
   /** Engines to run. The `recovery` and `cold` scenarios ignore the list and run only Everwrite. */
   readonly engines: readonly string[];
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
+  /** Number of times to repeat each measurement. */
   readonly rounds: number;
   readonly directory: string;
   readonly progress: BenchProgress;

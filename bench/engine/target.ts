@@ -22,6 +22,7 @@ export interface TargetScanOptions {
   readonly count?: number;
 }
 
+/** An open database of the engine being benchmarked. */
 export interface BenchTarget {
   put(key: Buffer, value: Buffer): unknown;
   /** A put that survives a power cut once it resolves. */
@@ -40,6 +41,7 @@ export interface BenchTarget {
   close(): Promise<void>;
 }
 
+/** Describes an engine to benchmark and opens its databases. */
 export interface TargetAdapter {
   readonly name: string;
   /** The npm package to install on demand. */

@@ -13,6 +13,7 @@ import type { BenchTarget } from "./target.ts";
 export interface MixOptions {
   readonly target: BenchTarget;
   readonly workload: Workload;
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly values: ValuePool;
   readonly random: Xorshift32;

@@ -4,7 +4,9 @@ import type { Percentiles } from "./latency.ts";
 /** The parameters that identify a benchmark result. `bench compare` matches results by them. */
 export interface RowKey {
   readonly workload: string;
+  /** Number of concurrent request loops. */
   readonly callers: number;
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
 }
@@ -29,6 +31,7 @@ export interface Measurement {
   readonly cutShort: boolean;
   readonly latency: Percentiles;
   readonly cpuSeconds: number;
+  /** Peak resident memory. */
   readonly peakBytes: number;
   readonly diskBytes: number;
   readonly writtenBytes: number | undefined;
@@ -42,6 +45,7 @@ export interface Measurement {
 /** The value of `EngineRow.absent` for an unsupported operation. */
 export const unsupportedReason = "has no such operation";
 
+/** One engine's measurements of one workload, with one entry per round. */
 export interface EngineRow {
   readonly engine: string;
   /** Why the result is missing or invalid: `unsupportedReason` or an error message. */

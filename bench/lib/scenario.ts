@@ -3,8 +3,10 @@
  * scenarios are called `scenes` and metrics `facts`.
  */
 export interface ScenarioInput {
+  /** Name of the benchmark scenario. */
   readonly scene: string;
   readonly engine: string;
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
   /** An empty directory, or the database left by the previous phase. */
@@ -21,7 +23,9 @@ export interface BenchMetric {
 }
 
 export interface ScenarioReport {
+  /** Name of the benchmark scenario. */
   readonly scene: string;
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
   /** One entry per metric, engine and round. */

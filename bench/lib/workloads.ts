@@ -37,8 +37,10 @@ export interface Workload {
   readonly name: string;
   /** Description of the workload. */
   readonly what: string;
+  /** The initial database: empty for "fill", preloaded for "stored" and "ycsb". */
   readonly plan: PlanKind;
   readonly operation: WorkloadOperation;
+  /** Concurrency levels to measure. */
   readonly callers: readonly number[];
   readonly durability: DurabilityClass;
   readonly order: KeyOrder;

@@ -9,6 +9,7 @@ export interface MicroResult {
   readonly suite: string;
   readonly name: string;
   readonly nanoseconds: number;
+  /** Relative margin of error of the measurement. */
   readonly marginPercent: number;
 }
 
@@ -20,6 +21,7 @@ export interface BenchReport {
   readonly notes: readonly string[];
   readonly rows: readonly ReportRow[];
   readonly micro: readonly MicroResult[];
+  /** Results of scenario benchmarks, such as recovery time. */
   readonly scenes: readonly ScenarioReport[];
 }
 

@@ -16,6 +16,7 @@ import { medianAndRange } from "../lib/measurement.ts";
 
 export type ChangeVerdict = "better" | "worse" | "same" | "unsure";
 
+/** The values of one metric in two benchmark runs, with one value per round. */
 export interface SamplePair {
   /** Workload label. Results of different engines on the same workload share a label. */
   readonly row: string;

@@ -32,6 +32,7 @@ const defaultTimeoutMs = 60_000;
 interface CheckpointReply {
   readonly name: string;
   readonly nodes: readonly { node: number; path: string; bytes: number; keys: number }[];
+  /** The nodes on which the checkpoint failed, with their errors. */
   readonly missing: readonly { node: number; code: string; message: string }[];
 }
 

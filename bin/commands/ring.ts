@@ -25,6 +25,7 @@ export const ringCommand: CommandSpec = {
   run: ring,
 };
 
+/** Reply to the admin request `sizes`: the amount of data on each node. */
 interface SizesReply {
   readonly nodes: readonly { readonly node: number; readonly bytes: number }[];
 }
@@ -87,6 +88,7 @@ const dataLossWarning = [
     "will be lost, and they can never rejoin",
   "if the nodes are permanently lost, repeat the command with --yes on one surviving node",
 ] as const;
+/** Message and hint for `ring force` without --lost and without --yes. */
 const voteResetWarning = [
   '"ring force" will restart membership voting without removing any node',
   'if "kvctl status" reports no voter quorum, repeat the command with --yes',

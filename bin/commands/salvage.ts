@@ -34,6 +34,7 @@ async function markNodeForRebuild(engine: Engine): Promise<void> {
   await markIncomplete(engine);
 }
 
+/** True if salvage could not recover some of the data. */
 function isIncomplete({ tablesLost, recordsSkipped, bytesLost }: SalvageReport): boolean {
   return tablesLost + recordsSkipped + bytesLost > 0;
 }

@@ -19,6 +19,7 @@ export function createDemoReporter(output: Output) {
   return {
     output,
     info: (text: string) => print(`${text}\n`),
+    /** Records and prints whether the demo step `name` passed. */
     async check(passed: boolean, name: string, text: { pass: string; fail: string }) {
       const said = passed ? text.pass : text.fail;
       steps.push({ name, ok: passed, said });

@@ -6,6 +6,7 @@
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 
 const batchOperationsMax = 1000;
+/** Total key and value length that completes a batch, in bytes (characters for strings). */
 const batchLengthMax = 4 << 20;
 const batchesInFlightMax = 4;
 

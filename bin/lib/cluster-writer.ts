@@ -28,7 +28,9 @@ interface ImportCounts {
 }
 
 interface WriterOptions {
+  /** The bucket that receives every entry. If undefined, each input line names its own bucket. */
   readonly onlyBucket: string | undefined;
+  /** Write without reading the causal context first. Existing values then remain as siblings. */
   readonly isBlind: boolean;
   readonly r: number | undefined;
   readonly w: number | undefined;

@@ -76,10 +76,13 @@ export interface PutValueSyntax {
 
 export type Options = Readonly<Record<string, unknown>>;
 
+/** The parsed command line and the output streams that a kvctl command receives. */
 export interface Invocation {
+  /** Path of the database directory, from --db or KVCTL_DB. */
   readonly db: string | undefined;
   readonly endpoints: string | undefined;
   readonly args: readonly (string | undefined)[];
+  /** Used by `put` to tell a literal value argument from a request to read stdin. */
   readonly valueSyntax?: PutValueSyntax | undefined;
   readonly options: Options;
   readonly output: Output;

@@ -40,6 +40,7 @@ export interface InvalidLine {
   readonly problem: string;
 }
 
+/** A parsed import line: a put, with optional siblings, expiry times and bucket. */
 export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
   /** The values after the first, if the key has siblings. */
   readonly siblings?: readonly TextOrBytes[];
@@ -126,6 +127,7 @@ export function formatEntry(key: Uint8Array, value: Uint8Array, options: LineOpt
   return `${formatTsvField("key", key, encoding)}\t${formatTsvField("value", value, encoding)}\n`;
 }
 
+/** Converts a key and value to the object that --json prints. */
 export function entryObject(key: Uint8Array, value: Uint8Array | undefined, encoding: Encoding) {
   return JSON.parse(entryLine(key, value && [value], encoding)) as Record<string, unknown>;
 }
@@ -141,6 +143,7 @@ interface LineFields extends ValueFields {
   readonly siblings?: readonly ValueFields[];
   readonly expiresAt?: unknown;
   readonly bucket?: unknown;
+  /** Version metadata. Present only in lines exported from a node's data directory. */
   readonly versions?: unknown;
 }
 

@@ -10,6 +10,7 @@ export const exitCodes = {
   /** A bug, corruption or an operating system error. */
   failure: 1,
   usage: 2,
+  /** The requested item, such as a key, was not found. */
   missing: 3,
   /** The key has unresolved siblings. */
   conflict: 4,
@@ -75,6 +76,7 @@ export interface CommandFailure {
   readonly hint: string | undefined;
   /** Whether the failed operation took effect, if the error reports it. */
   readonly applied?: string | undefined;
+  /** The database file in which the error occurred. `offset` is a byte position in that file. */
   readonly file?: string | undefined;
   readonly offset?: number | undefined;
 }

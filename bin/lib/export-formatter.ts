@@ -14,6 +14,7 @@ interface Entry {
   readonly siblings: readonly Pick<ExportedSibling, "value" | "expiresAt">[];
   /** The entry's bucket name. The output omits the name of the default bucket. */
   readonly bucket?: string;
+  /** True if the entry's bucket has a default TTL. */
   readonly hasBucketTtl?: boolean;
   /** Causal history, for entries read from a node's directory. */
   readonly versions?: string;

@@ -9,7 +9,9 @@ import { formatTable } from "./table.ts";
 import { plural, size } from "./units.ts";
 
 export interface MembershipChangeReply {
+  /** Version number of the cluster membership. */
   readonly epoch: number;
+  /** Increases each time `kvctl ring force` overrides the membership vote. */
   readonly generation: number;
   /** Number of pending partition moves. */
   readonly moves: number;
@@ -17,6 +19,7 @@ export interface MembershipChangeReply {
   readonly staged: number;
 }
 
+/** Runs `leave`, `remove` or `weight` (`kind`) on the node given on the command line. */
 export function runNodeChange(invocation: Invocation, kind: string, extra = {}): Promise<number> {
   const { options, args } = invocation;
   const [node] = args;
@@ -35,6 +38,7 @@ interface MembershipCommand {
   readonly confirmationPrompt: string;
   /** Arguments for the `plan` request that previews the change. Undefined skips the preview. */
   readonly planArgs: object | undefined;
+  /** Name of the admin request that applies the change. `args` builds its arguments. */
   readonly name: string;
   args(preview: Plan | undefined): object;
   /** Formats the success message. `copies` is the number of replicas that the plan transfers. */

@@ -24,6 +24,7 @@ export interface Output {
   redraw(text: string): void;
   /** Replaces the previously drawn lines on stderr, if `canRedraw`. An empty list erases them. */
   draw(lines: readonly string[]): void;
+  /** Prints an error on stderr. */
   fail(failure: CommandFailure): void;
   /** Redirects later output. `sinkOf` maps the stdout or stderr file descriptor to a new writer. */
   redirect(sinkOf: (descriptor: number) => Sink): void;

@@ -19,6 +19,7 @@ import {
   sleep,
 } from "./recording.ts";
 
+/** Goal for p99 latency during background work, as a multiple of the baseline p99. */
 const p99RatioMax = 2;
 const stableTimeoutMs = 900_000;
 /** Time to wait for all nodes to learn that a node has joined or restarted. */

@@ -9,12 +9,14 @@ import { openLoop } from "../load-generator.ts";
 import { connectEverwrite, type EverwriteClient } from "../stores/everwrite.ts";
 
 export interface FaultDataset {
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
 }
 
 export interface FaultOptions extends FaultDataset {
   readonly directory: string;
+  /** Requests per second. */
   readonly rate: number;
   /** Duration of each fixed-length measurement window. */
   readonly seconds: number;
@@ -36,6 +38,7 @@ export interface LoadRecording {
 }
 
 interface RequestSample {
+  /** Scheduled start of the request, in milliseconds since the load began. */
   readonly dueMs: number;
   readonly latencyMs: number;
   readonly succeeded: boolean;

@@ -22,8 +22,10 @@ const nodeCount = 6;
 const samplesPerClient = 5;
 const callers = 64;
 const warmUpSeconds = 0.3;
+/** Goal for p99 latency with routing to owners, divided by p99 latency with round-robin routing. */
 const p99RatioMax = 0.6;
 
+/** Request types to measure. "read of two" uses r = 2, and "read of one" uses r = 1. */
 const kinds = ["write", "read of two", "read of one"] as const;
 type RequestKind = (typeof kinds)[number];
 

@@ -13,6 +13,7 @@ export interface BenchNodesOptions {
   readonly directory: string;
   readonly nodes: number;
   readonly durability: NodeDurability;
+  /** Directory for the nodes' CPU profiles. Profiling is off if undefined. */
   readonly profiles?: string | undefined;
   /** Contents of each node's `--config` file. */
   readonly settings?: object;

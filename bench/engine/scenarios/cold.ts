@@ -33,6 +33,7 @@ interface SlowDisk {
   readonly simulateRead: () => Promise<void>;
 }
 
+/** Measures read latency and event-loop delay with a small cache and a slow disk. */
 export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
   const { directory, engine, n } = request;
   const target = await everwrite.open({ directory, durable: false });

@@ -96,6 +96,7 @@ interface ReadRatesOptions {
   readonly request: ScenarioInput;
   readonly target: BenchTarget;
   readonly directory: string;
+  /** Number of keys in the data set. */
   readonly n: number;
 }
 

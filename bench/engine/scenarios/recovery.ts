@@ -48,6 +48,7 @@ export async function writeAll(request: ScenarioInput): Promise<BenchMetric[]> {
   return [];
 }
 
+/** Measures the time to open a database that was closed cleanly. */
 export async function openClean(request: ScenarioInput): Promise<BenchMetric[]> {
   // Report the first open separately: its fsync waits for the kernel to write the loaded data.
   const [open] = await timedOpen(request, "while the kernel still writes them");
@@ -60,6 +61,7 @@ export async function openClean(request: ScenarioInput): Promise<BenchMetric[]> 
   return [withoutGoal, ...facts];
 }
 
+/** Measures the time to open a database after its process was killed. */
 export function openKilled(request: ScenarioInput): Promise<BenchMetric[]> {
   return timedOpen(request, "after a kill");
 }

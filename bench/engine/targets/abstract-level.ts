@@ -6,6 +6,7 @@ export interface PeerLevelIterator {
   close(): Promise<void>;
 }
 
+/** The part of the abstract-level database API that the benchmark uses. */
 export interface PeerLevel {
   open(): Promise<void>;
   close(): Promise<void>;

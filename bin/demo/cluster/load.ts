@@ -11,6 +11,7 @@ export interface LoadStats {
   reads: number;
   /** Requests that failed. */
   errors: number;
+  /** Reads that did not return the last value written. */
   mismatches: number;
   /** The first few distinct error messages. */
   readonly errorSamples: string[];
