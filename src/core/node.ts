@@ -336,7 +336,7 @@ export class Node implements EffectSink {
       this.#onLivenessChange();
   }
 
-  /** Records how many partitions `node` is rebuilding. Returns true if its status changed. */
+  /** Marks or unmarks `node` as rebuilding, given `count` such partitions. True if that changed. */
   #updateRebuildCount(node: NodeId, count: number): boolean {
     return this.#liveness.updateRebuilding(node, count, () => this.#ring.countHeldBy(node));
   }

@@ -122,7 +122,7 @@ function readDot(reader: WireReader, vector: Vector): Dot {
   const actor = index === 0 ? reader.actor() : entry?.actor;
   if (actor === undefined || (index === 0 && indexOfActor(vector, actor) !== -1)) {
     return reader.fail(
-      "dot's actor index is out of range, or its inline actor ID is already in the vector",
+      "dot's actor index is out of range, or the dot repeats an actor ID in the vector",
       start,
     );
   }

@@ -112,7 +112,13 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     const node = this.#owners[this.#nextOwnerIndex];
     if (node === undefined) return false;
     this.#nextOwnerIndex += 1;
-    const scan = { node, sentAt: now, isStarting: false, isAbandoned: false, reply: undefined };
+    const scan = {
+      node,
+      sentAt: now,
+      isStarting: false,
+      isDownOrTimedOut: false,
+      reply: undefined,
+    };
     this.#scans.push(scan);
     this.#query(now, scan);
     return true;
