@@ -31,7 +31,6 @@ export interface PickState {
 export type CompactionPlan =
   | {
       readonly kind: "merge";
-      /** The input level. `to` is the output level. */
       readonly from: number;
       readonly to: number;
       /** The sorted runs to merge, newest first. */

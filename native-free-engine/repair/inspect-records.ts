@@ -41,7 +41,6 @@ export interface DescribedRecord {
   readonly edit?: unknown;
 }
 
-/** The contents of a WAL or manifest file, as printed by `kvctl dump`. */
 export interface DescribedRecords {
   readonly kind: "log" | "manifest";
   readonly file: string;

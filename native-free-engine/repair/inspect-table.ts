@@ -23,7 +23,6 @@ export interface DescribedBlock {
   readonly entryCount: number;
 }
 
-/** The contents of a table file, as printed by `kvctl dump`. */
 export interface DescribedTable {
   readonly kind: "table";
   readonly file: string;

@@ -173,7 +173,6 @@ export class BlockColumns {
     return length - otherLength;
   }
 
-  /** Returns a copy of the key of entry `i`. */
   key(i: number): Uint8Array {
     const key = new Uint8Array(this.prefixLength + this.suffixLength[i]!);
     this.copyKey(i, key);

@@ -78,7 +78,6 @@ export class KeyIndex {
     return new KeyIndex({ bytes, prefixAt, prefixLength, suffixEndOffsets, keyHeads });
   }
 
-  /** Returns a copy of key `i`. */
   key(i: number): Uint8Array {
     const from = i === 0 ? 0 : this.#suffixEndOffsets[i - 1]!;
     const length = this.#suffixEndOffsets[i]! - from;
