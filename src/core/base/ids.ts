@@ -33,7 +33,6 @@ export function hexOf(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Formats a 32-bit word as 8 hex digits. */
 export function wordToHex(word: number): string {
   return (word >>> 0).toString(16).padStart(8, "0");
 }

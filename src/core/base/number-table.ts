@@ -9,7 +9,6 @@
  */
 
 const slotsMin = 64;
-/** Keys are non-negative, so -1 can mark an empty slot. */
 const emptySlot = -1;
 
 export class NumberTable<T> {
@@ -42,7 +41,6 @@ export class NumberTable<T> {
     this.#size += 1;
   }
 
-  /** Removes and returns the item with this key. */
   take(key: number): T | undefined {
     const keys = this.#keys;
     const mask = keys.length - 1;

@@ -26,7 +26,6 @@ export function versionRequiredBy(message: Message): number {
   return ring === undefined ? 1 : clusterProtocolOf(ring);
 }
 
-/** Returns the oldest protocol version that can carry the command. */
 export function versionRequiredByCommand(command: Command): number {
   if (command.kind !== "put") return 1;
   return command.expiresAt === undefined && command.olderSiblings === undefined ? 1 : 2;

@@ -16,7 +16,6 @@ export const quorumDefaults = {
   hedgeFactor: 3,
   hedgeMsMin: 2,
   hedgeOneIn,
-  /** Timeout for one replica's reply. */
   replicaTimeoutMs: 1_000,
   /** Retry delay for a replica that is still starting. */
   notReadyRetryMs: 100,
@@ -57,7 +56,6 @@ export interface RequestTable {
   coordinate(now: Millis, command: DataCommand, answer: ResultCallback): void;
 }
 
-/** Interval between timeout checks of a pending request. */
 export const timeoutCheckIntervalMs = 50;
 
 /** The state machine of one request in flight (Dynamo, section 5). */

@@ -32,7 +32,6 @@ export class PendingPut extends PendingCommand<PutCommand> {
   #replicas: WriteReplicas | undefined;
   #remoteReplicas: RemoteReplicas | undefined;
   #context: CausalContext = emptyContext;
-  /** Replica errors, formatted for the error message. */
   #replicaErrors = "";
 
   constructor(deps: RequestDeps, id: RequestId, command: PutCommand, answer: ResultCallback) {

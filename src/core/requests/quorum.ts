@@ -8,7 +8,6 @@ export interface QuorumTally {
   readonly need: number;
   /** Number of replicas that were sent the request. */
   readonly asked: number;
-  /** Number of replicas that acknowledged the request. */
   readonly acked: number;
   /** Number of replicas that failed or rejected the request. */
   readonly failed: number;

@@ -29,7 +29,7 @@ interface ReplicaScan {
   sentAt: Millis;
   /** The replica replied NOT_READY and will be retried. */
   isStarting: boolean;
-  isDownOrTimedOut: boolean;
+  isUnresponsive: boolean;
   reply: ListReply | undefined;
 }
 
@@ -66,12 +66,12 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     const { liveness, tuning } = this.deps;
     const timeoutMs = Math.min(tuning.replicaTimeoutMs, deadlineMs / 2);
     for (const scan of this.#scans) {
-      if (scan.reply !== undefined || scan.isDownOrTimedOut) continue;
+      if (scan.reply !== undefined || scan.isUnresponsive) continue;
       if (scan.isStarting && now - scan.sentAt >= tuning.notReadyRetryMs) this.#query(now, scan);
       const isDead = !liveness.isLive(scan.node);
       if (!isDead && now - scan.sentAt < timeoutMs) continue;
       if (!isDead) liveness.recordTimeout(scan.node, now);
-      scan.isDownOrTimedOut = true;
+      scan.isUnresponsive = true;
     }
     this.#checkQuorum(now);
     if (now - this.startedAt >= deadlineMs) {
@@ -116,7 +116,7 @@ export class PendingScan extends PendingCommand<ScanCommand> {
       node,
       sentAt: now,
       isStarting: false,
-      isDownOrTimedOut: false,
+      isUnresponsive: false,
       reply: undefined,
     };
     this.#scans.push(scan);
@@ -163,8 +163,8 @@ function isSuccessfulReply(reply: ListReply | undefined): reply is ListReply {
   return reply !== undefined && reply.failure === undefined;
 }
 
-function isReplyExpected({ reply, isStarting, isDownOrTimedOut }: ReplicaScan): boolean {
-  return reply === undefined && !isStarting && !isDownOrTimedOut;
+function isReplyExpected({ reply, isStarting, isUnresponsive }: ReplicaScan): boolean {
+  return reply === undefined && !isStarting && !isUnresponsive;
 }
 
 export interface ReplicaPage {
