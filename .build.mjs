@@ -72,7 +72,7 @@ const written = new Set(output.map(({ fileName }) => fileName));
 const dist = join(root, "dist");
 const stale = readdirSync(dist, { recursive: true, encoding: "utf8" }).filter(isStale);
 for (const path of stale) rmSync(join(dist, path));
-// Otherwise an incremental tsc would not emit these declarations again if their sources return.
+// Delete tsc's build info, so that tsc emits a deleted declaration again if its source is restored.
 if (stale.some(isDeclaration)) rmSync(join(dist, "tsconfig.tsbuildinfo"), { force: true });
 
 function isStale(path) {

@@ -1,7 +1,7 @@
 /**
  * Latency histograms from hdr-histogram-js: three significant digits from 10 ns to one minute.
- * Reading the clock costs about 40 ns, so only one in 17 fast operations is timed. An odd interval
- * spreads the samples over all 128 callers and all 64 batch positions.
+ * Reading the clock costs about 40 ns, so only one in 17 fast operations is timed. The caller count
+ * and the batch size are powers of two, so an odd number samples every caller and batch position.
  */
 import type { Histogram } from "hdr-histogram-js";
 import { loadTool } from "./peers.ts";

@@ -17,7 +17,7 @@ export const checkpointCommand: CommandSpec = {
       "with --db: a new directory on the same file system; with -e: a checkpoint name",
     ],
   ],
-  options: [["--node <id>", "cluster only: checkpoint only this node"], flags.timeout],
+  options: [["--node <id>", "cluster only: the ID of a single node to checkpoint"], flags.timeout],
   examples: [
     "kvctl --db data checkpoint backup",
     "kvctl -e localhost:7400 checkpoint monday",

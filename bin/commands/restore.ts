@@ -29,7 +29,7 @@ async function restore(invocation: Invocation): Promise<void> {
   const { data, whole } = options;
   if (typeof data !== "string") throw usageError("missing destination directory; use --data DIR");
   if (whole !== undefined && !/^[A-Za-z0-9._-]{1,64}$/.test(String(whole))) {
-    throw usageError("--whole must be 1 to 64 letters, digits, '-', '_' or '.'");
+    throw usageError("the label after --whole must be 1 to 64 letters, digits, '-', '_' or '.'");
   }
   const addresses = parseAddresses(options["addresses"]);
   if (addresses !== undefined && whole === undefined) {

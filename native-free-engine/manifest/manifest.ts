@@ -123,9 +123,9 @@ export class ManifestWriter {
     return this.#fileBytes;
   }
 
-  /** Whether to start a new manifest: this one exceeds `fileBytes` and 5 times its initial size. */
-  shouldRoll(fileBytes: number): boolean {
-    return this.#fileBytes > Math.max(fileBytes, 5 * this.#initialFileBytes);
+  /** True if the file exceeds both `limitBytes` and 5 times its initial size. */
+  shouldRoll(limitBytes: number): boolean {
+    return this.#fileBytes > Math.max(limitBytes, 5 * this.#initialFileBytes);
   }
 
   /** Resolves once the edit is durable. After a failure, every append rejects with that error. */

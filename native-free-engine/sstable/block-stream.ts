@@ -49,7 +49,7 @@ export class BlockStream {
     const reader = this.#reader;
     while (this.#nextBlock < this.#endBlock) {
       const block = this.#nextBlock++;
-      const body = reader.decodeBody(this.#rangeContaining(block), block);
+      const body = reader.decodeBody(this.#loadBlocksFrom(block), block);
       const isUnpacked = !hasCompressedValues(body.bytes, body.at);
       const { bytes, at, end } = isUnpacked ? body : this.#decompress(body, block);
       const problem = columns.decode(bytes, at, end, skip);
@@ -68,7 +68,8 @@ export class BlockStream {
     this.#reader.release();
   }
 
-  #rangeContaining(first: number): BlockRange {
+  /** Returns the buffered blocks, reading from disk if the block at index `first` is not buffered. */
+  #loadBlocksFrom(first: number): BlockRange {
     if (this.#bufferedBlocks !== undefined && first < this.#bufferedBlocks.end)
       return this.#bufferedBlocks;
     const { blockOffsets } = this.#reader;

@@ -43,7 +43,10 @@ export type Propose = (
 /** The local failure detector. A node always considers itself live. */
 export interface LivenessView {
   isLive(node: NodeId): boolean;
-  /** Moving average of reply latency, or 1 if unknown. Raised to rank rebuilding nodes last. */
+  /**
+   * Returns the moving average of reply latency, or 1 if unknown. For a rebuilding node the result
+   * includes a penalty, so reads query that node last.
+   */
   latencyMs(node: NodeId): number;
   /** Records a latency sample, which also shows that the node is live. */
   recordReply(node: NodeId, now: number, latencyMs: number): void;

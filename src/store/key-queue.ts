@@ -192,7 +192,7 @@ export class KeyState {
 
   recordFor(target: NodeId): CachedRecord {
     for (const cached of this.records) if (cached.target === target) return cached;
-    throw new Error(`the data or hint record for node ID ${target} is not in KeyTask.targets`);
+    throw new Error(`the data or hint record for node ID ${target} was not loaded`);
   }
 
   /** Returns the first of `targets` for which the data or hint record is not cached yet. */

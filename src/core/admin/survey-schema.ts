@@ -22,6 +22,7 @@ export type SurveyQuestion =
   | { readonly ask: "repair" }
   | { readonly ask: "cleanup" }
   | { readonly ask: "epoch"; readonly epoch: number }
+  /** Announces a `ring force`. Each forced ring has a higher `generation` than the one before. */
   | { readonly ask: "force"; readonly generation: number };
 
 /** Totals of the anti-entropy exchanges that a node ran for the `repair` command. */

@@ -152,7 +152,7 @@ describe("replicas that differ", () => {
       cluster.store(2).mergeEntry(entry);
     }
     // About 30 anti-entropy rounds run, and every fourth round syncs the constantly changing Merkle
-    // leaf.
+    // leaf. A sync takes 2 messages, so the bounds allow more than 1 and fewer than 18 syncs.
     expect(countOf(cluster, "tree-leaves")).toBeGreaterThan(2);
     expect(countOf(cluster, "tree-leaves")).toBeLessThan(2 * 18);
   });

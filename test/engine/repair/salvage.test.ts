@@ -206,8 +206,8 @@ function findWrongKeys(sample: Sample, contents: Contents): readonly string[] {
 }
 
 /**
- * Salvages the database on `disk` and returns a description of each broken guarantee. For example,
- * one bit flip or truncation may lose the entries of at most one file.
+ * Salvages the database on `disk` and returns a description of each broken guarantee. One guarantee
+ * is that a single bit flip or truncation loses the entries of at most one file.
  */
 async function checkSalvage(sample: Sample, disk: MemoryDisk): Promise<readonly string[]> {
   const report = await salvage(disk);

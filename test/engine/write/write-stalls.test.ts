@@ -51,7 +51,7 @@ test("every write settles after a persistent disk failure at any operation", asy
     const failed = answers.filter((answer) => answer.status === "rejected");
     for (const { reason } of failed) expect(reason).toMatchObject({ name: "EngineError" });
     refused += failed.length;
-    // After an unsynced write is rejected, no later write may be acknowledged.
+    // After an unsynced write (`i % 3 > 0`) is rejected, no later write may be acknowledged.
     const first = answers.findIndex(({ status }, i) => i % 3 > 0 && status === "rejected");
     const later = answers.filter(
       ({ status }, i) => first >= 0 && i > first && status === "fulfilled",
