@@ -8,3 +8,6 @@ import "./byte-equality.ts";
 // Clear the variable, except for tests that run npm.
 const runsNpm = /\/(package|mixed-versions|lock)\.test\.ts$/.test(expect.getState().testPath ?? "");
 if (!runsNpm) process.env["NODE_EXTRA_CA_CERTS"] = "";
+
+// Tests of file permissions need a known umask. An earlier file in a shared worker may change it.
+process.umask(0o022);
