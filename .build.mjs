@@ -21,8 +21,8 @@ const entries = [
 ];
 
 /**
- * Each chunk holds the matching sources and their imports, except modules in an earlier chunk. The
- * bundler splits the remaining modules by importer.
+ * Maps each chunk name to a source pattern. A chunk holds the matching modules and their imports,
+ * unless an earlier chunk already holds them. The bundler assigns all other modules automatically.
  */
 const chunkPatterns = {
   // The only library code that kvctl loads at startup.
@@ -33,7 +33,7 @@ const chunkPatterns = {
   client: /^src\/client\/client\.ts$/,
   node: /^src\//,
   bench: /^bench\/run\.ts$/,
-  // Must be last, or it captures the library modules that kvctl imports.
+  // Keep this chunk last. Otherwise it would also contain the library modules that kvctl imports.
   kvctl: /^bin\/program\.ts$/,
 };
 
@@ -58,7 +58,7 @@ const { output } = await build({
   },
 });
 
-// A mixed chunk would make users of the library load kvctl and commander.
+// Check that the kvctl chunk has no library modules, or library users would also load kvctl.
 for (const { fileName, moduleIds = [] } of output) {
   const paths = moduleIds.map((id) => withSlashes(relative(root, id)));
   const library = paths.find((path) => /^(src|native-free-engine)\//.test(path));
@@ -72,7 +72,8 @@ const written = new Set(output.map(({ fileName }) => fileName));
 const dist = join(root, "dist");
 const stale = readdirSync(dist, { recursive: true, encoding: "utf8" }).filter(isStale);
 for (const path of stale) rmSync(join(dist, path));
-// Delete tsc's build info, so that tsc emits a deleted declaration again if its source is restored.
+// tsc's incremental cache still lists the deleted .d.ts files as built. Clear the cache, so that
+// tsc regenerates them if their sources are restored.
 if (stale.some(isDeclaration)) rmSync(join(dist, "tsconfig.tsbuildinfo"), { force: true });
 
 function isStale(path) {

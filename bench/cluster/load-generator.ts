@@ -38,7 +38,7 @@ export interface OpenLoopOptions {
 /** The run aborts after this many failed requests. */
 const failuresMax = 10_000;
 const errorMessagesMax = 4;
-/** Scheduling granularity. Timers fire in whole milliseconds. */
+/** Interval at which the open loop sends requests. 1 ms is the resolution of Node's timers. */
 const tickMs = 1;
 /** The run aborts when more requests than this are in flight. */
 const pendingRequestsMax = 8_192;

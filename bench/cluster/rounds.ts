@@ -34,7 +34,7 @@ export interface RoundResult extends ClientResult {
 
 const estimatedStartupSeconds = 4;
 const timeoutMarginMs = 60_000;
-/** The client's timeout assumes that preloading achieves at least this many writes per second. */
+/** Slowest expected preload rate, in writes per second. Sets the client process's timeout. */
 const loadRateMin = 500;
 const typicalPreloadKeysPerSecond = 8_000;
 
@@ -65,8 +65,8 @@ export function estimateRoundsSeconds(request: Omit<RoundsOptions, "progress" | 
 }
 
 /**
- * Every workload warms up for as long as it is measured, because JIT compilation dominates a new
- * Node process: on a slow machine a write cost 920 µs in the first 4 s and 200 µs after 16 s.
+ * Returns the warm-up time, which equals the measurement time. JIT compilation needs a long
+ * warm-up: on a slow machine, a write cost 920 µs in the first 4 s and 200 µs after 16 s.
  */
 export function warmUpSeconds(seconds: number): number {
   return seconds;

@@ -52,7 +52,7 @@ export function toReportRows({
   }));
 }
 
-/** A goal for Everwrite's throughput: at least `least` percent of the `peer` store's throughput. */
+/** A goal for Everwrite's throughput, as a percentage of another store's throughput. */
 interface RateGoal {
   readonly everwriteStore: string;
   readonly peer: string;

@@ -65,7 +65,7 @@ export class YcsbRecords {
     await this.#put(index, context);
   }
 
-  /** Reads `count` entries from the start of the ring. A cluster cannot scan in key order. */
+  /** Scans the first `count` records in hash order, because a cluster has no key order. */
   async scan(count: number): Promise<number> {
     const { bucket, prefix } = this.#options;
     let seen = 0;
@@ -100,7 +100,7 @@ export function createOperationGenerator(
   random: Xorshift32,
 ): () => { readonly kind: YcsbOperationKind; readonly done: Promise<unknown> } {
   const zipf = new Zipf(records.n, random);
-  // Hashing the rank spreads popular keys over the key space.
+  // Picks a key index. Hashing the Zipf popularity rank spreads hot keys over the key space.
   const pick = (): number =>
     mix.latest
       ? Math.max(0, records.recordCount - 1 - zipf.rank())

@@ -48,7 +48,7 @@ function estimateWorkloadSeconds(
 ): number {
   const entries = n * share;
   const throughput = durability === "read" ? readBytesPerSecond : writtenBytesPerSecond;
-  // A short scan costs about as much as 25 point operations.
+  // In a scan-heavy mix (YCSB E), one operation costs about as much as 25 point operations.
   const perOperation = mix !== undefined && mix.scan > 50 ? 25 : 1;
   const seconds =
     (entries * perOperation) / typicalRates[operation] + (entries * valueBytes) / throughput;

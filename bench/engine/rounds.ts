@@ -43,7 +43,7 @@ interface Stage extends DatasetSize {
   readonly rows: EnginePlan["rows"];
 }
 
-/** The child's timeout assumes that preloading writes at least this many entries per second. */
+/** Slowest expected preload rate, in entries per second. Sets the child process's timeout. */
 const loadRateMin = 5_000;
 const timeoutMarginMs = 120_000;
 

@@ -39,7 +39,7 @@ export interface MeasureWorkloadOptions {
   readonly directory: string;
   /** Set for the no-op baseline, which returns dummy results. */
   readonly skipVerification: boolean;
-  /** Base number of operations, which is multiplied by `workload.share`. Defaults to `n`. */
+  /** The workload accesses `operations * workload.share` entries. Defaults to the key count. */
   readonly operations?: number;
 }
 
@@ -253,7 +253,7 @@ function readOperation(
   }
 }
 
-/** Builds a batch of `count` entries. `indexOf` maps each position from `from` to a key index. */
+/** Builds a batch for the key indexes `indexOf(from)` to `indexOf(from + count - 1)`. */
 export function buildEntries(
   from: number,
   count: number,

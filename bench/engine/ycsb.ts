@@ -27,9 +27,9 @@ export function mixOperation(
   const { mix } = workload;
   if (mix === undefined) throw new Error(`workload ${workload.name} has no operation mix`);
   const zipf = new Zipf(n, random);
-  // Key index of the next insert. Each workload restarts at n, so it may overwrite older inserts.
+  // Every workload inserts from key index n, so it may overwrite an earlier workload's inserts.
   let nextInsertIndex = n;
-  // Hashing the rank spreads popular keys over the key space.
+  // Picks a key index. Hashing the Zipf popularity rank spreads hot keys over the key space.
   const pick = (): number =>
     mix.latest ? Math.max(0, nextInsertIndex - 1 - zipf.rank()) : hashToRange(zipf.rank(), n);
   let version = 0;

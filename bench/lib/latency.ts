@@ -1,7 +1,8 @@
 /**
  * Latency histograms from hdr-histogram-js: three significant digits from 10 ns to one minute.
- * Reading the clock costs about 40 ns, so only one in 17 fast operations is timed. The caller count
- * and the batch size are powers of two, so an odd number samples every caller and batch position.
+ * Reading the clock costs about 40 ns, so only one in 17 fast operations is timed. Concurrency
+ * levels and batch sizes are powers of two, so an even interval would always skip the same request
+ * loops and batch positions.
  */
 import type { Histogram } from "hdr-histogram-js";
 import { loadTool } from "./peers.ts";

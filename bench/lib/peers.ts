@@ -69,9 +69,9 @@ export function installPeers(
 }
 
 /**
- * Installs the required measurement packages, or throws. A git checkout already has them as dev
- * dependencies. Otherwise they go into the peers directory. Copies that belong to the host
- * application are ignored, because their versions may differ.
+ * Installs the measurement packages into `peersDirectory()`, or throws. Does nothing in a git
+ * checkout, where they are dev dependencies. Ignores copies in the node_modules of the user's
+ * project, because their versions may differ.
  */
 export function installTools(names: readonly string[], log: (line: string) => void): void {
   if (isCheckout) return;

@@ -33,7 +33,7 @@ export function resetPeakMemory(): void {
   try {
     writeFileSync("/proc/self/clear_refs", "5");
   } catch {
-    // Without a reset, the peak covers the lifetime of the process.
+    // The reset is unsupported, so peak memory covers the whole lifetime of the process.
   }
 }
 

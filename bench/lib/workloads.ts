@@ -37,7 +37,7 @@ export interface Workload {
   readonly name: string;
   /** Description of the workload. */
   readonly what: string;
-  /** The initial database: empty for "fill", preloaded for "stored" and "ycsb". */
+  /** "fill" workloads start on an empty database; "stored" and "ycsb" on a preloaded one. */
   readonly plan: PlanKind;
   readonly operation: WorkloadOperation;
   /** Concurrency levels to measure. */

@@ -64,7 +64,7 @@ export function classifyChanges(pairs: readonly SamplePair[]): ChangeVerdict[] {
   });
 }
 
-/** Returns the smallest detectable regression, as a fraction, at the median noise level. */
+/** Returns the smallest slowdown (0.05 means 5 %) detectable at the median standard error. */
 export function minDetectableRegression(pairs: readonly SamplePair[]): number | undefined {
   const losses = pairs.flatMap((pair) => {
     const { before, after } = pair;
@@ -78,8 +78,8 @@ export function minDetectableRegression(pairs: readonly SamplePair[]): number | 
 }
 
 /**
- * Removes the effect of machine speed from `change` by subtracting the median change of the other
- * databases. Never increases the magnitude or flips the sign.
+ * Corrects `change` for machine speed by subtracting the median change of the other databases. The
+ * result always lies between 0 and `change`.
  */
 function subtractPeerDrift(change: number, row: readonly PairStats[]): number {
   const peers = row.filter(({ pair }) => pair.isPeer).map((peer) => peer.change);

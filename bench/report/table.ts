@@ -116,7 +116,7 @@ function groupByDataset(rows: readonly ReportRow[]): [title: string, members: Re
 
 export function rateCell(engine: EngineRow): string {
   const rate = rateSummary(engine);
-  // One failed round invalidates the result.
+  // If any round failed, hide the rates of the successful rounds too.
   if (engine.absent !== undefined) return rate === undefined ? "—" : "failed";
   if (rate === undefined) return "—";
   const timeLimitMarker = engine.rounds.some(({ cutShort }) => cutShort) ? "*" : "";
@@ -133,7 +133,7 @@ function ratioCell(row: ReportRow): string {
   if (rate === undefined || best === undefined) return "—";
   const ratio = (rate.median / best.rate.median).toFixed(2);
   if (everwrite.rounds.length === 1) return `${ratio} ${best.engine}`;
-  // Worst-case and best-case ratios across rounds.
+  // Lowest and highest ratio of Everwrite's rate to the fastest other engine's, over all rounds.
   const range = [rate.min / best.rate.max, rate.max / best.rate.min];
   return `${ratio} (${range.map((bound) => bound.toFixed(2)).join("–")}) ${best.engine}`;
 }

@@ -115,9 +115,8 @@ async function exportCluster(invocation: Invocation): Promise<void> {
     formatter.warnOfOmittedFields();
     if (!allBuckets) await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
   };
-  // A node on release 0.1.0 cannot coordinate an --all-buckets export. For such an export, connect
-  // only to the nodes listed in -e (routing mode "any"), so that the user can pick an upgraded
-  // node.
+  // Nodes on release 0.1.0 cannot coordinate --all-buckets. Routing mode "any" contacts only the
+  // nodes listed in -e, which lets the user choose an upgraded coordinator.
   await withClient(invocation, run, allBuckets ? "any" : "aware");
 }
 

@@ -163,8 +163,9 @@ function checkTargetBucket(
   if (bucket === undefined || bucket === onlyBucket) return undefined;
   if (onlyBucket === undefined) return writer.checkBucketName?.(bucket);
   if ("key" in line && line.isFromNode) {
-    // The line was exported from a node's data directory and names another bucket. Release 0.1.0
-    // imported such lines into the target bucket, so do the same, and count them for a warning.
+    // For compatibility with release 0.1.0, accept entries of other buckets if they were exported
+    // from a node's data directory. They go into the target bucket, and the summary prints a
+    // warning.
     progress.redirectedEntryCount += 1;
     return undefined;
   }
@@ -200,7 +201,7 @@ async function importLines(
 ): Promise<void> {
   const indicator = createProgress(output);
   const started = performance.now();
-  // A line can be six times as long as its entry, because a JSON escape (\u0000) takes six bytes.
+  // Allow lines six times the maximum entry size: JSON may escape one byte as six (\u0000).
   const { keyBytesMax, valueBytesMax, siblingBytesMax = valueBytesMax } = job.limits;
   const lineBytesMax = 6 * (keyBytesMax + siblingBytesMax) + 1024;
   try {

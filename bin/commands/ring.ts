@@ -111,6 +111,9 @@ async function forceRingChange(invocation: Invocation): Promise<void> {
       lost,
     });
     const { epoch, generation } = reply;
-    await output.result(reply, `generation ${generation} is active from epoch ${epoch}\n`);
+    await output.result(
+      reply,
+      `forced the membership change: ring generation ${generation}, epoch ${epoch}\n`,
+    );
   });
 }

@@ -61,8 +61,8 @@ async function serve(invocation: Invocation): Promise<number> {
     output.result({ ready: true, address, id }, `node ${id} is ready at ${address}\n`),
   );
   const signal = await Promise.race([stopped, node.died, node.left.then(() => "left" as const)]);
-  // A result that is not a string is the disk error that shut the node down. Exit with that error,
-  // so that a supervisor can restart the node.
+  // `node.died` resolves to a fatal disk error. Exit with that error, so that a supervisor can
+  // restart the node.
   if (typeof signal !== "string") throw signal;
   if (signal === "left") {
     output.note(`node ${id} has left the cluster; its data directory is no longer needed`);

@@ -122,7 +122,7 @@ function healthLines(cluster: Status): string[] {
   if (transfers > 0) lines.push(`  ${plural(transfers, "partition")} moving to new owners`);
   if (membershipLock !== null) {
     lines.push(
-      "! membership changes are blocked: no voter quorum; reads and writes do not need one",
+      "! membership changes are blocked: no voter quorum; this does not block reads or writes",
     );
     lines.push(`  ${membershipLock}`);
   }

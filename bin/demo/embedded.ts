@@ -149,7 +149,7 @@ async function crashOnce(reporter: DemoReporter, directory: string, killNumber: 
       {
         pass: `${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
         fail: crash.isKilled
-          ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} wrong`
+          ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} records corrupt`
           : "the writer exited early or timed out",
       },
     );

@@ -31,13 +31,13 @@ export async function readValue(
   const fileBytes = stdinFileBytes();
   const value = await readAll("-", valueBytesMax);
   const word = valueSyntax?.ambiguousArgument;
-  // `word` is an argument, such as "-", that caused the read from stdin but may have been meant as
-  // a literal key or value. Assume that mistake, and fail, if stdin was empty or was a file that a
-  // shell loop had partly read (`while read …; done < file`).
+  // In `put k -`, the user may have meant "-" as the value. After an ambiguous argument, reject
+  // stdin if it is empty, or is a file that a shell loop has partly read (`while read …; done <
+  // file`).
   if (word === undefined || (value.length > 0 && value.length >= fileBytes)) return value;
   const state = value.length === 0 ? "empty" : "a partly read file";
   throw usageError(
-    `${quote(word)} may be meant as data, because standard input is ${state}`,
+    `${quote(word)} is ambiguous: it makes put read standard input, which is ${state}`,
     'to store the argument, use "put -- KEY VALUE"; to store standard input, use "put -- KEY"',
   );
 }

@@ -6,7 +6,7 @@
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 
 const batchOperationsMax = 1000;
-/** Total key and value length that completes a batch, in bytes (characters for strings). */
+/** A batch is sent once its keys and values total this many bytes (characters for strings). */
 const batchLengthMax = 4 << 20;
 const batchesInFlightMax = 4;
 

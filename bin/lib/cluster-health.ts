@@ -21,9 +21,9 @@ function areReplicasComplete(status: Status): boolean {
 }
 
 /**
- * Returns the arguments for the next status poll. Under continuous writes, the replicas of all
- * partitions never match at the same moment. Once all replicas are complete, each poll therefore
- * rechecks only the partitions that differed in the previous poll.
+ * Returns the arguments for the next status poll. Under continuous writes, some partition always
+ * has differing replicas. So once the cluster is healthy and has no pending hints, transfers or
+ * rebuilds, each poll rechecks only the partitions that differed in the previous poll.
  */
 export function nextPollArgs(status: Status): Partial<Status> {
   const { epoch, differing } = status;

@@ -69,7 +69,7 @@ export function startsWithVersion({ tokens }: CommandLine): boolean {
 export function normalizedArguments({ spec, tokens }: CommandLine): string[] {
   return tokens.flatMap(({ text, value }) => {
     if (value === undefined) return [text];
-    // Keep the values of a list option separate, because `--name=value` accepts only one value.
+    // Do not attach a variadic option's value with "=": commander would accept only one value.
     if (findOption(spec, text)?.[0].endsWith("...>")) return [text, value];
     return text.startsWith("--") && looksLikeOption(value) ? [`${text}=${value}`] : [text, value];
   });

@@ -63,8 +63,8 @@ export async function measureAntiEntropy(request: FaultOptions): Promise<BenchMe
         cpSync(`${data}-old`, data, { recursive: true });
       });
     },
-    // The repair needs no trigger. The restarted node learns from its peers that its data is stale,
-    // and starts the repair itself.
+    // Only wait here. The restarted node learns from its peers that its data is stale, and starts
+    // the repair itself.
     trigger: () => sleep(propagationMs),
   });
 }
@@ -109,8 +109,8 @@ interface ClusterChange {
 }
 
 /**
- * Measures latency in two periods: before the change, and from the call to `trigger` until the
- * cluster is stable again.
+ * Measures baseline latency, then triggers a cluster change (a join or a repair) and measures
+ * latency until the cluster is stable again.
  */
 async function measureDuringChange(
   request: FaultOptions,

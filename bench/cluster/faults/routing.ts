@@ -115,8 +115,8 @@ async function takeSample(
 }
 
 /**
- * Compares routing to owners ("aware") with round-robin routing ("any"). The samples were taken in
- * consecutive pairs. Reports the median of the pairs' ratios.
+ * Compares routing to owners ("aware") with round-robin routing ("any"). Samples with the same
+ * index ran back to back, so each reported ratio is the median of the per-index ratios.
  */
 function toMetrics(
   kind: RequestKind,

@@ -115,7 +115,7 @@ interface StableCondition {
   readonly converged?: boolean;
 }
 
-/** Waits until `nodes` nodes are live and no transfer or rebuild is running. */
+/** Waits until the expected number of nodes is live and no transfer or rebuild is running. */
 export async function waitUntilStable(
   endpoints: readonly string[],
   { nodes, converged = false }: StableCondition,
@@ -165,7 +165,6 @@ export class EverwriteClient implements StoreClient {
   readonly #keys: readonly Buffer[];
   readonly #contexts: (Context | undefined)[];
 
-  /** `counts()` sums the counters of the nodes in `endpoints`. */
   constructor(
     client: Client,
     { endpoints, keys }: Pick<StoreConnectOptions, "endpoints" | "keys">,

@@ -1,6 +1,6 @@
 /**
- * Measures 128 readers on a simulated disk with 5 ms read latency and a 1 MiB cache. The delay
- * starts after the database is open. As in Node's thread pool, four asynchronous reads run at once.
+ * Measures 128 concurrent readers with a 1 MiB cache on a simulated slow disk. Once the database is
+ * open, each disk read takes 5 ms. As in Node's thread pool, four asynchronous reads run at once.
  */
 import { threadWorkers } from "../../../native-free-engine/compaction/thread-workers.ts";
 import type { Disk, DiskFile } from "../../../native-free-engine/env/disk.ts";

@@ -1,7 +1,7 @@
 /**
- * Measures how read rates change as a database grows from 10 % to 100 % of the keys. Also measures
- * the rate of loading the keys in random order, including the wait for compactions. Each size runs
- * the same number of reads in its own process, so that neither benefits from JIT warm-up.
+ * Compares the read rates of a small database (n / 10 keys) and a large one (n keys). Each runs the
+ * same number of reads in a new process, so that JIT warm-up is comparable. Also measures the rate
+ * of loading the keys in random order, including the wait for compactions.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";

@@ -48,7 +48,7 @@ async function measureLoopDelay(
 ) {
   const monitor = monitorEventLoopDelay({ resolution: periodMs });
   monitor.enable();
-  // Let the monitor tick once, so that it records the first delay.
+  // The monitor measures the time between its ticks, so let it tick before the workload starts.
   await new Promise((resolve) => setTimeout(resolve, 5));
   const startedAt = performance.now();
   const onResult = (): void => {};

@@ -50,7 +50,7 @@ export async function writeAll(request: ScenarioInput): Promise<BenchMetric[]> {
 
 /** Measures the time to open a database that was closed cleanly. */
 export async function openClean(request: ScenarioInput): Promise<BenchMetric[]> {
-  // Report the first open separately: its fsync waits for the kernel to write the loaded data.
+  // Report the first open separately. Its fsync must wait for the dirty pages left by `writeAll`.
   const [open] = await timedOpen(request, "while the kernel still writes them");
   spawnSync("sync");
   const facts = await timedOpen(request, "after a clean close");

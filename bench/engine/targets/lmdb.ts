@@ -45,7 +45,7 @@ export const lmdb: TargetAdapter = {
       delete: (key) => database.remove(key),
       batch: (entries) =>
         database.transaction(() => {
-          // The caller awaits the transaction, which covers these puts.
+          // These puts need no await, because the caller awaits the enclosing transaction.
           for (const { key, value } of entries) void database.put(key, value);
         }),
       get: (key) => database.get(key),

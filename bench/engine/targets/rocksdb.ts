@@ -1,4 +1,4 @@
-/** Adapter for @nxtedition/rocksdb, which implements abstract-level 1. */
+/** Adapter for @nxtedition/rocksdb, which implements version 1 of the abstract-level API. */
 import { loadPeer } from "../../lib/peers.ts";
 import type { BenchTarget, TargetAdapter } from "../target.ts";
 import { bytesOptions, type PeerLevel, putAll, scanLevel } from "./abstract-level.ts";
@@ -37,7 +37,7 @@ export const rocksdb: TargetAdapter = {
         try {
           return await level.get(key);
         } catch (error) {
-          // abstract-level 1 throws for a missing key.
+          // In version 1 of the abstract-level API, get() throws for a missing key.
           if ((error as { code?: unknown }).code === "LEVEL_NOT_FOUND") return undefined;
           throw error;
         }

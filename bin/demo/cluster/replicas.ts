@@ -27,9 +27,7 @@ export async function exportReplica(directory: string): Promise<ReplicaExport> {
 }
 
 export interface ReplicaComparison {
-  /**
-   * Number of exported entries that do not have exactly the expected number of identical copies.
-   */
+  /** Number of distinct exported entries that appear on too few or too many nodes. */
   readonly unequal: number;
   /** Keys that are missing, unexpected or have the wrong value. */
   readonly wrong: number;

@@ -34,7 +34,7 @@ export interface Validity {
 }
 
 const caRenewalHint =
-  'run "kvctl cert create-ca --dir NEW"; the --tls-ca file can contain both CAs';
+  'run "kvctl cert create-ca --dir NEW"; the --tls-ca file can contain the old and the new CA';
 const dayMs = 86_400_000;
 /** Certificates become valid this long before creation, to allow for machines with slow clocks. */
 const backdateMs = 300_000;

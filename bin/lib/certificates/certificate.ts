@@ -109,7 +109,7 @@ function encodeExtensions(
   if (uri !== undefined) names.unshift(der.contextTag(6, Buffer.from(uri, "ascii"), "implicit"));
   // Path length 0 forbids intermediate CAs.
   const constraints = isAuthority ? [der.booleanTrue(), der.integer(Uint8Array.of(0))] : [];
-  // Bit 0 is digitalSignature; bits 5 and 6 are keyCertSign and cRLSign.
+  // keyUsage flags: 0x06 is keyCertSign and cRLSign, and 0x80 is digitalSignature.
   const [usageBits, unusedBits] = isAuthority ? [0x06, 1] : [0x80, 7];
   const signerId = der.contextTag(0, keyIdentifier(signerKey), "implicit");
   return [

@@ -56,14 +56,16 @@ export function objectIdentifier(dotted: string): Uint8Array {
   return element(tags.objectIdentifier, content);
 }
 
-/** Encodes a time in seconds. RFC 5280 requires UTCTime before 2050, then GeneralizedTime. */
+/** Encodes a date to the second, as UTCTime before 2050 and otherwise as GeneralizedTime. */
 export function time(at: Date): Uint8Array {
   const digits = at.toISOString().replace(/\.\d+|[-:T]/g, "");
   if (at.getUTCFullYear() >= 2050) return element(tags.generalizedTime, Buffer.from(digits));
   return element(tags.utcTime, Buffer.from(digits.slice(2)));
 }
 
-/** Applies a context-specific tag. With `explicit`, the content is a complete element. */
+/**
+ * Adds an ASN.1 context-specific tag. Explicit tags wrap DER elements; implicit tags, raw bytes.
+ */
 export function contextTag(number: number, content: Uint8Array, form: "explicit" | "implicit") {
   return element((form === "explicit" ? 0xa0 : 0x80) | number, content);
 }
