@@ -52,7 +52,7 @@ const { output } = await build({
     codeSplitting: {
       groups: Object.entries(chunkPatterns).map(([name, sources]) => ({
         name,
-        test: (path) => sources.test(withSlashes(relative(root, path))),
+        test: (path) => sources.test(toPosixPath(relative(root, path))),
       })),
     },
   },
@@ -60,7 +60,7 @@ const { output } = await build({
 
 // Check that the kvctl chunk has no library modules, or library users would also load kvctl.
 for (const { fileName, moduleIds = [] } of output) {
-  const paths = moduleIds.map((id) => withSlashes(relative(root, id)));
+  const paths = moduleIds.map((id) => toPosixPath(relative(root, id)));
   const library = paths.find((path) => /^(src|native-free-engine)\//.test(path));
   if (library !== undefined && paths.includes("bin/program.ts")) {
     throw new Error(`${fileName} mixes kvctl with ${library}; add that module to an earlier chunk`);
@@ -78,7 +78,7 @@ if (stale.some(isDeclaration)) rmSync(join(dist, "tsconfig.tsbuildinfo"), { forc
 
 function isStale(path) {
   if (isDeclaration(path)) return !existsSync(join(root, path.replace(/\.d\.ts$/, ".ts")));
-  return path.endsWith(".js") && !written.has(withSlashes(path));
+  return path.endsWith(".js") && !written.has(toPosixPath(path));
 }
 
 function isDeclaration(path) {
@@ -90,6 +90,6 @@ function outputName(path) {
   return `${folder}/${basename(path)}`;
 }
 
-function withSlashes(path) {
+function toPosixPath(path) {
   return path.replaceAll("\\", "/");
 }

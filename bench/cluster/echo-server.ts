@@ -6,11 +6,11 @@ interface Server {
   address(): { readonly port: number };
 }
 
-interface Library {
+interface WsModule {
   readonly WebSocketServer: new (options: object) => Server;
 }
 
-const { WebSocketServer } = createRequire(import.meta.url)("ws") as Library;
+const { WebSocketServer } = createRequire(import.meta.url)("ws") as WsModule;
 const options = { host: "127.0.0.1", port: 0, perMessageDeflate: false };
 const server = new WebSocketServer(options);
 server.on("listening", () => {

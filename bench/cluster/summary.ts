@@ -57,18 +57,18 @@ interface RateGoal {
   readonly everwriteStore: string;
   readonly peer: string;
   readonly workload: ClusterRow["workload"];
-  readonly least: number;
+  readonly percentMin: number;
 }
 
 const concurrentCallers = 64;
 const rateGoals: readonly RateGoal[] = [
-  { everwriteStore: "everwrite", peer: "redis", workload: "write", least: 100 },
-  { everwriteStore: "everwrite", peer: "redis-wait", workload: "write", least: 400 },
-  { everwriteStore: "everwrite", peer: "nats", workload: "write", least: 400 },
-  { everwriteStore: "everwrite-sync", peer: "etcd", workload: "write", least: 500 },
-  { everwriteStore: "everwrite-sync", peer: "redis-wait", workload: "write", least: 100 },
-  { everwriteStore: "everwrite", peer: "redis", workload: "read", least: 100 },
-  { everwriteStore: "everwrite", peer: "redis", workload: "read-one", least: 120 },
+  { everwriteStore: "everwrite", peer: "redis", workload: "write", percentMin: 100 },
+  { everwriteStore: "everwrite", peer: "redis-wait", workload: "write", percentMin: 400 },
+  { everwriteStore: "everwrite", peer: "nats", workload: "write", percentMin: 400 },
+  { everwriteStore: "everwrite-sync", peer: "etcd", workload: "write", percentMin: 500 },
+  { everwriteStore: "everwrite-sync", peer: "redis-wait", workload: "write", percentMin: 100 },
+  { everwriteStore: "everwrite", peer: "redis", workload: "read", percentMin: 100 },
+  { everwriteStore: "everwrite", peer: "redis", workload: "read-one", percentMin: 120 },
 ];
 /** Goals for Everwrite's median latency with one caller, as a multiple of Redis's latency. */
 const medianLatencyGoals = { write: 2.5, read: 2.5, "read-one": 1.2 } as const;
@@ -101,14 +101,14 @@ export function computePeerRatios(
           result.store === store &&
           matchesRow(result, { workload, callers }),
       )?.measurement;
-    for (const { everwriteStore, peer, workload, least } of rateGoals) {
+    for (const { everwriteStore, peer, workload, percentMin } of rateGoals) {
       const share =
         (100 * throughput(findMeasurement(everwriteStore, workload, concurrentCallers))) /
         throughput(findMeasurement(peer, workload, concurrentCallers));
       metric(
         `${everwriteStore}, ${workload} ×${concurrentCallers}: of ${peer}'s rate`,
         "%",
-        { least },
+        { least: percentMin },
         share,
       );
     }

@@ -17,17 +17,20 @@ export interface Percentiles {
   readonly samples: number;
 }
 
-type Library = typeof import("hdr-histogram-js");
+type HdrHistogramModule = typeof import("hdr-histogram-js");
 
 const histogramUnitsPerMs = 100_000;
 const highestMs = 60_000;
 
-let library: Library | undefined;
+let library: HdrHistogramModule | undefined;
 
 export const histogramPackage = "hdr-histogram-js";
 
 export async function loadHistograms(): Promise<void> {
-  library ??= await loadTool<Library>(histogramPackage, () => import("hdr-histogram-js"));
+  library ??= await loadTool<HdrHistogramModule>(
+    histogramPackage,
+    () => import("hdr-histogram-js"),
+  );
 }
 
 export class LatencyRecorder {

@@ -95,10 +95,10 @@ describe("replica comparison", () => {
 
   test("detects a key that is missing or has a different version on one replica", () => {
     const complete = replica(...lines);
-    expect(compare(complete, complete, replica(...lines.slice(1))).unequal).toBe(1);
+    expect(compare(complete, complete, replica(...lines.slice(1))).inconsistent).toBe(1);
     const [first = "", ...rest] = lines;
     const changed = replica(first.replace('"v"', '"w"'), ...rest);
-    expect(compare(complete, complete, changed).unequal).toBe(2);
+    expect(compare(complete, complete, changed).inconsistent).toBe(2);
   });
 
   test("detects missing, changed, conflicting or extra keys common to all replicas", () => {

@@ -18,12 +18,12 @@ export interface MicroSuite {
   readonly prepare: () => Promise<readonly MicroCase[]> | readonly MicroCase[];
 }
 
-type Library = typeof import("benny");
+type BennyModule = typeof import("benny");
 
 export const microPackage = "benny";
 
 export async function runMicroSuite(suite: MicroSuite): Promise<MicroResult[]> {
-  const benny = await loadTool<Library>(microPackage, () => import("benny"));
+  const benny = await loadTool<BennyModule>(microPackage, () => import("benny"));
   const cases = await suite.prepare();
   const summary = await benny.suite(
     suite.name,

@@ -46,7 +46,7 @@ function toUint8Array(key: Buffer): Uint8Array {
   return Uint8Array.from(key);
 }
 
-function hashOf(key: Uint8Array): number {
+function hashKey(key: Uint8Array): number {
   return hash32(key, 0, key.length, seed);
 }
 
@@ -74,7 +74,7 @@ function blockSearchCases(): MicroCase[] {
       const key = toUint8Array(keyAt(block * entries + i));
       const value = values.valueAt(i);
       const shared = builder.prefixSharedWithLastKey(key, 0, 16);
-      builder.add(key, 0, 16, shared, value, 0, 100, kindValue, 0, 0, hashOf(key) >>> 24);
+      builder.add(key, 0, 16, shared, value, 0, 100, kindValue, 0, 0, hashKey(key) >>> 24);
     }
     ends[block] = builder.encode(bytes, block * 4096);
   }
@@ -91,7 +91,7 @@ function blockSearchCases(): MicroCase[] {
       key,
       0,
       16,
-      hashOf(key),
+      hashKey(key),
       latestSequence,
       lookupResult,
     );
@@ -114,14 +114,14 @@ function blockSearchCases(): MicroCase[] {
 async function bloomFilterCases(): Promise<MicroCase[]> {
   await loadFilterPackage();
   const keys = 250_000;
-  const hashes = Int32Array.from({ length: keys }, (_, i) => hashOf(toUint8Array(keyAt(i))));
+  const hashes = Int32Array.from({ length: keys }, (_, i) => hashKey(toUint8Array(keyAt(i))));
   const { bits, bitCount, probes } = buildFilter(hashes, keys, seed);
   const present = Int32Array.from(
     { length: operationsPerCall },
     (_, i) => hashes[hashToRange(i, keys)]!,
   );
   const absent = Int32Array.from({ length: operationsPerCall }, (_, i) =>
-    hashOf(toUint8Array(missingKeyAt(i))),
+    hashKey(toUint8Array(missingKeyAt(i))),
   );
   const probe = (hash: number): number => (mayContain(bits, bitCount, probes, hash) ? 1 : 0);
   return [
@@ -161,7 +161,7 @@ function memtableCases(): MicroCase[] {
   let spare = new Memtable(options);
   const absent = Array.from({ length: operationsPerCall }, (_, i) => toUint8Array(missingKeyAt(i)));
   const find = (key: Uint8Array): number =>
-    fullMemtable.find(key, 16, hashOf(key), fullMemtable.end, lookupResult) ? 1 : 0;
+    fullMemtable.find(key, 16, hashKey(key), fullMemtable.end, lookupResult) ? 1 : 0;
   return [
     {
       name: "insert",

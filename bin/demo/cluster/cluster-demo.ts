@@ -197,17 +197,25 @@ class ClusterDemo {
       fail: `the nodes exited with codes ${codes.join(", ")}; expected 0`,
     });
     const replicas = await Promise.all(this.#nodes.map((node) => exportReplica(node.directory)));
-    const { unequal, wrong, keys } = compareReplicas(replicas, replicaCount, this.#expectedValues);
+    const { inconsistent, wrong, keys } = compareReplicas(
+      replicas,
+      replicaCount,
+      this.#expectedValues,
+    );
     const digests = new Set(replicas.map(({ digest }) => digest.slice(0, 16)));
     const same =
       this.#nodes.length === replicaCount
         ? `byte for byte, SHA-256 ${[...digests].join()}…`
         : `each on exactly ${replicaCount} nodes, byte for byte`;
     const isSame = this.#nodes.length > replicaCount || digests.size === 1;
-    await this.#reporter.check(isSame && unequal === 0 && wrong === 0 && keys > 0, "compared", {
-      pass: `${count(keys)} keys have identical values and versions: ${same}`,
-      fail: `${plural(unequal, "key")} inconsistent, ${count(wrong)} missing or wrong`,
-    });
+    await this.#reporter.check(
+      isSame && inconsistent === 0 && wrong === 0 && keys > 0,
+      "compared",
+      {
+        pass: `${count(keys)} keys have identical values and versions: ${same}`,
+        fail: `${plural(inconsistent, "key")} inconsistent, ${count(wrong)} missing or wrong`,
+      },
+    );
   }
 
   #beginPhase(phase: string, progress?: (now: LoadStats) => number): LoadStats {

@@ -28,7 +28,7 @@ export async function exportReplica(directory: string): Promise<ReplicaExport> {
 
 export interface ReplicaComparison {
   /** Number of distinct exported entries that appear on too few or too many nodes. */
-  readonly unequal: number;
+  readonly inconsistent: number;
   /** Keys that are missing, unexpected or have the wrong value. */
   readonly wrong: number;
   readonly keys: number;
@@ -44,15 +44,15 @@ export function compareReplicas(
   for (const { lines } of replicas) {
     for (const line of lines) counts.set(line, (counts.get(line) ?? 0) + 1);
   }
-  let unequal = 0;
+  let inconsistent = 0;
   let correct = 0;
   const keys = new Set<string>();
   for (const [line, count] of counts) {
-    if (count !== copies) unequal += 1;
+    if (count !== copies) inconsistent += 1;
     const { key, value } = JSON.parse(line) as { key: string; value?: string };
     if (!keys.has(key) && expected.get(key) === value) correct += 1;
     keys.add(key);
   }
   const missing = [...expected.keys()].filter((key) => !keys.has(key)).length;
-  return { unequal, wrong: keys.size - correct + missing, keys: keys.size };
+  return { inconsistent, wrong: keys.size - correct + missing, keys: keys.size };
 }
