@@ -3,14 +3,15 @@
  * direction have equal weight. A change is significant if all of these hold:
  *
  * - The ranges of the two runs do not overlap.
- * - The means differ by four standard errors. Three rounds estimate variance poorly, so the test
- *   uses the largest of the pair's variance, the median for its row, and the overall median.
- * - The change remains after subtracting the peers' median change in the same row. Their code is
- *   unchanged, so that part is due to the machine.
+ * - The means differ by more than four standard errors. A few rounds estimate variance poorly, so
+ *   the test uses the largest of: this result's variance, the median variance of all engines on
+ *   the workload, and the median variance of all results.
+ * - The change remains after subtracting the other databases' median change on the same workload.
+ *   Their code is the same in both runs, so their change reflects machine speed.
  * - The change is at least 3 %.
  *
- * With unchanged code, 19 of 20 comparisons of 40 rows have no false positive (simulated in
- * test/bench/bench.test.ts). Comparing ranges alone would give four per comparison.
+ * In a simulation with 40 workloads and unchanged code (test/bench/bench.test.ts), 95 % of report
+ * comparisons have no false positive. The range test alone would average four false positives.
  */
 import { medianAndRange } from "../lib/measurement.ts";
 
