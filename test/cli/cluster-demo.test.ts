@@ -90,7 +90,7 @@ describe("replica comparison", () => {
 
   test("accepts identical replicas with the expected values", () => {
     const complete = replica(...lines);
-    expect(compare(complete, complete, complete)).toEqual({ unequal: 0, wrong: 0, keys: 3 });
+    expect(compare(complete, complete, complete)).toEqual({ inconsistent: 0, wrong: 0, keys: 3 });
   });
 
   test("detects a key that is missing or has a different version on one replica", () => {

@@ -98,7 +98,7 @@ test("ring force previews removals, requires --yes and fails if a majority is li
   expect(unconfirmed.stderr).toContain("--yes");
   const forced = await run("ring", "force", "--lost", "2", "--yes");
   expect(forced).toMatchObject({ code: 0 });
-  expect(forced.stdout).toMatch(/^generation 2 is active/);
+  expect(forced.stdout).toMatch(/^forced the membership change: ring generation 2,/);
   expect((await status()).nodes).toHaveLength(1);
   expect((await run("put", "a", "b", "--w", "1")).code).toBe(0);
 });
