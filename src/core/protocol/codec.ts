@@ -42,7 +42,7 @@ export type Frame =
 
 const knownKinds: ReadonlySet<number> = new Set(Object.values(kinds));
 const lengthPrefixBytes = 4;
-/** Maximum messages per frame. A frame of `frameBytesTarget` bytes cannot reach this limit. */
+/** Maximum messages in a received frame. `FrameWriter` starts a new frame before reaching it. */
 const messagesPerFrameMax = 1 << 14;
 const emptyHeader: FrameHeader = { clusterTag: 0, epoch: 0 };
 

@@ -74,8 +74,8 @@ export function signContext(
 }
 
 /**
- * Drops older operation IDs from a context before it is signed, because a context with 32 IDs takes
- * six times as long to process. The replicas still store the dropped IDs.
+ * Drops older operation IDs from a context to speed up signing and verification. The replicas still
+ * store the dropped IDs.
  */
 function trimOperations(payload: ContextPayload): ContextPayload {
   const { vector, dots, operations } = payload.context;

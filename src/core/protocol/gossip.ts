@@ -115,7 +115,7 @@ function readHeartbeat(reader: WireReader): Heartbeat {
   };
 }
 
-/** Encodes a list of a node's process runs. */
+/** Encodes a node's incarnations: the start time and heartbeat of each run of its process. */
 export function writeIncarnations(writer: WireWriter, incarnations: readonly Incarnation[]): void {
   writer.count(incarnations.length);
   for (const { started, heartbeat } of incarnations) {

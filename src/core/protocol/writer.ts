@@ -57,7 +57,7 @@ export class WireWriter {
     let at = this.at;
     let rest = value;
     if (value >= 0x10000000) {
-      // Write the low 28 bits first, so that 32-bit operators can handle the remaining bits.
+      // Bitwise operators truncate to 32 bits, so split off the low 28 bits (four LEB128 bytes).
       const low = value % 0x10000000;
       bytes[at] = (low & 0x7f) | 0x80;
       bytes[at + 1] = ((low >>> 7) & 0x7f) | 0x80;

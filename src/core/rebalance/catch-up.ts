@@ -3,11 +3,11 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
 
-/** How long to wait for live members, which may still be delivering hints. */
+/** How long a restarted node waits for live members to deliver their hints. */
 const liveTimeoutMs = 600_000;
-/** How long to wait for unreachable members if no member has finished delivering hints. */
+/** How long to wait for hints if all peers are unreachable and none has finished its delivery. */
 const isolatedTimeoutMs = 60_000;
-/** How long to wait for unreachable members once some member has finished delivering hints. */
+/** How long to wait for hints from unreachable peers if all other peers have delivered theirs. */
 const unreachableTimeoutMs = 5_000;
 
 export class CatchUp {
@@ -30,7 +30,7 @@ export class CatchUp {
     this.#peersWithNoHints.add(from);
   }
 
-  /** Returns true once, when all hints have arrived or the wait for them has timed out. */
+  /** Ends catch-up if all hints arrived or the wait timed out. True only if this call ended it. */
   tryFinish(now: Millis): boolean {
     if (this.isDone) return false;
     this.isDone = now - this.#startedAt >= this.#timeoutMs();

@@ -15,7 +15,10 @@ import { groupByNode } from "./peer-completeness.ts";
 
 export const formerOwnerDefaults = {
   checkMs: 500,
-  /** Delay before the handover, during which coordinators may still write with the old ring. */
+  /**
+   * Delay before copying a partition to its new owner, so that writes routed by the old ring can
+   * arrive first.
+   */
   settleMs: 2_000,
   /** Minimum time to keep a partition's data after this node stops being its replica. */
   graceMs: 600_000,

@@ -28,8 +28,8 @@ export interface InboundTuning {
   readonly chunks: number;
   readonly timeoutMs: Millis;
   /**
-   * Maximum fraction of time that a transfer may be active, even on an idle node. Because the
-   * transfer pauses, a client request waits behind one chunk instead of a continuous stream.
+   * Maximum duty cycle of a transfer, from 0 to 1. The transfer pauses between chunks, even on an
+   * idle node, so that a client request waits for at most one chunk.
    */
   readonly shareMax: number;
 }

@@ -116,13 +116,16 @@ export class MoveCoordinator {
     const downTargets = state.moves.flatMap(leaveTargetsFor(state)).filter(isLongDown);
     if (downTargets.length === 0) return;
     for (const node of downTargets) this.#bypassedNodes.add(node);
-    // Delay the next redirect attempt, in case no other node can take the partitions.
+    // Back off, so that a move with no alternative target is not replanned on every check.
     this.#nextRedirectAt = now + tuning.redirectAfterMs;
     const down = [...this.#downSince.keys()].filter(isLongDown);
     this.#proposeChange(now, (current) => redirectMoves(current, down));
   }
 
-  /** Rebalances the ring once no moves remain and a node that was skipped while down is back. */
+  /**
+   * Rebalances after a node recovers whose moves were redirected to other nodes while it was down.
+   * Waits until no moves remain.
+   */
   #replanForReturnedNodes(now: Millis): void {
     const { state } = this.#deps.ring();
     if (this.#isProposing || state.moves.length > 0) return;

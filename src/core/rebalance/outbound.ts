@@ -17,7 +17,7 @@ import { isLeafSet } from "./leaves.ts";
 export interface OutboundTuning {
   /** Limit on concurrent outbound transfers. */
   readonly outboundMax: number;
-  /** A transfer that is idle for this long no longer counts towards `outboundMax`. */
+  /** Idle timeout after which a transfer frees its slot in the `outboundMax` concurrency limit. */
   readonly leaseMs: Millis;
   /** Keys per chunk. Small chunks avoid delaying client requests. A byte limit also applies. */
   readonly chunkKeys: number;

@@ -44,9 +44,9 @@ export interface MembersView extends CompletenessView {
 }
 
 interface RebuildProgress {
-  /** The rebuild ignores exchanges that started before this time. */
+  /** Only anti-entropy exchanges that start at or after this time count towards the rebuild. */
   readonly since: Millis;
-  /** Sync only with peers at this ring epoch or later, which send new writes to the local node. */
+  /** Minimum ring epoch of a peer to sync with. Peers with older rings may not send writes here. */
   readonly epoch: number;
   readonly syncedPeers: Set<NodeId>;
   /** When each peer was first known to have a complete replica. */
@@ -106,7 +106,7 @@ export class ReplicaState implements ReplicaStateView {
 
   /** Returns the number of rebuilding replicas, for this node's heartbeat. */
   rebuildingCount(): number {
-    // All replicas count as rebuilding until the record is loaded.
+    // All replicas count as rebuilding until their saved state is loaded from disk.
     if (this.#completeFlags === undefined)
       return Math.max(1, this.#deps.ring().heldPartitions().length);
     // Report at least 1 while a ring change is unprocessed, because the change may add rebuilds.
@@ -143,7 +143,7 @@ export class ReplicaState implements ReplicaStateView {
     return near.length > 0 ? near : missing;
   }
 
-  /** Records an exchange that fetched everything the peer had when the exchange started. */
+  /** Records that anti-entropy has fetched all of the data that `peer` had at time `begunAt`. */
   recordExchange(partition: Partition, peer: NodeId, begunAt: Millis): void {
     const progress = this.#rebuilds.get(partition);
     if (progress === undefined || begunAt < progress.since) return;
@@ -153,7 +153,10 @@ export class ReplicaState implements ReplicaStateView {
     if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
   }
 
-  /** Records that a member has delivered all its hints. `since` must be this node's start time. */
+  /**
+   * Records that a member has delivered all its hints for this node. Ignores the report as stale
+   * unless `since` equals this node's start time.
+   */
   onHintsDelivered(now: Millis, from: NodeId, since: Millis): void {
     if (since !== this.#deps.started) return;
     this.#catchUp.hintsDelivered(from);
@@ -220,8 +223,8 @@ export class ReplicaState implements ReplicaStateView {
     const before = this.#lastRingState;
     this.#lastRingState = ring.state;
     this.#isDirty = true;
-    // Count the ring changes since `epoch`. The modulo removes the `epochsPerGeneration` that `ring
-    // force` adds to the epoch number.
+    // Count the ring changes since `epoch`. `ring force` makes the epoch jump by
+    // `epochsPerGeneration`; the modulo discounts that jump.
     const epochGap = (ring.state.epoch - epoch) % epochsPerGeneration;
     const held = new Set(ring.heldPartitions());
     for (let partition = 0; partition < ring.partitions; partition++) {

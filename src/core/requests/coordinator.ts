@@ -40,7 +40,7 @@ interface ReplicaReply {
 export class Coordinator {
   readonly #deps: RequestDeps;
   readonly #pendingRequests = new NumberTable<PendingRequest>();
-  /** Pending request IDs, oldest first: the candidates to end early when too many are pending. */
+  /** Snapshot of the pending request IDs, oldest first. `#oldestAnswered` scans it. */
   #shedQueue: readonly RequestId[] = [];
   #shedCursor = 0;
   /** Holds IDs, not requests, so that a finished request can be freed before its timer fires. */
@@ -109,7 +109,10 @@ export class Coordinator {
     return true;
   }
 
-  /** Processes each deferred reply once this node has the sender's ring or the client a result. */
+  /**
+   * Processes the replies that were deferred because their sender had a newer ring. A reply stays
+   * deferred until this node installs that ring or the request is answered.
+   */
   deliverDeferred(now: Millis): void {
     if (this.#deferredReplies.length === 0) return;
     const replies = this.#deferredReplies;
@@ -214,8 +217,8 @@ export class Coordinator {
   }
 
   /**
-   * Returns the oldest request that has answered its client but still waits for replicas. Iterates
-   * over a snapshot of the pending IDs, because the ID range may span millions of finished
+   * Returns the oldest request that has answered its client but still waits for replicas. Scans a
+   * snapshot of the pending IDs, because trying each ID in turn could visit millions of finished
    * requests.
    */
   #oldestAnswered(): PendingRequest | undefined {

@@ -198,8 +198,9 @@ export class ForwardReceiver {
 }
 
 /**
- * Returns the error for a write that was forwarded to this node before it restarted. The previous
- * process may have applied the write, unless `receiver`, the expected start time, is 0 (unknown).
+ * Returns the error for a forwarded write whose sender has the wrong start time (`receiver`) for
+ * this node. This node may have applied the write before it restarted. If `receiver` is 0, the
+ * sender knew no start time, and such a write is never applied.
  */
 function wrongIncarnationError(receiver: Millis): Failed {
   const message = "the forwarding node has not learned of the receiver's latest restart yet; retry";
@@ -210,7 +211,8 @@ function validateForward(command: Command, senderStarted: Millis | undefined): F
   if (command.kind === "admin") {
     return failed("INVALID_ARGUMENT", "admin commands cannot be forwarded");
   }
-  // Until gossip reports the sender's start time, the message could predate a sender restart.
+  // Accept the write only if the sender's start time is known from gossip. Without that time, this
+  // node cannot detect a stale message from before the sender restarted.
   if (senderStarted !== undefined) return undefined;
   return failed("NOT_READY", "node is starting and has no heartbeat from the sender yet; retry");
 }

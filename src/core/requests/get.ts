@@ -165,8 +165,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
   }
 
   /**
-   * True if enough future owners of a moving partition have replied. Those still receiving its data
-   * count too, because the quorum of current owners supplies all writes from before the move.
+   * True if a quorum of the moving partition's future owners has replied. A future owner counts
+   * even if its replica is incomplete, because the current owners supply the earlier writes.
    */
   #hasPendingOwnerQuorum(): boolean {
     if (this.#pendingQuorumSize === 0) return true;
@@ -213,7 +213,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
   }
 
   /**
-   * Ends a read that lacks a quorum of up-to-date replicas by also counting possibly stale ones.
+   * Ends a read that has too few up-to-date replies. The read succeeds if counting the possibly
+   * stale replies completes the quorum.
    */
   #finishWithWeakVotes(now: Millis, count: VoteCount, code: string, condition: string): void {
     if (count.strong + count.weak < this.#quorumSize) this.#failQuorum(code, condition, []);
@@ -339,10 +340,10 @@ export class PendingGet extends PendingCommand<GetCommand> {
   }
 
   /**
-   * Sends a hedged read to one more owner, subject to a rate limit. The limit is ignored if two
-   * consecutive calls found an unresponsive replica. This adds little load, because later reads
-   * query that replica last. One call is not enough: the coordinator itself may have paused and not
-   * yet read the replies.
+   * Sends a hedged read to one more owner, subject to a rate limit. Bypasses the limit if two
+   * consecutive checks find an unresponsive replica. A single check could be a false alarm caused
+   * by a pause of the coordinator. Bypasses are rare, because later reads query an unresponsive
+   * replica last.
    */
   #hedge(now: Millis): void {
     const wasSilent = this.#sawSilentReplica;

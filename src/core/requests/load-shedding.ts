@@ -7,7 +7,7 @@ import type { Millis } from "../base/ids.ts";
 
 /** Minimum window for measuring throughput, since requests complete in bursts. */
 const throughputWindowMs = 250;
-/** A gap between ticks above this limit marks the node as busy for `busyPeriodMs`. */
+/** If timer ticks are further apart than this, the event loop counts as busy for `busyPeriodMs`. */
 const tickGapMsMax = 100;
 const busyPeriodMs = 1_000;
 /** Minimum queue length for load shedding. A few slow requests do not indicate overload. */

@@ -65,7 +65,7 @@ export abstract class PendingRequest {
   /** The client has its result. Replication or read repair may continue until `isDone`. */
   isAnswered = false;
   isDone = false;
-  /** True for a strict quorum. Replies from replicas that have a newer ring are then deferred. */
+  /** True if the request uses a strict quorum, in which only the key's owners count. */
   isStrict = false;
 
   constructor(deps: RequestDeps, id: RequestId) {

@@ -36,7 +36,7 @@ export interface WritePlacement {
   readonly writes: ReplicaWrite[];
   /** Owners that have no fallback node, so the coordinator stores their hints. */
   readonly localHintTargets: NodeId[];
-  /** Bits to add to the `ownerSets` of the coordinator's write once its hints are durable. */
+  /** The quorums (as `ownerSets` flags) that the coordinator's hints count towards once durable. */
   localHintSets: number;
   /** Unused fallback nodes in preference order. Computed on first use. */
   unusedFallbacks: NodeId[] | undefined;
@@ -90,9 +90,9 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
     else dead.push(node);
   }
   if (local.isReplica && dead.length === 0) return placement;
-  // A coordinator that is not an owner stores the write as hints for the unreachable owners. If all
-  // owners are live, it stores hints for all of them. Those hints do not count towards the quorum,
-  // because no read would query the coordinator.
+  // A coordinator that is not an owner stores the write as hints for the unreachable owners. If
+  // every owner is live, it stores a hint for each owner, but its copy does not count towards the
+  // quorum, because reads would query only the owners.
   if (!local.isReplica) local.hintFor.push(...(dead.length === 0 ? replicas : dead));
   if (strict) {
     placement.localHintTargets.push(...dead);
@@ -136,7 +136,7 @@ export function updateOwners(placement: WritePlacement, ring: RingView): readonl
   return added;
 }
 
-/** Adds writes for owners that the local ring does not list yet. */
+/** Adds `nodes` as write destinations, unless they are already current or pending owners. */
 export function addOwners(placement: WritePlacement, nodes: readonly NodeId[]): void {
   for (const node of nodes) {
     const isKnown = [...placement.currentOwners, ...placement.pendingOwners].includes(node);
@@ -207,10 +207,10 @@ export function tallyOf(
  */
 export interface ReadCandidates {
   readonly nodes: readonly NodeId[];
-  /** Number of local owners at the start of `nodes`. Remote owners are at the end. */
+  /** Number of live owners in the local data centre. They come first in `nodes`. */
   readonly owners: number;
   readonly remoteOwners: number;
-  /** Maximum replies that can count: live owners plus at most one other node per down owner. */
+  /** The largest quorum this read can meet: the live owners plus substitutes for down owners. */
   readonly reachable: number;
 }
 
@@ -286,7 +286,10 @@ function newReplicaWrite(
   return { node, isReplica, hintFor: [], ownerSets, state: "waiting", isReplaced: false };
 }
 
-/** With no fallback node left, assigns the owner's hint to a peer that already gets the write. */
+/**
+ * Assigns a down owner's hint to a peer that already receives the write. Used when no fallback node
+ * is left.
+ */
 function addHintToExistingWrite(
   placement: WritePlacement,
   owner: NodeId,
@@ -295,7 +298,7 @@ function addHintToExistingWrite(
   let best: ReplicaWrite | undefined;
   for (const write of placement.writes) {
     if (write.node === placement.writes[0]?.node) continue;
-    // Skip a replica that already counts towards the same quorums, because it would add no ack.
+    // Skip a replica whose ack already counts towards all of the down owner's quorums.
     if (write.isReplica && (write.ownerSets & ownerSets) === ownerSets) continue;
     if (best === undefined || hintPlacementCost(write) < hintPlacementCost(best)) best = write;
   }

@@ -123,9 +123,9 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const { key, context = emptyContext, operation, value, olderSiblings } = this.command;
     const ttlMs = this.command.ttlMs ?? this.#defaults.ttlMs;
     const expiresAt = this.command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(now + ttlMs));
-    // In a last-write-wins bucket, a write without a context replaces all siblings, but only on its
-    // first attempt. A newer write may already have superseded that attempt; if a retry superseded
-    // the newer write in turn, both values would be lost.
+    // In a last-write-wins bucket, a write without a context replaces all siblings, unless it is a
+    // retry. If write B overwrote the first attempt of write A, and A's retry then overwrote B,
+    // both values would be lost.
     const isFirstBlindWrite = this.command.context === undefined && !operation.retried;
     const replacesAll =
       isFirstBlindWrite && this.#defaults.resolver === "lww" && !olderSiblings?.length;

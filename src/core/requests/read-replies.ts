@@ -49,7 +49,7 @@ export interface VoteCount {
   readonly strong: number;
   /** Number of replies that may be stale and count only as a last resort. */
   readonly weak: number;
-  /** Number of further `strong` replies that may arrive, excluding replicas that timed out. */
+  /** Number of pending replies that may yet count as `strong`. Excludes timed-out replicas. */
   readonly expected: number;
   /** Number of queried replicas that may still reply. */
   readonly waiting: number;
@@ -101,7 +101,7 @@ export function countReplies(reads: readonly ReplicaRead[], nodes: readonly Node
   ).length;
 }
 
-/** Whether the versions that match this reply's digest are available. */
+/** Whether some replica has sent the full data that matches this reply's digest. */
 export function isDigestResolved(read: ReplicaRead, reads: readonly ReplicaRead[]): boolean {
   const { versions, digest } = read;
   if (versions !== undefined || isSameHash(digest, emptyDigest)) return true;

@@ -19,7 +19,7 @@ export class PendingRelay extends PendingRequest {
   readonly #message: RelayedWrite;
   #replicas: WriteReplicas | undefined;
   #hasReplied = false;
-  /** No client waits for a relayed write, so it counts as answered and may end early under load. */
+  /** No client waits for a relayed write, so the coordinator may end it early under load. */
   override isAnswered = true;
 
   constructor(deps: RequestDeps, id: RequestId, from: NodeId, message: RelayedWrite) {

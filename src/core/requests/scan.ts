@@ -126,7 +126,7 @@ export class PendingScan extends PendingCommand<ScanCommand> {
 
   #query(now: Millis, scan: ReplicaScan): void {
     const { partition, after, bucket, prefix } = this.command;
-    // A filter may discard most keys, so request the largest page.
+    // The coordinator's bucket or prefix filter may discard most keys, so request a full page.
     const isFiltered = prefix.length > 0 || bucket !== "";
     const limit = isFiltered ? pageKeysMax : Math.min(this.command.limit, pageKeysMax);
     scan.sentAt = now;

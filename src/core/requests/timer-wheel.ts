@@ -23,7 +23,7 @@ export class TimerWheel<T> {
   advance(now: Millis, onTimer: (item: T) => void): void {
     const last = Math.floor(now / slotMs);
     if (last <= this.#lastDrainedSlot) return;
-    // After a long pause, drain each slot only once.
+    // After a long pause, advance at most one full turn of the wheel, which fires every timer.
     const first = Math.max(this.#lastDrainedSlot + 1, last - slotCount + 1);
     for (let slot = first; slot <= last; slot++) {
       const at = slot & (slotCount - 1);

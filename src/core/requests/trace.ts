@@ -27,7 +27,7 @@ export class Trace {
     }
   }
 
-  /** JSON: [{ atMs, node, what }], in order of time. */
+  /** Serializes the trace as a JSON array of entries, sorted by time. */
   text(): string {
     return JSON.stringify([...this.#entries].sort((a, b) => a.atMs - b.atMs));
   }

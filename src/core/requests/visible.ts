@@ -42,7 +42,10 @@ export function toFoundResult(
   };
 }
 
-/** Removes the siblings that expiry hides from clients, and records them as overwritten. */
+/**
+ * Removes expired siblings and, under last-write-wins, all siblings older than an expired one. The
+ * removed siblings are recorded as overwritten.
+ */
 export function withoutHidden(versions: Versions, options: VisibilityOptions): Versions {
   const { vector, dots, operations } = versions;
   const siblings = visibleSiblings(versions.siblings, options);

@@ -23,7 +23,7 @@ export interface PlacementProblem {
   readonly pending: readonly (readonly number[])[];
 }
 
-/** A new move costs slightly more than a planned one, so that ties preserve planned moves. */
+/** A new move costs slightly more than an already planned move, so replanning keeps the latter. */
 const plannedMoveCost = 1 << 16;
 const newMoveCost = plannedMoveCost + 1;
 const infiniteDistance = 0x7fffffff;

@@ -45,9 +45,8 @@ class PrimaryBalancer {
   }
 
   /**
-   * Brings the number of partitions for which the node is primary between its minimum and maximum.
-   * First swaps the primary role directly with other owners, then uses chains of swaps. One pass of
-   * direct swaps is enough, because an owner that has reached its own limit stays at that limit.
+   * Adjusts how many partitions have `node` as their primary until the count is within bounds.
+   * Tries direct swaps with other owners first, then chains of swaps (augmenting paths).
    */
   balance(node: NodeId, direction: Direction): void {
     for (let index = 0; index < this.#ownerLists.length; index++) {

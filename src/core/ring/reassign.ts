@@ -138,8 +138,8 @@ function withMovesTo(target: Owners, state: RingState): RingState {
 }
 
 /**
- * Adds owners until each data centre has as many as the target. Surviving owners stay, even if the
- * plan moves them later.
+ * Adds nodes from `target` to a partition's owners (`row`) until each data centre has its planned
+ * replica count. Never removes an existing owner.
  */
 function addMissingOwners(
   row: readonly NodeId[],

@@ -16,7 +16,7 @@ interface FallbackCandidates {
   /** Members that are neither joining nor leaving the cluster. */
   readonly staying: readonly NodeId[];
   readonly leaving: ReadonlySet<NodeId>;
-  /** Per partition, the first owner that may serve as a fallback; undefined if it is leaving. */
+  /** Each partition's first owner among these candidates, or undefined if that owner is leaving. */
   readonly primaries: readonly (NodeId | undefined)[];
   readonly distinctPrimaries: ReadonlySet<NodeId>;
 }

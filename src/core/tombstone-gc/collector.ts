@@ -23,7 +23,7 @@ export interface GcTuning extends GcRoundTuning {
   readonly surveyMs: Millis;
   /** Maximum expected clock skew. GC keeps an expired value for at least this long. */
   readonly skewMs: Millis;
-  /** Limit on concurrent GC rounds that have started their hint check and anti-entropy work. */
+  /** Limit on concurrent GC rounds, excluding those that still wait for client retries to end. */
   readonly busyMax: number;
   /** Limit on all concurrent GC rounds that this node leads, including rounds that are waiting. */
   readonly attemptsMax: number;
@@ -45,11 +45,11 @@ export const gcDefaults: GcTuning = {
 };
 
 export interface TombstoneGcDeps extends WatermarkSyncDeps {
-  /** Runs two-way exchanges with every live replica of the given partitions. */
+  /** Runs two-way anti-entropy with every live replica of the given partitions. */
   readonly exchanges: {
     exchangeNow(done: (counts: { partitions: number }) => void, partitions: Partition[]): void;
   };
-  /** Reports whether this node has handed a former replica over to the current owners. */
+  /** Reports whether a partition that this node no longer owns was copied to a current owner. */
   readonly formerOwnerCleanup: { isHandedOver(partition: Partition): boolean };
   readonly tuning: GcTuning;
 }
@@ -197,7 +197,8 @@ export class TombstoneGc {
   }
 
   /**
-   * True if this node is the lowest-ID owner, `#isPartitionStable` holds and all members are up.
+   * True if this node is the lowest-ID owner and is up to date, the partition is not moving, and
+   * all members are live.
    */
   #canLeadRound(partition: Partition): boolean {
     const { self, liveness } = this.#deps;
@@ -258,7 +259,7 @@ export class TombstoneGc {
     const { partition, attempt, epoch, expiredBefore } = message;
     const { effects } = this.#deps;
     const isSameEpoch = epoch === this.#deps.ring().state.epoch;
-    // Refuse if `expiredBefore` is in the future, or a leader's fast clock would expire live data.
+    // Refuse an expiry cutoff in the future: a leader with a fast clock would delete live values.
     const canTakePart = isSameEpoch && this.#isPartitionStable(partition) && expiredBefore <= now;
     const header = { kind: "cut", partition, attempt } as const;
     const round = this.#watermarks.roundOf(partition);

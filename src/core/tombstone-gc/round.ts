@@ -37,12 +37,12 @@ export interface GcRoundTuning {
 
 export interface GcRoundDeps extends NodeContext {
   readonly partition: Partition;
-  /** Identifies this attempt in messages. */
+  /** Unique ID of this attempt at a GC round, used to match replies. */
   readonly attempt: number;
   readonly tuning: GcRoundTuning;
   /** Siblings that expired before this time are collected. */
   readonly expiredBefore: Millis;
-  /** Runs a two-way exchange with every other owner, and reports whether all succeeded. */
+  /** Runs two-way anti-entropy with every other owner, and reports whether all runs succeeded. */
   compare(done: (succeeded: boolean) => void): void;
   onEnd(now: Millis, end: GcRoundResult): void;
   /** Called when an owner may have a different GC watermark, so that the two nodes can sync it. */
@@ -85,8 +85,8 @@ export class GcRound {
   }
 
   /**
-   * True from the end of the wait for client retries until the GC round finishes. At most
-   * `GcTuning.busyMax` rounds may be busy at the same time.
+   * True while the GC round is checking for hints, syncing replicas or collecting confirmations.
+   * `GcTuning.busyMax` limits the number of such rounds.
    */
   get isBusy(): boolean {
     return (
@@ -180,7 +180,7 @@ export class GcRound {
     this.#enterStep(now, "await-retries", []);
   }
 
-  /** Starts waiting for all members to deliver their hints and former replicas ("strays"). */
+  /** Starts waiting for all members to deliver hints and data of partitions they no longer own. */
   #startHandoffCheck(now: Millis): void {
     this.#enterStep(now, "strays", dataBearingMembers(this.#ring));
     this.#sendHandoffCheck(now);

@@ -72,8 +72,7 @@ export class WatermarkSync {
     else {
       for (const theirs of message.rounds) {
         this.reconcile(now, from, theirs);
-        // If the peer has a newer GC watermark, the check stays pending until that watermark
-        // arrives.
+        // Keep waiting for a peer that has a newer GC watermark until that watermark is installed.
         const isBehind = theirs.round > this.roundOf(theirs.partition);
         if (!isBehind) this.#pendingChecks.get(theirs.partition)?.owners.delete(from);
       }
@@ -81,8 +80,8 @@ export class WatermarkSync {
   }
 
   /**
-   * False until this node has compared the partition's GC round with the other owners. Without the
-   * check, a node could serve deleted values after a rollback or after regaining a partition.
+   * True once this node has checked with the other owners that its GC watermark is up to date. A
+   * node with an old watermark, for example after a restore, could serve deleted values.
    */
   isCurrent(partition: Partition): boolean {
     if (!this.#isLoaded || this.#installingRounds.has(partition)) return false;
@@ -127,7 +126,7 @@ export class WatermarkSync {
           this.#installingRounds.delete(partition);
         if (kind === "durable") this.#advanceRound(partition, watermark.round);
         this.#pendingChecks.delete(partition);
-        // Restart the rebuild: installing the watermark may have discarded keys it already fetched.
+        // Restart the rebuild: installing the watermark may have deleted keys fetched so far.
         const isHeld = this.#deps.ring().heldPartitions().includes(partition);
         if (hasMissed && isHeld) this.#deps.replicaState.markLost(at, partition);
       });
@@ -140,7 +139,7 @@ export class WatermarkSync {
     for (const { partition, round, promised } of states) {
       this.#advanceRound(partition, round);
       const isMissedAtStartup = !this.#isLoaded && promised < round;
-      // The node may have crashed after saving the watermark but before recording the rebuild.
+      // Rebuild after a missed GC round, in case a crash kept the rebuild from being recorded.
       if (isMissedAtStartup && !this.#partitionsWithMissedRound.has(partition))
         this.#onMissedRound(now, partition, round);
       if (this.#partitionsWithMissedRound.has(partition))
@@ -153,7 +152,7 @@ export class WatermarkSync {
     const ring = this.#deps.ring();
     this.#updatePendingChecks(now, ring);
     if (!this.#isLoaded) return;
-    // Resend the round numbers until the owners report theirs, in case a message was lost.
+    // Resend this node's GC round numbers while any owner's report is missing: it may be lost.
     const isRetryDue = this.#pendingChecks.size > 0 && now >= this.#reannounceAt;
     if (this.#announcedRing !== ring || isRetryDue) {
       this.#notifiedPeers.clear();

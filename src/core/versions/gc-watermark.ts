@@ -109,9 +109,10 @@ function withoutOperation({ dot, time, expiresAt, value }: Sibling): Sibling {
 }
 
 /**
- * Filters versions from a peer that is behind on tombstone GC. A sibling below the watermark that
- * the local store does not know was already deleted, so it is dropped. It is not recorded as
- * overwritten: if the local store merely lost it, that record would delete it on other replicas.
+ * Filters versions from a peer that is behind on tombstone GC. Drops each sibling that is below the
+ * watermark and unknown locally, because it was deleted and its tombstone was collected. Dropped
+ * siblings are not recorded as overwritten, so that local data loss cannot spread to other
+ * replicas.
  */
 export function dropStaleSiblings(
   incoming: Versions,

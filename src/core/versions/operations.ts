@@ -29,7 +29,7 @@ export function containsOperation(operations: Operations, operation: Operation):
   return false;
 }
 
-/** Whether `operations` contains every retried ID of `others`, also flagged. Both are sorted. */
+/** Whether every ID marked `retried` in `others` is also marked `retried` in `operations`. */
 export function containsAllRetriedOperations(operations: Operations, others: Operations): boolean {
   let i = 0;
   return others.every((other) => {

@@ -268,9 +268,8 @@ function normalize(
 }
 
 /**
- * Merges two replicas' lists of overwritten operation IDs. An ID also gets the `retried` flag if a
- * sibling with that ID has it. This happens before old IDs are evicted, because retried IDs are
- * kept longer.
+ * Merges two replicas' lists of overwritten operation IDs. First copies the `retried` flag from any
+ * sibling with the same ID, because the flag delays that ID's eviction.
  */
 function mergeOperations(a: Versions, b: Versions): Operations {
   const retried: Operation[] = [];
@@ -297,7 +296,7 @@ function markRetried(versions: Versions, operation: Operation): Versions {
   return { vector, dots, operations, siblings: siblings.with(index, { ...sibling, operation }) };
 }
 
-/** Whether the context lacks this operation ID or may lack its `retried` flag. */
+/** Whether the operation must be added to the context: its ID is new, or it is marked `retried`. */
 function addsOperationInfo(
   context: CausalContext,
   operation: Operation | undefined,
@@ -362,7 +361,7 @@ function vectorCovers(vector: Vector, dot: Dot): boolean {
 
 /** Merges the metadata of two siblings that have the same dot. */
 function mergeSameDot(kept: Sibling[], match: Sibling, other: Sibling): void {
-  // If GC removed the operation ID on either side, drop it so that the replicas converge.
+  // If GC removed the operation ID from one copy, prefer that copy, so that the replicas converge.
   const preferOther =
     match.operation !== undefined &&
     (other.operation === undefined || (other.operation.retried && !match.operation.retried));

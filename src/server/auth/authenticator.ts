@@ -147,7 +147,7 @@ export class Authenticator implements OutboundAuth {
       if (result.kind === "proved") return { ...result, credential: result.secret, name };
       const refusal = this.#refuse(request, "PEER_AUTH_FAILED", result.reason);
       // `isStale` means that the peer knows the secret, but its timestamp or nonce was rejected.
-      // Refuse without delay, so that the peer can retry with the time given in the refusal.
+      // Skip the backoff, so that the peer can correct for clock skew and retry immediately.
       return result.isStale ? { ...refusal, delayMs: 0 } : refusal;
     }
     if (hasCa && identity === undefined) {
