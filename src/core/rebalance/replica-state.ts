@@ -110,8 +110,8 @@ export class ReplicaState implements ReplicaStateView {
     if (this.#completeFlags === undefined)
       return Math.max(1, this.#deps.ring().heldPartitions().length);
     // Report at least 1 while a ring change is unprocessed, because the change may add rebuilds.
-    const isAligned = this.#lastRingState === this.#deps.ring().state;
-    return isAligned ? this.#rebuilds.size : Math.max(1, this.#rebuilds.size);
+    const isRingProcessed = this.#lastRingState === this.#deps.ring().state;
+    return isRingProcessed ? this.#rebuilds.size : Math.max(1, this.#rebuilds.size);
   }
 
   /** Yields each incomplete replica and the peers left to sync with, local data centre first. */

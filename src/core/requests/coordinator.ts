@@ -41,8 +41,8 @@ export class Coordinator {
   readonly #deps: RequestDeps;
   readonly #pendingRequests = new NumberTable<PendingRequest>();
   /** Snapshot of the pending request IDs, oldest first. `#oldestAnswered` scans it. */
-  #shedQueue: readonly RequestId[] = [];
-  #shedCursor = 0;
+  #pendingIdSnapshot: readonly RequestId[] = [];
+  #snapshotCursor = 0;
   /** Holds IDs, not requests, so that a finished request can be freed before its timer fires. */
   readonly #timers = new TimerWheel<RequestId>();
   readonly #startTimes = new Float64Array(startTimeHistorySize);
@@ -223,13 +223,15 @@ export class Coordinator {
    */
   #oldestAnswered(): PendingRequest | undefined {
     for (let isRefreshed = false; ; isRefreshed = true) {
-      while (this.#shedCursor < this.#shedQueue.length) {
-        const pending = this.#pendingRequests.get(this.#shedQueue[this.#shedCursor++] ?? 0);
+      while (this.#snapshotCursor < this.#pendingIdSnapshot.length) {
+        const pending = this.#pendingRequests.get(
+          this.#pendingIdSnapshot[this.#snapshotCursor++] ?? 0,
+        );
         if (pending?.isAnswered) return pending;
       }
       if (isRefreshed) return undefined;
-      this.#shedQueue = this.#pendingRequests.keys();
-      this.#shedCursor = 0;
+      this.#pendingIdSnapshot = this.#pendingRequests.keys();
+      this.#snapshotCursor = 0;
     }
   }
 
