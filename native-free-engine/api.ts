@@ -203,7 +203,7 @@ export interface EngineStats {
   readonly diskFull: boolean;
   /** The WAL, flush or compaction failure that stopped writes, if any. */
   readonly backgroundError: Error | undefined;
-  /** What the open recovered from the WAL. `droppedBytes` is the size of a discarded torn tail. */
+  /** WAL recovery totals. `droppedBytes` counts incomplete data discarded from the WAL's end. */
   readonly recovery: {
     readonly records: number;
     readonly entries: number;

@@ -17,7 +17,7 @@ import { EngineError } from "./errors.ts";
 import { ManifestWriter, switchCurrent } from "./manifest/manifest.ts";
 import type { Version } from "./manifest/version.ts";
 
-/** Bytes of a WAL copy to write before yielding to the event loop. */
+/** Copying a WAL yields to the event loop after this many bytes. */
 const copyChunkBytes = 1 << 20;
 
 /** Writes a checkpoint of the database into `directory`, which must be empty or not exist. */

@@ -103,7 +103,7 @@ export function createComponents(
     ...writePath,
   };
   if (!settings.readOnly) {
-    // Flush a large recovered WAL in the background, so that later opens need not replay it.
+    // Flush the recovered memtable if it is over 25% full, so later opens need not replay its WAL.
     if (4 * tree.activeSegment.memtable.end > settings.memtableBytes)
       components.segments.sealActive(0);
     components.scheduler.scheduleCompaction();
@@ -250,8 +250,8 @@ async function shutDown(
     await scheduler.stop();
     tableCache.deletesObsoleteFiles = false;
     await tableCache.waitForRemovals();
-    // Release the tables instead of closing them, so that each table closes after its last read.
-    // Otherwise a running read could reopen a closed table and leak its file descriptor.
+    // Drop the reference to the tables, so that each table closes after its last read. If they were
+    // closed here, a running read could reopen a table and leak its file descriptor.
     tree.tableSet.release();
     // Wait for running WAL syncs, which would otherwise keep files open after close() resolves.
     await commit.waitUntilIdle();

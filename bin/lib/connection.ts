@@ -11,8 +11,9 @@ import type { Output } from "./output.ts";
 import { parseTimeout } from "./units.ts";
 
 /**
- * Runs `use` with a connected client, then closes it. "any" routing needs only one connection and
- * suits single requests. "aware" routing sends requests directly to owners and suits bulk work.
+ * Connects a client, runs `use` and closes the client. With `routing: "any"`, one connection
+ * carries all requests. With "aware", requests go directly to each key's replicas, which suits bulk
+ * work.
  */
 export async function withClient<T>(
   invocation: Invocation,
@@ -158,7 +159,7 @@ function areAllLoopback(endpoints: string): boolean {
 
 async function readToken(path: string): Promise<string> {
   const text = (await readSecret(path, decodeSettings)).trim();
-  // Strip # comments only if the file has several words, because a token may itself begin with #.
+  // A file with a single word is the token, even if it starts with #. Otherwise strip # comments.
   const token = /\s/.test(text) ? secretLines(text).join("\n") : text;
   if (/^[\x21-\x7e]{1,512}$/.test(token) && !token.startsWith("{")) return token;
   throw new CommandError("FILE", `${path} must contain exactly one token`, {

@@ -209,7 +209,8 @@ function parseJsonFields(line: string): LineFields | BucketSettingsLine | Invali
     ["valueBase64", valueBase64],
   ] as const) {
     if (field !== undefined && typeof field !== "string") {
-      // Quote the source text, because JSON.stringify could overflow the stack on deep nesting.
+      // Report the field's raw JSON. JSON.stringify could overflow the stack on a deeply nested
+      // value.
       const found = rawJsonMember(line, name) ?? "";
       return { problem: `"${name}" must be a string, got ${quote(found)}` };
     }

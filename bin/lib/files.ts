@@ -118,8 +118,8 @@ export async function writeSecret(path: string, content: string): Promise<void> 
   const tempPath = `${path}.${process.pid}.new`;
   await writeNewFile(tempPath, content, 0o600);
   try {
-    // If the old file was group-readable, keep it so. Otherwise a node that runs as another user
-    // could fail to reload the file, and would keep accepting revoked tokens.
+    // Preserve the group and its read permission. Otherwise a node that runs as another user could
+    // fail to reload a token file, and would keep accepting revoked tokens.
     const old = statSync(path, { throwIfNoEntry: false });
     if (old !== undefined && (old.mode & 0o040) !== 0) {
       await chown(tempPath, -1, old.gid);

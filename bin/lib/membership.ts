@@ -19,7 +19,7 @@ export interface MembershipChangeReply {
   readonly staged: number;
 }
 
-/** Runs `leave`, `remove` or `weight` (`kind`) on the node given on the command line. */
+/** Changes the node given on the command line. `kind` is "leave", "remove" or "weight". */
 export function runNodeChange(invocation: Invocation, kind: string, extra = {}): Promise<number> {
   const { options, args } = invocation;
   const [node] = args;

@@ -1,4 +1,4 @@
-/** Draws the ring as a circle of characters, each the symbol of a partition's first live owner. */
+/** Draws the ring as a circle. Each character identifies the first live owner of a partition. */
 
 import type { RingState } from "../../src/index.ts";
 
@@ -9,7 +9,7 @@ const symbols = "123456789abcdefghijklmnopqrstuvwxyz";
 const angleStepCount = 720;
 
 export interface RingDiagramOptions {
-  /** Tells the diagram which nodes to skip. A partition with no live owner is drawn as a dot. */
+  /** Whether a node is down. A partition whose owners are all down is drawn as a dot. */
   readonly isDown?: (node: number) => boolean;
   readonly colorize?: (memberIndex: number, mark: string) => string;
 }

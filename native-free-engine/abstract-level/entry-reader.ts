@@ -46,8 +46,8 @@ export class EntryReader {
   #ended = false;
 
   /**
-   * If `open` throws, later reads reject with that error. The constructor must not throw, because
-   * abstract-level would then be unable to close its key or value iterator.
+   * If `open` throws, later reads reject with that error. Throwing from the constructor would leave
+   * abstract-level with a partly constructed iterator that it cannot close.
    */
   constructor(range: Range, options: EntryReaderOptions, open: () => Scan) {
     try {

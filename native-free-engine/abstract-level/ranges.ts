@@ -23,7 +23,7 @@ export async function hasMany(
   keys: readonly BytesInput[],
   callerSnapshot: Snapshot | undefined,
 ): Promise<boolean[]> {
-  // Up to `keysPerChunk` lookups start in one tick and see one state, so they need no snapshot.
+  // A single chunk needs no snapshot: its lookups all start before any other write can run.
   const needsSnapshot = callerSnapshot === undefined && keys.length > keysPerChunk;
   const snapshot = needsSnapshot ? engine.snapshot() : callerSnapshot;
   try {

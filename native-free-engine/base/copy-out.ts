@@ -1,7 +1,8 @@
 /**
  * Copies keys and values before they are returned to the application. Copies are 8-byte aligned.
  * Small copies share 64 KiB buffers (slabs): copying 100 bytes takes about 90 ns with a slab and
- * 250 ns without. Slabs are untransferable, because a transfer would empty every value in the slab.
+ * 250 ns without. Slabs are marked untransferable, because transferring one value's buffer with
+ * postMessage() would detach every value in the slab.
  */
 import { markAsUntransferable } from "node:worker_threads";
 
@@ -29,7 +30,7 @@ export function copyForCaller(bytes: Uint8Array): Uint8Array {
 export function allocateResultBytes(length: number): Uint8Array {
   if (length >= dedicatedBufferBytesMin)
     return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
-  // If the application transferred the shared buffer, its length is 0 and it is replaced here.
+  // Replace the shared buffer if it is full or detached. A detached buffer has length 0.
   if (slabUsedBytes + length >= slabView.length) newSlab();
   const offset = slabUsedBytes;
   slabUsedBytes += (length + 7) & ~7;

@@ -1,7 +1,7 @@
 /**
- * A shared scratch buffer for lookup keys. Copying a key costs about 10 ns and keeps the read path
- * monomorphic: a call site that sees both Buffer and Uint8Array is 1.7 times slower. The next
- * lookup overwrites the buffer, so its contents are invalid after an await.
+ * A shared scratch buffer for lookup keys. Each key is copied here (about 10 ns), so that the read
+ * path sees only Uint8Array. V8 runs code that sees both Buffer and Uint8Array 1.7 times slower.
+ * The next lookup overwrites the buffer, so its contents are invalid after an await.
  */
 import { types } from "node:util";
 import { EngineError } from "../errors.ts";

@@ -6,8 +6,8 @@ export const present = 1;
 export const needsDisk = 2;
 
 /**
- * Output parameter of a lookup, reused to avoid allocation. The value is `bytes[at, +length]`. Copy
- * it before the next lookup, which may overwrite the buffer.
+ * Output parameter of a lookup, reused to avoid allocation. The value is the `length` bytes
+ * starting at `bytes[at]`. Copy the value before the next lookup, which may overwrite the buffer.
  */
 export interface LookupResult {
   bytes: Uint8Array;

@@ -20,7 +20,7 @@ import { type CompactionJob, type JobResult, type KeyRange, toJobOutputs } from 
 
 const entriesPerYield = 1000;
 const emptyValue = new Uint8Array(0);
-/** An output table may exceed (input bytes / number of output tables) by this fraction. */
+/** Margin added to the target size of output tables, to avoid a tiny extra table at the end. */
 const tableSizeTolerance = 1 / 16;
 
 /** Runs a compaction, yielding between steps. The caller must sync the directory afterwards. */
@@ -67,7 +67,7 @@ function* mergeAll(
     const storedKind = columns.kind[entryIndex]!;
     const kind = storedKind & kindMask;
     const sequence = columns.sequence[entryIndex]!;
-    // Deeper levels only affect whether tombstones and expired values can be dropped.
+    // Check deeper levels only for tombstones and expiring values; other entries do not need it.
     const mayExistDeeper = kind !== kindValue && deeper.mayContain(key, length);
     const action = retention.decide(kind, sequence, columns.expiry[entryIndex]!, mayExistDeeper);
     if (action !== "drop") {
@@ -83,8 +83,8 @@ function* mergeAll(
         const { bytes } = columns;
         writer.add(key, 0, length, bytes, valueAt, valueLength, storedKind, outSequence, expiry);
       }
-      // The writer references values in the input buffers until it writes their block. After each
-      // written block, the consumed input buffers can therefore be reused.
+      // The writer points into the input buffers until it finishes an output block. Recycle
+      // consumed input buffers only after a block has been written.
       if (outputs.blockCount !== blocks) {
         blocks = outputs.blockCount;
         buffers.recycleRetired();

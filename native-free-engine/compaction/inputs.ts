@@ -48,9 +48,9 @@ export class CompactionInputs {
   }
 
   /**
-   * Whether compressed values can be copied to the output without decompression. Not allowed while
-   * snapshots exist: all retained versions of a key go into one block, which could then exceed the
-   * 64 KiB limit on its decompressed size.
+   * Whether compressed values can be copied to the output without decompression. False while
+   * snapshots exist, because snapshots retain several versions of a key. Those versions share one
+   * block, which could exceed the 64 KiB limit on a block's decompressed size.
    */
   #canCopyCompressedValues(): boolean {
     const { format, snapshots } = this.#job;
@@ -144,10 +144,10 @@ export interface MergeSource {
 const exhaustedSortKey = Number.POSITIVE_INFINITY;
 
 /**
- * K-way merge with a loser tree (Knuth, volume 3, 5.4.1), in which source s is leaf k + s. Returns
- * entries in key order, with the newest version of a key first. The merge compares six bytes of
- * each key as a number, and compares full keys only on a tie. Each step repeats only the
- * comparisons on the winner's path to the root: 4 comparisons for 16 sources.
+ * Merges k sources with a loser tree (Knuth, volume 3, 5.4.1). Returns entries in key order, with
+ * the newest version of a key first. Nodes 1 to k - 1 are inner nodes, and source i is node k + i.
+ * For speed, the merge compares the six bytes after the keys' common prefix as one number, and
+ * compares full keys only on a tie.
  */
 export class LoserTreeMerge {
   /** The decoded block that holds the current entry. `entryIndex` is the position in the block. */
@@ -160,7 +160,7 @@ export class LoserTreeMerge {
   readonly #entryIndexes: Int32Array;
   /** Per inner tree node (the root is 1): the source that lost the comparison at that node. */
   readonly #losers: Int32Array;
-  /** Key bytes known to be equal when `#keyHeads` values tie: the common prefix plus six. */
+  /** Number of leading bytes that a full key comparison skips, because they are known to match. */
   readonly #equalPrefixBytes: number;
   #winningSource = 0;
 

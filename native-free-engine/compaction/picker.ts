@@ -36,7 +36,7 @@ export type CompactionPlan =
       /** The sorted runs to merge, newest first. */
       readonly runs: readonly SortedTables[];
       readonly removed: readonly RemovedTable[];
-      /** Key ranges of the tables below the output level, where tombstones must be kept. */
+      /** Key ranges of the tables below the output level. Tombstones in these ranges are kept. */
       readonly deeper: readonly KeyRange[];
     }
   | {
@@ -68,7 +68,7 @@ export interface ManualCompactionState {
   readonly hasShadowedVersions?: (table: TableInfo) => boolean;
 }
 
-/** Whether to rewrite a table instead of moving it, because a rewrite may drop entries. */
+/** Whether to rewrite `table` to drop obsolete entries, instead of moving it to level `to`. */
 type RewritePredicate = (version: Version, to: number, table: TableInfo) => boolean;
 
 /** Plans a compaction of the highest-scoring level, if its score is 1 or more. Updates `state`. */
@@ -181,7 +181,8 @@ export function writePressure(
 
 /**
  * Plans a compaction of `first` (default: the oldest table) and all level 0 tables that overlap it
- * transitively. `level0` is ordered newest first and may omit only the newest tables.
+ * transitively. `level0` lists the candidates, newest first. It must include every table older than
+ * a candidate, or newer data could move below older data.
  */
 function pickLevel0(
   version: Version,
@@ -193,7 +194,7 @@ function pickLevel0(
   return planIntoNextLevel(version, 0, runs, shouldRewrite);
 }
 
-/** Picks the table that overlaps the next level least for its size. Breaks ties round-robin. */
+/** Picks the table with the lowest ratio of next-level overlap to size. Ties go round-robin. */
 function pickMinOverlap(version: Version, level: number, state: PickState): CompactionPlan {
   const tables = version.levels[level]!;
   const overlapBytes = nextLevelOverlapBytes(tables, version.levels[level + 1]!);
@@ -261,7 +262,8 @@ function wouldDropTombstones(version: Version, to: number, table: TableInfo): bo
 function transitiveOverlaps(level0: readonly TableInfo[], first: TableInfo): readonly TableInfo[] {
   let group: readonly TableInfo[] = [first];
   for (;;) {
-    // The group's key ranges have no gaps, so testing against their union is exact.
+    // The group covers one contiguous key range, so a table that overlaps the range joins the
+    // group.
     const groupRange = boundingRange(group);
     const wider = level0.filter((table) => overlaps(table, groupRange));
     if (wider.length === group.length) return wider;

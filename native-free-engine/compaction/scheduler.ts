@@ -44,7 +44,7 @@ import { runSubcompactions, splitCompaction } from "./subcompactions.ts";
 import type { Workers } from "./workers.ts";
 
 const diskFullRetryMs = 500;
-/** Job throughput is a moving average. These are its initial value and the weight of a sample. */
+/** Initial value and sample weight for the moving average of flush and compaction throughput. */
 const initialBytesPerMs = 100_000;
 const throughputSampleWeight = 0.3;
 /** Attempts per flush or compaction. Retrying is safe because a failed job keeps its inputs. */
@@ -99,8 +99,8 @@ export class JobScheduler {
   #diskFullFailure: { readonly error: unknown } | undefined;
   readonly #resourceShortageRetries: Record<Job["kind"], ShortageRetries>;
   /**
-   * Flushes or compactions pause when they run out of file descriptors or threads. This map holds
-   * the errors. A later write restarts the job, because a retry timer would keep the process alive.
+   * The error that paused flushes or compactions when file descriptors or threads ran out. A later
+   * write restarts the job. There is no retry timer, because a timer would keep the process alive.
    */
   readonly #pauseErrorByJobKind = new Map<Job["kind"], unknown>();
   #pausedAt = 0;
@@ -394,7 +394,7 @@ export class JobScheduler {
         return result;
       } catch (error) {
         if (!isResourceShortage(error)) throw wrapSystemError(error, job.kind);
-        // A failed job removes its outputs, so it can run again with the same file numbers.
+        // Free file descriptors, then retry. The failed job has already removed its output files.
         this.#deps.descriptorCache.shrink();
         if (this.#stopping || !(await retries.wait())) throw wrapSystemError(error, job.kind);
       }
@@ -473,7 +473,7 @@ function updatedThroughputAverage(rate: number, bytes: number, ms: number): numb
 /** The database is idle if less than this fraction of a memtable is written within `idleMs`. */
 const idleWriteFraction = 1 / 64;
 
-/** Detects periods with few writes, when optional and parallel compactions may run. */
+/** Detects periods with few writes, which the scheduler uses for extra compaction work. */
 class IdleDetector {
   readonly #deps: JobSchedulerDeps;
   /** Time and sequence number at the start of the current low-write period. */
@@ -485,10 +485,9 @@ class IdleDetector {
   }
 
   /**
-   * True after `idleMs` with few writes and no pending flush. The write rate must be checked too,
-   * because flushes can be 0.5 s apart under full load. Mistaking those gaps for idle time made a
-   * million puts (128 in flight) 30% slower, and raised the write amplification of sequential puts
-   * from 3.2 to 4.8.
+   * True after `idleMs` with few writes and no pending flush. An empty flush queue is not enough,
+   * because flushes can be 0.5 s apart under full load. Treating those gaps as idle time made puts
+   * 30% slower, and raised the write amplification of sequential puts from 3.2 to 4.8.
    */
   get isIdle(): boolean {
     const { tree, settings, clock } = this.#deps;
@@ -507,15 +506,14 @@ const lowSpaceSubcompactionsMax = 256;
 
 export interface CompactionDiskBudget {
   readonly subcompactionBytesMax: number;
-  /** Throws DISK_FULL if the output of one of `count` equal subcompactions may not fit on disk. */
+  /** Throws DISK_FULL if the next subcompaction (1/`count` of the input) may not fit on disk. */
   readonly checkFreeSpace: (count: number) => Promise<void>;
 }
 
 /**
  * Limits compaction on a nearly full disk. A compaction deletes its inputs only after writing all
- * outputs, and the outputs may be as large as the inputs. If that much space is not free, the
- * compaction runs as small subcompactions and is cancelled when the next one may not fit.
- * Compaction never uses the disk space that is reserved for deletes.
+ * outputs, so it may need as much free space as its input size. With less space, the compaction
+ * runs as small subcompactions, and is cancelled if the next subcompaction may not fit.
  */
 class CompactionSpaceLimiter {
   readonly #diskSpace: DiskSpaceMonitor;
@@ -530,8 +528,8 @@ class CompactionSpaceLimiter {
   }
 
   /**
-   * Throws DISK_FULL if there is too little space to compact `bytes` of tables. A manual compaction
-   * is attempted even if the last attempt failed and the tables have not changed since.
+   * Returns the disk budget for compacting `bytes` of tables, or throws DISK_FULL. On a nearly full
+   * disk, automatic compaction gets one attempt per `version`. Manual compaction can always retry.
    */
   async admit(bytes: number, version: Version, isManual: boolean): Promise<CompactionDiskBudget> {
     const freeBytes = await this.#diskSpace.compactionBytesAvailable(isManual);

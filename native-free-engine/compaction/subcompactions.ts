@@ -36,7 +36,7 @@ export interface SubcompactionHooks {
   /** Checked before each subcompaction. Returning false cancels the compaction. */
   readonly shouldContinue: () => boolean;
   readonly mayRunInParallel: () => boolean;
-  /** Resolves when `mayRunInParallel` should be checked again. Never rejects. */
+  /** Sleeps between checks of `mayRunInParallel`. Never rejects. */
   readonly pause: () => Promise<void>;
   /** Deletes a subcompaction's output files after a failure or cancellation. */
   readonly discard: (result: JobResult) => void;

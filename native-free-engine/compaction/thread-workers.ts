@@ -162,7 +162,7 @@ async function startPool(onEnd: () => void): Promise<Pool> {
       // Disable Piscina's blocking wait, so that the thread can receive a flush mid-compaction.
       atomics: "disabled",
     });
-    // The running task reports thread errors. This listener keeps them from crashing the process.
+    // Prevent an unhandled "error" event. The running task rejects with the thread's error anyway.
     threads.on("error", () => {});
     threads.once("workerDestroy", () => {
       onEnd();

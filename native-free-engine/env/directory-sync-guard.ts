@@ -38,7 +38,7 @@ export function withDirectorySyncGuard(disk: Disk): Disk {
     },
     makeDirectorySync(directory) {
       disk.makeDirectorySync(directory);
-      // Forget the failed sync if the directory is empty, because no file can be lost.
+      // Clear an earlier sync failure if the directory is empty: it has no entries left to lose.
       if (failures.has(directory) && disk.listSync(directory).length === 0) {
         failures.delete(directory);
       }

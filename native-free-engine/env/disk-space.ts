@@ -35,7 +35,9 @@ export class DiskSpaceMonitor {
     this.#deps = deps;
   }
 
-  /** Throws DISK_FULL if space is too low. A "reserved" write may use half of the reserve. */
+  /**
+   * Throws DISK_FULL if free space is below the reserve (half the reserve if `kind` is "reserved").
+   */
   checkWriteAllowed(kind: "normal" | "reserved"): void {
     const error = this.#diskFullError;
     if (error === undefined) return;

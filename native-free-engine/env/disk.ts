@@ -17,10 +17,10 @@
 export type OpenMode = "read" | "create" | "reuse";
 
 export interface DiskFile {
-  /** Reads from offset `position` into `target[at, +length]`. Reads fewer bytes only at EOF. */
+  /** Reads `length` bytes (fewer at EOF) from file offset `position` into `target` at `at`. */
   readSync(target: Uint8Array, at: number, length: number, position: number): number;
   read(target: Uint8Array, at: number, length: number, position: number): Promise<number>;
-  /** Writes `source[at, +length]` at file offset `position`. May write fewer bytes. */
+  /** Writes up to `length` bytes, starting at `source[at]`, to file offset `position`. */
   writeSync(source: Uint8Array, at: number, length: number, position: number): number;
   write(source: Uint8Array, at: number, length: number, position: number): Promise<number>;
   /** Calls fdatasync, which persists the file's content and size. */
@@ -28,7 +28,7 @@ export interface DiskFile {
   sync(): Promise<void>;
   /** Returns the file size. */
   bytesSync(): number;
-  /** Idempotent. Never throws. */
+  /** Closes the file. Idempotent, and never throws. */
   closeSync(): void;
 }
 

@@ -34,7 +34,7 @@ export class EventLoopBudget {
     return this.#turnStartedAt;
   }
 
-  /** Counts `units` of work (1 per get). Returns true after 1 ms of work in one event-loop turn. */
+  /** Records work, where one get() is 1 unit. Returns true after 1 ms in one event-loop turn. */
   shouldYield(units: number): boolean {
     if (!this.#hasWorkedThisTurn) this.#startTurn();
     this.#unitsSinceClockCheck += units;
@@ -77,7 +77,7 @@ export class EventLoopBudget {
       if (resumed > 0 && this.shouldYield(0)) break;
       resume();
       resumed += 1;
-      // Wait three microtasks, so that the resumed caller runs before the next time check.
+      // Let the resumed caller run before checking the time budget again. Allow three microtasks.
       await undefined;
       await undefined;
       await undefined;

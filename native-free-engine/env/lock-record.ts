@@ -18,8 +18,8 @@ export interface LockRecord {
   /** A random ID, generated each time the lock is acquired. */
   readonly nonce: string;
   /**
-   * Where the holder's OS-level lock excludes other processes. Linux locks with an abstract socket,
-   * so this is the ID of the holder's network namespace. Elsewhere, it is the platform name.
+   * Scope of the holder's OS-level lock. On Linux, the lock is an abstract socket and the scope is
+   * the network namespace ID. On other systems, the scope is the platform name.
    */
   readonly kernelLock: string;
   /** File name of the Unix socket on which the holder listens to show that it is alive. */
@@ -27,14 +27,13 @@ export interface LockRecord {
   /** True if the directory may be on a network file system. */
   readonly isRemote: boolean;
   /**
-   * Legacy form of `kernelLock`, used by release 0.1.0. Later releases leave it empty, because
-   * 0.1.0 takes over the lock if this value matches its own network namespace. That takeover is
-   * unsafe between different Node versions, because their kernel locks do not exclude each other.
+   * The network namespace ID, written only by release 0.1.0. Must stay empty: 0.1.0 treats a LOCK
+   * file from its own namespace as stale, even if the holder is running on another Node version.
    */
   readonly namespace: string;
   /**
-   * Legacy form of `livenessSocket`, used by release 0.1.0. Later releases leave it empty, because
-   * 0.1.0 truncates long socket paths. It could probe the wrong file and take a live holder's lock.
+   * The holder's socket name, written only by release 0.1.0. Must stay empty: 0.1.0 truncates long
+   * socket paths, so it could probe the wrong file and conclude that a live holder is dead.
    */
   readonly socket: string;
 }
@@ -77,13 +76,14 @@ export function holderLiveness(
   const hasBootIds = holder.bootId !== "" && self.bootId !== "";
   const isSameBoot = hasBootIds && holder.bootId === self.bootId;
   const isSameHost = isSameBoot || holder.hostname === self.hostname;
-  // On a network file system, the holder may be on another host, where it cannot be checked. Only
-  // one host can mount a local file system, so the checks below apply even if the hostname differs.
+  // A holder on another host cannot be checked. This applies only to network file systems, because
+  // two hosts cannot mount a local file system at the same time.
   if (!isSameHost && (holder.isRemote || self.isRemote)) return "unknown";
   if (hasBootIds && !isSameBoot) return "dead";
 
-  // Check the socket and the kernel lock before the PID. A live process may not hold this lock: the
-  // holder may have been a worker thread that was terminated, or the directory may be a copy.
+  // The lock is stale if the holder's socket refuses connections, or if we now hold the same kernel
+  // lock. The PID may still be alive, for example if the holder was a terminated worker thread or
+  // the directory is a copy.
   if (holder.livenessSocket !== "" && evidence.socket === "refused") return "dead";
   if (holder.kernelLock !== "" && holder.kernelLock === self.kernelLock) return "dead";
 

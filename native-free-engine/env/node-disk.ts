@@ -163,7 +163,7 @@ class NodeFile implements DiskFile {
   ): Promise<T> {
     const descriptor = this.#requireDescriptor(call);
     return new Promise((resolve, reject) => {
-      // `start` throws on invalid arguments, so count the call only after it returns.
+      // Increment `#pendingCalls` last: if `start` throws, the callback never runs to decrement it.
       start(descriptor, (error, value) => {
         this.#pendingCalls -= 1;
         if (this.#closing && this.#pendingCalls === 0) this.#closeDescriptor();

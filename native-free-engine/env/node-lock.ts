@@ -104,7 +104,7 @@ class DirectoryLock implements DiskLock {
   readonly #cleanups: (() => unknown)[] = [];
   #socketDirectory: string;
   #ownRecord: LockRecord;
-  /** True if this process also bound the socket name that release 0.1.0 locks on Node 22. */
+  /** True if this process also bound the abstract socket name without zero padding. */
   #hasUnpaddedAbstractSocket = false;
   #releasePromise: Promise<void> | undefined;
 
@@ -139,8 +139,8 @@ class DirectoryLock implements DiskLock {
     if (contenders.some((name) => name < this.#ownRecord.livenessSocket))
       throw await this.#lockedError();
     await this.#waitForContendersToGiveUp(contenders);
-    // Check that our socket file still exists. Between bind() and listen(), a socket refuses
-    // connections, so the previous lock holder may have deleted ours as left over from a crash.
+    // Check that our socket file still exists. A socket refuses connections between bind() and
+    // listen(), so another process may have mistaken ours for a stale socket and deleted it.
     if ((await this.#probeSocket(this.#ownRecord.livenessSocket)) === "missing")
       throw await this.#lockedError();
 
@@ -184,8 +184,9 @@ class DirectoryLock implements DiskLock {
 
   /**
    * Takes the kernel lock on Linux by binding an abstract socket named after the directory. Node 20
-   * pads the name with zeros and Node 22 does not (nodejs/node#50889), so every version binds the
-   * padded name. Node 22 and later also bind the unpadded name, to lock out release 0.1.0.
+   * pads socket names with zeros and Node 22 does not (nodejs/node#50889). Padding explicitly gives
+   * both versions the same name. On Node 22 and later, the unpadded name is bound too, because
+   * Everwrite 0.1.0 uses that name as its lock.
    */
   async #bindAbstractSockets(): Promise<void> {
     const name = `\0everwrite:${this.#directoryId}`;
@@ -394,8 +395,8 @@ class DirectoryLock implements DiskLock {
   }
 
   /**
-   * Deletes LOCK if its content still equals the `stale` argument. Renames the file and rereads it
-   * first. If another process has just written a new record, the file is restored.
+   * Deletes LOCK if its content equals `stale`. Another process may replace LOCK at any time, so
+   * the file is first renamed and checked again. If the content has changed, LOCK is restored.
    */
   #removeStaleRecord(stale: string): void {
     if (readLockFile(this.#lockPath) !== stale) return;
@@ -484,7 +485,7 @@ function isOnLocalFileSystem(realPath: string): boolean {
   if (process.platform === "win32") return !realPath.startsWith("\\\\");
   const { type } = fs.statfsSync(realPath, { bigint: true });
   if (process.platform === "linux") return localFileSystems.includes(Number(type & 0xffffffffn));
-  // Other platforms have no fixed type numbers. Assume a local file system if it matches "/".
+  // Other platforms have no fixed type IDs. Assume that only the root file system's type is local.
   return type === fs.statfsSync("/", { bigint: true }).type;
 }
 
@@ -546,14 +547,13 @@ function processStat(pid: number): { isZombie: boolean; startTime: string } {
 }
 
 /**
- * Checks from the host whether a lock holder inside a container is alive. This is needed if the
- * holder has no liveness socket, as with release 0.1.0 and a long path. Searches /proc for
- * processes with container PID `innerPid`. The holder is alive if the directory's abstract socket
- * is bound in the network namespace of such a process.
+ * Checks from the host whether a lock holder in a container is alive. Used when the holder has no
+ * liveness socket. Searches /proc for processes whose PID inside their container is `innerPid`. The
+ * holder is alive if one of their network namespaces has the directory's abstract socket.
  */
 function containerLiveness(innerPid: number, directoryId: string): Liveness {
   const ownSockets = abstractSockets("self", directoryId);
-  // Give up if PID 1 is not visible: /proc then hides other users' processes (hidepid).
+  // If PID 1 is hidden, /proc hides other users' processes (hidepid) and may hide the holder.
   if (ownSockets === undefined || !readProc("1/status")?.includes("NSpid:")) return "unknown";
   for (const pid of fs.readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
     const match = /^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`) ?? "");

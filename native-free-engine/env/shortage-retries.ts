@@ -5,8 +5,8 @@ const retryDelayMs = 100;
 const retriesMax = 10;
 
 /**
- * Retries an operation for one second when file descriptors or threads run out. Retries are then
- * disabled until an operation succeeds. Waiting longer could cause a deadlock, because the
+ * Retries an operation for up to one second when file descriptors or threads run out. After that,
+ * operations fail without retries until one succeeds. Retrying forever could deadlock, because the
  * application may be waiting for the operation before it closes its own files.
  */
 export class ShortageRetries {

@@ -25,7 +25,7 @@ export class LevelIterator implements Cursor {
   readonly #options: TableCursorOptions;
   #tableCursor = emptyCursor;
   #tableIndex = -1;
-  /** Direction of the last move. Decides which table to read when the current table ends. */
+  /** Iteration direction. Decides which table to read when the current table ends. */
   #forward = true;
   /** The seek to apply once `load` has opened the table. */
   #pendingSeek: SeekAction = seekToFirst;
@@ -135,7 +135,7 @@ export class LevelIterator implements Cursor {
     if (this.#tableCursor.state === atEnd) this.#skipExhaustedTables();
   }
 
-  /** Does the disk reads that the last move is waiting for, then completes the move. */
+  /** Completes a seek or step that is blocked on a disk read. */
   async load(): Promise<void> {
     while (this.#tableCursor.state === blocked) {
       if (this.#tableCursor === blockedCursor) await this.#openAsync();
@@ -174,7 +174,7 @@ export class LevelIterator implements Cursor {
     if (table === undefined) return true;
     const isCurrent = target === this.#tableIndex && this.#tableCursor !== blockedCursor;
     if (isCurrent) return true;
-    // Reset the position first. Otherwise, if opening throws, the next seek would skip this table.
+    // Deselect the current table first, so that no table stays selected if the open below throws.
     this.close();
     const mayOpen = table.isOpen || this.#options.allowsSyncRead();
     this.#tableCursor = mayOpen ? table.table().cursor(this.#options) : blockedCursor;
@@ -185,7 +185,7 @@ export class LevelIterator implements Cursor {
   async #openAsync(): Promise<void> {
     const position = this.#tableIndex;
     const table = await this.#tables[position]?.tableAsync();
-    // The iterator was closed during the await.
+    // Stop if the iterator was closed during the await.
     if (table === undefined || this.#tableIndex !== position) return;
     this.#tableCursor = table.cursor(this.#options);
     this.#pendingSeek(this.#tableCursor);

@@ -162,7 +162,7 @@ export class ReverseMergingIterator implements MergingIterator {
     this.#findNextVisible();
   }
 
-  /** Discards this key's buffered entry in every source. */
+  /** Discards `entry`, and any entry with the same key that another source has buffered. */
   #skipKey(entry: CursorEntry): void {
     for (const source of this.#sources) {
       if (source.entry !== entry && source.isEntryFinal && isSameKey(source.entry, entry))
@@ -258,14 +258,14 @@ export function emptyEntry(): CursorEntry {
   };
 }
 
-/** Compares two full keys bytewise. Comparing `head` (six key bytes as a number) is faster. */
+/** Compares the full keys of two entries bytewise. */
 export function compareEntryKeys(a: CursorEntry, b: CursorEntry): number {
   const aLength = a.prefixLength + a.suffixLength;
   const bLength = b.prefixLength + b.suffixLength;
   const aBytes = a.bytes;
   const bBytes = b.bytes;
-  // Byte i of key `a` is at `aShift + i`. The key's prefix and suffix are stored separately, so
-  // `aShift` changes at the end of the prefix. The same applies to `b`.
+  // Byte i of key `a` is `aBytes[aShift + i]`, and likewise for `b`. A key's prefix and suffix are
+  // stored separately, so the shift changes when i reaches the suffix.
   let aShift = a.prefixAt;
   let bShift = b.prefixAt;
   const shared = aLength < bLength ? aLength : bLength;

@@ -12,9 +12,9 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
 
-/** Estimated CPU cost of starting a batch, where a get costs 1. Used to decide when to yield. */
+/** CPU cost of starting a batch, as a multiple of one get(). Used to decide when to yield. */
 const workUnitsPerBatch = 8;
-/** `EventLoopBudget` reads the clock after this much work, where a get counts as 1. */
+/** Passing this many work units to `shouldYield` forces it to check the elapsed time. */
 const unitsPerClockCheck = 16;
 const entriesPerClockCheck = 64;
 /** Limits on each batch that `for await` fetches. */
@@ -34,7 +34,7 @@ export interface EngineScanOptions {
   readonly bounds: ScanBounds;
   readonly reverse: boolean;
   readonly limit: number;
-  /** Whether results include values. `expiries` does the same for expiry times. */
+  /** `values` and `expiries` select whether results include values and expiry times. */
   readonly values: boolean;
   readonly expiries: boolean;
   /** Decides when the scan must yield to the event loop. */
@@ -79,10 +79,9 @@ export class EngineScan implements Scan {
     if (this.#failure !== undefined) throw this.#failure.error;
     this.#isReading = true;
     try {
-      // Many short scans can use up the time budget of one event-loop turn. In that case, yield
-      // before reading, so that waiting scans hold no results in memory. With 128 concurrent scans,
-      // yielding after the read slowed a 50-entry scan from 25 to 60 µs, and garbage collection
-      // took a third of the time.
+      // Yield to the event loop before reading, so that waiting scans hold no results in memory.
+      // With 128 concurrent scans, yielding after the read caused enough garbage collection to slow
+      // a 50-entry scan from 25 to 60 µs.
       const { budget, isLowPriority } = this.#options;
       if (budget.shouldYield(workUnitsPerBatch)) await budget.waitForBudget();
       this.#iterator ??= this.#options.createIterator();

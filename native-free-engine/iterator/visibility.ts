@@ -26,8 +26,8 @@ export class VersionRetention {
   readonly #snapshots: readonly SnapshotMark[];
   readonly #now: number;
   /**
-   * The stripe (sequence range between two snapshots) of the last version seen for this key. Before
-   * the key's first version, this field is greater than every stripe number.
+   * Number of snapshots older than the previous version of this key. `startKey` resets it to an
+   * out-of-range value, so that the key's newest version is never treated as overwritten.
    */
   #previousSnapshotStripe = 0;
 
@@ -62,9 +62,7 @@ export class VersionRetention {
     return this.#snapshotStripeOf(sequence) === 0 ? 0 : sequence;
   }
 
-  /**
-   * Counts the snapshots older than `sequence`. Versions with equal counts have the same readers.
-   */
+  /** Returns the stripe of `sequence`: the number of snapshots that are too old to see it. */
   #snapshotStripeOf(sequence: number): number {
     const snapshots = this.#snapshots;
     let stripe = 0;
@@ -76,7 +74,7 @@ export class VersionRetention {
   #isExpiredFor(kind: number, expiry: number, from: number, to: number): boolean {
     if (kind !== kindExpiring) return false;
     for (let stripe = from; stripe < to; stripe++) {
-      // The index after the last snapshot represents ordinary reads, which use the current time.
+      // Index `snapshots.length` stands for reads without a snapshot, which use the current time.
       const time = this.#snapshots[stripe]?.time ?? this.#now;
       if (expiry > time) return false;
     }
