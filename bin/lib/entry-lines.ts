@@ -74,13 +74,13 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
   const read = (name: "key" | "value", text?: string, base64?: string) => {
     const bytes = decodeField(name, text, base64, encoding);
     const max = name === "key" ? limits.keyBytesMax : limits.valueBytesMax;
-    return isProblem(bytes) ? bytes : (validateField(name, bytes, max) ?? bytes);
+    return isInvalidLine(bytes) ? bytes : (validateField(name, bytes, max) ?? bytes);
   };
   const parse: LineParser = (line) => {
     const found = fields(line);
     if (found === undefined || "problem" in found || "settings" in found) return found;
     const key = read("key", found.key, found.keyBase64);
-    if (isProblem(key)) return key;
+    if (isInvalidLine(key)) return key;
     if (key.length < keyMin) return { problem: "the key is empty" };
     const values = readValues(key, found);
     const entry = "problem" in values ? values : withMetadata(values, found);
@@ -88,7 +88,7 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
   };
   const readValues = (key: TextOrBytes, found: LineFields): EntryLine | InvalidLine => {
     const value = read("value", found.value, found.valueBase64);
-    if (isProblem(value)) return value;
+    if (isInvalidLine(value)) return value;
     const others = found.siblings ?? [];
     if (others.length === 0) return { type: "put", key, value };
     if (limits.siblingBytesMax === undefined) {
@@ -97,7 +97,7 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
     const siblings: TextOrBytes[] = [];
     for (const other of others) {
       const sibling = read("value", other.value, other.valueBase64);
-      if (isProblem(sibling)) return sibling;
+      if (isInvalidLine(sibling)) return sibling;
       siblings.push(sibling);
     }
     return { type: "put", key, value, siblings };
@@ -248,7 +248,7 @@ function decodeField(
   return decode(text, encoding) ?? { problem: `${name} is not ${encoding}: ${quote(text)}` };
 }
 
-function isProblem(value: TextOrBytes | InvalidLine): value is InvalidLine {
+function isInvalidLine(value: TextOrBytes | InvalidLine): value is InvalidLine {
   return typeof value === "object" && "problem" in value;
 }
 

@@ -58,7 +58,7 @@ const manualStepBytesMax = 256 << 20;
  * stalls start when the debt is 8 times the target size of level 1, and peak at 32 times.
  */
 const debtSlowdownMultiple = 8;
-const debtStopMultiple = 32;
+const debtMaxStallMultiple = 32;
 
 export interface ManualCompactionState {
   readonly now: number;
@@ -175,7 +175,7 @@ export function writePressure(
   }
   const debt =
     (debtBytes / limits.baseBytes - debtSlowdownMultiple) /
-    (debtStopMultiple - debtSlowdownMultiple);
+    (debtMaxStallMultiple - debtSlowdownMultiple);
   return Math.min(1, Math.max(0, level0Pressure, debt));
 }
 

@@ -50,7 +50,7 @@ const throughputSampleWeight = 0.3;
 /** Attempts per flush or compaction. Retrying is safe because a failed job keeps its inputs. */
 const attemptsMax = 2;
 /** Minimum delay before restarting a job that ran out of file descriptors or threads. */
-const resumeAfterMs = 500;
+const pausedJobRestartDelayMs = 500;
 
 export interface JobSchedulerDeps {
   readonly directory: string;
@@ -150,7 +150,10 @@ export class JobScheduler {
 
   /** Called after writes. Restarts jobs that paused for lack of file descriptors or threads. */
   onWritten(): void {
-    if (this.#pauseErrorByJobKind.size === 0 || this.#elapsedSince(this.#pausedAt) < resumeAfterMs)
+    if (
+      this.#pauseErrorByJobKind.size === 0 ||
+      this.#elapsedSince(this.#pausedAt) < pausedJobRestartDelayMs
+    )
       return;
     this.scheduleFlush();
     this.scheduleCompaction();
@@ -340,7 +343,7 @@ export class JobScheduler {
     const { runs, deeper } = plan;
     const bytes = totalTableBytes(runs.flat());
     const isManual = this.#manualCompactionCount > 0;
-    const budget = await this.#diskSpaceLimiter.admit(bytes, tree.tableSet.version, isManual);
+    const budget = await this.#diskSpaceLimiter.budgetFor(bytes, tree.tableSet.version, isManual);
     const job = {
       kind: "compaction" as const,
       ...this.#commonJobFields(plan.to),
@@ -531,7 +534,11 @@ class CompactionSpaceLimiter {
    * Returns the disk budget for compacting `bytes` of tables, or throws DISK_FULL. On a nearly full
    * disk, automatic compaction gets one attempt per `version`. Manual compaction can always retry.
    */
-  async admit(bytes: number, version: Version, isManual: boolean): Promise<CompactionDiskBudget> {
+  async budgetFor(
+    bytes: number,
+    version: Version,
+    isManual: boolean,
+  ): Promise<CompactionDiskBudget> {
     const freeBytes = await this.#diskSpace.compactionBytesAvailable(isManual);
     const checkFreeSpace = async (count: number): Promise<void> => {
       const left = await this.#diskSpace.compactionBytesAvailable(isManual);
