@@ -45,9 +45,9 @@ function hasNoLeavingMember({ ring }: SimCluster): boolean {
 }
 
 /**
- * Whether every acknowledged write has at least w copies. A write needs fewer copies if its
- * partition has fewer than w owners in a data centre. This happens if the data centre is small, if
- * its nodes are leaving, or if a leave was aborted after partitions had moved.
+ * Whether every write needs w copies to be acknowledged. The write quorum shrinks if a partition
+ * has fewer than w owners in a data centre. This happens in a small data centre, while nodes leave,
+ * or after a partly completed leave is aborted.
  */
 export function guaranteesWCopies({ ring, w }: Pick<SimCluster, "ring" | "w">): boolean {
   const { members, owners } = ring;

@@ -168,8 +168,9 @@ export class DurabilityChecker {
     if (first === undefined) return;
     const nodes = new Set(attempts.flatMap(({ locations }) => [...locations.keys()]));
     const lost = attempts.reduce((sum, one) => sum + one.lost, 0);
-    // `acks` can exceed the number of permanent copies: a slow owner and its fallback node may both
-    // reply, and so may the current and pending owners during a move.
+    // Fewer than `acks` copies may remain in the long term. If an owner and its fallback node both
+    // acknowledge, hinted handoff merges their copies. If an old and a new owner both acknowledge
+    // during a move, the old owner later drops its copy.
     const lasting = lastingCopies(
       attempts.flatMap(({ locations }) => [...locations].map(ownersIn)),
     );
@@ -288,17 +289,18 @@ function isSameDot(a: Dot, b: Dot): boolean {
 }
 
 /**
- * Returns the owners for which a node holds a write. These are the node itself if the write is in
- * its replica, and the target of each hint.
+ * Returns the owners that one node's copies of a write belong to. A copy in the node's replica
+ * belongs to that node, and a hint belongs to its target.
  */
 function ownersIn([node, slots]: readonly [NodeId, ReadonlySet<Slot>]): readonly NodeId[] {
   return [...slots].map((slot) => (slot === "own" ? node : slot));
 }
 
 /**
- * Returns how many copies of a write are certain to remain after hints are delivered. Two copies
- * for the same owner merge into one, so the result is the size of a maximum matching between copies
- * and owners. Each element of `copies` lists the owners for which one node holds the write.
+ * Returns how many copies of a write are certain to remain after hints are delivered. `copies` has
+ * one entry per node that stores the write, listing the owners that it stores the write for. Each
+ * node and each owner counts at most once, so the result is the size of a maximum bipartite
+ * matching.
  */
 export function lastingCopies(copies: readonly (readonly NodeId[])[]): number {
   const [first, ...rest] = copies;

@@ -147,7 +147,7 @@ class KeyHistory {
     const known = this.#ancestors.get(write);
     if (known !== undefined) return known;
     const past = new Set<string>();
-    // Caching the unfinished set is safe, because the causal history has no cycles.
+    // Caching `past` before filling it is safe, because a write is never its own ancestor.
     this.#ancestors.set(write, past);
     for (const value of write.knew) {
       past.add(value);

@@ -158,7 +158,7 @@ export class InvariantMonitor {
       if (this.#seen.has(sibling)) continue;
       this.#seen.add(sibling);
       const { dot, value, time } = sibling;
-      // Include the partition in the dot's name, because an actor has one counter per partition.
+      // A dot is unique only within a partition, because an actor has one counter per partition.
       const partition = partitionOf(key, this.#options.partitions);
       const name = `${partition}/${dot.actor}/${dot.counter}`;
       const text = `${toMapKey(key)}=${Buffer.from(value).toString()} at ${time}`;

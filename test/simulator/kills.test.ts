@@ -11,8 +11,8 @@ import { type Kill, type KillPoint, runRingChange } from "./kills/run.ts";
 const seed = Number(process.env["SEED"] ?? 1);
 
 /**
- * Picks one kill for each kind of protocol step. The kills rotate through the participating nodes.
- * They also rotate through the first, middle and last occurrence of a step.
+ * Picks one node to kill for each kind of protocol step. The victim and the occurrence of the step
+ * (first, middle or last) are both chosen round-robin.
  */
 function sampleKills(killPoints: readonly KillPoint[]): readonly Kill[] {
   const steps = [...new Set(killPoints.map(({ step }) => step))];

@@ -101,9 +101,9 @@ export class Operator {
         const proposers = votersOf(cluster.ring).filter((voter) => cluster.serving.includes(voter));
         await cluster.admin(proposers[0] ?? 1, "remove", { node: id });
       } catch (error) {
-        // In a run that allows data loss, the cluster may lose its Paxos quorum permanently, so use
-        // `ring force`. A node that lost its votes must recover them from all other voters, which
-        // is impossible if one voter is destroyed.
+        // Fall back to `ring force`, because a run that allows data loss can lose its Paxos quorum
+        // permanently. A node that lost its Paxos state cannot vote until all other voters reply,
+        // and a destroyed voter never replies.
         if (!this.lossBudget.allowsDataLoss || !reasonOf(error).includes("QUORUM_UNAVAILABLE"))
           throw error;
         await this.#forceRing(cluster);

@@ -128,8 +128,8 @@ export class ReplyChecker {
     if (value === undefined) return;
     const text = Buffer.from(value).toString();
     const dots = this.#durability.dotsOf(key, text);
-    // The reply's context must identify the write by dot or by operation ID. It has only the
-    // operation ID if this is a retry and the first attempt was already overwritten.
+    // The reply's context must contain the write's dot or operation ID. The dot may be absent if
+    // the request is a retry and the first attempt's value was already overwritten.
     const name = formatOperationId(command.operation);
     const hasOperationId = result.context.operations.some(
       (known) => formatOperationId(known) === name,

@@ -27,7 +27,10 @@ export interface RunOptions {
   readonly clients?: number | undefined;
   /** Names of disabled fault kinds. */
   readonly without?: readonly string[] | undefined;
-  /** Names of the faults to inject, such as `crash 3`. Default: all. */
+  /**
+   * Names of the faults to inject. A name is a fault kind and a sequence number, such as `crash 3`.
+   * Default: all.
+   */
   readonly script?: readonly string[] | undefined;
   /** Stops after this many events and keeps the last trace lines. */
   readonly eventsMax?: number | undefined;

@@ -49,7 +49,7 @@ test("load per node falls in proportion to cluster size", async () => {
   const busiest: number[] = [];
   for (const nodes of [3, 4, 5, 6]) busiest.push(await measurePeakLoad(await startCluster(nodes)));
   for (const [i, work] of busiest.entries()) {
-    // Total work is constant, so each node's fair share is 1 / nodes.
+    // Total work is constant, so the expected load is the three-node load times 3 / nodes.
     const fair = ((busiest[0] ?? 0) * 3) / (3 + i);
     expect(work, `${3 + i} nodes`).toBeLessThan(1.25 * fair);
   }
@@ -64,7 +64,7 @@ test("latency grows with quorum size and network delay", async () => {
   expect(slow.far[1]).toBeGreaterThan(2 * (slow.near[1] ?? 0));
 });
 
-/** Total request time with r = w = 1, 2 and 3. */
+/** Returns the total time of 60 puts and 60 gets for each quorum size: 1, 2 and 3. */
 async function msByQuorum(cluster: SimCluster): Promise<readonly number[]> {
   const times: number[] = [];
   for (const quorum of [1, 2, 3]) {

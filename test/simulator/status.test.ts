@@ -9,7 +9,7 @@ test("status reports rootsAgree once each partition has matched in some poll", a
   const cluster = new SimCluster({ seed: 7, nodes: 3 });
   await cluster.start();
   let operations = 0;
-  /** Starts a write without waiting for it, so that replicas differ during each poll. */
+  /** Starts a write without waiting for it, so that replicas differ while `status` runs. */
   const write = (): void => {
     operations += 1;
     void cluster.runRequest(1, {
@@ -38,8 +38,8 @@ test("status reports rootsAgree once each partition has matched in some poll", a
   }
   expect(found).toMatchObject({ rootsAgree: true, differing: [] });
   expect(polls).toBeGreaterThan(0);
-  // The `status` command must ignore an earlier poll result if that result is from an older ring
-  // epoch.
+  // Each `status` call receives the previous call's result, and must ignore a result from an older
+  // ring epoch.
   const stale = { epoch: found.epoch - 1, differing: [] };
   expect(await poll(stale)).toMatchObject({ rootsAgree: false });
 });

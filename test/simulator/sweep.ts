@@ -112,7 +112,8 @@ export class CorruptionSweep {
   async #populate(): Promise<void> {
     const cluster = this.#cluster;
     await cluster.start();
-    // Give each node two SSTables with different versions, then a WAL that includes hints.
+    // Write and flush all keys twice, so that each node has two SSTables. The final writes stay in
+    // the WAL, together with the hints for `staleNode`.
     for (const version of ["first", "second"]) {
       await this.#write(0, keys.length, version);
       await cluster.run(2_000);
@@ -219,9 +220,9 @@ export class CorruptionSweep {
   }
 
   /**
-   * Reads from the corrupted node, first while it can reach only the stale node and then while it
-   * is isolated. Values may be stale but must have been written to the key. A read of a lost key
-   * must be marked as degraded.
+   * Reads every key from the corrupted node, first while it can reach only `staleNode` and then
+   * while it is isolated. A read must return a current or earlier value of the key, fail, or return
+   * no value with the `degraded` flag.
    */
   async #checkIsolatedReads(): Promise<string[]> {
     const violations: string[] = [];

@@ -16,7 +16,7 @@ export interface WireDeps {
 
 export class Wire {
   readonly #deps: WireDeps;
-  /** The epoch of the node that is sending. */
+  /** The sender's ring epoch, written into the frame header. */
   #epoch = 0;
   readonly #writer = new FrameWriter(protocolVersionMax, () => ({
     clusterTag: 0,

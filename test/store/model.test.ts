@@ -70,8 +70,8 @@ async function runRandomAction(
 ): Promise<boolean> {
   const key = model.keys[pick(random, model.keys.length)]!;
   const other = model.keys[pick(random, model.keys.length)]!;
-  // When faults are injected, write to only one target record at a time. The model cannot track a
-  // write that succeeds for one target and fails for the other.
+  // When faults are injected, store a hint for only one target node per write. The model cannot
+  // track a write that succeeds for one target and fails for the other.
   const pairs = model.injectsFaults ? 0 : 1;
   const targets = [modelTargets.slice(0, 1), modelTargets.slice(1), modelTargets][
     pick(random, 2 + pairs)

@@ -29,8 +29,8 @@ export function replaySteps(
 }
 
 /**
- * Returns every sequence of steps that could have produced the stored record. A failed step may or
- * may not be included, because a later write may have persisted the failed step's change.
+ * Returns every sequence of updates (steps) that could have produced the stored record. Each failed
+ * update is optional, because a later write may have persisted its change.
  */
 export function possibleStepSequences(steps: readonly RecordStep[]): (readonly RecordStep[])[] {
   let choices: (readonly RecordStep[])[] = [[]];

@@ -47,7 +47,7 @@ const selfTarget = 0;
 
 interface Peer {
   versions: Versions;
-  /** Dots of values that no later write has seen. */
+  /** Dots of the values that no write has superseded. */
   readonly alive: Map<string, Dot>;
 }
 
@@ -89,8 +89,8 @@ export class StoreModel {
     let resolve = (): void => {};
     this.#trackPending(new Promise<void>((done) => (resolve = done)));
     let dot: Dot | undefined;
-    // Add a step to the history of each target record (data or hint). As in the store, the write
-    // applies to the merged versions of all target records.
+    // Log the write in the history of each data record or hint that it updates. Like the store, the
+    // model merges the versions of all these records before applying the write.
     const group = copies.map((target) => this.#historyOf(key, target));
     for (const history of group) {
       const before = group.map((one) => ({ one, at: one.steps.length }));
@@ -370,9 +370,9 @@ export class StoreModel {
   }
 
   /**
-   * Checks each stored record against its history. The record must reflect at least `stepsMin`
-   * steps. Resets the histories only after all checks, because a step may read another record's
-   * history.
+   * Checks that each stored record reflects at least the first `stepsMin` updates in its history.
+   * Resets the histories only after all checks, because replaying an update may read another
+   * record's history.
    */
   async #verifyAndReset(
     copies: readonly { readonly history: RecordHistory; readonly stepsMin: number }[],

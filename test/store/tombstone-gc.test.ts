@@ -157,8 +157,9 @@ describe("a merge from an older GC round", () => {
     const late = { kind: "merge", entries: [{ key: cart, versions: milk }] } as const;
     expect(await runWork(store, { ...late, round: 0 })).toMatchObject({ changed: 0, stale: 1 });
     expect(valuesIn(await readVersions(store, cart))).toEqual([]);
-    // The store accepts the same value from a sender in the current GC round. That sender has also
-    // applied the watermark, so the store assumes that its own copy was lost rather than deleted.
+    // The store accepts the same value from a sender in the current GC round. That sender would
+    // have collected a deleted value too, so the store treats the value as live data that it has
+    // lost.
     expect(await runWork(store, { ...late, round: 1 })).toMatchObject({ changed: 1, stale: 0 });
     expect(valuesIn(await readVersions(store, cart))).toEqual(["milk"]);
     await closeStore(opened);
@@ -207,8 +208,8 @@ describe("GC watermark", () => {
     const disk: MemoryDisk = new MemoryDisk({ watch });
     const opened = await openStore(disk);
     await writeDurably(opened.store, cart, change("milk", { expiresAt: 5_000 }));
-    // GC round 1 strips the causal metadata just before the value expires. In round 2, the expired
-    // value is the store's only reason to scan the partition again.
+    // GC round 1 strips the causal metadata just before the value expires. Round 2 has no metadata
+    // to strip, but must still scan the partition to remove the expired value.
     await runGcRound(opened.store, 1, 4_999);
     isWatched = true;
     await runGcRound(opened.store, 2, 5_000);

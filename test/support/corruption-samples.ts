@@ -137,8 +137,8 @@ class RecordingWriter {
   }
 
   /**
-   * Whether to sync the next write. Syncs affect corruption handling: later WAL records store the
-   * durable sequence number, which lets recovery tell corruption from a torn write.
+   * Whether to sync the next write. Each WAL record stores the last synced sequence number, which
+   * recovery uses to distinguish corruption of synced data from a torn write.
    */
   #shouldSync(): boolean {
     if (this.#syncs === "often") return this.states.length % 3 === 0;

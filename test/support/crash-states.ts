@@ -66,7 +66,10 @@ export class CrashPointRecorder<T> {
     });
   };
 
-  /** Records the crash point after the last operation, if its number is in [from, to). */
+  /**
+   * Records the final crash point, if it is in this recorder's range. Call after the last disk
+   * operation.
+   */
   end(): void {
     this.watch();
   }
@@ -78,9 +81,9 @@ export interface CrashState {
 }
 
 /**
- * Yields possible disk states after a crash at `point`. One state keeps no unsynced data, and one
- * keeps all of it. Another `options.coins` states each keep a random half. If the next operation is
- * a write, two more states contain a torn version of that write.
+ * Yields possible disk states after a crash at `point`. The states keep none, all or a random half
+ * of the unsynced data; `options.coins` is the number of random samples. If the next operation is a
+ * write, two more states contain a torn version of that write.
  */
 export function* crashStatesAt(
   point: CrashPoint<unknown>,
@@ -135,9 +138,9 @@ export function countState({ isNew } = { isNew: true }): void {
 }
 
 /**
- * Returns the minimum number of crash states that a test file must check. `npm run test:long`
- * checks 20,000 states in total, and `states` is this file's share. Short runs need a twentieth of
- * `states`. If CRASH_SEED is not the default, the minimum is 1, because the scripts may be shorter.
+ * Returns the minimum number of crash states that a test file must check: `states` under `npm run
+ * test:long`, and `states / 20` otherwise. Returns 1 for a non-default CRASH_SEED, because other
+ * seeds may generate shorter scripts.
  */
 export function requiredStates(states: number): number {
   return firstSeed === 1 ? states / sized({ short: 20, long: 1 }) : 1;

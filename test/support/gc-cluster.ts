@@ -216,7 +216,7 @@ export class GcCluster {
 
   /**
    * Returns whether two nodes can run anti-entropy: they must be connected and in the same GC
-   * round. If the rounds differ, notifies the tombstone GC of node `other`.
+   * round. Reports a round mismatch to the `TombstoneGc` of node `other`.
    */
   tryBeginExchange(one: NodeId, other: NodeId): boolean {
     if (!this.canReach(one, other)) return false;
@@ -278,7 +278,8 @@ export class GcCluster {
     const isAccepted = node.mergeRemote(envelope.key, envelope.versions, envelope.round);
     const { operation } = envelope;
     if (isAccepted && operation !== undefined) this.#deps.acknowledge(operation, envelope.to);
-    // An unacknowledged write may stay unsynced and be lost on power failure.
+    // Always sync an accepted write. Sync a rejected write only half of the time, so that a power
+    // failure can lose any part that was merged.
     if (isAccepted || this.#chance(50)) node.syncKey(envelope.key);
   }
 

@@ -44,7 +44,10 @@ export class GcHistory {
     return operation;
   }
 
-  /** Records one replica ack. During a move, the pending owners must also reach the quorum. */
+  /**
+   * Records one replica ack. During a partition move, the write also needs a quorum of acks from
+   * the new owners (`pendingOwners`).
+   */
   acknowledge(
     operation: ClientWrite,
     from: NodeId,

@@ -61,7 +61,7 @@ export interface NodeBehaviour {
   readonly rules: WatermarkRules;
   /**
    * If set, injects a bug: the watermark is computed at the end of a GC round instead of the start.
-   * Returns the highest counter per actor across all nodes.
+   * The callback returns each actor's highest dot counter across all nodes.
    */
   readonly lateCut: (() => ReadonlyMap<Actor, number>) | undefined;
   readonly looseIgnoresHints: boolean;
@@ -202,10 +202,7 @@ export class ModelNode {
     this.#fallbackActor = this.behaviour.newActor();
   }
 
-  /**
-   * Switches to a new actor ID. A node must do this after any gap in its ownership of the
-   * partition.
-   */
+  /** Switches to a new actor ID. Required when a node loses and regains a partition. */
   renewActor(): void {
     this.#actor = this.behaviour.newActor();
   }

@@ -117,7 +117,10 @@ export class ModelRing {
     for (const id of this.#rings.keys()) this.#propagateTo(id);
   }
 
-  /** Advances rebuilds and former-owner cleanup once all nodes know the current epoch. */
+  /**
+   * Runs one step of each replica rebuild and of each former owner's data cleanup. Does nothing
+   * until all nodes have the current ring.
+   */
   tick(): void {
     if ([...this.#rings.values()].some(({ state }) => state !== this.#state)) return;
     for (const id of this.#rings.keys()) {

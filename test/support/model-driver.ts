@@ -153,7 +153,10 @@ export class ModelDriver {
     await this.compareAll();
   }
 
-  /** Sets the oracle to the recovered state, which must equal `base` plus a prefix of `rest`. */
+  /**
+   * Sets the expected state to the engine's recovered contents. Throws unless the contents equal
+   * `base` with a prefix of the writes in `rest` applied.
+   */
   async #adoptRecoveredState(base: State, rest: readonly (readonly Change[])[]): Promise<void> {
     const found = new Map<string, Uint8Array>();
     for await (const [key, value] of this.engine.scan()) found.set(textOf(key), value);
@@ -293,7 +296,7 @@ export class ModelDriver {
     for (const { engine } of this.readers.splice(0)) await engine.close();
   }
 
-  /** Closes all open scans and snapshots. This must succeed although their engine is closed. */
+  /** Checks that scans and snapshots can still be closed after their engine has closed. */
   async #afterClose(): Promise<void> {
     for (const { scan } of this.scans.splice(0)) await scan.close();
     for (const { snapshot } of this.snapshots.splice(0)) await snapshot.close();

@@ -29,9 +29,9 @@ const name = "move-cut";
 const probeRounds = 4;
 
 /**
- * If `effect` sends a Paxos accept message, returns the ownership changes in the proposed ring. The
- * caller will isolate the `outgoing` and `staying` nodes, so the proposer is never chosen for
- * either role.
+ * Returns the ownership changes that `effect` proposes, if it sends a Paxos accept message. The
+ * proposer is never returned as `outgoing` or `staying`, because the caller isolates those two
+ * nodes.
  */
 export function switchesIn(
   cluster: SimCluster,
@@ -84,7 +84,7 @@ export function moveCuts(): SimFaultKind {
       const previous = cluster.beforeEffect;
       cluster.beforeEffect = (node, effect) => {
         previous(node, effect);
-        // A healthy network means that the fault phase has ended.
+        // Do nothing after the fault phase, which ends by restoring `healthyNetwork`.
         if (cluster.network.conditions === healthyNetwork) return;
         const [move] = switchesIn(cluster, node, effect);
         if (move === undefined) return;

@@ -96,7 +96,8 @@ test("every fault kind takes effect within 12 attempts", async () => {
   for (const kind of allFaultKinds(operator)) {
     for (let attempt = 0; attempt < 12 && !descriptions.has(kind.name); attempt++) {
       for (const id of cluster.stopped) await operator.start(cluster, id);
-      // Some faults need a node that is down and has restarted since the previous attempt.
+      // Some faults apply only to a stopped node. A disk rollback also requires that the node
+      // restarted after an earlier attempt copied its disk.
       cluster.crash(cluster.ids[0] ?? 1);
       const description = await kind.inject(cluster, randomStream(attempt, kind.name));
       if (description !== "") descriptions.set(kind.name, description);

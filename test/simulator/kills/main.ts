@@ -11,11 +11,11 @@ const { values } = parseArgs({
     /** Comma-separated names of the ring changes to run. */
     only: { type: "string", default: ringChanges.map(({ name }) => name).join(",") },
     /**
-     * Approximate number of node deaths to test per ring change. By default, every participant is
-     * killed at every step.
+     * Approximate number of kills to sample per ring change. By default, every participating node
+     * is killed at every protocol step.
      */
     deaths: { type: "string", default: "Infinity" },
-    /** Tests only one node death, given as `step,occurrence,victim`. */
+    /** Runs a single kill, given as `step,occurrence,victim`. */
     death: { type: "string" },
   },
 });

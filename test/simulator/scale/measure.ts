@@ -45,10 +45,7 @@ export interface ScaleResult {
   readonly idleBytes: number;
   /** Number of times that a node marked a healthy peer as down while the cluster was idle. */
   readonly suspicions: number;
-  /**
-   * Number of gossip rounds that news takes to reach all nodes. The news is that one node suspects
-   * a peer of being down.
-   */
+  /** Number of gossip rounds until all nodes learn that one node suspects a peer of being down. */
   readonly newsRounds: number;
   /**
    * Failure detection time: how long until all peers mark a frozen node as down. The frozen node's

@@ -6,7 +6,7 @@ import type { DiskFile } from "../../../native-free-engine/env/disk.ts";
 import { type FaultInjector, systemError } from "./faults.ts";
 import type { Inode } from "./inode.ts";
 
-/** Calls `run` later and returns its result. */
+/** Schedules `run` asynchronously and resolves with its result. */
 export type Schedule = <T>(run: () => T) => Promise<T>;
 
 export interface MemoryFileDeps {
