@@ -172,7 +172,7 @@ export class DurabilityChecker {
     // acknowledge, hinted handoff merges their copies. If an old and a new owner both acknowledge
     // during a move, the old owner later drops its copy.
     const lasting = lastingCopies(
-      attempts.flatMap(({ locations }) => [...locations].map(ownersIn)),
+      attempts.flatMap(({ locations }) => [...locations].map(ownersOfCopies)),
     );
     first.requiredCopies = Math.min(acks, lasting + lost, this.#ownersOf(first.partition));
     const delivered = attempts.reduce((sum, one) => sum + one.delivered, 0);
@@ -292,7 +292,7 @@ function isSameDot(a: Dot, b: Dot): boolean {
  * Returns the owners that one node's copies of a write belong to. A copy in the node's replica
  * belongs to that node, and a hint belongs to its target.
  */
-function ownersIn([node, slots]: readonly [NodeId, ReadonlySet<Slot>]): readonly NodeId[] {
+function ownersOfCopies([node, slots]: readonly [NodeId, ReadonlySet<Slot>]): readonly NodeId[] {
   return [...slots].map((slot) => (slot === "own" ? node : slot));
 }
 

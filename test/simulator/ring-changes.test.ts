@@ -18,7 +18,7 @@ function stateOf(cluster: SimCluster, node: NodeId) {
 }
 
 /** The largest difference in partition count between two members. */
-function spreadOf({ owners, members }: RingState): number {
+function partitionImbalance({ owners, members }: RingState): number {
   const owned = members
     .filter(({ state }) => state === "member")
     .map(({ id }) => owners.filter((row) => row.includes(id)).length);
@@ -50,7 +50,7 @@ describe("under load", () => {
     await cluster.run(5_000);
     const id = await cluster.join(1);
     expect(await cluster.runUntil(() => cluster.isStable)).toBe(true);
-    expect(spreadOf(cluster.ring)).toBeLessThanOrEqual(1);
+    expect(partitionImbalance(cluster.ring)).toBeLessThanOrEqual(1);
     await cluster.admin(id, "leave", { node: 2 });
     expect(await cluster.runUntil(() => stateOf(cluster, 2) === "left")).toBe(true);
     const requestsAtLeave = history.length;
@@ -59,7 +59,7 @@ describe("under load", () => {
     cluster.crash(2);
     await cluster.run(loadMs);
     expect(history.length, "the load must outlast the leave").toBeGreaterThan(requestsAtLeave);
-    expect(spreadOf(cluster.ring)).toBeLessThanOrEqual(1);
+    expect(partitionImbalance(cluster.ring)).toBeLessThanOrEqual(1);
     expect(client.failures).toEqual([]);
     expect(checkHistory(history, await readReplicas(cluster, keys))).toEqual([]);
     expect([...cluster.monitor.violations, ...client.violations]).toEqual([]);
@@ -115,7 +115,7 @@ describe("a staged change", () => {
     await cluster.admin(2, "commit", {});
     expect(await cluster.runUntil(() => cluster.isStable)).toBe(true);
     expect(stateOf(cluster, id)).toBe("member");
-    expect(spreadOf(cluster.ring)).toBeLessThanOrEqual(1);
+    expect(partitionImbalance(cluster.ring)).toBeLessThanOrEqual(1);
     expect((await get(cluster, id, "key 0")).values).toEqual(["kept"]);
   });
 

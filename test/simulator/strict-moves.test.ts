@@ -7,7 +7,7 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { decodeFrame } from "../../src/core/protocol/codec.ts";
 import { SimCluster } from "./cluster.ts";
-import { isolateGroup, keyIn, type OwnerSwitch, switchesIn } from "./faults/moves.ts";
+import { isolateGroup, keyIn, type OwnerSwitch, proposedOwnerSwitches } from "./faults/moves.ts";
 import { get, ownersOf, put } from "./scenario-steps.ts";
 import { keyFrom, textOf } from "./workload.ts";
 
@@ -54,7 +54,7 @@ test.each([
   let move: OwnerSwitch | undefined;
   cluster.beforeEffect = (node, effect) => {
     if (move !== undefined) return;
-    [move] = switchesIn(cluster, node, effect);
+    [move] = proposedOwnerSwitches(cluster, node, effect);
     if (move !== undefined) isolateGroup(cluster, [move.outgoing, move.staying]);
   };
   await change(cluster);
@@ -79,7 +79,7 @@ describe("a coordinator that missed the whole move", () => {
    * Moves a partition away from node 2 without telling node 2. Afterwards, node 2 can reach only
    * one node, which still owns the partition.
    */
-  async function missMove() {
+  async function startWithStaleCoordinator() {
     const cluster = new SimCluster({ seed: 2, nodes: 6, partitions });
     await cluster.start();
     const before = cluster.ring;
@@ -102,13 +102,13 @@ describe("a coordinator that missed the whole move", () => {
   }
 
   test("does not answer a strict read from the old owners", async () => {
-    const { cluster, key } = await missMove();
+    const { cluster, key } = await startWithStaleCoordinator();
     expect(await put(cluster, 7, key, "new", strict)).toMatchObject({ kind: "stored" });
     expect(await strictGet(cluster, 2, key)).toBe("READ_TIMEOUT");
   });
 
   test("discards the old owners' replies when it learns the ring during a read", async () => {
-    const { cluster, key, allowRing } = await missMove();
+    const { cluster, key, allowRing } = await startWithStaleCoordinator();
     await put(cluster, 7, key, "new", strict);
     allowRing();
     expect(await strictGet(cluster, 2, key)).toBeOneOf(["READ_TIMEOUT", "QUORUM_UNAVAILABLE"]);
@@ -117,7 +117,7 @@ describe("a coordinator that missed the whole move", () => {
   test.each([false, true])(
     "fails a strict write to the old owners (learns the ring: %s)",
     async (learns) => {
-      const { cluster, key, allowRing } = await missMove();
+      const { cluster, key, allowRing } = await startWithStaleCoordinator();
       expect(await put(cluster, 2, key, "sloppy")).toMatchObject({ kind: "stored" });
       if (learns) allowRing();
       const result = await put(cluster, 2, key, "new", strict);
@@ -126,7 +126,7 @@ describe("a coordinator that missed the whole move", () => {
   );
 
   test("fetches the ring and completes a strict read at the new owners", async () => {
-    const { cluster, key, allowRing } = await missMove();
+    const { cluster, key, allowRing } = await startWithStaleCoordinator();
     await put(cluster, 7, key, "new", strict);
     allowRing();
     cluster.network.heal();
@@ -134,7 +134,7 @@ describe("a coordinator that missed the whole move", () => {
   });
 
   test("fetches the ring and sends a strict write to the new owner", async () => {
-    const { cluster, key, allowRing } = await missMove();
+    const { cluster, key, allowRing } = await startWithStaleCoordinator();
     allowRing();
     cluster.network.heal();
     const result = await put(cluster, 2, key, "new", { strict: true, w: 3 });

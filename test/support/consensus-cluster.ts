@@ -51,7 +51,7 @@ interface ConsensusNode {
   epochs: Epochs | undefined;
   incarnation: number;
   /** Time at which the last queued disk write completes. Disk writes complete in order. */
-  savedUntil: number;
+  diskBusyUntil: number;
 }
 
 export interface ConsensusClusterOptions {
@@ -104,7 +104,7 @@ export class ConsensusCluster {
 
   addNode(id: number, state: RingState): void {
     const meta = new Map([["ring", encodeRing(state)]]);
-    this.nodes.set(id, { id, meta, state, epochs: undefined, incarnation: 0, savedUntil: 0 });
+    this.nodes.set(id, { id, meta, state, epochs: undefined, incarnation: 0, diskBusyUntil: 0 });
     this.start(id);
   }
 
@@ -115,7 +115,7 @@ export class ConsensusCluster {
     if (state === undefined) throw new Error(`node ${id} has no stored ring`);
     node.state = state;
     node.incarnation += 1;
-    node.savedUntil = this.now;
+    node.diskBusyUntil = this.now;
     node.epochs = new Epochs({
       ...stubContext(),
       isRollbackChecked: () => true,
@@ -240,8 +240,8 @@ export class ConsensusCluster {
       this.#schedule(1, () => answer({ kind: "meta", bytes }));
     } else if (work.kind === "save-meta") {
       const durationMs = this.random.below(this.#options.saveMsMax + 1);
-      node.savedUntil = Math.max(node.savedUntil, this.now) + durationMs;
-      this.#schedule(node.savedUntil - this.now, () => {
+      node.diskBusyUntil = Math.max(node.diskBusyUntil, this.now) + durationMs;
+      this.#schedule(node.diskBusyUntil - this.now, () => {
         if (node.incarnation !== incarnation) return;
         if (this.shouldFailSave(node.id, work.name)) {
           answer({ kind: "failed", code: "IO", message: "no disk", applied: "no" });

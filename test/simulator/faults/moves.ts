@@ -33,7 +33,7 @@ const probeRounds = 4;
  * proposer is never returned as `outgoing` or `staying`, because the caller isolates those two
  * nodes.
  */
-export function switchesIn(
+export function proposedOwnerSwitches(
   cluster: SimCluster,
   proposer: NodeId,
   effect: Effect,
@@ -86,7 +86,7 @@ export function moveCuts(): SimFaultKind {
         previous(node, effect);
         // Do nothing after the fault phase, which ends by restoring `healthyNetwork`.
         if (cluster.network.conditions === healthyNetwork) return;
-        const [move] = switchesIn(cluster, node, effect);
+        const [move] = proposedOwnerSwitches(cluster, node, effect);
         if (move === undefined) return;
         cluster.beforeEffect = previous;
         isolateGroup(cluster, [move.outgoing, move.staying]);

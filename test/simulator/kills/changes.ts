@@ -25,7 +25,8 @@ export const ringChanges: readonly RingChange[] = [
     request: (cluster, via) => cluster.join(via, { address: newcomer }, requestTimeoutMs),
     hasStarted: (cluster) => cluster.ids.length > initialNodes,
     isComplete: ({ owners, members }) =>
-      members.filter(isMember).length === initialNodes + 1 && spreadOf(owners, members) <= 1,
+      members.filter(isMember).length === initialNodes + 1 &&
+      partitionImbalance(owners, members) <= 1,
   },
   {
     name: "leave",
@@ -35,7 +36,8 @@ export const ringChanges: readonly RingChange[] = [
     hasStarted: (cluster) =>
       !cluster.ring.members.filter(isMember).some(({ id }) => id === initialNodes),
     isComplete: ({ owners, members }) =>
-      members.filter(isMember).length === initialNodes - 1 && spreadOf(owners, members) <= 1,
+      members.filter(isMember).length === initialNodes - 1 &&
+      partitionImbalance(owners, members) <= 1,
   },
   {
     // A node with an empty data directory joins at the address of a lost member, and takes over
@@ -64,7 +66,7 @@ function isMember({ state }: Member): boolean {
 }
 
 /** The largest difference in partition count between two members. */
-function spreadOf(owners: RingState["owners"], members: readonly Member[]): number {
+function partitionImbalance(owners: RingState["owners"], members: readonly Member[]): number {
   const shares = members
     .filter(isMember)
     .map(({ id }) => owners.filter((row) => row.includes(id)).length);

@@ -107,7 +107,7 @@ function interceptSteps(cluster: SimCluster, kill: Kill | undefined, seed: numbe
   const counts = new Map<string, number>();
   let proposer: NodeId | undefined;
   cluster.beforeEffect = (node, effect) => {
-    const step = stepIn(effect);
+    const step = protocolStepOf(effect);
     if (step === undefined) return;
     if (step === "sending prepare") proposer = node;
     const nth = (counts.get(step) ?? 0) + 1;
@@ -124,7 +124,7 @@ function interceptSteps(cluster: SimCluster, kill: Kill | undefined, seed: numbe
 }
 
 /** Names the ring-change step that the effect performs. Undefined for unrelated effects. */
-function stepIn(effect: Effect): string | undefined {
+function protocolStepOf(effect: Effect): string | undefined {
   if (effect.kind === "store") {
     const { work } = effect;
     const isStep = work.kind === "save-meta" && /^(ring|vote|standing)$/.test(work.name);
