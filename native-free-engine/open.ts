@@ -78,8 +78,8 @@ async function openReadWrite(baseEnv: RecoveryDeps): Promise<LsmEngine> {
 }
 
 /**
- * Builds the DISK_FULL error for a failed open, and states how much space is needed. Recovery needs
- * space to rewrite the WALs, and a cluster node needs half of the disk reserve to start.
+ * Builds the DISK_FULL error for a failed open. The required space is the size of the WALs, which
+ * recovery rewrites, plus `reserveBytes / 2`, which a cluster node needs in order to start.
  */
 function diskFullError({ disk, directory, settings }: RecoveryDeps, cause: unknown): EngineError {
   let bytes = settings.tuning.reserveBytes / 2;
@@ -103,7 +103,7 @@ async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
       const recovered = recoverReadOnly(env);
       const components = createComponents(env, recovered, undefined);
       try {
-        // Open every table now: an open file stays readable after the writer unlinks it.
+        // Open every table now, so that it stays readable if a concurrent writer deletes the file.
         for (const handle of components.tree.tableSet.handles) handle.table();
       } catch (error) {
         components.tableCache.closeAll();

@@ -68,8 +68,8 @@ export class ManifestWriter {
   #initialFileBytes = 0;
   #failure: EngineError | undefined;
   /**
-   * Runs `append` and `finish` one at a time. The seal record after each edit declares all earlier
-   * bytes durable, which would be false if writes overlapped.
+   * Serializes `append` and `finish`. Each edit is followed by a record that marks all earlier
+   * bytes as synced, so no other write may happen between the sync and that record.
    */
   #writeQueue: Promise<void> = Promise.resolve();
 
@@ -237,8 +237,8 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
       const proof = findDurabilityProof(bytes, durable, number);
       if (proof !== undefined) return corruptAt(number, durable, `${what}, and ${proof}`);
     }
-    // Continue even if the seal (the record that marks an edit as synced) was unreadable. A power
-    // failure can lose the seal but keep the next edit, which is still valid.
+    // Skip the seal record, which marks the edit as synced, even if the seal is unreadable. A power
+    // failure can lose the seal but keep the next edit.
     at = durable + recordHeaderBytes;
   }
 }
@@ -404,8 +404,8 @@ export class RollingManifest {
     } catch (error) {
       next?.close();
       if (!isResourceShortage(error)) throw error;
-      // Keep the old manifest, and retry the switch at the next edit. CURRENT is unchanged, because
-      // only the steps before its rename can run out of file descriptors.
+      // Out of file descriptors: keep the old manifest and retry at the next edit. CURRENT is
+      // unchanged, because this error can occur only before CURRENT is replaced.
       tryRemove(disk, pathIn(directory, manifestName(number)));
       return;
     }

@@ -60,7 +60,7 @@ export class TableHandle {
     return this.#hasShadowedVersions;
   }
 
-  /** Caches `hasShadowedVersions` without blocking the event loop. */
+  /** Opens the table asynchronously, so that reading `hasShadowedVersions` later does no I/O. */
   async loadHasShadowedVersions(): Promise<void> {
     this.#hasShadowedVersions ??= (await this.tableAsync()).hasShadowedVersions;
   }

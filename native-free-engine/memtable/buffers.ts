@@ -55,8 +55,8 @@ export function allocateIndexForLog(bytes: number): Omit<MemtableBuffers, "arena
 }
 
 /**
- * Allocates a hash index with `slots` slots and a maximum load factor of 5/8. With a factor of 1/2,
- * a memtable of 128-byte entries would rehash for 10 ms or more on its last write.
+ * Allocates a hash index with `slots` slots and a maximum load factor of 5/8. A full memtable of
+ * 128-byte entries uses half of the slots, so a limit of 1/2 would trigger a needless 10 ms rehash.
  */
 export function allocateIndex(slots: number): Omit<MemtableBuffers, "arena"> {
   return { index: new Int32Array(2 * slots), keys: new Int32Array((slots * 5) / 8) };

@@ -21,7 +21,7 @@ export class MemtableCursor implements Cursor {
   kind = 0;
   sequence = 0;
   expiry = 0;
-  /** Six key bytes packed into a number, for fast comparison. */
+  /** The six key bytes after the scan's common prefix, as a number for fast comparison. */
   head = 0;
   readonly #memtable: Memtable;
   readonly #arenaWords: Int32Array;

@@ -23,7 +23,7 @@ const bucketKeysTarget = bucketKeysMax / 2;
  * written in ascending order would all collect in the last bucket. The split takes 1 ms.
  */
 const eagerSplitKeys = 4096;
-/** Keys sampled per bucket to choose boundaries. With 8, few buckets are twice the average size. */
+/** Keys sampled per bucket to choose boundaries. More samples give more even bucket sizes. */
 const samplesPerBucket = 8;
 const bucketsPerSplitMax = 1024;
 /**
@@ -70,7 +70,7 @@ export class MemtableOrder {
     this.#arenaWords = words;
   }
 
-  /** Number of memtable keys assigned to buckets so far, oldest first. */
+  /** Number of keys that have been assigned to buckets. */
   get size(): number {
     return this.#keyCount;
   }
@@ -107,7 +107,7 @@ export class MemtableOrder {
     return this.#nextBucketKeys(index, -1) ?? this.#nextBucketKeys(index + 1, 1) ?? noKeys;
   }
 
-  /** Given one bucket's `keys`, returns those of the next (`step` 1) or previous (-1) bucket. */
+  /** Returns the sorted keys of the bucket after (`step` 1) or before (`step` -1) `keys`. */
   adjacentBucket(keys: Int32Array, step: 1 | -1): Int32Array | undefined {
     const last = keys[step > 0 ? keys.length - 1 : 0];
     if (last === undefined) return undefined;
@@ -174,7 +174,7 @@ export class MemtableOrder {
     return this.#buckets[at]!.sortedOffsets;
   }
 
-  /** Returns the number of resulting buckets: 1 if the bucket was sorted, more if it was split. */
+  /** Sorts a bucket, or splits it if it is too large. Returns the number of resulting buckets. */
   #sortOrSplitBucket(index: number): number {
     const bucket = this.#buckets[index]!;
     if (bucket.unsortedOffsets.length === 0) return 1;
@@ -195,15 +195,15 @@ export class MemtableOrder {
   }
 
   /**
-   * Replaces a bucket with several empty buckets, and returns their number. Their boundaries are
-   * sampled from the keys in `offsets`.
+   * Replaces a bucket with several empty buckets, and returns the new buckets' count. The
+   * boundaries are sampled from the keys in `offsets`.
    */
   #createBuckets(index: number, offsets: Int32Array): number {
     const bucketCount = Math.min(bucketsPerSplitMax, Math.round(offsets.length / bucketKeysTarget));
     const samples = sampleKeys(offsets, bucketCount * samplesPerBucket);
     this.#updateCommonPrefix(samples);
     sortOperations(this.#arena, samples);
-    // Samples are distinct, so every new bucket gets a key and a split always makes progress.
+    // The boundaries are distinct keys, so each new bucket is smaller than the original.
     const newBuckets = Array.from({ length: bucketCount }, (_, i): Bucket => {
       const lowerBoundOffset =
         i === 0 ? this.#buckets[index]!.lowerBoundOffset : samples[i * samplesPerBucket]!;

@@ -39,7 +39,7 @@ import {
 } from "./buffers.ts";
 import { MemtableOrder } from "./key-order.ts";
 
-/** Bytes to reserve for the WAL file header, a record header, padding and the final record. */
+/** Memtable bytes reserved for WAL framing: the file header, record headers and padding. */
 export const memtableOverheadBytes = fileHeaderBytes + 4 * recordHeaderBytes;
 
 export interface MemtableOptions {
@@ -272,7 +272,7 @@ export class Memtable {
    */
   newestVersion(first: number, limit: number): number {
     if (first >= limit) return 0;
-    // Skip the hash lookup if the key was never overwritten. A scan step drops from 270 to 80 ns.
+    // Skip the hash lookup if the key was never overwritten. This saves 190 ns per scanned key.
     if ((this.#overwrittenBitmap[first >>> 8]! & (1 << ((first >>> 5) & 7))) === 0) return first;
     const kindAndKey = this.#arenaWords[(first >>> 2) + 1]!;
     const keyAt = keyOffset(first, kindAndKey >>> 24);

@@ -82,7 +82,7 @@ function packVaryingKeyBits(
       const position = positions[p]!;
       bits += weights[(p << 8) | (position < length ? arena[at + position]! : 0)]!;
     }
-    // Divide, because JavaScript shifts truncate to 32 bits.
+    // Divide instead of shifting: `bits` has 40 bits, and JavaScript shifts truncate to 32.
     packed[2 * i + 1] = bits / 256;
     packed[2 * i] = ((bits % 256) << indexBits) | i;
   }
@@ -196,21 +196,21 @@ function hasSameSortKey(packed: Uint32Array, a: number, b: number): boolean {
   return packed[2 * a]! >>> indexBits === packed[2 * b]! >>> indexBits;
 }
 
-/** Key bits in each 64-bit sort key. A double holds 40 bits exactly. */
+/** A 64-bit sort key holds 40 bits of the user key, followed by the entry's array index. */
 const packedKeyBits = 40;
-/** Number of key bytes examined after the common prefix. */
+/** Number of key bytes after the common prefix that are searched for bits that vary. */
 const examinedBytesMax = 16;
-/** The search for varying bits stops after this many keys if the first 40 bits all vary. */
+/** If the first 40 bits all vary within this many keys, the remaining keys are not examined. */
 const earlyExitKeyCount = 256;
 
 export interface VaryingKeyBits {
-  /** Offsets of the key bytes that vary, in ascending order. */
+  /** Byte positions at which the keys differ from each other, in ascending order. */
   readonly positions: Int32Array;
   /** `weights[256 * i + b]` is added to the sort key if the key has byte `b` at `positions[i]`. */
   readonly weights: Float64Array;
 }
 
-/** Selects the first 40 varying bits after the common prefix. Only varying bits affect order. */
+/** Chooses the bits for the sort keys: the first 40 bits that differ between keys. */
 function selectBits(differing: Uint8Array, skip: number): VaryingKeyBits {
   const positions: number[] = [];
   const widths: number[] = [];
@@ -236,7 +236,10 @@ function selectBits(differing: Uint8Array, skip: number): VaryingKeyBits {
   return { positions: Int32Array.from(positions, (position) => position + skip), weights };
 }
 
-/** Returns a mask of varying bits per key byte, or undefined if the first 40 bits all vary. */
+/**
+ * Returns, for each byte position, a mask of the bits that differ between keys. Returns undefined
+ * if a sample of the keys already differs in each of the first 40 bits.
+ */
 function differingBits(
   arena: Uint8Array,
   words: Int32Array,

@@ -104,7 +104,7 @@ function sortMemtablesOneStep(memtables: readonly Memtable[], sequence: number):
   );
 }
 
-/** Returns the arena offset below which operations are visible at `sequence`. */
+/** Converts `sequence` to a memtable offset. A scan sees only the operations below that offset. */
 function visibleEndOffset(memtable: Memtable, sequence: number): number {
   return sequence + 1 - memtable.firstSequence;
 }

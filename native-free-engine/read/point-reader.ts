@@ -28,7 +28,7 @@ type Key = string | Uint8Array;
 /** Above this many keys or value bytes, getMany works in steps and lets the event loop run. */
 const syncGetManyKeysMax = 256;
 const syncGetManyBytesMax = 256 << 10;
-/** Converts bytes copied to work units for `shouldYield`: 2^12 bytes count as one small get. */
+/** When deciding whether to yield to the event loop, each 4 KiB copied counts as one operation. */
 const bytesPerUnitShift = 12;
 /** Shared by all synchronous lookups. Each lookup overwrites it. */
 const sharedResult = newLookupResult();
@@ -133,7 +133,7 @@ export class PointReader {
     return result.expiry <= (mark === undefined ? this.#clock.now() : mark.time);
   }
 
-  /** Reads the keys asynchronously from one read view. `values` holds the results found so far. */
+  /** Reads the keys asynchronously at one point in time. `values` holds the results so far. */
   async #readAsync(
     keys: readonly Key[],
     snapshot: SnapshotMark | undefined,

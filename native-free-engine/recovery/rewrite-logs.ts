@@ -83,9 +83,9 @@ function newestLogsThatFit(logs: readonly ReplayedLog[], memtableBytes: number):
 }
 
 /**
- * Copies the records of `logs` into a new memtable and WAL, and syncs the WAL. Each copy declares
- * that writes below `durableSequence` are on disk. That must exclude the old WAL files: they may be
- * unsynced, and recovery would report corruption if another crash lost their records.
+ * Copies the records of `logs` into a new memtable and WAL, and syncs the WAL. Each new record
+ * states that all writes below `durableSequence` are synced. That range must not include `logs`,
+ * which may be unsynced: if another crash lost them, recovery would wrongly report corruption.
  */
 async function copyRecords(
   segment: Segment,
@@ -162,7 +162,7 @@ export function newSegment(
   return { memtable, log: new WalWriter(disk, directory, logName(logNumber)) };
 }
 
-/** Rounds up to a multiple of 8. Sequence numbers derive from WAL offsets, which are aligned. */
+/** Rounds a sequence number up to a multiple of 8, to match the alignment of WAL records. */
 export function alignedSequence(sequence: number): number {
   return Math.ceil(sequence / 8) * 8;
 }

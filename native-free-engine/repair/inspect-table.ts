@@ -57,7 +57,7 @@ export function describeTableFile(
   let blockCount = 0;
   let entryCount = 0;
   for (const { from, to, isBlock } of tableRegions(bytes, number, metadata)) {
-    // The last region is the table metadata. Its corruption has already been reported.
+    // Skip the corrupt table metadata at the end of the file, which has already been reported.
     if (!isBlock && to === bytes.length) continue;
     const what = isBlock
       ? validateBlock(bytes, from, to - from, locationSeed(number, from))

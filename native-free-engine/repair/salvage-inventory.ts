@@ -104,7 +104,7 @@ function readFirstValidManifest(
   return undefined;
 }
 
-/** Reads the identity from a manifest's first record, even if later records are corrupt. */
+/** Reads the database ID and hash seed from a manifest's first record. Ignores later records. */
 function identityFromManifests(
   disk: Disk,
   directory: string,

@@ -48,7 +48,7 @@ export function orderByAge(tables: readonly TableAge[]): AgeOrder {
   const order: TableAge[] = [];
   const taken = new Set<number>();
   while (order.length < count) {
-    // Topological sort. If the guessed ages form a cycle, take the first remaining table.
+    // Sort topologically, newest table first. Break a cycle by taking the first remaining table.
     const ready = sorted.findIndex((_, i) => !taken.has(i) && newerCounts[i] === 0);
     const next = ready === -1 ? sorted.findIndex((_, i) => !taken.has(i)) : ready;
     taken.add(next);

@@ -93,7 +93,7 @@ export function* tableRegions(
   }
 }
 
-/** Finds blocks by their trailers. The region after the last block includes the table metadata. */
+/** Finds blocks without the index, by testing each file offset for a valid block trailer. */
 function* scanForBlocks(bytes: Uint8Array, number: number): Generator<TableRegion> {
   let start = 0;
   for (let end = 1; end + trailerBytes <= bytes.length; end++) {

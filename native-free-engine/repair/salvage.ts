@@ -209,7 +209,7 @@ class Salvage {
     return [table];
   }
 
-  /** Copies a table's intact blocks to a new file number. */
+  /** Copies a table's intact blocks into a new table file. */
   #copyTable({ info, level, number, hasMetadata }: TableAge, isDamaged: boolean): TableInfo[] {
     const { minSequence: min, maxSequence: max } = info;
     const copied = copyIntactBlocks(this.#disk, this.#directory, {
@@ -219,7 +219,7 @@ class Salvage {
       sequences: hasMetadata ? { min, max } : undefined,
       bytes: info.bytes,
     });
-    // If only the table metadata was corrupt, no entries were lost.
+    // Report lost regions, unless the entry counts show that every entry was copied.
     if (!hasMetadata || copied.newTable?.entries !== info.entries)
       this.#lostRegions.push(...copied.lostRegions);
     (isDamaged ? this.#damagedFiles : this.#replacedFiles).add(tableName(number));

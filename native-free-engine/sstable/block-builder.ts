@@ -85,8 +85,7 @@ export class BlockBuilder {
   /**
    * Adds an entry in key order. The key is copied; the value must not change until `encode`. `tag`
    * is the top byte of the key's hash. `shared` is the length of the prefix shared with the
-   * previous key. Not recomputing that length saves 8% of compaction CPU (median of 14 paired
-   * runs).
+   * previous key. Passing `shared` in, instead of recomputing it, saves 8% of compaction CPU.
    */
   add(
     key: Uint8Array,
@@ -240,7 +239,7 @@ function entrySizeBound(keyLength: number, valueLength: number, kind: number): n
   return 1 + lengths + ((kind & kindMask) === kindExpiring ? 6 : 0) + keyLength + valueLength;
 }
 
-/** Upper bound on the size of a block body. `entryBytes` is the total of `entrySizeBound`. */
+/** Upper bound on the size of a block of `n` entries whose sizes sum to at most `entryBytes`. */
 function bodySizeBound(n: number, shared: number, entryBytes: number, sequences: boolean): number {
   const prefixLength = Math.min(shared, prefixLengthMax);
   const narrow = bodyHeaderBytes + 3 * n + entryBytes - (n - 1) * prefixLength;

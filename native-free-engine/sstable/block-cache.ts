@@ -19,7 +19,7 @@ const unitIndexMask = unitsPerChunk - 1;
 /** Block size used to estimate how many blocks the cache holds; see `shouldAdmit`. */
 const typicalBlockBytes = 4 << 10;
 
-/** The first two chunks are smaller, so that a small database uses little memory. */
+/** The first two memory chunks are only 512 KiB and 2 MiB, to keep small databases cheap. */
 const firstChunkUnits = [(512 << 10) >>> log2UnitBytes, (2 << 20) >>> log2UnitBytes];
 
 interface Chunk {
@@ -31,8 +31,8 @@ interface Chunk {
    */
   readonly extentStates: Int32Array;
   /**
-   * For each cached block, its table's array that maps block indexes to cache addresses. Eviction
-   * clears the block's element in that array. Indexed by offset / 512; undefined for free space.
+   * Each table has an array of the cache addresses of its blocks. This field points from a cached
+   * block (indexed by offset / 512) back to that array, so that eviction can clear the address.
    */
   readonly ownerSlotArrays: (Int32Array | undefined)[];
   /** For each cached block, its index within its table. Indexed by offset / 512. */
@@ -75,9 +75,9 @@ export class BlockCache {
 
   /**
    * Decides whether to cache a block after a miss. A full cache admits a block only on its second
-   * recent miss, so one-off reads do not evict hot blocks. A miss is recent if it happened in the
-   * current or the previous round. For a cache of N blocks, a round lasts N misses. With ten
-   * million keys, this policy cuts get time by 5%, or by 11% with a Zipfian distribution.
+   * recent miss, so one-off reads do not evict hot blocks. For a cache of N blocks, "recent" means
+   * within the last N to 2N cache misses. With ten million keys, this policy cuts get time by 5%,
+   * or by 11% with a Zipfian distribution.
    */
   shouldAdmit(slots: Int32Array, block: number): boolean {
     if (this.hasRoom) return true;

@@ -19,7 +19,7 @@ import {
 
 const scratchEntry = emptyEntryView();
 const noBytes = new Uint8Array(0);
-/** Cursors reuse a `BlockColumns` only if its arrays have at most this length (10 KiB in total). */
+/** A `BlockColumns` with capacity for more entries than this (about 10 KiB) is not pooled. */
 const reusableCapacityMax = 256;
 const entriesDecodedPerSeek = 4;
 
@@ -48,7 +48,7 @@ export class BlockColumns {
   kind = new Uint8Array(64);
   sequence = new Float64Array(64);
   expiry = new Float64Array(64);
-  /** Six bytes of each key as a number, for fast comparison. */
+  /** Each key's six bytes after `#commonPrefixLength`, as a number for fast comparison. */
   keyHeads = new Float64Array(64);
   #bodyOffset = 0;
   #commonPrefixLength = 0;
@@ -89,9 +89,9 @@ export class BlockColumns {
   }
 
   /**
-   * Decodes entry `i` and the rest of the block, or returns an error message. After a seek, decodes
-   * only 4 entries, because many scans are short. Decoding the whole block took an eighth of the
-   * time of a one-entry scan.
+   * Ensures that entry `i` is decoded, or returns an error message. A seek into a new block decodes
+   * only 4 entries, because decoding all of them took an eighth of the time of a one-entry scan.
+   * Any other call decodes to the end of the block.
    */
   decodeFrom(i: number, isSeek: boolean): string | undefined {
     const isNew = this.from === this.to;
@@ -102,7 +102,9 @@ export class BlockColumns {
       : this.#decode(this.to, this.entryCount);
   }
 
-  /** Decodes entries [from, to). Entries decoded earlier stay valid only if they end at `from`. */
+  /**
+   * Decodes entries [from, to). Extends the decoded range if it ends at `from`, else replaces it.
+   */
   #decode(from: number, to: number): string | undefined {
     const { bytes, entryCount, prefixLength } = this;
     const at = this.#bodyOffset;

@@ -22,7 +22,7 @@ import { codecDeflate, codecValues, trailerBytes, validateBlock } from "./format
 import { openTableFile, tableReadError } from "./metadata.ts";
 import { hasCompressedValues, unpackBody } from "./packed-block.ts";
 
-/** Bytes to read per miss while the cache has room. Prefetching warms the cache 16 times faster. */
+/** Until the cache is full, each miss reads this many bytes (about 16 blocks) to warm it faster. */
 const prefetchBytes = 64 << 10;
 
 /** Consecutive blocks [first, end) in their on-disk form. */

@@ -170,8 +170,8 @@ export function searchBlock(
 const powersOf256 = [1, 2 ** 8, 2 ** 16, 2 ** 24, 2 ** 32, 2 ** 40, 2 ** 48];
 
 /**
- * Merges compare keys by the six bytes at offset `skip`, read as one number. This function handles
- * the case where those bytes start in the block's common key prefix. The number is then `base +
+ * A key's head is its six bytes at offset `skip`, read as one number for fast comparison. For heads
+ * that start inside the block's common prefix, returns `base` and `scale` such that `head = base +
  * Math.floor(s / scale)`, where `s` is the first six bytes of the key's suffix.
  */
 export function prefixHead(

@@ -38,8 +38,8 @@ export async function loadFilterPackage(): Promise<void> {
 }
 
 /**
- * Creates a filter of the bloom-filters npm package for `keys` keys, with the engine's hash.
- * `buildFilter` takes its size from the result, and tests use it as the reference implementation.
+ * Creates an empty `BloomFilter` (npm bloom-filters) for `keys` keys, using the engine's hash.
+ * `buildFilter` fills its bit array directly. Tests use it as the reference implementation.
  */
 export function createPackageFilter(keys: number, hashSeed: number): BloomFilter {
   assert(filterClass !== undefined, "loadFilterPackage was not awaited in this thread");

@@ -47,7 +47,7 @@ export interface Footer {
   readonly properties: MetadataSection;
 }
 
-/** Writes the trailer after `length` stored bytes and returns the block's total size. */
+/** Appends the trailer to the `length`-byte block at `at`. Returns the size with the trailer. */
 export function writeBlockTrailer(
   bytes: Uint8Array,
   at: number,

@@ -36,9 +36,9 @@ import {
 } from "./value-compression.ts";
 
 /**
- * Compaction copies a compressed value without decompressing it only if the value saves fewer than
- * this many bytes per stored byte, that is, expands less than 4 times. A 16 KiB block of such
- * values then stays within the 64 KiB limit on its decompressed size.
+ * Limit on (bytes saved / compressed size) for a value that compaction copies without
+ * decompressing. The value then expands less than 4 times, so a 16 KiB block stays within the 64
+ * KiB limit on decompressed blocks.
  */
 const passThroughRatioMax = 3;
 export const passThroughBlockBytesMax = packableBytesMax / (passThroughRatioMax + 1);
@@ -86,7 +86,7 @@ export function packBody(bytes: Uint8Array, at: number, length: number): PackedB
 
 /**
  * Copies the entry at `rawBuffer[from, end)` to `packedBuffer[to]`, compressing its value if
- * `mayPack` is set. `entry` must hold the decoded entry. Returns the end offset of the output.
+ * `mayCompress` is set. `entry` must hold the decoded entry. Returns the end offset of the output.
  */
 function compressEntry(
   from: number,
@@ -211,7 +211,7 @@ export function unpackLookupResult(found: LookupResult, bytes: Uint8Array, at: n
   return end !== malformed;
 }
 
-/** Returns the offset that follows the key length and value length of the last decoded entry. */
+/** Returns the offset just past the two length fields of the most recently decoded entry. */
 function offsetAfterLengths(flags: number): number {
   const sequenceBytes = (flags & flagHasSequences) === 0 ? 0 : 6;
   const expiryBytes = (entry.kind & kindMask) === kindExpiring ? 6 : 0;

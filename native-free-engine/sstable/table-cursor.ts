@@ -50,7 +50,7 @@ export class TableCursor implements Cursor {
   kind = 0;
   sequence = 0;
   expiry = 0;
-  /** Six bytes of the current key as a number, for fast comparison. */
+  /** The six key bytes after the scan's common prefix, as a number for fast comparison. */
   head = 0;
   readonly #reader: BlockReader;
   readonly #index: KeyIndex;
@@ -64,7 +64,7 @@ export class TableCursor implements Cursor {
   #compressedBodyOffset = -1;
   #readAheadBuffer: BlockRange | undefined;
   #readAheadBlocks = 1;
-  /** The seek in progress, saved so that `load` can resume it. */
+  /** The block that the current seek goes to, saved so that `load` can resume the seek. */
   #targetBlock = 0;
   #seekTarget: SeekTarget = "first";
   #seekKey: Uint8Array = noBytes;
@@ -263,7 +263,7 @@ export class TableCursor implements Cursor {
   }
 
   /**
-   * Copies a cached block. After a seek, values stay compressed, because often only one is read.
+   * Copies a cached block. A seek leaves the values compressed, as it often reads only one value.
    */
   #copyFromCache(body: BlockBody, block: number): BlockBody {
     const { bytes, at, end } = body;

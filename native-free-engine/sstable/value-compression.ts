@@ -35,8 +35,8 @@ export interface Dictionary {
 }
 
 /**
- * The match finder's hash tables map 4 input bytes to their latest offset in `rawBuffer`, plus
- * `hashOffsetBase`. Smaller entries are ignored, so raising `hashOffsetBase` empties the tables.
+ * The hash tables record where each 4-byte sequence last occurred, as `hashOffsetBase + offset`.
+ * Entries below `hashOffsetBase` count as empty, so raising it clears the tables without a write.
  */
 const hashTableBits = 11;
 const dictionaryHashTable = new Int32Array(1 << hashTableBits);

@@ -27,9 +27,9 @@ export interface FileHeader {
   readonly magic: string;
   /** The file number, as in the file's name. */
   readonly number: number;
-  /** In a WAL, an operation's sequence number is this value plus its offset. In a manifest, 0. */
+  /** An operation's sequence number is this value plus its file offset. Always 0 in a manifest. */
   readonly firstSequence: number;
-  /** Number and length of the preceding file. Both are 0 if there is none. */
+  /** File number and length of the preceding file. Both are 0 if there is none. */
   readonly previousNumber: number;
   readonly previousEnd: number;
 }

@@ -19,7 +19,7 @@ import {
   recordTypeSeal,
 } from "./record.ts";
 
-/** A WAL that was closed cleanly or rewritten by recovery. It must be readable up to `end`. */
+/** A WAL that was synced by a clean close or by recovery. Its first `end` bytes must be valid. */
 export interface SealedLog {
   readonly number: number;
   readonly end: number;
@@ -185,7 +185,7 @@ function describeMissingPredecessor(oldestNeeded: number, first?: LoadedLog): st
   return `the previous log, ${logName(result.header.previousNumber)}, is missing`;
 }
 
-/** Returns a message if this WAL does not start where the previous one ends. */
+/** Returns an error message if a WAL's header does not match the previous WAL's number and size. */
 function describeGap(parsed: ParsedLog, previous: SealedLog | undefined): string | undefined {
   if (previous === undefined || parsed.end === 0) return undefined;
   if (parsed.previousNumber === previous.number && parsed.previousEnd === previous.end) {

@@ -31,7 +31,7 @@ import {
 
 /** Largest WAL record that is written synchronously. Larger records use the thread pool. */
 const blockingWriteBytesMax = 1 << 20;
-/** Limits of the delay that throttles writes. Shorter delays accumulate up to the minimum. */
+/** Minimum and maximum sleep for throttled writes. Delays under 1 ms carry over to later writes. */
 const delayMsMin = 1;
 const delayMsMax = 100;
 
@@ -274,7 +274,7 @@ export class GroupCommit {
     return deferred.promise;
   }
 
-  /** Ensures that `bytes` fit in the memtable and that its WAL exists. False means stall. */
+  /** Reserves memtable space and creates the WAL file. Returns false if the write must stall. */
   #makeRoom(bytes: number): boolean {
     return (
       this.#ensureCapacity(bytes) && (this.#host.activeSegment().log.exists || this.#createLog())

@@ -128,7 +128,8 @@ export interface Found {
    */
   readonly value: Uint8Array | undefined;
   /**
-   * True if too few replies came from replicas with all their data, so the read may miss values.
+   * True if the read found nothing, but may have missed values because too few of the replies came
+   * from replicas with complete data.
    */
   readonly degraded?: boolean | undefined;
   /** The write time and the writer ID of each value. Times come from the coordinator's clock. */
@@ -159,7 +160,7 @@ export interface ScanOptions {
   readonly prefix?: BytesInput | undefined;
   /** Maximum number of keys to return. Default: no limit. */
   readonly limit?: number | undefined;
-  /** Timeout per page; each partition takes at least one page. Default: the client's timeout. */
+  /** Timeout for each page of results, not for the whole scan. Default: the client's timeout. */
   readonly timeoutMs?: number | undefined;
   /** Aborting the signal ends the scan with ABORTED. */
   readonly signal?: AbortSignal | undefined;
