@@ -35,7 +35,7 @@ export function sortOperations(arena: Uint8Array, offsets: Int32Array): void {
   const differing =
     count < bitSelectionKeysMin ? undefined : differingBits(arena, words, offsets, skip);
   if (differing === undefined) packLeadingKeyBytes(packed, arena, words, offsets, skip);
-  else packVaryingKeyBits(packed, arena, words, offsets, selectBits(differing, skip));
+  else packVaryingKeyBits(packed, arena, words, offsets, selectSortKeyBits(differing, skip));
   new BigUint64Array(packed.buffer).sort();
   const sorted = new Int32Array(count);
   for (let i = 0; i < count; i++) sorted[i] = offsets[packed[2 * i]! & indexMask]!;
@@ -211,7 +211,7 @@ export interface VaryingKeyBits {
 }
 
 /** Chooses the bits for the sort keys: the first 40 bits that differ between keys. */
-function selectBits(differing: Uint8Array, skip: number): VaryingKeyBits {
+function selectSortKeyBits(differing: Uint8Array, skip: number): VaryingKeyBits {
   const positions: number[] = [];
   const widths: number[] = [];
   let bitsLeft = packedKeyBits;

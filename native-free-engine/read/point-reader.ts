@@ -29,7 +29,7 @@ type Key = string | Uint8Array;
 const syncGetManyKeysMax = 256;
 const syncGetManyBytesMax = 256 << 10;
 /** When deciding whether to yield to the event loop, each 4 KiB copied counts as one operation. */
-const bytesPerUnitShift = 12;
+const log2BytesPerWorkUnit = 12;
 /** Shared by all synchronous lookups. Each lookup overwrites it. */
 const sharedResult = newLookupResult();
 
@@ -63,7 +63,7 @@ export class PointReader {
     const outcome = this.#find(key, mark, this.#readLatency);
     if (outcome === needsDisk) return this.#readAsync([key], mark).then((values) => values[0]);
     const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
-    const units = value === undefined ? 1 : 1 + (value.length >>> bytesPerUnitShift);
+    const units = value === undefined ? 1 : 1 + (value.length >>> log2BytesPerWorkUnit);
     return this.#resolveNowOrNextTurn(value, units);
   }
 
@@ -91,7 +91,7 @@ export class PointReader {
     }
     return this.#resolveNowOrNextTurn(
       values,
-      1 + (keys.length >>> 1) + (bytes >>> bytesPerUnitShift),
+      1 + (keys.length >>> 1) + (bytes >>> log2BytesPerWorkUnit),
     );
   }
 
@@ -154,7 +154,7 @@ export class PointReader {
           ? this.#copyValue(result, mark)
           : await this.#findInTablesAsync(view.tableSet, key, hash, mark, result);
         values.push(value);
-        const units = 1 + ((value?.length ?? 0) >>> bytesPerUnitShift);
+        const units = 1 + ((value?.length ?? 0) >>> log2BytesPerWorkUnit);
         if (this.#eventLoopBudget.shouldYield(units))
           await this.#eventLoopBudget.resolveNextTurn(undefined);
       }

@@ -93,12 +93,14 @@ function compressEntry(
   end: number,
   flags: number,
   to: number,
-  mayPack: boolean,
+  mayCompress: boolean,
 ): number {
   const { kind, valueAt } = entry;
   const scratchAt = packableBytesMax;
   const packedEnd =
-    mayPack && kind < packedBit ? compressValue(valueAt, end, dictionary, scratchAt) : scratchAt;
+    mayCompress && kind < packedBit
+      ? compressValue(valueAt, end, dictionary, scratchAt)
+      : scratchAt;
   if (packedEnd === scratchAt) {
     copyToPacked(from, to, end - from);
     return to + end - from;
