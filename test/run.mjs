@@ -1,7 +1,8 @@
 /**
- * `npm test`: builds the package, runs the tests in parallel with the other checks, and prints
- * "N passed, N failed". A failed step does not stop the others. Each tool counts as one check.
- * With `--long` (`npm run test:long`), tests run at full size, followed by all mutants.
+ * `npm test`: builds the package, runs the tests in parallel with the other checks, and prints "N
+ * passed, N failed". A failed step does not stop the others. A step that reports no test count,
+ * such as a type check, counts as one test. With `--long` (`npm run test:long`), the tests run at
+ * full size, followed by the mutation tests.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";

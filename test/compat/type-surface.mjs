@@ -50,7 +50,8 @@ export async function collectTypes(build, record) {
     const descend = (child, suffix) => visit(child, path + suffix, [...ancestors, type]);
     const isMapped = type.objectFlags & ts.ObjectFlags.Mapped;
     if (checker.isTupleType(type) || (!isMapped && isDeclaredIn(type.symbol, /node_modules/))) {
-      // For library containers such as Promise and Array, visit only the type arguments.
+      // Skip types from abstract-level. For other library types, such as Promise and Array, visit
+      // only the type arguments.
       if (isDeclaredIn(type.symbol, /node_modules\/abstract-level/)) return;
       if (!(type.objectFlags & ts.ObjectFlags.Reference)) return;
       for (const argument of checker.getTypeArguments(type)) descend(argument, "");

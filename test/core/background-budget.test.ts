@@ -39,8 +39,8 @@ test("a long or changing tick interval does not reduce the budget", () => {
       [121, 10],
     ]),
   ).toBe(1);
-  // An early tick must not shrink the budget. The last tick comes after 13 ms instead of 50 ms, as
-  // it does when new work arrives.
+  // New work can trigger a tick early, here after 13 ms instead of 50 ms. An early tick must not
+  // shrink the budget.
   expect(
     shareAfter([
       [0, 50],

@@ -106,7 +106,8 @@ export class ArrayCursor implements Cursor {
     const { random, skip } = this.#options;
     this.prefixLength = random(key.length + 1);
     this.suffixLength = key.length - this.prefixLength;
-    // Store value, suffix and prefix in that order to catch callers that mix up the offsets.
+    // Lay out the buffer as value, key suffix, key prefix. The unusual order exposes callers that
+    // mix up the offsets.
     this.valueAt = 1;
     this.valueLength = value.length;
     this.suffixAt = this.valueAt + value.length + 1;

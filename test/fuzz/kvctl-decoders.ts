@@ -65,7 +65,7 @@ function importLineCases(): CaseGenerator {
       const [key, value] = [Buffer.from(entry.key), Buffer.from(entry.value)];
       if (key.length > limits.keyBytesMax) throw new Error("accepted an oversized key");
       if (value.length > limits.valueBytesMax) throw new Error("accepted an oversized value");
-      // An accepted entry must survive a round trip.
+      // Formatting the parsed entry and parsing it again must yield the same key and value.
       const written = formatEntry(key, value, plain);
       const roundTrip = lineParser(plain, limits)(written.slice(0, -1));
       if (roundTrip === undefined || !("key" in roundTrip))
@@ -215,7 +215,10 @@ function crdtCases(): CaseGenerator {
   };
 }
 
-/** Checks that an accepted state survives a round trip and that merging is commutative. */
+/**
+ * Returns whether `bytes` decodes as a CRDT state. If so, checks that the state round-trips through
+ * its encoding and that merging it with `other` is commutative.
+ */
 function checkCrdt<State>(crdt: Crdt<State>, bytes: Uint8Array, other: Uint8Array): boolean {
   const state = crdt.decode(bytes);
   if (state === undefined) return false;

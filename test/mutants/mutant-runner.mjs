@@ -128,7 +128,10 @@ function patternOf(title) {
   return new RegExp(`^${words}$`);
 }
 
-/** Vitest also reports the files of earlier runs, so filter by `specifications`. */
+/**
+ * Decides from a Vitest result whether the mutant was killed. Considers only the test files in
+ * `specifications`, because the result also includes files from earlier runs.
+ */
 function toVerdict({ testModules, unhandledErrors }, specifications) {
   const ran = testModules.filter(({ moduleId }) =>
     specifications.some((one) => one.moduleId === moduleId),

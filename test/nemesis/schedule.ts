@@ -16,7 +16,7 @@ export interface FaultRate {
   readonly meanIntervalMs: number;
 }
 
-/** Returns the injections in time order. */
+/** Returns the fault injections for a run of `ms` milliseconds, in time order. */
 export function buildFaultSchedule(
   seed: number,
   { ms, faults }: { readonly ms: number; readonly faults: readonly FaultRate[] },

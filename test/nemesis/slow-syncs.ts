@@ -38,7 +38,7 @@ export class SlowSyncs {
     this.#file = file;
   }
 
-  /** Node.js flags that preload the module. */
+  /** Node.js flags that preload the code that delays fdatasync. */
   get flags(): readonly string[] {
     return ["--import", `data:text/javascript,${encodeURIComponent(preloadSource(this.#file))}`];
   }

@@ -180,7 +180,8 @@ describe("a frame is rejected without effect", () => {
     for (let round = 0; round < sized({ short: 15, long: 60 }); round++) {
       const invalid = Buffer.from(rawFrame(put));
       for (let changes = 1 + pick(random, 3); changes > 0; changes--) {
-        // Mutate only the headers, because any key and value are valid.
+        // Mutate only the 14-byte WebSocket header and the first 12 payload bytes, which are
+        // protocol headers. A mutated key or value would still be valid.
         invalid[pick(random, 14 + 12)] = pick(random, 256);
       }
       const headers = { authorization: `Bearer ${cluster.token("carts")}` };

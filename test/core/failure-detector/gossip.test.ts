@@ -42,10 +42,7 @@ class GossipCluster {
 
   /** Returns the one-way network delay between two nodes. Jitter can double the delay. */
   delayMs: (from: NodeId, to: NodeId) => number = () => 5;
-  /**
-   * Running total of suspected peers. Whenever a node's view of liveness changes, the total grows
-   * by the number of peers that the node suspects to be down.
-   */
+  /** Stays 0 as long as no node suspects that a peer is down. */
   suspicions = 0;
 
   constructor(count: number) {
@@ -262,7 +259,8 @@ describe("gossip", () => {
     cluster.run(15_000);
     const before = cluster.messages;
     cluster.run(5_000);
-    // Per second, each of 39 nodes sends at most 9 probes plus gossip, and gets replies.
+    // The bound is 5 seconds × 39 live nodes × 2 (request and reply) × 11 requests per second (9
+    // for probes and 2 for gossip).
     expect(cluster.messages - before).toBeLessThan(5 * 39 * 2 * (9 + 2));
   });
 

@@ -206,8 +206,8 @@ describe("a data directory rollback", () => {
     cluster.stop(2);
     cluster.stop(1);
     cluster.start(1);
-    // Only node 3 observes this run of node 1. Node 3 then stops, so no live peer can reveal the
-    // rollback of node 1's disk.
+    // Only node 3 sees node 1's new incarnation. Node 3 then stops, so no live peer can tell node 1
+    // that its disk was rolled back.
     cluster.run(30_000);
     cluster.stop(3);
     cluster.restoreDisk(1, copy);

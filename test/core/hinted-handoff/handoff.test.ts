@@ -151,7 +151,8 @@ describe("hints", () => {
       owners: state.owners.map((owners) => owners.map((id) => (id === 2 ? 5 : id))),
     }));
     cluster.run(2_000);
-    // Node 5 has not started yet, so the hints must remain.
+    // Node 5, which replaces node 2 as an owner, has not started yet, so node 4 must keep the
+    // hints.
     expect(hintCount(cluster, 4, 2) + hintCount(cluster, 4, 5)).toBeGreaterThanOrEqual(50);
     cluster.start(5);
     cluster.run(8_000);

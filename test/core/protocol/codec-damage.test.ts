@@ -75,7 +75,8 @@ test.each(samples)("$kind is rejected with a trailing byte", ({ frame }) => {
   const longer = Uint8Array.from([...frame, 0]);
   const length = frame.length + 1 - headerBytes - 4;
   longer.set([length, length >>> 8, length >>> 16, length >>> 24], headerBytes);
-  // An extra byte inside the message is rejected unless it extends a list.
+  // The message's length prefix now includes the extra byte. The frame must either be rejected or
+  // re-encode to the same bytes.
   checkDecode(longer);
 });
 
@@ -137,7 +138,7 @@ describe("the decoder rejects", () => {
   });
 
   test("a list longer than the remaining bytes, before allocating it", () => {
-    // The varint declares a list of 2^49 tokens of eight bytes each.
+    // This varint is a list length of 2^49. No list elements follow it.
     const count = [...Array(7).fill(0x80), 0x01];
     const why = "3: list is too long: 562949953421312 elements (limit 65536) in 0 bytes";
     expect(decodeOutcome(kinds["tree-pull"], 1, 1, ...count)).toBe(why);

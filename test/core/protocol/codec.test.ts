@@ -1,4 +1,7 @@
-/** Tests message round trips, lanes and framing. */
+/**
+ * Tests message encoding, decoding and framing, and which peer connection (lane) carries each kind
+ * of message.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";

@@ -180,7 +180,7 @@ describe("an interrupted transfer", () => {
     runUntilRebuilt(cluster);
     expect(cluster.store(4).data.size).toBe(keys);
     // Allow for resent keys: 3 restarts × 2 concurrent partitions × 2 in-flight chunks × 50 keys
-    // per chunk.
+    // per chunk, plus a margin of 100 keys.
     expect(keysSent(cluster)).toBeLessThanOrEqual(keys + 3 * 2 * 2 * 50 + 100);
   });
 

@@ -75,8 +75,8 @@ describe("a joining node", () => {
     expect(two.moves.map(({ to }) => [...to].sort())).toEqual(
       Array.from({ length: 8 }, () => [1, 2]),
     );
-    // Node 3 joins while partitions are still moving to node 2. Both nodes will own every
-    // partition.
+    // Node 3 joins while partitions are still moving to node 2. With n = 3, all three nodes must
+    // end up owning every partition.
     const both = unwrap(admitNode(two, candidateOf(3)));
     expect(both.owners).toEqual(founder.owners);
     const all = finishAllMoves(both);

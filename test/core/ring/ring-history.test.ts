@@ -195,9 +195,9 @@ class History {
 }
 
 /**
- * Asserts that, with equal weights, a plan transfers only as many replicas as rebalancing requires.
- * Allows 3 extra transfers, because a target node may already hold the partition that it would
- * receive.
+ * Asserts that, with equal weights, the plan for removing any member needs at most 3 transfers more
+ * than the minimum. Extra transfers occur when a node that needs more replicas already holds the
+ * leaving member's partitions.
  */
 function expectLeastMoves({ state, step }: History): void {
   const input = { replicaBytes: () => 1, isLive: () => true, rebuildingReplicas: 0, state };

@@ -10,7 +10,7 @@ import { sized } from "../../support/test-size.ts";
 const firstSeed = Number(process.env["SEED"] ?? 1);
 const runs = Number(process.env["RUNS"] ?? sized({ short: 32, long: 96 }));
 const steps = 1_200;
-/** A mutant that survives this many runs counts as undetected. */
+/** Maximum number of model runs in which to detect a deliberately broken GC rule (a mutant). */
 const runsMax = 1_500;
 
 const settings: readonly GcScenario[] = (["none", "power", "wipe", "old disk"] as const).flatMap(

@@ -13,13 +13,14 @@ interface Scenario {
   readonly moves?: readonly { readonly partition: number; readonly to: readonly number[] }[];
   readonly replicaState?: ReplicaStatus;
   /**
-   * If true, the store refuses to record a promise for the GC round, as if it had already promised
-   * that round number.
+   * If true, the store refuses the GC round, as if it had already agreed to a round with the same
+   * number.
    */
   readonly isRefused?: boolean;
   /**
-   * If set, the node first answers a `cut-ask` (a request for its newest counters) with this
-   * attempt ID. `moves` and `replicaState` apply only afterwards.
+   * If set, the node receives a `cut-ask` (a request for its newest write counters) with this
+   * attempt ID before the message under test. `moves` and `replicaState` take effect between the
+   * two messages.
    */
   readonly cutAttempt?: number;
 }

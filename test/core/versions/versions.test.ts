@@ -308,7 +308,10 @@ describe("an operation's retried flag", () => {
     expect(withOwnerDown.operations).toEqual([retried]);
   });
 
-  /** Applies operations `from` to `to`, each overwriting the previous one. */
+  /**
+   * Applies one write for each counter from `from` to `to`, inclusive. Each write overwrites the
+   * previous value.
+   */
   const writeOver = (versions: Versions, from: number, to: number, more?: Partial<Change>) => {
     let last = versions;
     for (let i = from; i <= to; i++) {

@@ -18,7 +18,8 @@ function tableInfo(number: number, bytes: number): TableInfo {
 }
 
 /**
- * Returns the subcompactions of a job with `bytes` bytes of input, counted as one byte per entry.
+ * Splits a compaction job with `bytes` bytes of input into subcompactions. Each entry in the fake
+ * input tables takes one byte.
  */
 function createSubcompactions(bytes: number, partBytesMax?: number): readonly CompactionJob[] {
   const jobDefaults = {

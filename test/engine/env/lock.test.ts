@@ -348,7 +348,7 @@ describe.runIf(hasContainers)("between containers", () => {
 describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () => {
   /**
    * For each Node version, starts one child process on the host and, if containers are available,
-   * one in a container.
+   * one in a container. `isReleased` selects release 0.1.0 instead of the current build.
    */
   function startAll(isReleased: boolean) {
     return versions.flatMap((version) => [
