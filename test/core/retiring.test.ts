@@ -14,7 +14,7 @@ import { memberOf } from "../support/replica-cluster.ts";
  * Asks node 3 to store a hint for node 2 and returns its replies. `state` is node 3's membership
  * state.
  */
-function answerOf(state: Member["state"], moves: readonly Move[]): readonly Message[] {
+function repliesToHint(state: Member["state"], moves: readonly Move[]): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(
     {
@@ -58,13 +58,13 @@ function answerOf(state: Member["state"], moves: readonly Move[]): readonly Mess
 }
 
 test("a hint is refused by a node that left or is leaving with no replicas", () => {
-  expect(answerOf("leaving", [])).toMatchObject([{ outcome: "not-owner" }]);
-  expect(answerOf("left", [])).toMatchObject([{ outcome: "not-owner" }]);
+  expect(repliesToHint("leaving", [])).toMatchObject([{ outcome: "not-owner" }]);
+  expect(repliesToHint("left", [])).toMatchObject([{ outcome: "not-owner" }]);
 });
 
 test("a hint is stored by a member, and by a leaving node that still has replicas", () => {
-  expect(answerOf("member", [])).toMatchObject([{ outcome: "stored" }]);
-  expect(answerOf("leaving", [{ partition: 0, to: [1, 3] }])).toMatchObject([
+  expect(repliesToHint("member", [])).toMatchObject([{ outcome: "stored" }]);
+  expect(repliesToHint("leaving", [{ partition: 0, to: [1, 3] }])).toMatchObject([
     { outcome: "stored" },
   ]);
 });

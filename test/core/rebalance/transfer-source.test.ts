@@ -23,7 +23,7 @@ const request: TransferMessage & { readonly kind: "transfer-ask" } = {
  * Requests a transfer of `partition` from node 1 and returns its replies. Node 1 is the sole owner
  * of partition 0, in replica state `status`.
  */
-function answersOf(status: ReplicaStatus, partition = 0): readonly Message[] {
+function requestTransfer(status: ReplicaStatus, partition = 0): readonly Message[] {
   const sent: Message[] = [];
   const state = {
     clusterId: "5eed".repeat(8),
@@ -62,17 +62,19 @@ function answerTo({ kind }: StoreWork) {
 
 test("a current or catching-up owner streams the partition", () => {
   for (const status of ["current", "catching-up"] as const) {
-    expect(answersOf(status)).toMatchObject([{ kind: "transfer-chunk", next: undefined }]);
+    expect(requestTransfer(status)).toMatchObject([{ kind: "transfer-chunk", next: undefined }]);
   }
 });
 
 test("a rebuilding owner refuses, because its data is incomplete", () => {
-  expect(answersOf("rebuilding")).toMatchObject([{ kind: "transfer-close", outcome: "refused" }]);
+  expect(requestTransfer("rebuilding")).toMatchObject([
+    { kind: "transfer-close", outcome: "refused" },
+  ]);
 });
 
 test("a request for an unowned or nonexistent partition is refused", () => {
   for (const partition of [1, 7]) {
-    const answers = answersOf("current", partition);
+    const answers = requestTransfer("current", partition);
     expect(answers).toMatchObject([{ kind: "transfer-close", outcome: "refused" }]);
   }
 });

@@ -33,7 +33,7 @@ const state = {
  * Sends a write to node 1 and returns its replies. `stale` is the number of entries that the store
  * reports as older than the GC watermark.
  */
-function answersTo(stale: number): readonly Message[] {
+function repliesToWrite(stale: number): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(state, 1);
   const replica = new ReplicaHandler({
@@ -63,6 +63,6 @@ function answersTo(stale: number): readonly Message[] {
 }
 
 test("a write with a stale entry is answered with stale-round", () => {
-  expect(answersTo(0)).toMatchObject([{ kind: "write-reply", outcome: "stored" }]);
-  expect(answersTo(1)).toMatchObject([{ kind: "write-reply", outcome: "stale-round" }]);
+  expect(repliesToWrite(0)).toMatchObject([{ kind: "write-reply", outcome: "stored" }]);
+  expect(repliesToWrite(1)).toMatchObject([{ kind: "write-reply", outcome: "stale-round" }]);
 });

@@ -37,7 +37,7 @@ const cutAsk: GcMessage & { readonly kind: "cut-ask" } = {
  * Delivers `message` from node 2 to node 1 and returns the reply. Node 1 owns partition 0 in epoch
  * 5.
  */
-function answerOf(message: GcMessage, scenario: Scenario = {}): Message | undefined {
+function replyTo(message: GcMessage, scenario: Scenario = {}): Message | undefined {
   const { moves = [], replicaState = "current", isRefused = false, cutAttempt } = scenario;
   const sent: Message[] = [];
   const env = { ring: ringWith([]), replicaState: "current" as ReplicaStatus };
@@ -98,7 +98,7 @@ describe("a seal", () => {
   const seal: GcMessage = { kind: "seal", ...header, round: 7 };
 
   test("is granted by a current owner after its promise is durable", () => {
-    const sealed = answerOf(seal, { cutAttempt: 9 });
+    const sealed = replyTo(seal, { cutAttempt: 9 });
     expect(sealed).toEqual({ kind: "sealed", ...roundId, isSealed: true });
   });
 
@@ -111,7 +111,7 @@ describe("a seal", () => {
     ["for a round that was already promised", seal, { isRefused: true }],
     ["for an attempt that received no cut", seal, { cutAttempt: 8 }],
   ])("is refused %s", (_when, message, scenario) => {
-    const sealed = answerOf(message, { cutAttempt: 9, ...scenario });
+    const sealed = replyTo(message, { cutAttempt: 9, ...scenario });
     expect(sealed).toEqual({ kind: "sealed", ...roundId, isSealed: false });
   });
 });
@@ -120,7 +120,7 @@ describe("a cut", () => {
   const request = cutAsk;
 
   test("is returned by a current owner if no move is pending", () => {
-    expect(answerOf(request)).toMatchObject({ kind: "cut", isReady: true, round: 2, promised: 2 });
+    expect(replyTo(request)).toMatchObject({ kind: "cut", isReady: true, round: 2, promised: 2 });
   });
 
   test.each<[string, GcMessage, Scenario]>([
@@ -129,12 +129,12 @@ describe("a cut", () => {
     ["while the replica is rebuilding", request, { replicaState: "rebuilding" }],
     ["if the leader's clock is ahead", { ...request, expiredBefore: 1_001 }, {}],
   ])("is refused %s", (_when, message, scenario) => {
-    expect(answerOf(message, scenario)).toMatchObject({ kind: "cut", isReady: false });
+    expect(replyTo(message, scenario)).toMatchObject({ kind: "cut", isReady: false });
   });
 });
 
 test("a query for pending hints is answered only in the same epoch", () => {
   const request: GcMessage = { kind: "loose-ask", ...header };
-  expect(answerOf(request)).toEqual({ kind: "loose", ...roundId, hasNoStrays: true });
-  expect(answerOf({ ...request, epoch: 4 })).toBeUndefined();
+  expect(replyTo(request)).toEqual({ kind: "loose", ...roundId, hasNoStrays: true });
+  expect(replyTo({ ...request, epoch: 4 })).toBeUndefined();
 });

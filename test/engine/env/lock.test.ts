@@ -132,20 +132,20 @@ describe.runIf(isLinux)("takeover", () => {
 
   test("without sockets, the PID and start time decide", async () => {
     for (const change of [{ pid: 2 ** 30 }, { startTime: "1" }, { bootId: "another boot" }]) {
-      await leaveRecord({ ...noSockets, ...change });
+      await writeStaleRecord({ ...noSockets, ...change });
       await expectLockable();
     }
-    await leaveRecord({ ...noSockets, namespace: fs.readlinkSync("/proc/self/ns/net") });
+    await writeStaleRecord({ ...noSockets, namespace: fs.readlinkSync("/proc/self/ns/net") });
     await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
   });
 
   test("a new hostname and boot ID need no manual step on a local file system", async () => {
-    await leaveRecord(otherHost);
+    await writeStaleRecord(otherHost);
     await expectLockable();
   });
 
   test("on NFS another host keeps the lock, and the error names the file to remove", async () => {
-    await leaveRecord(otherHost);
+    await writeStaleRecord(otherHost);
     const stats = fs.statfsSync(directory, { bigint: true });
     vi.spyOn(fs, "statfsSync").mockReturnValue({ ...stats, type: 0x6969n });
     await expect(lockDirectory(directory)).rejects.toThrow("process 7 on elsewhere");
@@ -182,7 +182,7 @@ describe.runIf(isLinux)("takeover", () => {
       closeSync(descriptor);
     });
     for (const hostname of [os.hostname(), "renamed"]) {
-      await leaveRecord({ hostname, bootId: "", startTime: "" });
+      await writeStaleRecord({ hostname, bootId: "", startTime: "" });
       await expectLockable();
     }
     const descriptor = fs.openSync(directory, flag);
@@ -311,7 +311,7 @@ describe.runIf(hasContainers)("between containers", () => {
   });
 
   test("a contender paused during a takeover is not overtaken", async () => {
-    await leaveRecord({ bootId: "another boot" });
+    await writeStaleRecord({ bootId: "another boot" });
     const child = start({ container: "app" });
     const gate = join(scratch, "gate");
     await child.send("pauseBeforeRename", gate);
@@ -467,7 +467,7 @@ async function hold(): Promise<() => Promise<void>> {
  * Creates a stale lock record: takes and releases the lock, then writes this process's record back
  * with `change` applied.
  */
-async function leaveRecord(change: Partial<LockRecord>): Promise<void> {
+async function writeStaleRecord(change: Partial<LockRecord>): Promise<void> {
   const release = await hold();
   const record = readRecord();
   await release();
