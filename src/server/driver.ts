@@ -34,7 +34,7 @@ export interface DriverDeps {
   downChanged(nodes: readonly NodeId[]): void;
 }
 
-/** Calling `then` on this promise schedules a microtask 1 µs faster than `queueMicrotask` does. */
+/** Used to schedule microtasks: `then` is 1 µs faster than `queueMicrotask`. */
 const resolvedPromise = Promise.resolve();
 
 export class Driver {

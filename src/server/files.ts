@@ -18,7 +18,7 @@ const settingFileBytesMax = 4 << 20;
 export function prepareDirectory(path: string): void {
   try {
     makeDirectory(path, 0o700);
-    // Restrict permissions only if the directory is empty, so no user loses access to old files.
+    // Do not change the mode of a non-empty directory: other users may need the files in it.
     if (readdirSync(path).length === 0) chmodSync(path, 0o700);
   } catch (cause) {
     const message = `cannot use ${path} as a data directory: ${messageOf(cause)}`;

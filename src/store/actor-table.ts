@@ -19,7 +19,7 @@ export class ActorTable implements ActorIndex {
   readonly #indices = new Map<Actor, number>();
   /** Indexes of new actors (writer IDs) with no committed table entry yet. */
   readonly #unsavedIndices = new Set<number>();
-  /** Unsaved indexes that `indexOf` returned since the last `takeUnsavedIndices`. */
+  /** The subset of `#unsavedIndices` used by the record that is being encoded. */
   readonly #referencedIndices = new Set<number>();
 
   static async load(engine: Engine): Promise<ActorTable> {

@@ -1,12 +1,10 @@
 /**
- * Allocates dots. A dot identifies one write by an actor (a writer ID) and a counter. Replicas
- * assume that a record with a dot reflects all earlier writes of that actor to the key. A node
- * therefore switches a partition to a new actor whenever it may lack some of those writes: when it
- * drops or regains the partition, hands off hints, or fails a write. All partitions take their
- * actors from one list, in order.
- *
- * A node uses separate actors as an owner and as a fallback for each set of owners, because it
- * stores different data in each role. The allocator's state is never loaded from disk.
+ * Allocates dots. A dot is a unique write ID: an actor (writer ID) and a counter. Replicas assume
+ * that a record with a dot reflects all of that actor's earlier writes to the key. A node must
+ * therefore use a new actor whenever it may lack its own earlier writes: after it drops or regains
+ * a partition, hands off hints, or fails a write. Hints are stored apart from the node's own data,
+ * so each set of hint targets has separate actors. Nothing is loaded from disk, so a restarted node
+ * also uses new actors.
  */
 import { assert } from "../../native-free-engine/base/assert.ts";
 import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
@@ -18,7 +16,7 @@ interface ActorCounters {
   readonly counters: number[];
 }
 
-/** The actors (writer IDs) that this node uses as an owner, or as a fallback for some owners. */
+/** The actors (writer IDs) for either this node's own data or the hints for one set of nodes. */
 interface WriterRole {
   /** The unreachable owners that the hinted writes are for. Empty when writing as an owner. */
   readonly targets: readonly NodeId[];
@@ -60,7 +58,7 @@ export class DotAllocator {
     this.#roleOf(targets).actorIndexes[partition]! += 1;
   }
 
-  /** Switches to new actors for hinted writes to `target`. Call this after deleting such hints. */
+  /** Renews the writer IDs used in hints for node `target`. Call after deleting its hints. */
   renewFallbackActors(partition: Partition, target: NodeId): void {
     for (const role of this.#fallbackRoles.values()) {
       if (role.targets.includes(target)) role.actorIndexes[partition]! += 1;

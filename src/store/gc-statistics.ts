@@ -53,9 +53,8 @@ export class GcStatistics {
   }
 
   /**
-   * Returns the Merkle leaves (key ranges) marked for tombstone GC, and clears the marks. The
-   * caller must call `markIfCollectable` for each key that it leaves unchanged, so that the next GC
-   * pass visits the key again.
+   * Returns the Merkle leaves (key ranges) marked for tombstone GC, and clears the marks. Call
+   * `markIfCollectable` for each key that GC does not rewrite, or later GC passes may skip the key.
    */
   takeMarkedLeaves(partition: Partition): readonly number[] {
     const stats = this.#byPartition[partition];

@@ -21,7 +21,7 @@ interface WatermarkState {
   readonly watermark: GcWatermark;
   /** The last tombstone GC round for which this node confirmed that it has all data. */
   readonly promised: number;
-  /** A newer watermark, not yet saved. Merges already use it to drop deleted values from peers. */
+  /** A newer watermark, not yet saved. It already filters deleted values out of data from peers. */
   readonly pending: GcWatermark | undefined;
 }
 
@@ -71,7 +71,7 @@ export class GcWatermarks {
     this.#states.set(partition, { watermark, promised, pending });
   }
 
-  /** Sets the watermark in memory now. Resolves once it is durable, along with earlier writes. */
+  /** Applies the watermark immediately. Resolves when it and all earlier writes are durable. */
   install(partition: Partition, watermark: GcWatermark): Promise<void> {
     const { promised } = this.#stateOf(partition);
     return this.#save(partition, { watermark, promised, pending: undefined });

@@ -12,7 +12,7 @@ interface TargetHintStats {
   /** The number of hint writes in flight. A concurrent scan may miss these hints. */
   pendingWrites: number;
   totalWrites: number;
-  /** No hint for the target node has an engine key below this key. Undefined if unknown. */
+  /** A lower bound on the engine keys of the target node's hints. Undefined if unknown. */
   scanStartKey: Uint8Array | undefined;
 }
 
@@ -69,9 +69,9 @@ export class HintCounts {
   }
 
   /**
-   * Returns a function that advances the start key of later scans of the target's hints. Obtain it
-   * before a scan, and call it with the first key found. It does nothing after a concurrent hint
-   * write, which the scan may have missed.
+   * Returns a callback that lets later scans skip deleted hints. Create the callback before a scan,
+   * and pass it the first key found. The callback does nothing if a hint write overlapped the scan,
+   * because the scan may have missed that hint.
    */
   scanStartKeyUpdater(target: NodeId): (found: Uint8Array) => void {
     const count = this.#countsFor(target);

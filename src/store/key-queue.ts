@@ -195,7 +195,7 @@ export class KeyState {
     throw new Error(`the data or hint record for node ID ${target} was not loaded`);
   }
 
-  /** Returns the first of `targets` for which the data or hint record is not cached yet. */
+  /** Returns the first entry of `targets` whose record still has to be read from the engine. */
   findUnloadedTarget(targets: readonly NodeId[]): NodeId | undefined {
     for (const target of targets) if (!this.#isLoaded(target)) return target;
     return undefined;

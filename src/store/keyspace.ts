@@ -22,7 +22,7 @@ export const kindData = 3;
 export const kindHint = 4;
 
 /**
- * A reserved node ID. Passed in place of a hint's target node, it selects the local data record.
+ * The `target` that selects this node's own data. Any other node ID selects hints for that node.
  */
 export const selfTarget: NodeId = 0;
 
@@ -32,7 +32,7 @@ export interface EngineKeyRange {
 }
 
 const userKeyBytesMax = 9 + bucketBytesMax + keyBytesMax;
-/** The byte after a key's hash is its bucket name length. This value sorts after every length. */
+/** Appended to a key hash to form an exclusive upper bound for all keys with that hash. */
 const afterAllBuckets = 0xff;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -110,7 +110,7 @@ export function rangeOfPartition(partition: Partition, partitions: number): Engi
   );
 }
 
-/** Returns the key range of the hints for node `target`. Node IDs are far below 2^32 - 1. */
+/** Returns the key range of the hints for node `target`. Assumes `target + 1` fits in 32 bits. */
 export function rangeOfHints(target: NodeId): EngineKeyRange {
   const gte = Uint8Array.of(kindHint, 0, 0, 0, 0);
   const lt = gte.slice();

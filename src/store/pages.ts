@@ -26,7 +26,7 @@ import type { StoreContext } from "./store-context.ts";
 /** Called for each scanned entry. Returns false to stop the scan. */
 type EntryVisitor = (entry: Entry, pair: Pair) => boolean;
 
-/** Entries per engine read. Scans of short ranges start at the minimum and double each time. */
+/** Entries per engine read. For short ranges, the batch size doubles from `scanBatchMin`. */
 const scanBatchMax = 64;
 const scanBatchMin = 2;
 
@@ -95,7 +95,9 @@ export class PageReader {
     }
   }
 
-  /** Scans several ranges with a shared iterator. A new iterator costs more than a few reads. */
+  /**
+   * Scans several ranges with one iterator, because seeking is cheaper than opening an iterator.
+   */
   async #scanRanges(
     partition: Partition,
     ranges: readonly EngineKeyRange[],

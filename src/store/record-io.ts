@@ -100,7 +100,7 @@ export class RecordReader {
 }
 
 const initialBufferBytes = 64 << 10;
-/** A write buffer that grew beyond this size is freed at the next record of at most this size. */
+/** `reset` shrinks a larger buffer, unless the next record also needs more than this size. */
 const retainedBufferBytesMax = 4 << 20;
 
 export class RecordWriter {

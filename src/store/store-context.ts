@@ -13,7 +13,7 @@ export interface StoreContext {
   readonly partitions: number;
   readonly trees: MerkleTrees;
   readonly gcStats: GcStatistics;
-  /** Per partition, the writes that all owners have. Tombstone GC may collect up to them. */
+  /** Each partition's GC watermark. Tombstones below it are on all replicas and can be removed. */
   readonly watermarks: GcWatermarks;
   readonly hints: HintCounts;
   /** Assigns each new write its dot: a unique pair of writer ID and counter. */

@@ -12,10 +12,10 @@ const formatRecordName = "store";
 const magic = "everwrite-store";
 /** The store version written under cluster protocol 1. Release 0.1.0 can read this version. */
 const versionMin = 2;
-/** The store version written under cluster protocol 2. Only the encoding of the ring differs. */
+/** The store version for cluster protocol 2. It differs from `versionMin` only in ring encoding. */
 const versionMax = 3;
 
-/** What a database contains. `store` is supported node data; `other` is not node data. */
+/** What a database contains: `store` means a cluster node's data in a supported version. */
 export type StoreFormat =
   | { readonly kind: "store" }
   /** The database is empty or contains only node metadata. */

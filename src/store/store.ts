@@ -71,7 +71,7 @@ export class Store {
   readonly #writer: StoreWriter;
   readonly #pageReader: PageReader;
   readonly #startupScan: StartupScan;
-  /** Resolves after the startup scan, once tombstone GC interrupted by a crash is queued again. */
+  /** Resolves when the startup scan has finished and interrupted GC passes are rescheduled. */
   readonly #startupDone: Promise<void>;
   readonly #onFatal: (error: unknown) => void;
   #hasFailed = false;
@@ -165,7 +165,8 @@ export class Store {
         this.#writer.dropHints(work, done);
         return;
       case "renew-actor":
-        // The node is a replica again. Stop deleting the partition, or new writes would be lost.
+        // The partition was assigned to this node. Cancel any deletion, which would lose new
+        // writes.
         this.#droppingPartitions.delete(work.partition);
         this.#context.dotAllocator.renewActor(work.partition, []);
         this.#outcomes.deliver(done, { kind: "durable" });

@@ -34,7 +34,7 @@ const sweepBatchSize = 128;
 
 export class StoreGc {
   readonly #deps: StoreGcDeps;
-  /** Promise chains that limit disk load to one watermark update and one GC pass at a time. */
+  /** These two queues limit disk load: each runs its tasks one at a time. */
   #installQueue: Promise<void> = Promise.resolve();
   #sweepQueue: Promise<void> = Promise.resolve();
 
@@ -48,8 +48,8 @@ export class StoreGc {
     for (let partition = 0; partition < partitions; partition++) {
       const { round, expiredBefore } = watermarks.get(partition);
       const { collectableKeyCount, earliestExpiryAt } = gcStats.get(partition);
-      // Also resume a sweep that has only expired values to remove. Other replicas have removed
-      // those values, so the Merkle trees would otherwise differ.
+      // Check for expired values too. Other replicas have already removed them, so keeping them
+      // here would make the Merkle trees differ.
       const hasExpiredValues = earliestExpiryAt > 0 && earliestExpiryAt <= expiredBefore;
       if (round > 0 && (collectableKeyCount > 0 || hasExpiredValues))
         this.#scheduleSweep(partition);
@@ -85,7 +85,7 @@ export class StoreGc {
 
   /**
    * Reports the newest write counter of each actor (writer ID) in the partition. Syncs the WAL
-   * first, because tombstone GC then runs anti-entropy, which must find all of those writes.
+   * first, so that the next GC step, anti-entropy, can read every write up to those counters.
    */
   async readActorCounters({ partition }: StoreWorkOf<"actor-counters">): Promise<StoreOutcome> {
     const { gcStats, watermarks, trees } = this.#deps;
@@ -96,12 +96,14 @@ export class StoreGc {
     const { round } = watermarks.get(partition);
     const promised = watermarks.promisedRound(partition);
     const ready = trees.isReady(partition);
-    // This call saves an unchanged value. It only syncs the WAL, making earlier writes durable.
+    // Save the same round number again to force a WAL sync, which makes earlier writes durable.
     if (ready) await watermarks.promiseRound(partition, promised);
     return { kind: "actor-counters", ready, round, promised, events: toSortedDots(events) };
   }
 
-  /** Checks whether this node has hints or, unless `hintsOnly`, any keys of the partition. */
+  /**
+   * Checks for leftover hints of the partition. Also checks for data records unless `hintsOnly`.
+   */
   async checkForStrayData({
     partition,
     hintsOnly,
@@ -166,7 +168,7 @@ export class StoreGc {
    */
   async #dropUntrustedValues(partition: Partition, watermark: GcWatermark): Promise<void> {
     const { partitions, watermarks, dotAllocator } = this.#deps;
-    // Round 0 changes no state. The call syncs pending writes, which the scan would otherwise miss.
+    // Sync pending writes so that the scan sees them. Promising round 0 has no other effect.
     await watermarks.promiseRound(partition, 0);
     await this.#rewriteRecords([rangeOfPartition(partition, partitions)], (versions) =>
       dropBelowWatermark(versions, watermark),

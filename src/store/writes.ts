@@ -132,8 +132,8 @@ export class StoreWriter {
     const partition = partitionOf(key, partitions);
     const watermark = watermarks.get(partition);
     const stored = mergedVersions(state, recordTargets);
-    // First drop the metadata that tombstone GC has yet to remove from this record. The result
-    // carries the current GC round number, so peers assume that this metadata is gone.
+    // Garbage-collect this record now, in case background GC has not reached it. Peers receive the
+    // result with the current GC round number and assume that the round was applied to it.
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
     const round = targets.length === 0 ? watermark.round : hintGcRound;
     let base = current;
@@ -173,7 +173,7 @@ export class StoreWriter {
     });
   }
 
-  /** If the sender missed a tombstone GC round, drops its copies of values deleted on this node. */
+  /** Filters already deleted values out of `versions` if the sender's GC `round` is out of date. */
   #dropStaleVersions(state: KeyState, versions: Versions, round: number): Versions {
     const { watermarks, partitions } = this.#deps;
     const watermark = watermarks.pendingOrCurrent(partitionOf(state.key, partitions));
@@ -242,7 +242,7 @@ function mergedVersions(state: KeyState, targets: readonly NodeId[]): Versions {
   return current;
 }
 
-/** Calls back when the latest writes of these records are durable or have failed. */
+/** Calls `onDone` when the key's latest writes for `targets` are durable or have failed. */
 function whenDurable(state: KeyState, targets: readonly NodeId[], onDone: CommitCallback): void {
   const onCommit = targets.length === 1 ? onDone : countdown(targets.length, onDone);
   for (const target of targets) {

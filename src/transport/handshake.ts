@@ -102,7 +102,7 @@ export function checkHello(
     const message = `node ${hello.node} has left the cluster; rejoin with an empty data directory`;
     return { status: 403, code: "NODE_UNKNOWN", message };
   }
-  // Accept an unknown node with a newer epoch: it may have joined in that epoch.
+  // Refuse an unknown node unless its ring is newer, in which case it may have just joined.
   if (member === undefined && hello.epoch <= ring.epoch) {
     const message = `node ${hello.node} is not a member in epoch ${ring.epoch}`;
     return { status: 403, code: "NODE_UNKNOWN", message };

@@ -100,7 +100,7 @@ const closeHandshakeMsMax = 2_000;
 /** Maximum WebSocket fragments per received message. Everwrite itself never fragments messages. */
 const fragmentsMax = 4;
 
-/** Frames up to this size are sent in one write, header included. Must be below 65,536. */
+/** Payloads up to this size share a socket write with their header. Must be below 65,536. */
 const singleWriteBytesMax = 16 << 10;
 
 /** Returns the `ws` limits for one received frame: maximum bytes and maximum network chunks. */

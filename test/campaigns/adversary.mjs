@@ -71,8 +71,7 @@ async function run() {
       });
       byAttack.get(attack).push(await runLoad(client, seconds));
       attacker.kill("SIGKILL");
-      // Do not measure latency while the node closes the attacker's 1,000 sockets, because that
-      // work would distort the next baseline.
+      // Discard these latencies: the node is still closing the attacker's sockets.
       await runLoad(client, cooldownSeconds);
     }
   }

@@ -214,7 +214,10 @@ async function writeLargeValues(client) {
   await Promise.all(pending);
 }
 
-/** Starts a new node, or restarts `previous`. */
+/**
+ * Starts a node that joins through address `seed`, if given. Pass a stopped node as `previous` to
+ * restart it.
+ */
 function startNode(seed, previous, more = []) {
   if (previous === undefined) started += 1;
   const name = previous?.name ?? `n${started}`;

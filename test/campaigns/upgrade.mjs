@@ -49,7 +49,8 @@ async function run() {
   const load = new Load(clients);
   await waitFor("load on the release", load.progress(20));
 
-  // SIGKILL makes each version replay a WAL that the other version wrote.
+  // SIGKILL skips the clean shutdown, so an upgraded or rolled-back node must replay the WAL
+  // written by the other release.
   for (const [action, id, version, signal] of [
     ["upgrade", 1, "new", "SIGTERM"],
     ["upgrade", 2, "new", "SIGKILL"],

@@ -378,8 +378,8 @@ describe("with nodes down", () => {
       expect(error.hint).toContain("kvctl status");
       return error.hint.match(/--\w+/g) ?? [];
     };
-    // Poll for the quorum error. Requests time out instead until the failure detector has marked
-    // the second node as down.
+    // Retry until the put fails with a quorum error. It fails with a timeout until the failure
+    // detector marks the second node as down.
     await expect
       .poll(() => suggestedFlags("put", "k", "v", "--strict"), { timeout: 60_000 })
       .toEqual(["--r", "--w"]);

@@ -102,7 +102,7 @@ describe("import", () => {
     });
     const lines = Array.from({ length: 20_000 }, (_, i) => `{"key":"k${i}","value":"v"}\n`);
     child.stdin.write(lines.join(""));
-    // Once the pipe drains, the import is running and waiting for more input.
+    // Wait for "drain", which shows that kvctl has started reading stdin.
     await new Promise((resolve) => child.stdin.once("drain", resolve));
     child.kill("SIGINT");
     const code = await new Promise((resolve) => child.on("close", resolve));

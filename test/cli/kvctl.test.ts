@@ -202,7 +202,7 @@ describe("error handling", () => {
   test("SIGINT exits 130", async () => {
     const { path } = newDatabase();
     const child = spawn(process.execPath, [kvctlPath, "--db", path, "put", "a", "-"]);
-    // Once the pipe drains, put is running and waiting for the rest of the value.
+    // Overfill stdin and wait for "drain", which shows that kvctl has started reading the value.
     child.stdin.write("begin");
     await new Promise((resolve) => child.stdin.once("drain", resolve).write("x".repeat(1 << 20)));
     child.kill("SIGINT");

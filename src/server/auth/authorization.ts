@@ -25,7 +25,7 @@ export interface Principal {
   readonly scopes: readonly Scope[] | undefined;
 }
 
-/** Admin commands open to every client role, because clients already receive the ring. */
+/** Commands that do not require the admin role. They only describe the cluster. */
 const unprivilegedCommands = new Set(["ring", "ring-record", "status", "bucket-list"]);
 const joiningNodeCommands = new Set(["ring", "ring-record", "join"]);
 

@@ -31,7 +31,7 @@ const activationDelayMs = 5_000;
 export class ContextKeys {
   readonly #deps: ContextKeysDeps;
   #keys: MacKeys;
-  /** `#keys` with the signing key first. Just after a rotation, the older key still signs. */
+  /** `#keys` reordered so that the key used for signing, not always the newest, comes first. */
   #activeKeys: MacKeys;
   /** Runs key updates one at a time, because each update starts from the last saved keys. */
   #pendingSave: Promise<unknown> = Promise.resolve();
@@ -57,7 +57,7 @@ export class ContextKeys {
     return verifyContext(token, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);
   }
 
-  /** Creates a new signing key and returns its number. Changes nothing if saving the key fails. */
+  /** Creates a signing key and returns its version. Changes nothing if saving the key fails. */
   async rotate(): Promise<number> {
     await this.#update(() => [this.#deps.newKey(this.#keys[0].number + 1)]);
     return this.#keys[0].number;
@@ -101,7 +101,7 @@ export class ContextKeys {
   }
 }
 
-/** Returns the two newest keys. If two keys have the same number, the bytewise greater key wins. */
+/** Returns the two keys with the highest versions. Byte order breaks ties within a version. */
 function mergeKeys(known: MacKeys, received: readonly MacKey[]): MacKeys {
   const byNumber = new Map<number, MacKey>(known.map((key) => [key.number, key]));
   for (const key of received) {

@@ -36,7 +36,7 @@ export function derivePeerSecrets(inputs: readonly Buffer[]): PeerSecrets | unde
   return first === undefined ? undefined : [first, ...others];
 }
 
-/** Request headers that prove knowledge of the peer secret, and a check of the peer's response. */
+/** One authentication attempt: the signed request headers and a verifier for the response. */
 export interface Proof {
   readonly headers: Headers;
   /** Returns true if the response proves that the peer also knows the secret. */
@@ -60,7 +60,7 @@ export function prove(claims: Headers, secrets: PeerSecrets, time: number): Proo
 
 export type ProofResult =
   | { readonly kind: "proved"; readonly headers: Headers; readonly secret: Buffer }
-  /** `isStale`: the signature is valid, but the timestamp or nonce was rejected. */
+  /** `isStale` is true if the signature is valid but the timestamp or nonce was rejected. */
   | { readonly kind: "refused"; readonly reason: string; readonly isStale: boolean };
 
 /** Verifies peer secret proofs. To detect replays, it stores each nonce until the proof expires. */

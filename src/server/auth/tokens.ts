@@ -45,7 +45,7 @@ export class TokenRegistry {
     return [...this.#byName.values()];
   }
 
-  /** Hashes of non-expiring admin tokens. Peers authenticate by these if no secret or CA is set. */
+  /** Hashes of non-expiring admin tokens, used as peer secrets if no secret file or CA is set. */
   get permanentAdminDigests(): readonly Buffer[] {
     const admins = this.all.filter(({ role, expires }) => role === "admin" && expires === Infinity);
     return admins.flatMap(({ digest }) => (digest === undefined ? [] : [digest]));
@@ -63,7 +63,7 @@ export class TokenRegistry {
     return this.#byCertificate.get(name);
   }
 
-  /** Looks up an entry loaded before the token file changed. Returns undefined if revoked. */
+  /** Returns the reloaded version of entry `earlier`, or undefined if it has been revoked. */
   findCurrent(earlier: TokenEntry): TokenEntry | undefined {
     const entry = this.#byName.get(earlier.name);
     if (entry === undefined || entry.certificate !== earlier.certificate) return undefined;

@@ -92,7 +92,7 @@ export class Clients {
     return this.#accept(incoming, result, {});
   }
 
-  /** Accepts a joining node as a restricted client. `headers` authenticate the server to it. */
+  /** Accepts a joining node as a restricted client. Adds `headers` to the handshake response. */
   admitJoiningNode(incoming: IncomingConnection, headers: Headers): Admission {
     return this.#accept(incoming, { principal: joiningNodePrincipal }, headers);
   }

@@ -17,7 +17,7 @@ import type { OutboundAuth } from "../auth/authenticator.ts";
 
 export interface PeerConnectionDeps {
   readonly address: string;
-  /** The advertised address of the local node. `address` is the peer's. */
+  /** The advertised address of the local node. */
   readonly ownAddress: string;
   /** Maximum unsent bytes. Further messages are dropped. */
   readonly bytesMax: number;
@@ -35,7 +35,9 @@ export interface PeerConnectionDeps {
   onUp(headers: Readonly<Record<string, unknown>>): void;
 }
 
-/** Messages queued before the protocol version is known. `sizer` only measures their size. */
+/**
+ * Messages waiting for the first connection. They are encoded into `sizer` to count their bytes.
+ */
 interface InitialQueue {
   readonly messages: Message[];
   readonly sizer: FrameWriter;

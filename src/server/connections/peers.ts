@@ -266,7 +266,7 @@ export class Peers {
           if (code === "NOT_READY") log.debug("peer.not-ready", { node: id });
           else if (code !== undefined) logRefusal({ node: id, code, why });
           if (code === "NODE_UNKNOWN") this.#deps.onRefusedAsUnknown(id, address);
-          // Do not report a peer as down during its startup; it accepts connections shortly.
+          // NOT_READY on first contact means that the peer is starting. Do not report it as down.
           const isStarting = code === "NOT_READY" && this.#peers.get(id)?.isUp === undefined;
           if (!isStarting) this.#updateLinkState(id);
         },

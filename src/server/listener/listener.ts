@@ -178,8 +178,8 @@ const handleHttpRequest: RequestListener = (request, response) => {
 };
 
 /**
- * Returns the server's TLS options. TLS accepts a missing or invalid client certificate, so that
- * the authenticator can refuse it with a clear error. Session resumption is disabled, because the
+ * Returns the server's TLS options. The handshake succeeds even without a valid client certificate,
+ * so that the authenticator can reply with a clear error. Session resumption is disabled, because a
  * resumed session's certificate may no longer be valid.
  */
 function tlsOptionsOf({ cert, key, ca }: NodeTls): TlsOptions {

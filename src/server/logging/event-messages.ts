@@ -20,7 +20,8 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "node.hint-kept": "stored a hint for an unreachable owner",
   "node.insecure": "listening on a non-loopback address with TLS or authentication missing",
   "node.moves-stuck": 'partition moves are not progressing; check "kvctl transfers"',
-  "node.rival": "stopping: this node created a new cluster at another cluster's member address",
+  "node.rival":
+    "stopping: this node created a new cluster, but another cluster lists it as a member",
   "node.standing": "the replica state of a partition changed",
   "node.streamed": "an inbound partition transfer completed",
   "peer.dropped": "dropped messages to peers: a send buffer was full or a message was too large",

@@ -49,7 +49,7 @@ export class JoinHandler {
     return true;
   }
 
-  /** Replies with the encoded ring, which lets a removed node confirm its removal. */
+  /** Replies with the encoded ring. A node requests it to check whether it is still a member. */
   #replyWithRing(reply: ReplyCallback): void {
     const ring = Buffer.from(encodeRing(this.#deps.ring())).toString("base64");
     reply({ kind: "answer", json: JSON.stringify({ ring }) });

@@ -190,8 +190,8 @@ async function assignNewCluster(
       newVote === undefined
         ? { type: "del", key: metaKey("vote") }
         : { type: "put", key: metaKey("vote"), value: encodeVote(newVote) },
-      // Delete the records of node starts (incarnations), which peers compare to detect a rollback.
-      // Nodes take their checkpoints at different times, so a rollback could be falsely detected.
+      // Delete the restart histories (incarnations). Checkpoints taken at different times can have
+      // different histories, which peers would mistake for a rolled-back data directory.
       { type: "del", key: metaKey(ownIncarnationsRecordName) },
       { type: "del", key: metaKey(peerIncarnationsRecordName) },
     ],

@@ -42,8 +42,8 @@ export class SoakState {
   }
 
   /**
-   * Records that the task with seed `start` has begun. `next` becomes the campaign's next unused
-   * seed, unless the task reruns an interrupted task.
+   * Records that the task with seed `start` has begun. For a new task (not a rerun), advances the
+   * campaign's next unused seed to `next`.
    */
   recordStart(kind, start, next) {
     const progress = this.of(kind);
