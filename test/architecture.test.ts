@@ -76,7 +76,9 @@ describe("imports", () => {
   test("every relative import names a file that exists", () => {
     const known = new Set(sources.map(({ path }) => path));
     expect(
-      offenders((source) => source.imports.filter((path) => !known.has(path) && !isBuilt(path))),
+      offenders((source) =>
+        source.imports.filter((path) => !known.has(path) && !isBuildOutputOrExists(path)),
+      ),
     ).toEqual([]);
   });
 
@@ -122,7 +124,7 @@ describe("imports", () => {
   });
 
   test("kvctl starts without loading the engine, client or server", () => {
-    const loaded = loadedWith("bin/kvctl.ts");
+    const loaded = transitiveImports("bin/kvctl.ts");
     expect(loaded).toContain("bin/commands/serve.ts");
     expect(loaded.filter((path) => !path.startsWith("bin/")).sort()).toEqual([
       "native-free-engine/base/assert.ts",
@@ -137,12 +139,12 @@ describe("imports", () => {
       /^src\/((index|errors|path-settings)\.ts|client\/(context\.ts|crdt\/|resolvers\.ts))/;
     const shared =
       /^(native-free-engine\/(errors\.ts|base\/)|src\/core\/versions\/last-write-wins\.ts)/;
-    const loaded = loadedWith("src/index.ts");
+    const loaded = transitiveImports("src/index.ts");
     expect(loaded.filter((path) => !eager.test(path) && !shared.test(path))).toEqual([]);
   });
 
   test("the client loads neither the engine nor the server", () => {
-    const loaded = loadedWith("src/client/client.ts");
+    const loaded = transitiveImports("src/client/client.ts");
     const heavy =
       /^(native-free-engine\/(?!base\/)|src\/(store|core\/(requests|anti-entropy|consensus))\/)/;
     const servers = /^src\/server\//;
@@ -234,7 +236,7 @@ describe("leftovers", () => {
 });
 
 /** Returns the file and its transitive static imports. */
-function loadedWith(first: string): string[] {
+function transitiveImports(first: string): string[] {
   const byPath = new Map(sources.map((source) => [source.path, source]));
   const loaded = new Set([first]);
   for (const path of loaded) for (const next of byPath.get(path)?.loads ?? []) loaded.add(next);
@@ -270,7 +272,7 @@ function isInside(path: string, folder: string): boolean {
 }
 
 /** Returns true if an import path refers to build output in dist/ or to another existing file. */
-function isBuilt(path: string): boolean {
+function isBuildOutputOrExists(path: string): boolean {
   return path.startsWith("dist/") || existsSync(join(root, path));
 }
 

@@ -44,7 +44,7 @@ export class PageReader {
       after === undefined ? { gte, lt } : { gt: encodeRecordKey(after, selfTarget).slice(), lt };
     const page: Entry[] = [];
     const { round } = this.#context.watermarks.get(partition);
-    const isEnd = await this.#scanRange(range, pageFiller(page, bytes, limit), isAwaited);
+    const isEnd = await this.#scanRange(range, createPageCollector(page, bytes, limit), isAwaited);
     return { kind: "entries", entries: page, isEnd, round };
   }
 
@@ -52,7 +52,7 @@ export class PageReader {
     const { round } = this.#context.watermarks.get(partition);
     const page: Entry[] = [];
     const ranges = tokens.map((token) => rangeOfTokens(token, token));
-    const isEnd = await this.#scanRanges(partition, ranges, pageFiller(page, bytes));
+    const isEnd = await this.#scanRanges(partition, ranges, createPageCollector(page, bytes));
     return { kind: "entries", entries: page, isEnd, round };
   }
 
@@ -72,7 +72,7 @@ export class PageReader {
     const range = rangeOfHints(target);
     const updateScanStartKey = hints.scanStartKeyUpdater(target);
     const page: Entry[] = [];
-    const fill = pageFiller(page, bytes);
+    const fill = createPageCollector(page, bytes);
     const gte = hints.scanStartKey(target) ?? range.gte;
     const isLast = await this.#scanRange({ ...range, gte }, (entry, pair) => {
       if (page.length === 0) updateScanStartKey(pair[0]);
@@ -148,7 +148,7 @@ export class PageReader {
 }
 
 /** Returns a visitor that adds entries to `page` until it reaches `bytesMax` or `limit` entries. */
-function pageFiller(
+function createPageCollector(
   page: Entry[],
   bytesMax: number,
   limit = Number.POSITIVE_INFINITY,

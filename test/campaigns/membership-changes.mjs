@@ -43,7 +43,7 @@ const rollbackDetectionMsMax = 60_000;
  */
 const startupMs = 2_000;
 /** Extra writes that force flushes and compactions: 16 MiB in 10 s. */
-const bulk = { rate: 100, bytes: 16 << 10 };
+const compactionLoad = { rate: 100, bytes: 16 << 10 };
 /** An event-loop pause is reported as a CPU burst if it used at least this much CPU time. */
 const reportedCpuMsMin = 8;
 /** --verbose prints each request that takes at least this long. */
@@ -205,11 +205,11 @@ async function waitForRollbackDetection() {
 
 async function writeLargeValues(client) {
   const deadline = performance.now() + seconds * 1_000;
-  const value = "x".repeat(bulk.bytes);
+  const value = "x".repeat(compactionLoad.bytes);
   const pending = [];
   for (let i = 0; performance.now() < deadline; i++) {
     pending.push(client.put(`bulk-${i % 5_000}`, value).catch(() => {}));
-    await wait(1_000 / bulk.rate);
+    await wait(1_000 / compactionLoad.rate);
   }
   await Promise.all(pending);
 }
@@ -218,14 +218,14 @@ async function writeLargeValues(client) {
  * Starts a node that joins through address `seed`, if given. Pass a stopped node as `previous` to
  * restart it.
  */
-function startNode(seed, previous, more = []) {
+function startNode(seed, previous, extraArgs = []) {
   if (previous === undefined) started += 1;
   const name = previous?.name ?? `n${started}`;
   const data = previous?.data ?? join(base, name);
   const args = values.pauses ? ["--import", pauses] : [];
   args.push(kvctl, "serve", "--json", "--data", data);
   args.push("--listen", previous?.address ?? "127.0.0.1:0");
-  args.push("--durability", "os", "--log-level", "debug", ...more);
+  args.push("--durability", "os", "--log-level", "debug", ...extraArgs);
   if (seed !== undefined) args.push("--join", seed);
   const log = join(base, `${name}.log`);
   const logFd = openSync(log, "w");
