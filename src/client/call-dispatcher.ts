@@ -56,7 +56,7 @@ export class CallDispatcher {
     this.#hedging = new Hedging(options.connections, options.hedge);
   }
 
-  /** True if, after one more call, at most half of `callsMax` is used. Scans prefetch only then. */
+  /** True if one more call fits in half of the pending-call limit. Scans prefetch only if true. */
   get hasSpareCapacity(): boolean {
     return 2 * (this.#calls.length + 1) <= this.#callsMax;
   }
@@ -263,7 +263,7 @@ function backoffDelayMs(tries: number): number {
   return Math.min(backoffMsMax, backoffMsMin * 2 ** (tries - 1)) * (0.5 + Math.random() / 2);
 }
 
-/** True if an unsent call has too little time left to get a reply from an overloaded node. */
+/** Load shedding: true if a call was never sent and has at most a quarter of its timeout left. */
 function shouldShed({ attemptCount, deadline, request }: Call, now: number): boolean {
   return attemptCount === 0 && !isLate(deadline - now, request.timeoutMs);
 }

@@ -33,7 +33,7 @@ export interface NodeConnection {
   send(command: Command, token: Uint8Array | undefined, listener: ReplyListener): number;
   cancel(request: number): void;
   recordLatency(ms: number): void;
-  /** Adjusts the limit on in-flight requests after a request succeeded or timed out in `ms`. */
+  /** Adapts the in-flight request limit. `ms` is how long a request took to succeed or time out. */
   adjustWindow(now: number, ms: number, timeoutMs: number): void;
 }
 

@@ -52,8 +52,8 @@ export class Hedging {
     call.nextAttemptAt = now + hedgeDelayMsMin;
     const target = this.#connections.choose(call.request, call.triedConnections);
     if (target === undefined || call.triedConnections.includes(target)) return undefined;
-    // If the first node has stopped sending and `target` is responsive, skip the hedge rate limit.
-    // Otherwise the delay may come from overload, which unlimited hedges would make worse.
+    // If the original node is silent but `target` is responsive, fail over without a rate limit. In
+    // all other cases the cluster may be overloaded, so rate-limit the extra requests.
     const isFailover = isSilent && now - target.lastReceivedAt <= responsiveWithinMs;
     if (!isFailover && !this.budget.tryAcquire()) return undefined;
     connection.avoidUntil = now + Math.max(avoidSlowNodeMsMin, 2 * delayMs);

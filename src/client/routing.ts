@@ -91,7 +91,10 @@ export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlyS
   return new Set([...votes].filter(([, count]) => 2 * count > views.length).map(([node]) => node));
 }
 
-/** To be chosen, another data centre must halve the round-trip time and save this many ms. */
+/**
+ * The client switches data centres only if the round-trip time would drop by at least half and by
+ * at least this many milliseconds.
+ */
 const dcSwitchMarginMs = 2;
 
 /**

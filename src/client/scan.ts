@@ -28,8 +28,8 @@ import {
 const keysPerPage = 500;
 const prefetchPartitions = 8;
 /**
- * How often an export retries a page that timed out. One key with large siblings can fill a
- * replica's 8 MiB send queue, and the replica then drops its replies for other pages.
+ * Maximum retries of an export page that timed out. A healthy replica can drop a reply when a large
+ * key in another page fills its 8 MiB send queue.
  */
 const exportRetries = 2;
 

@@ -124,9 +124,8 @@ export class Update {
   }
 
   /**
-   * Replaces the key's siblings with their merged value, so that readers need no resolver. Stops if
-   * another update of the key is queued or has overwritten this update's value (`written`), because
-   * that update will merge the siblings.
+   * Replaces the key's siblings with their merged value, so that readers need no resolver. Leaves
+   * the merge to a later update if one is queued or has already overwritten the value `written`.
    */
   async #mergeSiblings(first: Stored, written: Uint8Array, merge: SiblingMerger): Promise<Stored> {
     let stored = first;

@@ -9,7 +9,7 @@ const tuning = {
   /** A tick that is more than this many milliseconds late indicates a busy event loop. */
   lateMs: 20,
   growthPerSecond: 0.25,
-  /** Minimum interval between decreases, so that one stall halves the share only once. */
+  /** Minimum interval between halvings of the background time share, so a stall counts once. */
   decreaseIntervalMs: 250,
 } as const;
 

@@ -76,7 +76,9 @@ export type StoreWork =
       /** Older siblings, written atomically with `change` and with the same causal context. */
       readonly olderChanges?: readonly Change[] | undefined;
       readonly targets: readonly NodeId[];
-      /** The write is rejected if the key would exceed either limit. */
+      /**
+       * The write is rejected if the key's sibling count or total size would exceed these limits.
+       */
       readonly siblingsMax: number;
       readonly siblingBytesMax: number;
     }
@@ -158,8 +160,8 @@ export interface PartitionGcState {
   /** Number of the latest tombstone GC round that this store has applied, or 0 for none. */
   readonly round: number;
   /**
-   * The last GC round for which this store confirmed that it has all data. If this is below
-   * `round`, the store missed a round and may hold values that were deleted elsewhere.
+   * The last GC round for which this store confirmed that it has all data. If `promised < round`,
+   * the store missed a round and may hold values that were deleted elsewhere.
    */
   readonly promised: number;
   /** Number of keys that GC could remove (tombstones) or shrink (keys with causal metadata). */
@@ -204,7 +206,7 @@ export type StoreOutcome =
       readonly round: number;
       readonly hashes: readonly Hash[];
     }
-  /** `leaves` is a bitmap with one bit per leaf, least significant bit first. */
+  /** `leaves` is a bitmap of the non-empty Merkle leaves, least significant bit first. */
   | {
       readonly kind: "occupied";
       readonly ready: boolean;
@@ -251,7 +253,7 @@ export type Notice =
   | { readonly kind: "down"; readonly node: NodeId; readonly why: string }
   | { readonly kind: "up"; readonly node: NodeId }
   | { readonly kind: "epoch"; readonly epoch: number; readonly why: string }
-  /** The local replica of the partition changed to the state `standing`. */
+  /** The status of the partition's local replica changed. `standing` is the new status. */
   | { readonly kind: "standing"; readonly partition: Partition; readonly standing: ReplicaStatus }
   /**
    * The data directory was rolled back: the peer `teller` saw this node start at time `started`,

@@ -59,7 +59,7 @@ type ReplicaBody =
       readonly kind: "forward";
       /** Start time of the sender's process. Used to ignore messages from before a restart. */
       readonly started: Millis;
-      /** The receiver's start time, as known to the sender. A mismatch fails the command. */
+      /** Expected start time of the receiver's process. The command fails if it has restarted. */
       readonly receiver: Millis;
       readonly command: Command;
     }
@@ -209,7 +209,7 @@ export type GossipMessage =
   | { readonly kind: "gossip-reply"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "ping"; readonly sequence: number }
   | { readonly kind: "pong"; readonly sequence: number }
-  /** Indirect probe: asks the receiver to ping `target`, which has not replied to the sender. */
+  /** Indirect probe: asks if the receiver can reach `target`, which the sender cannot reach. */
   | { readonly kind: "ping-for"; readonly sequence: number; readonly target: NodeId }
   | { readonly kind: "pong-for"; readonly sequence: number; readonly target: NodeId };
 
@@ -286,7 +286,8 @@ type GcRoundBody =
       readonly kind: "cut-ask";
       readonly epoch: number;
       /**
-       * GC may remove values that expired by this time. An owner whose clock is earlier declines.
+       * GC may remove values that expired by this time. An owner refuses the GC round if its own
+       * clock has not reached this time.
        */
       readonly expiredBefore: Millis;
     }
@@ -299,14 +300,17 @@ type GcRoundBody =
       /** The newest write counter of each actor, sorted by actor. */
       readonly events: readonly Dot[];
     }
-  /** Asks if a member has hints or leftover keys that an owner may lack. The reply is `loose`. */
+  /** Asks if a member still stores hints for the partition, or keys that it no longer owns. */
   | { readonly kind: "loose-ask"; readonly epoch: number }
   | { readonly kind: "loose"; readonly hasNoStrays: boolean }
   /** Asks an owner to check that its ring is still at `epoch`, and to make its data durable. */
   | { readonly kind: "seal"; readonly epoch: number; readonly round: number }
   | { readonly kind: "sealed"; readonly isSealed: boolean };
 
-/** One run of a node's process. `heartbeat` is its last known gossip counter, or an upper bound. */
+/**
+ * One run of a node's process. `heartbeat` is an upper bound on the gossip counter in the node's
+ * own record, and the last counter seen in a peer's record.
+ */
 export interface Incarnation {
   /** Process start time, which identifies the run. */
   readonly started: Millis;
@@ -318,8 +322,8 @@ export type IncarnationMessage =
   /** Lists the process runs that the sender has recorded in its data directory. */
   | { readonly kind: "lives-ask"; readonly started: Millis; readonly lives: readonly Incarnation[] }
   /**
-   * Reply to `lives-ask`. `forgotten` lists runs of the requester's process that the peer observed
-   * and that are missing from the request. `started` is copied from the request.
+   * Reply to a rollback check (`lives-ask`). `forgotten` lists the requester's past runs that the
+   * sender remembers but the request omitted. `started` is copied from the request.
    */
   | {
       readonly kind: "lives";

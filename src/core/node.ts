@@ -336,7 +336,7 @@ export class Node implements EffectSink {
       this.#onLivenessChange();
   }
 
-  /** Marks or unmarks `node` as rebuilding, given `count` such partitions. True if that changed. */
+  /** Records how many partitions `node` is rebuilding. Returns true if its routing rank changed. */
   #updateRebuildCount(node: NodeId, count: number): boolean {
     return this.#liveness.updateRebuilding(node, count, () => this.#ring.countHeldBy(node));
   }
@@ -363,7 +363,7 @@ export class Node implements EffectSink {
   #installRing(state: RingState, now: Millis): void {
     const before = new Set(this.#ring.heldPartitions());
     this.#ring = new Ring(state, this.#self);
-    // The next write may need a new member as a replica, so treat new members as live.
+    // Mark new members as live now, so that the next write can already use them as replicas.
     this.#gossip.registerPeers(now);
     for (const partition of this.#ring.heldPartitions()) {
       if (!before.has(partition)) this.#renewActor(partition);

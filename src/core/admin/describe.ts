@@ -5,7 +5,7 @@ import { isTombstone, type Versions } from "../versions/versions.ts";
 export interface DescribedVersions {
   /** The version vector, as pairs of actor and counter. */
   readonly vector: readonly (readonly [actor: string, counter: number])[];
-  /** Dots of superseded writes that the version vector does not cover. */
+  /** The IDs (actor, counter) of overwritten writes that are not included in `vector`. */
   readonly dots: readonly (readonly [actor: string, counter: number])[];
   readonly siblings: readonly {
     readonly dot: readonly [actor: string, counter: number];

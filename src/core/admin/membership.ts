@@ -86,8 +86,8 @@ function handleJoin(deps: MembershipDeps, { now, deadlineMs, args, answer }: Adm
       (entry) => entry.address === address && entry.state !== "left",
     );
     const owning = new Set(state.owners.flat());
-    // If the member at this address is down and owns nothing, assume that it is retrying its join
-    // because the first reply was lost.
+    // A member with the same address that is down and owns no partitions is assumed to be the
+    // joining node itself, retrying after a lost reply.
     const isRetriedJoin = (entry: Member): boolean =>
       entry.state !== "leaving" && !owning.has(entry.id) && !isLive(entry.id);
     if (sameAddress.some(isRetriedJoin)) return state;

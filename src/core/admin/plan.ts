@@ -39,7 +39,7 @@ export interface NodePartitionCounts {
 }
 
 export interface Plan {
-  /** Identifies the plan by a hash of the final ring. The ID stays the same as moves complete. */
+  /** A hash of the ring as it will be after all moves, so the ID is stable while moves run. */
   readonly id: string;
   readonly epoch: number;
   readonly changes: readonly StagedChange[];
@@ -66,8 +66,8 @@ export interface PlanInput {
 }
 
 /**
- * Estimates replica sizes. For each owner of a partition, divides the owner's data size by its
- * partition count, then takes the largest result.
+ * Estimates the size of a partition's replica. Computes each owner's average bytes per partition
+ * and uses the largest average.
  */
 export function estimateSizes(
   ring: RingView,

@@ -97,7 +97,7 @@ export class Surveys {
   }
 }
 
-/** Limit on delayed replies in `EpochWaiters`. Beyond the limit, the oldest reply is sent early. */
+/** Maximum requests waiting for a ring epoch. On overflow, the oldest gets the current epoch. */
 const epochWaitersMax = 64;
 
 interface EpochWaiter {
@@ -105,7 +105,7 @@ interface EpochWaiter {
   readonly reply: (answer: { readonly epoch: number }) => void;
 }
 
-/** Delays each reply until this node has installed the ring epoch that the sender asked for. */
+/** Holds admin queries that wait for a ring epoch, and answers once this node has that epoch. */
 export class EpochWaiters {
   readonly #ring: () => RingView;
   #waiters: EpochWaiter[] = [];

@@ -22,7 +22,7 @@ const tuning = {
   localIntervalMs: 10_000,
   /** How often a partition is compared between two data centres. */
   remoteIntervalMs: 60_000,
-  /** Delay before rechecking a differing Merkle leaf. Its keys are synced if it still differs. */
+  /** Delay before comparing differing Merkle leaves again, to let in-flight writes arrive. */
   recheckMs: 500,
   /** Timeout after which a request is resent. */
   timeoutMs: 3_000,
@@ -39,7 +39,7 @@ const tuning = {
 
 /** Exchanges start in batches at this interval, so that their messages can be sent together. */
 const startIntervalMs = 50;
-/** Limit on rebuilds started at once. More would delay requests by tens of milliseconds. */
+/** Maximum replica rebuilds started per batch. Larger batches would delay client requests. */
 const rebuildsPerBatchMax = 8;
 const dutyCycleMin = 0.02;
 const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;

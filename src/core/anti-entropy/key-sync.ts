@@ -155,9 +155,8 @@ export class KeySync {
 }
 
 /**
- * Returns the tokens that still have to be fetched after `page`, which may have been cut off by its
- * size limit. If the page contains none of the requested tokens, their keys no longer exist, so
- * those tokens are dropped.
+ * Removes the tokens of the keys in `page` from `tokens`. If none match, the requested keys no
+ * longer exist, so removes the first `requestedCount` tokens instead.
  */
 function remainingTokens(
   tokens: readonly Hash[],

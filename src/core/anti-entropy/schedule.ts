@@ -23,7 +23,7 @@ export interface ScheduleOptions {
 
 /** Limit on partitions per batch, which prevents a burst after a stall. */
 const partitionsPerBatchMax = 32;
-/** Exchanges start in batches to reduce wake-ups, the main CPU cost of an idle node. */
+/** Partitions to accumulate before starting exchanges. Batching saves CPU on an idle node. */
 const partitionsPerBatchMin = 12;
 
 export class ExchangeSchedule {
@@ -48,8 +48,8 @@ export class ExchangeSchedule {
 }
 
 /**
- * Cycles through the partitions at a given rate. It returns partitions without their peers, because
- * listing every (partition, peer) pair would take several milliseconds at each ring change.
+ * Cycles through the partitions at a given rate. The caller looks up peers on demand, because
+ * precomputing all (partition, peer) pairs would take several milliseconds per ring change.
  */
 class RoundRobin {
   #cursor = 0;

@@ -29,7 +29,10 @@ interface DifferingLeaf {
   readonly remote: Hash;
 }
 
-/** A constantly changing leaf is synced with probability 1/4, so that it is eventually repaired. */
+/**
+ * A Merkle leaf that changes during the comparison is usually skipped. It is synced one time in
+ * this many, so that frequently written keys are still repaired.
+ */
 const hotLeafSyncOneIn = 4;
 
 export class TreeComparison {

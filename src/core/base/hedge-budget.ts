@@ -1,6 +1,6 @@
 /**
- * A token bucket that allows one hedged read per `oneIn` reads. When all replicas are slow, hedging
- * every read would only add load (scylladb#7979).
+ * A token bucket that limits hedged reads to a fixed fraction of all reads. When all replicas are
+ * slow, hedging every read would only add load (scylladb#7979).
  */
 
 /** Maximum number of hedged reads in one burst, such as during a short latency spike. */
@@ -8,7 +8,7 @@ const burstMax = 16;
 
 export class HedgeBudget {
   readonly #readsPerHedge: number;
-  /** Each read adds one token. A hedged read costs `oneIn` tokens. */
+  /** Each read adds one token. A hedged read costs `#readsPerHedge` tokens. */
   #tokens: number;
 
   constructor(oneIn: number) {

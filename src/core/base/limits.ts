@@ -17,8 +17,8 @@ export const siblingsMax = 64;
  */
 export const siblingBytesMax = 4 << 20;
 /**
- * Maximum count and total size of the values in one `putSiblings` call. They exceed the limits
- * above, because replication can produce larger sibling sets than client writes.
+ * Maximum count and total size of the values in one `putSiblings` call. These limits are higher
+ * than for `put`, because replication can create more siblings than `put` allows.
  */
 export const siblingSetMax = 512;
 export const siblingSetBytesMax = 16 << 20;
@@ -34,8 +34,8 @@ export const bucketsMax = 1000;
 /** Maximum number of membership changes that can be staged for one commit. */
 export const stagedChangesMax = 100;
 /**
- * Epochs (ring versions) are numbered in ranges of this size. Removing lost members with `ring
- * force` skips to a new range, so those members can never reach a higher epoch.
+ * Number of epochs (ring versions) reserved for each generation. `ring force` starts a new
+ * generation, so its epoch is higher than any epoch that the removed members can reach.
  */
 export const epochsPerGeneration = 1_000_000;
 /** Limits on the incarnations (process runs) that a node records for itself and for each peer. */
@@ -51,10 +51,10 @@ export const expiresAtMax = 2 ** 48 - 1;
 /** Maximum concurrent client requests per coordinator. Further requests fail with OVERLOADED. */
 export const requestsMax = 4_096;
 /**
- * Maximum operation IDs that a key keeps for its overwritten writes, to detect duplicate writes.
- * The larger limit applies if a write was retried, or was stored while an owner was down. A
- * duplicate that arrives after its ID was evicted becomes a sibling, so no data is lost. The
- * smaller limit is low because every write must merge all of the key's IDs.
+ * To detect duplicate writes, a key remembers the operation IDs of its overwritten writes.
+ * `retriedOperationsMax` applies to writes that were retried or stored while an owner was down.
+ * `recentOperationsMax` applies otherwise, and is low because every write merges all the IDs. A
+ * duplicate whose ID was evicted becomes a sibling, so no data is lost.
  */
 export const retriedOperationsMax = 256;
 export const recentOperationsMax = 32;

@@ -37,7 +37,7 @@ export interface EpochDeps extends NodeContext {
 
 type VoteRequest = Extract<EpochMessage, { kind: "prepare" | "accept" }>;
 
-/** Minimum interval between sending the ring to the same peer, or between requesting its ring. */
+/** Rate limit per peer: at most one ring and one ring request are sent in this interval. */
 const resendIntervalMs = 200;
 
 export class Epochs {

@@ -283,9 +283,9 @@ export class Proposer {
         this.#finishProposal(proposal, state);
       return;
     }
-    // This node skipped epochs, and one of them may have contained the proposal. Apply the change
-    // again to find out. If it has no effect, the proposal succeeded. If it fails, the outcome is
-    // unknown. Otherwise the proposal stays queued.
+    // The proposal may have been committed in an epoch that this node skipped. To find out, apply
+    // the change to the new ring. No effect means success, and an error means an unknown outcome.
+    // Otherwise the proposal stays queued.
     const outcome = proposal.change(state);
     if (outcome === state) this.#finishProposal(proposal, state);
     else if ("kind" in outcome) this.#finishProposal(proposal, { ...outcome, applied: "maybe" });

@@ -33,10 +33,10 @@ const recordVersion = 1;
 const unknownEpoch = 0;
 /** Saving this record makes the node run vote recovery before it votes on any epoch. */
 export const allVotesLostRecord = Uint8Array.of(recordVersion, unknownEpoch);
-/** Sentinel epoch that means "no votes lost". No node ever votes on epoch 1. */
+/** Sentinel epoch for "no votes lost". Epoch 1 is the initial ring, which needs no vote. */
 const noVotesLost = 1;
 const resendIntervalMs = 1_000;
-/** Upper bound of the ballot number, which is random to avoid reusing one from the lost votes. */
+/** Recovery picks a random ballot round up to this value, to avoid reusing a forgotten ballot. */
 const ballotRoundMax = 1 << 30;
 
 export class VoteRecovery {
@@ -77,8 +77,8 @@ export class VoteRecovery {
   }
 
   /**
-   * Records that `ring force` is about to create `generation`. Installing that generation ends
-   * recovery, because all lost votes were cast before it existed.
+   * Records the ring generation that `ring force` is about to create. None of the lost votes can
+   * belong to a new generation, so vote recovery ends when that ring is installed.
    */
   expectGeneration(generation: number): void {
     this.#announcedGeneration = generation;

@@ -89,7 +89,7 @@ export class Gossip {
         this.#onPong(from, message.sequence, now);
         return;
       case "ping-for":
-        // The sender asks whether `target` is reachable. Answer without probing `target` again.
+        // Indirect probe: answer from the local failure detector, without pinging `target`.
         if (message.target === self || this.#deps.liveness.isLive(message.target)) {
           effects.send(from, { ...message, kind: "pong-for" });
         }

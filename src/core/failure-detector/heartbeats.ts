@@ -16,8 +16,8 @@ export class Heartbeats {
   readonly #heartbeatsPerMessageMax: number;
   readonly #latestByNode = new Map<NodeId, Heartbeat>();
   /**
-   * Start times of each node's earlier runs, recorded when its clock is set back. Heartbeats from
-   * those runs would look newer than current heartbeats, so relayed copies are ignored.
+   * Previous start times of nodes that restarted with their clock set back. Relayed heartbeats with
+   * these start times are ignored, because they are stale but would compare as newer.
    */
   readonly #supersededStartTimes = new Map<NodeId, readonly Millis[]>();
   /** For each recently changed heartbeat, the number of gossip rounds it still has priority. */
@@ -72,7 +72,7 @@ export class Heartbeats {
     }
   }
 
-  /** Picks heartbeats to gossip. `own` is this node's heartbeat, if it may be published yet. */
+  /** Picks the heartbeats for a gossip message. `own` is the local node's heartbeat, if any. */
   selectForGossip(own: Heartbeat | undefined): readonly Heartbeat[] {
     return this.#trimToMessageLimit(this.#heartbeatsIncludingOwn(own), own);
   }

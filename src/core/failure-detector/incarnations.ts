@@ -28,7 +28,9 @@ import { WireWriter } from "../protocol/writer.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 
 const tuning = {
-  /** Heartbeat counter values reserved per disk write. More are reserved when half are used. */
+  /**
+   * How far the saved heartbeat limit is set ahead of the counter. Renewed at the halfway point.
+   */
   heartbeatReservation: 120,
   /** Retry interval for unanswered queries and failed writes. */
   retryMs: 250,
@@ -56,7 +58,7 @@ export class Incarnations {
   #peerIncarnations: Map<NodeId, readonly Incarnation[]> | undefined;
   #heartbeatCeiling = 0;
   readonly #answeredPeers = new Set<NodeId>();
-  /** Past runs of this node that peers saw but its disk does not record, proving a rollback. */
+  /** Past runs of this node that peers remember but that a data directory rollback erased. */
   #lostIncarnations: readonly Incarnation[] = [];
   #isRollbackDetected = false;
   #isSavingOwnRecord = false;
@@ -243,7 +245,10 @@ export function encodeIncarnations(incarnations: readonly Incarnation[]): Uint8A
   return writer.bytes.slice(0, writer.at);
 }
 
-/** Returns an empty list for a missing or corrupt record, so peers will report a rollback. */
+/**
+ * Decodes this node's list of past runs. A missing or corrupt record gives an empty list, which
+ * peers that remember an earlier run report as a rollback.
+ */
 export function decodeIncarnations(bytes: Uint8Array | undefined): readonly Incarnation[] {
   return decodeRecord(bytes, (reader) => readIncarnations(reader, ownIncarnationsMax)) ?? [];
 }

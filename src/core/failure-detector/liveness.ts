@@ -18,14 +18,11 @@ const tuning = {
    */
   silenceMs: 3_000,
   latencyFactor: 4,
-  /**
-   * A peer's suspicion timeout starts at its last message, but at most this long before the first
-   * unanswered request.
-   */
+  /** Maximum idle time before an unanswered request that counts towards suspecting the peer. */
   priorSilenceMs: 1_000,
-  /** Replaces `priorSilenceMs` if other nodes already suspect the peer. */
+  /** Maximum past idle time that counts towards suspecting a peer that other nodes suspect. */
   reportedSilenceMs: 2_000,
-  /** After this many consecutive request timeouts, the suspicion timeout drops to a third. */
+  /** After this many consecutive request timeouts, a peer is suspected in 1/3 of the usual time. */
   consecutiveTimeoutsMax: 8,
   /** A peer that failed this many times in a minute stays suspect for at least `flapPauseMs`. */
   flapsMax: 6,

@@ -46,7 +46,7 @@ const remoteBatchPages = 4;
 const timeShareMin = 0.02;
 
 export interface HintedHandoffDeps extends NodeContext {
-  /** Called when peer `from` has no hints for the local node, which started at time `since`. */
+  /** Called when peer `from` has no hints for this node. `since` is this node's start time. */
   onNoHints(now: Millis, from: NodeId, since: Millis): void;
 }
 
@@ -165,8 +165,8 @@ export class HintedHandoff {
         target.hintCount = keys.get(node) ?? 0;
         if (target.hintCount > 0) target.noHintsSendCount = 0;
         else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
-        // Tell the target that it has no hints here only if counting began after the target became
-        // reachable. An earlier count may have missed hints.
+        // Send `no-hints` only if the hint count started after the target became reachable. An
+        // earlier count may have missed hints that were stored while the target was down.
         else if (now >= target.reachableSince) this.#sendNoHints(at, node, target);
       }
     });
