@@ -27,8 +27,8 @@ const partitionsPerBatchMax = 32;
 const partitionsPerBatchMin = 12;
 
 export class ExchangeSchedule {
-  readonly #localDcRotation = new RoundRobin();
-  readonly #remoteDcRotation = new RoundRobin();
+  readonly #localDcRotation = new PartitionRotation();
+  readonly #remoteDcRotation = new PartitionRotation();
   #lastCheckAt: Millis | undefined;
 
   takeDue(now: Millis, ring: RingView, options: ScheduleOptions): readonly ExchangePair[] {
@@ -51,7 +51,7 @@ export class ExchangeSchedule {
  * Cycles through the partitions at a given rate. The caller looks up peers on demand, because
  * precomputing all (partition, peer) pairs would take several milliseconds per ring change.
  */
-class RoundRobin {
+class PartitionRotation {
   #cursor = 0;
   #duePartitionCount = 0;
 

@@ -11,9 +11,9 @@ export class HedgeBudget {
   /** Each read adds one token. A hedged read costs `#readsPerHedge` tokens. */
   #tokens: number;
 
-  constructor(oneIn: number) {
-    this.#readsPerHedge = oneIn;
-    this.#tokens = oneIn;
+  constructor(readsPerHedge: number) {
+    this.#readsPerHedge = readsPerHedge;
+    this.#tokens = readsPerHedge;
   }
 
   recordRead(): void {

@@ -48,7 +48,7 @@ export interface IncarnationsDeps extends NodeContext {
 export const ownIncarnationsRecordName = "lives";
 export const peerIncarnationsRecordName = "lives-seen";
 /** Limit on members queried per retry interval. */
-const queriesMax = 32;
+const rollbackQueriesMax = 32;
 
 export class Incarnations {
   readonly #deps: IncarnationsDeps;
@@ -137,7 +137,9 @@ export class Incarnations {
     const { self, started, effects, liveness } = this.#deps;
     const isDue = (id: NodeId) =>
       id !== self && !this.#answeredPeers.has(id) && liveness.isLive(id);
-    for (const id of currentMemberIds(this.#deps.ring().state).filter(isDue).slice(0, queriesMax)) {
+    for (const id of currentMemberIds(this.#deps.ring().state)
+      .filter(isDue)
+      .slice(0, rollbackQueriesMax)) {
       effects.send(id, { kind: "lives-ask", started, lives: this.#ownIncarnations ?? [] });
     }
   }
