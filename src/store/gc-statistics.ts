@@ -60,8 +60,8 @@ export class GcStatistics {
     const stats = this.#byPartition[partition];
     if (stats === undefined) return [];
     const marked: number[] = [];
-    stats.markedLeaves?.forEach((markLeavesForGc, leaf) => {
-      if (markLeavesForGc === 1) marked.push(leaf);
+    stats.markedLeaves?.forEach((flag, leaf) => {
+      if (flag === 1) marked.push(leaf);
     });
     stats.markedLeaves = undefined;
     stats.earliestExpiryAt = 0;
