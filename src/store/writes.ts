@@ -35,7 +35,7 @@ export interface StoreWriterDeps extends StoreContext {
 
 const noChanges: readonly Change[] = [];
 /** Selects only a key's data record, and none of the hints stored for other nodes. */
-const dataRecordOnly: readonly NodeId[] = [selfTarget];
+const selfOnly: readonly NodeId[] = [selfTarget];
 /** The tombstone GC round number reported with hints. It is 0 because GC never processes hints. */
 export const hintGcRound = 0;
 
@@ -50,7 +50,7 @@ export class StoreWriter {
     const { key, targets } = work;
     this.#deps.records.enqueue({
       key,
-      targets: targets.length === 0 ? dataRecordOnly : targets,
+      targets: targets.length === 0 ? selfOnly : targets,
       run: (state) => this.#applyClientWrite(state, work, done),
       fail: (error) => this.#deps.outcomes.deliver(done, toFailedOutcome(error)),
     });
@@ -64,12 +64,12 @@ export class StoreWriter {
     for (const { key, versions } of entries) {
       this.#deps.records.enqueue({
         key,
-        targets: dataRecordOnly,
+        targets: selfOnly,
         run: (state) => {
           const filtered = this.#dropStaleVersions(state, versions, round);
           if (filtered !== versions) stale += 1;
           if (this.#mergeRecord(state, selfTarget, filtered)) changed += 1;
-          whenDurable(state, dataRecordOnly, onCommit);
+          whenDurable(state, selfOnly, onCommit);
         },
         fail: onCommit,
       });
@@ -112,10 +112,9 @@ export class StoreWriter {
         const cached = state.recordFor(selfTarget);
         const changed = change(cached.versions);
         if (changed !== cached.versions) records.write(state, cached, changed);
-        whenDurable(state, dataRecordOnly, onCommit);
+        whenDurable(state, selfOnly, onCommit);
       };
-      for (const key of keys)
-        records.enqueue({ key, targets: dataRecordOnly, run, fail: onCommit });
+      for (const key of keys) records.enqueue({ key, targets: selfOnly, run, fail: onCommit });
     });
   }
 
@@ -128,7 +127,7 @@ export class StoreWriter {
   #applyClientWrite(state: KeyState, work: StoreWorkOf<"write">, done: OutcomeCallback): void {
     const { outcomes, watermarks, dotAllocator, partitions, vectorEntriesMax } = this.#deps;
     const { key, context, change, olderChanges = noChanges, targets } = work;
-    const recordTargets = targets.length === 0 ? dataRecordOnly : targets;
+    const recordTargets = targets.length === 0 ? selfOnly : targets;
     if (targets.length > 0) this.#checkHintCapacity(targets);
     const partition = partitionOf(key, partitions);
     const watermark = watermarks.get(partition);
