@@ -34,7 +34,10 @@ export class EventLoopBudget {
     return this.#turnStartedAt;
   }
 
-  /** Records work, where one get() is 1 unit. Returns true after 1 ms in one event-loop turn. */
+  /**
+   * Returns true once the engine has worked for 1 ms in this event-loop turn. `units` estimates the
+   * work since the last call (one get() is 1), and only determines how often the clock is read.
+   */
   shouldYield(units: number): boolean {
     if (!this.#hasWorkedThisTurn) this.#startTurn();
     this.#unitsSinceClockCheck += units;

@@ -217,7 +217,7 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
       return { kind: "ok", state, tornBytes: isTorn ? bytes.length - at : 0 };
     }
     if (edit.type !== recordTypeEdit || edit.durableSequence !== durable) {
-      return corruptAt(number, at, "edit record has the wrong type or durable offset");
+      return corruptAt(number, at, "edit record has an invalid header");
     }
     const payload = parsePayload(decodeText(bytes, edit.payloadAt, edit.payloadBytes));
     if (payload.kind === "tooNew") return payload;
@@ -230,7 +230,7 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
     const seal = readRecord(bytes, durable, bytes.length, number);
     if (seal.kind === "record") {
       if (seal.type !== recordTypeSeal || seal.durableSequence !== durable) {
-        return corruptAt(number, durable, "seal record has the wrong type or durable offset");
+        return corruptAt(number, durable, "the sync marker after an edit has an invalid header");
       }
     } else {
       const what = seal.kind === "end" ? "seal record is missing" : seal.what;

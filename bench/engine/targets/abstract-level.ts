@@ -1,7 +1,7 @@
 /** Code shared by the classic-level and RocksDB adapters, which both use abstract-level. */
 import type { BatchEntry, TargetScanOptions } from "../target.ts";
 
-export interface PeerLevelIterator {
+export interface AbstractLevelIterator {
   nextv(count: number): Promise<[Buffer, Buffer][]>;
   close(): Promise<void>;
 }
@@ -15,7 +15,7 @@ export interface PeerLevel {
   batch(operations: readonly object[]): Promise<void>;
   get(key: Buffer): Promise<Buffer | undefined>;
   getMany(keys: readonly Buffer[]): Promise<(Buffer | undefined)[]>;
-  iterator(options: object): PeerLevelIterator;
+  iterator(options: object): AbstractLevelIterator;
 }
 
 export const bytesOptions = { keyEncoding: "buffer", valueEncoding: "buffer" } as const;

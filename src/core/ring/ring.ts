@@ -16,7 +16,7 @@ interface FallbackCandidates {
   /** Members that are neither joining nor leaving the cluster. */
   readonly staying: readonly NodeId[];
   readonly leaving: ReadonlySet<NodeId>;
-  /** Each partition's first owner among these candidates, or undefined if that owner is leaving. */
+  /** Each partition's primary owner, or undefined if that node is leaving the cluster. */
   readonly primaries: readonly (NodeId | undefined)[];
   readonly distinctPrimaries: ReadonlySet<NodeId>;
 }

@@ -92,7 +92,10 @@ export class ProofVerifier {
     // Used nonces are forgotten on restart, so reject proofs made before this process started.
     if (Math.abs(age) > proofSkewMsMax || Number(time) < this.#startedAt - 1) {
       return staleProofResult(
-        `the peer secret proof's timestamp is ${Math.round(Math.abs(age))} ms off`,
+        Math.abs(age) > proofSkewMsMax
+          ? `the connecting node's clock is ${Math.round(Math.abs(age))} ms off, over the limit ` +
+              `of ${proofSkewMsMax} ms; synchronize the nodes' clocks`
+          : "the handshake was signed before the receiving node started; connect again",
       );
     }
     this.#expireNonces(now);

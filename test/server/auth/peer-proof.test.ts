@@ -123,7 +123,7 @@ describe("a recorded proof", () => {
     const verifier = new ProofVerifier(now + 100);
     expect(verifier.verify(headers, { claims, secrets, now: now + 200 })).toMatchObject({
       kind: "refused",
-      reason: expect.stringContaining("ms off"),
+      reason: expect.stringContaining("before the receiving node started"),
     });
   });
 
