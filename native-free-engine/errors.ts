@@ -30,6 +30,8 @@ export const engineCodes = {
     applied: "no",
     meaning: "a string has a lone surrogate and cannot be encoded as UTF-8",
   },
+  INVALID_ARGUMENT: { exit: 2, applied: "no", meaning: "an argument has an invalid type or value" },
+  VALUE_ENCODING: { exit: 2, applied: "no", meaning: "the value cannot be encoded or decoded" },
   KEY_TOO_LARGE: { exit: 2, applied: "no", meaning: "the key exceeds the size limit" },
   VALUE_TOO_LARGE: { exit: 2, applied: "no", meaning: "the value exceeds the size limit" },
   BATCH_TOO_LARGE: { exit: 2, applied: "no", meaning: "the batch exceeds the size limit" },
@@ -83,6 +85,11 @@ export class EngineError extends Error {
     this.applied = options.applied ?? engineCodes[code].applied;
     this.place = options.place;
   }
+}
+
+/** Builds the `TypeError` for an invalid argument. Its code is INVALID_ARGUMENT. */
+export function argumentError(message: string): TypeError {
+  return Object.assign(new TypeError(message), { code: "INVALID_ARGUMENT", applied: "no" });
 }
 
 export function corruptionError(place: FileLocation, problem: string): EngineError {

@@ -19,6 +19,7 @@ export const clusterCodes = {
   KEY_TOO_LARGE: info(2, "no", "the key exceeds keyBytesMax"),
   KEY_ENCODING: info(2, "no", "the text cannot be encoded as UTF-8"),
   INVALID_ARGUMENT: info(2, "no", "an argument has an invalid type or value"),
+  VALUE_ENCODING: info(2, "no", "the value cannot be encoded or decoded"),
   VALUE_TOO_LARGE: info(2, "no", "the value exceeds valueBytesMax"),
   QUORUM_INVALID: info(2, "no", "r or w is not between 1 and n"),
   DEADLINE_INVALID: info(2, "no", "the timeout is out of range"),

@@ -1,0 +1,173 @@
+/** The `valueEncoding` and `keyEncoding` options, shared by the engine and the cluster client. */
+import { Buffer, isUtf8 } from "node:buffer";
+import { types } from "node:util";
+import { argumentError, errorMessage } from "../errors.ts";
+import { describeType, findLoneSurrogate } from "./text.ts";
+
+/** A user-defined value encoding. Both functions must be synchronous. */
+export interface CustomEncoding<V> {
+  /** Returns the bytes to store. A string is stored as UTF-8. */
+  encode(value: V): string | Uint8Array;
+  /** Returns the value, which must not be `undefined`. */
+  decode(bytes: Uint8Array): V;
+}
+
+/** How values are read: as a Uint8Array (`view`), a Buffer, a string, JSON or a custom type. */
+export type ValueEncoding<V = unknown> = "view" | "buffer" | "utf8" | "json" | CustomEncoding<V>;
+
+/** How scans return keys: as a Uint8Array (`view`) or as a string. */
+export type KeyEncoding = "view" | "utf8";
+
+/** The type that reads return with encoding `E`. */
+export type DecodedValue<E> = E extends "view"
+  ? Uint8Array
+  : E extends "buffer"
+    ? Buffer
+    : E extends "utf8"
+      ? string
+      : E extends { decode(bytes: Uint8Array): infer V }
+        ? V
+        : unknown;
+
+/** The type that writes accept if reads return `V`. Byte encodings also accept strings. */
+export type ValueInput<V> = V | (V extends Uint8Array ? string | Uint8Array : never);
+
+/** `EngineError` or `ClusterError`. */
+type ErrorClass = new (
+  code: "VALUE_ENCODING" | "KEY_ENCODING",
+  message: string,
+  options?: { cause: unknown },
+) => Error;
+
+/** Converts values to and from their stored form. `key` is used only in error messages. */
+export interface ValueCodec {
+  encode(value: unknown, key: string | Uint8Array): string | Uint8Array;
+  decode(bytes: Uint8Array, key: string | Uint8Array): unknown;
+}
+
+/** The default codec. It checks the type of a value and converts nothing. */
+export const viewCodec: ValueCodec = { encode: requireBytes, decode: (bytes) => bytes };
+const bufferCodec: ValueCodec = { encode: requireBytes, decode: asBuffer };
+
+const utf8Encoding: CustomEncoding<unknown> = {
+  encode(value) {
+    if (typeof value === "string") return value;
+    if (types.isUint8Array(value)) return decodeUtf8(value);
+    throw new Error(`expected a string, got ${describeType(value)}; use valueEncoding "json"`);
+  },
+  decode: decodeUtf8,
+};
+
+const jsonEncoding: CustomEncoding<unknown> = {
+  encode(value) {
+    // JSON.stringify would store "{}" for a promise that the caller forgot to await.
+    const text = types.isPromise(value) ? undefined : JSON.stringify(value);
+    if (text === undefined) throw new Error(`JSON cannot represent ${describeType(value)}`);
+    return text;
+  },
+  decode: (bytes) => JSON.parse(decodeUtf8(bytes)),
+};
+
+/** Describes the valid values of `valueEncoding`, for error messages. */
+export const valueEncodingRule = 'must be "view", "buffer", "utf8", "json" or { encode, decode }';
+
+/**
+ * Returns the codec for a `valueEncoding` option, or undefined if the option is invalid. The codec
+ * throws `errorClass` with the code VALUE_ENCODING.
+ */
+export function findValueCodec(encoding: unknown, errorClass: ErrorClass): ValueCodec | undefined {
+  if (encoding === "view") return viewCodec;
+  if (encoding === "buffer") return bufferCodec;
+  if (encoding === "utf8") return checkedCodec(utf8Encoding, 'valueEncoding "utf8"', errorClass);
+  if (encoding === "json") return checkedCodec(jsonEncoding, 'valueEncoding "json"', errorClass);
+  if (!isCustomEncoding(encoding)) return undefined;
+  return checkedCodec(encoding, "the custom valueEncoding", errorClass);
+}
+
+function isCustomEncoding(encoding: unknown): encoding is CustomEncoding<unknown> {
+  const { encode, decode } = (encoding ?? {}) as { encode?: unknown; decode?: unknown };
+  return typeof encode === "function" && typeof decode === "function";
+}
+
+/** Wraps an encoding so that its results are validated and its errors name the key. */
+function checkedCodec(
+  encoding: CustomEncoding<unknown>,
+  name: string,
+  errorClass: ErrorClass,
+): ValueCodec {
+  const describeFailure = (verb: string, key: string | Uint8Array, cause: unknown) =>
+    `cannot ${verb} the value of key ${describeKey(key)} with ${name}: ` +
+    // JSON.parse quotes stored data in its messages, so remove control characters.
+    errorMessage(cause).replace(/[\p{Cc} ]+/gu, " ");
+  return {
+    encode(value, key) {
+      try {
+        if (value === undefined) throw new Error("the value is undefined; delete the key instead");
+        return checkEncoded(encoding.encode(value));
+      } catch (cause) {
+        throw new errorClass("VALUE_ENCODING", describeFailure("encode", key, cause), { cause });
+      }
+    },
+    decode(bytes, key) {
+      try {
+        const value = encoding.decode(bytes);
+        if (value !== undefined && !types.isPromise(value)) return value;
+        throw new Error(`decode() must return a value, got ${describeType(value)}`);
+      } catch (cause) {
+        const remedy = 'read it with valueEncoding "view", or overwrite it';
+        const message = `${describeFailure("decode", key, cause)}; ${remedy}`;
+        throw new errorClass("VALUE_ENCODING", message, { cause });
+      }
+    },
+  };
+}
+
+function checkEncoded(encoded: unknown): string | Uint8Array {
+  if (typeof encoded !== "string") {
+    if (types.isUint8Array(encoded)) return encoded;
+    throw new Error(`encode() must return a string or a Uint8Array, got ${describeType(encoded)}`);
+  }
+  const isAscii = Buffer.byteLength(encoded) === encoded.length;
+  if (isAscii || findLoneSurrogate(encoded) === -1) return encoded;
+  throw new Error("the string contains a lone surrogate and has no UTF-8 form");
+}
+
+function requireBytes(value: unknown): string | Uint8Array {
+  if (typeof value === "string" || value instanceof Uint8Array) return value;
+  if (types.isUint8Array(value)) return value;
+  throw valueTypeError(value);
+}
+
+/** Builds the error for a value that is not text or bytes and has no encoding. */
+export function valueTypeError(value: unknown): TypeError {
+  const problem = `value must be a string or a Uint8Array, got ${describeType(value)}`;
+  return argumentError(`${problem}; set valueEncoding: "json" to store other types`);
+}
+
+/** Decodes a key for `keyEncoding: "utf8"`. Throws KEY_ENCODING if it is not valid UTF-8. */
+export function decodeUtf8Key(key: Uint8Array, errorClass: ErrorClass): string {
+  if (isUtf8(key)) return asBuffer(key).toString();
+  const message = `key ${describeKey(key)} is not valid UTF-8; omit keyEncoding to read it as bytes`;
+  throw new errorClass("KEY_ENCODING", message);
+}
+
+function decodeUtf8(bytes: Uint8Array): string {
+  if (!isUtf8(bytes)) throw new Error("the bytes are not valid UTF-8");
+  return asBuffer(bytes).toString();
+}
+
+function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+const describedKeyLengthMax = 100;
+
+/** Formats a key for an error message: as quoted text, or as hex if it is not valid UTF-8. */
+export function describeKey(key: string | Uint8Array): string {
+  const truncate = (text: string) =>
+    text.length > describedKeyLengthMax ? `${text.slice(0, describedKeyLengthMax)}...` : text;
+  if (typeof key === "string") return JSON.stringify(truncate(key));
+  if (!types.isUint8Array(key)) return `of type ${describeType(key)}`;
+  const bytes = asBuffer(key);
+  return isUtf8(bytes) ? describeKey(bytes.toString()) : `0x${truncate(bytes.toString("hex"))}`;
+}
