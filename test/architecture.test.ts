@@ -25,7 +25,10 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   pino: ["src/server/logging/log.ts"],
   zod: ["src/server/config/config.ts"],
   "abstract-level": ["native-free-engine/level.ts", "native-free-engine/abstract-level/"],
+  "crc-32": ["bin/lib/leveldb/format.ts"],
+  snappyjs: ["bin/lib/leveldb/format.ts"],
   "node:fs": [
+    "bin/lib/leveldb/source.ts",
     "bin/lib/files.ts",
     "native-free-engine/base/make-directory.ts",
     "native-free-engine/env/node-disk.ts",

@@ -21,7 +21,7 @@ import {
   lineParser,
 } from "../lib/entry-lines.ts";
 import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
-import { type Input, openInput } from "../lib/files.ts";
+import { type Input, isDirectory, openInput } from "../lib/files.ts";
 import { readLineBatches, transcodeToUtf8 } from "../lib/line-reader.ts";
 import { type Output, warn } from "../lib/output.ts";
 import { createProgress, progressBar } from "../lib/progress.ts";
@@ -30,7 +30,7 @@ import { count, duration, plural, rate, size } from "../lib/units.ts";
 export const importCommand: CommandSpec = {
   name: "import",
   summary: "load entries from a file or standard input, one per line",
-  arguments: [["<file>", "input file, or - for standard input"]],
+  arguments: [["<file>", "input file, LevelDB directory, or - for standard input"]],
   options: [
     flags.format,
     [
@@ -47,6 +47,7 @@ export const importCommand: CommandSpec = {
   ],
   examples: [
     "kvctl --db data import cities.ndjson",
+    "kvctl --db data import ./old-leveldb",
     "kvctl -e localhost:7400 import cities.ndjson",
     "cut -f1,2 people.tsv | kvctl --db data import - --format tsv",
     'echo \'{"key":"a","value":{"any":"JSON"}}\' | kvctl --db data import -',
@@ -73,6 +74,10 @@ async function importEntries(invocation: Invocation): Promise<number> {
   const onError = options["onError"] ?? "stop";
   if (onError !== "stop" && onError !== "skip") {
     throw usageError(`--on-error must be stop or skip, got ${String(onError)}`);
+  }
+  if (args[0] !== undefined && (await isDirectory(args[0]))) {
+    const { importLevelDb } = await import("../lib/leveldb/import.ts");
+    return importLevelDb(invocation, args[0]);
   }
   const form = { format: parseFormat(options), encoding: parseEncoding(options) };
   const limits = await loadEntryLimits(invocation);

@@ -70,4 +70,9 @@ export const advice: Readonly<Record<string, string>> = {
     'inspect the values with "get KEY --siblings", then replace them using "put" without --blind',
   TTL_INVALID: "use a positive duration of at most ten years, such as 500ms, 1h or 7d",
   WRITE_TIMEOUT: "read the key before retrying the write",
+  PACKAGE_MISSING: 'run "npm install classic-level" in the working directory',
+  SOURCE_LOCKED: "stop the application that has the database open, then import again",
+  SOURCE_DAMAGED:
+    "restore a backup; or copy the directory, delete the damaged file from the copy, " +
+    "run ClassicLevel.repair() on the copy and import it",
 };

@@ -41,6 +41,13 @@ export const commandCodes = {
     applied: "no",
     meaning: "cannot write directly to a node's directory",
   },
+  PACKAGE_MISSING: {
+    exit: 2,
+    applied: "no",
+    meaning: "a LevelDB import cannot load classic-level",
+  },
+  SOURCE_LOCKED: { exit: 1, applied: "no", meaning: "the LevelDB database to import is in use" },
+  SOURCE_DAMAGED: { exit: 1, applied: "no", meaning: "the LevelDB database to import is corrupt" },
   DEMO_NODE: { exit: 1, applied: "no", meaning: "a demo node failed to start" },
 } as const;
 

@@ -1,7 +1,7 @@
 /** File helpers for kvctl. Database files are accessed through the engine instead. */
 
 import { existsSync, fstatSync, mkdtempSync, rmSync, statSync } from "node:fs";
-import { chmod, chown, open, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { chmod, chown, open, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { messageOf } from "../../src/errors.ts";
@@ -90,6 +90,11 @@ export async function readSecret(path: string, decode: Decoder): Promise<string>
   } finally {
     await file.close();
   }
+}
+
+/** False for "-", which means standard input, and for a path that cannot be accessed. */
+export async function isDirectory(path: string): Promise<boolean> {
+  return path !== "-" && (await stat(path).catch(() => undefined))?.isDirectory() === true;
 }
 
 export const exists: (path: string) => boolean = existsSync;
