@@ -1,6 +1,7 @@
 /** Creates and connects the components of an open engine, and shuts them down in order. */
 
 import { reservedFiles } from "./base/limits.ts";
+import { SpaceReclaimer } from "./compaction/reclaimer.ts";
 import { JobScheduler } from "./compaction/scheduler.ts";
 import type { Workers } from "./compaction/workers.ts";
 import type { Clock } from "./env/clock.ts";
@@ -71,6 +72,7 @@ interface WritePath {
 
 export interface EngineComponents extends SharedState, WritePath {
   readonly reader: PointReader;
+  readonly reclaimer: SpaceReclaimer;
   /** Closes the engine after the `running` calls have settled. */
   shutDown(running: Iterable<Promise<void>>): Promise<void>;
 }
@@ -96,6 +98,15 @@ export function createComponents(
   const { hashSeed } = recovered.identity;
   const components: EngineComponents = {
     reader: new PointReader({ tree, hashSeed, clock, budget, readLatency }),
+    reclaimer: new SpaceReclaimer({
+      clock,
+      settings,
+      hashSeed,
+      tree,
+      scheduler: writePath.scheduler,
+      snapshots: () => state.snapshots.marks(),
+      flush: () => flushMemtables(components),
+    }),
     shutDown: (running) => shutDown(components, running, manifest, lock),
     // Keep the spreads last. If an object literal starts with a spread, V8 gives each object a new
     // hidden class. Opening a second engine would then deoptimize the compiled code.
@@ -107,8 +118,19 @@ export function createComponents(
     if (4 * tree.activeSegment.memtable.end > settings.memtableBytes)
       components.segments.sealActive(0);
     components.scheduler.scheduleCompaction();
+    components.reclaimer.start();
   }
   return components;
+}
+
+/** Flushes all writes made so far to tables. */
+export async function flushMemtables(components: EngineComponents): Promise<void> {
+  components.diskSpace.checkWriteAllowed("reserved");
+  const { commit, tree, segments, scheduler } = components;
+  while (!commit.flushGroup()) await commit.waitForWrites();
+  if (commit.failure !== undefined) throw commit.failure;
+  if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
+  await scheduler.waitForFlushes();
 }
 
 function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedState {
@@ -230,8 +252,9 @@ async function shutDown(
   const { commit, scheduler, tableCache, tree, workers, scans } = components;
   try {
     scheduler.drain();
+    const reclaimerStopped = components.reclaimer.stop();
     for (const scan of [...scans]) await scan.close();
-    await Promise.allSettled(calls);
+    await Promise.allSettled([...calls, reclaimerStopped]);
     await commit.waitForWrites();
     while (commit.hasStalledWrites && scheduler.failure === undefined) {
       // If the flush fails, reject the queued writes. Writes already in the WAL are still synced.

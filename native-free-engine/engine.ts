@@ -22,7 +22,7 @@ import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
 import { describeType } from "./base/text.ts";
 import { createCheckpoint } from "./checkpoint.ts";
 import { pickRangeCompaction } from "./compaction/picker.ts";
-import type { EngineComponents } from "./components.ts";
+import { type EngineComponents, flushMemtables } from "./components.ts";
 import { EngineError, wrapSystemError } from "./errors.ts";
 import { toScanBounds } from "./iterator/scan.ts";
 import type { SnapshotMark } from "./iterator/visibility.ts";
@@ -181,12 +181,7 @@ export class LsmEngine implements Engine {
 
   async #flush(): Promise<void> {
     this.#checkWritable();
-    this.#components.diskSpace.checkWriteAllowed("reserved");
-    const { commit, tree, segments, scheduler } = this.#components;
-    while (!commit.flushGroup()) await commit.waitForWrites();
-    if (commit.failure !== undefined) throw commit.failure;
-    if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
-    await scheduler.waitForFlushes();
+    await flushMemtables(this.#components);
   }
 
   async #compact(range: Range): Promise<void> {

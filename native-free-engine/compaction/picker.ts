@@ -154,6 +154,31 @@ export function pickRangeCompaction(
   return stale === undefined ? undefined : planMerge(version, lowest, lowest, [[stale]], []);
 }
 
+/** Plans a compaction of `table` into the next level, unless the table has left `level`. */
+export function planPushDown(
+  version: Version,
+  level: number,
+  table: TableInfo,
+): CompactionPlan | undefined {
+  const tables = version.levels[level]!;
+  if (!tables.includes(table)) return undefined;
+  return level === 0
+    ? pickLevel0(version, tables, table)
+    : planIntoNextLevel(version, level, [[table]]);
+}
+
+/**
+ * Plans a rewrite of `table` to drop obsolete entries, unless the table has been removed. A level 0
+ * table goes to level 1, because a new file number would make it the newest table of level 0.
+ */
+export function planRewrite(version: Version, table: TableInfo): CompactionPlan | undefined {
+  const level = version.levels.findIndex((tables) => tables.includes(table));
+  if (level === -1) return undefined;
+  return level === 0
+    ? pickLevel0(version, version.levels[0]!, table, () => true)
+    : planMerge(version, level, level, [[table]], []);
+}
+
 /**
  * Returns the write stall intensity, from 0 (none) to 1 (maximum), based on the level 0 table count
  * (including pending flushes) and on the compaction debt of deeper levels.

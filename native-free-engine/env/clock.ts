@@ -6,4 +6,10 @@ export interface Clock {
   elapsed(): number;
   /** Resolves after at least `ms` milliseconds, or on the next event-loop turn if `ms` is 0. */
   sleep(ms: number): Promise<void>;
+  /**
+   * Runs `task`, which must not reject, after about `ms` milliseconds without keeping the process
+   * alive. Returns a function that cancels the timer. A test clock omits this method to disable
+   * periodic background work.
+   */
+  setBackgroundTimer?(ms: number, task: () => Promise<void>): () => void;
 }

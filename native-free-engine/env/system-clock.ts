@@ -1,5 +1,5 @@
 /**
- * The real `Clock`. Its timers keep the process alive, so that a pending operation always settles.
+ * The real `Clock`. `sleep` keeps the process alive, so that a pending operation always settles.
  * Call `sleep` only while work is pending, or the process cannot exit.
  */
 import type { Clock } from "./clock.ts";
@@ -8,6 +8,10 @@ export const systemClock: Clock = {
   now: () => Date.now(),
   elapsed: () => performance.now(),
   sleep: (ms) => (ms <= 0 ? nextTurn() : sleepUntil(performance.now() + ms)),
+  setBackgroundTimer(ms, task) {
+    const timer = setTimeout(task, ms).unref();
+    return () => clearTimeout(timer);
+  },
 };
 
 function nextTurn(): Promise<void> {

@@ -3,6 +3,7 @@
  * memory; blocks are read through the cache. Releasing the last reference closes the file.
  */
 import { type Cursor, kindExpiring } from "../base/cursor.ts";
+import type { EntrySample } from "../base/entry-sample.ts";
 import { tableName } from "../base/file-names.ts";
 import { absent, type LookupResult, needsDisk, present } from "../base/lookup-result.ts";
 import type { DiskFile } from "../env/disk.ts";
@@ -23,6 +24,7 @@ import {
   tableReadError,
 } from "./metadata.ts";
 import { unpackLookupResult } from "./packed-block.ts";
+import { sampleTable } from "./sample.ts";
 import { TableCursor, type TableCursorOptions } from "./table-cursor.ts";
 import type { TableInfo } from "./table-info.ts";
 import { verifyTable } from "./verify.ts";
@@ -183,6 +185,10 @@ export class Table {
   approximateOffsetOf(key: Uint8Array, at: number, length: number): number {
     const block = this.#metadata.index.floor(key, at, length);
     return block < 0 ? 0 : this.#metadata.offsets[block]!;
+  }
+
+  sample(): Promise<EntrySample[]> {
+    return sampleTable(this.#reader);
   }
 
   /** Reads and verifies the whole table. Throws CORRUPTION on the first problem. */

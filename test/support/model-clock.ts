@@ -1,5 +1,5 @@
 /**
- * Virtual clock for the engine's model test. Wall time controls TTL expiry, and only `advanceWall`
+ * Virtual clock for the engine's model test. Wall time controls TTL expiry, and only the test
  * changes it. Monotonic time advances on every call to `elapsed`, and on every event-loop turn
  * while a sleep is pending. Sleeps therefore finish in order, without real delays.
  */
@@ -20,6 +20,7 @@ export class ModelClock implements AdvanceableClock {
   #elapsed = 0;
   #sleepers: Sleeper[] = [];
   #isPumping = false;
+  readonly #backgroundTimers = new Set<{ until: number; task: () => Promise<void> }>();
 
   now(): number {
     return this.#wall;
@@ -45,6 +46,26 @@ export class ModelClock implements AdvanceableClock {
       this.#sleepers.push({ until: this.#elapsed + ms, wake });
       if (!this.#isPumping) this.#pump();
     });
+  }
+
+  /** Background timers fire only in `runFor`. */
+  setBackgroundTimer(ms: number, task: () => Promise<void>): () => void {
+    const timer = { until: this.#elapsed + ms, task };
+    this.#backgroundTimers.add(timer);
+    return () => this.#backgroundTimers.delete(timer);
+  }
+
+  /** Advances wall and monotonic time second by second, and waits for the due background tasks. */
+  async runFor(seconds: number): Promise<void> {
+    for (let second = 0; second < seconds; second++) {
+      this.advance(1000);
+      this.advanceWall(1000);
+      for (const timer of [...this.#backgroundTimers]) {
+        if (timer.until <= this.#elapsed && this.#backgroundTimers.delete(timer))
+          await timer.task();
+      }
+      await this.sleep(0);
+    }
   }
 
   #pump(): void {

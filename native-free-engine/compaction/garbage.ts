@@ -1,0 +1,181 @@
+/**
+ * Estimates garbage: the bytes of deleted, overwritten and expired entries that no snapshot needs.
+ * Entry counts cannot measure it, because one tombstone or tiny value may shadow megabytes. The
+ * estimator samples each table once, and looks the sampled keys up in the memtable and in the Bloom
+ * filters of newer tables. An estimate only selects tables; compaction decides what to drop.
+ */
+import { kindTombstone, kindValue } from "../base/cursor.ts";
+import { type EntrySample, sampleCount } from "../base/entry-sample.ts";
+import { hash32 } from "../base/hash.ts";
+import { newLookupResult } from "../base/lookup-result.ts";
+import { EngineError } from "../errors.ts";
+import type { VersionRetention } from "../iterator/visibility.ts";
+import { overlappingTables, overlaps, type Version } from "../manifest/version.ts";
+import { sampleMemtable } from "../memtable/sample.ts";
+import type { LsmTree } from "../read/tree.ts";
+import type { Table } from "../sstable/table.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
+
+export interface GarbageEstimate {
+  /** The table that was sampled, or undefined for the active memtable. */
+  readonly table: TableInfo | undefined;
+  readonly level: number;
+  readonly bytes: number;
+  garbageBytes: number;
+  /** Sampled keys that are garbage because of a version in the memtable or in a newer table. */
+  readonly shadowedKeys: Uint8Array[];
+  /** Whether the active memtable must be flushed to free the garbage. */
+  needsFlush: boolean;
+  /** Expiry times of the sampled entries that are not garbage. */
+  readonly expiries: number[];
+}
+
+export class GarbageEstimator {
+  readonly #tree: LsmTree;
+  readonly #hashSeed: number;
+  readonly #samplesByTable = new WeakMap<TableInfo, readonly EntrySample[]>();
+  readonly #corruptTables = new WeakSet<TableInfo>();
+
+  constructor(tree: LsmTree, hashSeed: number) {
+    this.#tree = tree;
+    this.#hashSeed = hashSeed;
+  }
+
+  estimateMemtable(retention: VersionRetention): GarbageEstimate {
+    const { memtable } = this.#tree.activeSegment;
+    const bytes = this.#tree.sequence - memtable.firstSequence;
+    const estimate = { ...emptyEstimate(undefined, 0, bytes), needsFlush: true };
+    for (const sample of sampleMemtable(memtable, bytes)) {
+      const newest = this.#sequenceInMemtable(sample.key);
+      const newer = newest === sample.sequence ? undefined : newest;
+      addSample(estimate, sample, isGarbage(retention, sample, newer, false));
+    }
+    return estimate;
+  }
+
+  /** Unless `searchesNewerData` is set, counts only what rewriting the table alone would free. */
+  async estimateTable(
+    table: TableInfo,
+    level: number,
+    retention: VersionRetention,
+    searchesNewerData: boolean,
+  ): Promise<GarbageEstimate> {
+    const samples =
+      this.#samplesByTable.get(table) ?? (await this.#read(table, (open) => open.sample())) ?? [];
+    this.#samplesByTable.set(table, samples);
+    const estimate = emptyEstimate(table, level, table.bytes);
+    for (const sample of samples) {
+      const { version } = this.#tree.tableSet;
+      const mayExistDeeper =
+        sample.kind === kindTombstone &&
+        version.levels.some((_, at) => at > level && tablesAt(version, at, sample.key).length > 0);
+      let isObsolete = isGarbage(retention, sample, sample.newerSequence, mayExistDeeper);
+      if (!isObsolete && searchesNewerData) {
+        const inTable = await this.#sequenceInNewerTable(table, level, sample.key);
+        const newer = inTable ?? this.#sequenceInMemtable(sample.key);
+        isObsolete = newer !== undefined && isGarbage(retention, sample, newer, mayExistDeeper);
+        if (isObsolete) {
+          estimate.shadowedKeys.push(sample.key);
+          estimate.needsFlush ||= inTable === undefined;
+        }
+      }
+      addSample(estimate, sample, isObsolete);
+    }
+    return estimate;
+  }
+
+  /** Returns the tables of `level` whose key range and Bloom filter match `key`, newest first. */
+  async tablesWithKey(level: number, key: Uint8Array): Promise<TableInfo[]> {
+    const hash = hash32(key, 0, key.length, this.#hashSeed);
+    const matches: TableInfo[] = [];
+    for (const table of tablesAt(this.#tree.tableSet.version, level, key)) {
+      if (await this.#read(table, (open) => open.mayContain(hash))) matches.push(table);
+    }
+    return matches;
+  }
+
+  /**
+   * Returns a lower bound for the sequence number of the key's next newer version. The bound may
+   * overlook a snapshot. That costs one merge, after which both versions are in the same table and
+   * its samples have their exact sequence numbers.
+   */
+  async #sequenceInNewerTable(table: TableInfo, level: number, key: Uint8Array) {
+    for (let upper = Math.max(0, level - 1); upper >= 0; upper--) {
+      const matches = await this.tablesWithKey(upper, key);
+      const newer = matches.findLast(({ number }) => level > 0 || number > table.number);
+      if (newer !== undefined) return newer.minSequence;
+    }
+    return undefined;
+  }
+
+  #sequenceInMemtable(key: Uint8Array): number | undefined {
+    const { memtable } = this.#tree.activeSegment;
+    const hash = hash32(key, 0, key.length, this.#hashSeed);
+    const end = this.#tree.sequence - memtable.firstSequence;
+    const found = newLookupResult();
+    return memtable.find(key, key.length, hash, end, found) ? found.sequence : undefined;
+  }
+
+  /**
+   * Returns undefined if the table has been removed or is corrupt. Corruption is reported by the
+   * read or compaction that needs the table; it must not stop the estimates of other tables.
+   */
+  async #read<T>(table: TableInfo, read: (open: Table) => T | Promise<T>): Promise<T | undefined> {
+    if (this.#corruptTables.has(table)) return undefined;
+    const tableSet = this.#tree.tableSet.retain();
+    try {
+      const handle = tableSet.handle(table.number);
+      if (handle === undefined) return undefined;
+      if (!handle.isOpen) await handle.tableAsync();
+      return await read(handle.table());
+    } catch (error) {
+      if (!(error instanceof EngineError && error.code === "CORRUPTION")) throw error;
+      this.#corruptTables.add(table);
+      return undefined;
+    } finally {
+      tableSet.release();
+    }
+  }
+}
+
+/** Applies the rule that compaction uses, so a rewrite always frees what was counted as garbage. */
+function isGarbage(
+  retention: VersionRetention,
+  { kind, sequence, expiry }: EntrySample,
+  newerSequence: number | undefined,
+  mayExistDeeper: boolean,
+): boolean {
+  retention.startKey();
+  if (newerSequence !== undefined) retention.decide(kindValue, newerSequence, 0, true);
+  return retention.decide(kind, sequence, expiry, mayExistDeeper) !== "keep";
+}
+
+function emptyEstimate(
+  table: TableInfo | undefined,
+  level: number,
+  bytes: number,
+): GarbageEstimate {
+  return {
+    table,
+    level,
+    bytes,
+    garbageBytes: 0,
+    shadowedKeys: [],
+    needsFlush: false,
+    expiries: [],
+  };
+}
+
+function addSample(estimate: GarbageEstimate, sample: EntrySample, isObsolete: boolean): void {
+  if (isObsolete) estimate.garbageBytes += estimate.bytes / sampleCount;
+  else if (sample.expiry > 0) estimate.expiries.push(sample.expiry);
+}
+
+/** Returns the tables of `level` whose key range includes `key`. */
+function tablesAt(version: Version, level: number, key: Uint8Array): TableInfo[] {
+  const tables = version.levels[level]!;
+  const bounds = { smallest: key, largest: key };
+  return level === 0
+    ? tables.filter((table) => overlaps(table, bounds))
+    : overlappingTables(tables, bounds);
+}

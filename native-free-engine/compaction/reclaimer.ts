@@ -1,0 +1,201 @@
+/**
+ * Frees the disk space of deleted, overwritten and expired data, which size-triggered compaction
+ * would keep until more data is written. A background timer runs two kinds of check:
+ * - An expiry check examines only the tables with expired entries. It keeps up with TTL streams.
+ * - A full check examines the memtable and all tables, including entries shadowed by newer ones.
+ *
+ * Each compaction either drops entries or moves them down a level, so the work ends after writes do.
+ */
+import { levelCount } from "../base/limits.ts";
+import type { Clock } from "../env/clock.ts";
+import { isDiskFullError } from "../env/disk-space.ts";
+import { EngineError, isResourceShortage } from "../errors.ts";
+import { type SnapshotMark, VersionRetention } from "../iterator/visibility.ts";
+import { totalTableBytes, type Version } from "../manifest/version.ts";
+import type { EngineSettings } from "../options.ts";
+import type { LsmTree } from "../read/tree.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
+import { type GarbageEstimate, GarbageEstimator } from "./garbage.ts";
+import { type CompactionPlan, planPushDown, planRewrite } from "./picker.ts";
+import type { JobScheduler } from "./scheduler.ts";
+
+const expiryCheckIntervalMs = 1000;
+const fullCheckIntervalMs = 10_000;
+/** Under heavy writes, size-triggered compaction removes most shadowed entries anyway. */
+const busyFullCheckIntervalMs = 40_000;
+/** Writes are heavy if they fill this fraction of a memtable between two checks. */
+const busyMemtableFraction = 1 / 4;
+const retryDelayMs = 30_000;
+/** Garbage fraction at which a table is compacted: one half, less a margin for sampling error. */
+const garbageFractionMin = 0.4;
+
+interface SpaceReclaimerDeps {
+  readonly clock: Clock;
+  readonly settings: EngineSettings;
+  readonly hashSeed: number;
+  readonly tree: LsmTree;
+  readonly scheduler: JobScheduler;
+  readonly snapshots: () => SnapshotMark[];
+  readonly flush: () => Promise<void>;
+}
+
+export class SpaceReclaimer {
+  readonly #deps: SpaceReclaimerDeps;
+  readonly #estimator: GarbageEstimator;
+  #cancelTimer: (() => void) | undefined;
+  #runningCheck: Promise<void> | undefined;
+  #isStopped = false;
+  #didLastCheckFail = false;
+  #lastFullCheckMs = 0;
+  #lastCheckSequence = 0;
+  /** The last full check that found no work. Checks are skipped while its result still holds. */
+  #cleanCheck: { version: Version; readState: string; nextExpiry: number } | undefined;
+
+  constructor(deps: SpaceReclaimerDeps) {
+    this.#deps = deps;
+    this.#estimator = new GarbageEstimator(deps.tree, deps.hashSeed);
+  }
+
+  start(): void {
+    this.#lastFullCheckMs = this.#deps.clock.elapsed();
+    this.#scheduleCheck(expiryCheckIntervalMs);
+  }
+
+  /** Cancels the timer and waits for the current step of a running check. Never rejects. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#cancelTimer?.();
+    await this.#runningCheck;
+  }
+
+  get #isActive(): boolean {
+    return !this.#isStopped && this.#deps.scheduler.failure === undefined;
+  }
+
+  #scheduleCheck(delayMs: number): void {
+    if (!this.#isActive) return;
+    this.#cancelTimer = this.#deps.clock.setBackgroundTimer?.(delayMs, () => {
+      this.#runningCheck = this.#check().then(
+        () => this.#scheduleCheck(expiryCheckIntervalMs),
+        (error) => this.#handleError(error),
+      );
+      return this.#runningCheck;
+    });
+  }
+
+  /** As in other background jobs, corruption or a repeated I/O error makes the engine read-only. */
+  #handleError(error: unknown): void {
+    if (this.#isActive && !isDiskFullError(error) && !isResourceShortage(error)) {
+      const isCorruption = error instanceof EngineError && error.code === "CORRUPTION";
+      if (isCorruption || this.#didLastCheckFail) this.#deps.scheduler.fail(error);
+      this.#didLastCheckFail = true;
+    }
+    this.#scheduleCheck(retryDelayMs);
+  }
+
+  async #check(): Promise<void> {
+    const { tree, clock, settings } = this.#deps;
+    const isFull = this.#startFullCheckIfDue();
+    const { version } = tree.tableSet;
+    const now = clock.now();
+    const snapshots = this.#deps.snapshots();
+    const readState = JSON.stringify([tree.sequence, snapshots]);
+    const clean = this.#cleanCheck;
+    if (clean?.version === version && clean.readState === readState && now < clean.nextExpiry)
+      return;
+
+    const estimates = await this.#estimate(version, snapshots, now, isFull);
+    const targets = selectTargets(estimates, version, settings.memtableBytes);
+    if (targets.length > 0) await this.#reclaim(targets);
+    else if (isFull) {
+      this.#cleanCheck = { version, readState, nextExpiry: nextExpiryAfter(now, estimates) };
+    }
+    if (isFull) this.#didLastCheckFail = false;
+  }
+
+  #startFullCheckIfDue(): boolean {
+    const { tree, clock, settings } = this.#deps;
+    const writtenBytes = tree.sequence - this.#lastCheckSequence;
+    this.#lastCheckSequence = tree.sequence;
+    const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
+    const intervalMs = isBusy ? busyFullCheckIntervalMs : fullCheckIntervalMs;
+    const elapsedMs = clock.elapsed();
+    if (elapsedMs - this.#lastFullCheckMs < intervalMs) return false;
+    this.#lastFullCheckMs = elapsedMs;
+    return true;
+  }
+
+  async #estimate(version: Version, snapshots: SnapshotMark[], now: number, isFull: boolean) {
+    const retention = new VersionRetention(snapshots, now);
+    const estimates = isFull ? [this.#estimator.estimateMemtable(retention)] : [];
+    for (const [level, tables] of version.levels.entries()) {
+      for (const table of tables) {
+        const hasExpiredEntries = table.firstExpiry > 0 && table.firstExpiry <= now;
+        if (!isFull && !hasExpiredEntries) continue;
+        await this.#deps.clock.sleep(0);
+        if (!this.#isActive) return [];
+        estimates.push(await this.#estimator.estimateTable(table, level, retention, isFull));
+      }
+    }
+    return estimates;
+  }
+
+  /** Merges the shadowing entries down into the targets, then rewrites the remaining targets. */
+  async #reclaim(targets: readonly GarbageEstimate[]): Promise<void> {
+    if (this.#isActive && targets.some(({ needsFlush }) => needsFlush)) await this.#deps.flush();
+    for (let level = 0; level < levelCount - 1; level++) {
+      for (const table of await this.#findShadowingTables(targets, level)) {
+        await this.#compact((version) => planPushDown(version, level, table));
+      }
+    }
+    for (const { table } of targets) {
+      if (table !== undefined) await this.#compact((version) => planRewrite(version, table));
+    }
+  }
+
+  async #findShadowingTables(targets: readonly GarbageEstimate[], level: number) {
+    const tables = new Set<TableInfo>();
+    for (const target of targets) {
+      if (target.level <= level || target.shadowedKeys.length === 0) continue;
+      await this.#deps.clock.sleep(0);
+      if (!this.#isActive) break;
+      for (const key of target.shadowedKeys) {
+        for (const table of await this.#estimator.tablesWithKey(level, key)) tables.add(table);
+      }
+    }
+    return tables;
+  }
+
+  /** Runs a single compaction, so that size-triggered compactions can run before the next one. */
+  async #compact(plan: (version: Version) => CompactionPlan | undefined): Promise<void> {
+    const { scheduler, tree } = this.#deps;
+    const next = () => (this.#isActive ? plan(tree.tableSet.version) : undefined);
+    // The plan removes its table from its level, so `next` returns undefined after it has run.
+    if (next() !== undefined) await scheduler.runManualCompaction(next);
+  }
+}
+
+/**
+ * Selects the tables and memtable that are mostly garbage, if they hold enough of it together: a
+ * tenth of the database, limited to between 1/16 and 4 memtables. Without this minimum, updates of
+ * a few hot keys would cause a flush and a rewrite of level 1 at every full check.
+ */
+function selectTargets(
+  estimates: readonly GarbageEstimate[],
+  version: Version,
+  memtableBytes: number,
+): GarbageEstimate[] {
+  const targets = estimates.filter((each) => each.garbageBytes > garbageFractionMin * each.bytes);
+  const garbageBytes = targets.reduce((sum, target) => sum + target.garbageBytes, 0);
+  const databaseBytes = totalTableBytes(version.levels.flat());
+  const bytesMin = Math.min(Math.max(databaseBytes / 10, memtableBytes / 16), 4 * memtableBytes);
+  return garbageBytes >= bytesMin ? targets : [];
+}
+
+function nextExpiryAfter(now: number, estimates: readonly GarbageEstimate[]): number {
+  let next = Number.POSITIVE_INFINITY;
+  for (const { expiries } of estimates) {
+    for (const expiry of expiries) if (expiry > now && expiry < next) next = expiry;
+  }
+  return next;
+}
