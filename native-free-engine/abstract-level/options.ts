@@ -103,8 +103,14 @@ export type KeyIteratorOptions<K> = AbstractKeyIteratorOptions<K> & AdditionalIt
 export type ValueIteratorOptions<K, V> = AbstractValueIteratorOptions<K, V> &
   AdditionalIteratorOptions;
 
-/** Converts Level options to engine options. Clamps out-of-range sizes, as LevelDB does. */
-export function toEngineOptions(options: OpenOptions): EngineOptions {
+/**
+ * Converts Level options to engine options. As in classic-level, `null` selects the default and
+ * out-of-range sizes are clamped.
+ */
+export function toEngineOptions(given: OpenOptions): EngineOptions {
+  const options: OpenOptions = Object.fromEntries(
+    Object.entries(given).filter(([, value]) => value !== null),
+  );
   const { createIfMissing, errorIfExists, readOnly, durability } = options;
   const { compression, cacheSize, writeBufferSize, maxOpenFiles } = options;
   return {
@@ -115,7 +121,7 @@ export function toEngineOptions(options: OpenOptions): EngineOptions {
     ...(compression !== undefined && { compression: toCompression(compression) }),
     ...(cacheSize !== undefined && { cacheBytes: clamp(cacheSize, 0, cacheBytesMax) }),
     // A non-positive `maxOpenFiles`, such as RocksDB's -1 for "unlimited", selects the default.
-    ...(typeof maxOpenFiles === "number" &&
+    ...(maxOpenFiles !== undefined &&
       maxOpenFiles > 0 && { maxOpenFiles: clamp(maxOpenFiles, openFilesMin, openFilesMax) }),
     ...(writeBufferSize !== undefined && {
       memtableBytes: clamp(writeBufferSize, memtableBytesMin, memtableBytesMax),
@@ -128,7 +134,11 @@ function toCompression(choice: boolean | Compression): Compression {
   return choice ? "deflate" : "none";
 }
 
-/** Clamps a size. A non-number is returned unchanged, so that the engine rejects the option. */
+/**
+ * Clamps a size, which may be a string of digits from an environment variable. Any other non-number
+ * is returned unchanged, so that the engine rejects the option.
+ */
 function clamp(size: number, min: number, max: number): number {
-  return typeof size === "number" ? Math.floor(Math.min(Math.max(size, min), max)) : size;
+  const isNumeric = typeof size === "number" || /^\d+$/.test(String(size));
+  return isNumeric ? Math.floor(Math.min(Math.max(Number(size), min), max)) : size;
 }

@@ -33,11 +33,11 @@ export function toReadOptions(request: { snapshot?: AbstractSnapshot | undefined
 
 /** Drops encodings and other options that the engine would reject as unknown. */
 export function toWriteOptions({ sync }: WriteOptions): WriteOptions | undefined {
-  return sync === undefined ? undefined : { sync };
+  return sync === undefined || sync === null ? undefined : { sync };
 }
 
 export function toPutOptions({ sync, ttlMs }: PutOptions): PutOptions | undefined {
-  return sync === undefined && ttlMs === undefined ? undefined : { sync, ttlMs };
+  return sync === undefined && ttlMs === undefined ? undefined : { sync: sync ?? undefined, ttlMs };
 }
 
 export function toRange({ gt, gte, lt, lte }: LevelRangeRequest): Range {

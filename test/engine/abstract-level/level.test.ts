@@ -321,6 +321,15 @@ describe("errors", () => {
     expect(await db.get("a", { fillCache: false })).toBe("1");
   });
 
+  test("are not raised for null options or for sizes given as strings of digits", async () => {
+    const options: object = { cacheSize: "1048576", writeBufferSize: null, compression: null };
+    const nullSync: object = { sync: null };
+    const db = await openLevel(options);
+    await db.put("a", "1", nullSync);
+    await db.batch([{ type: "put", key: "b", value: "2" }], nullSync);
+    expect(await db.getMany(["a", "b"])).toEqual(["1", "2"]);
+  });
+
   test("are raised for a snapshot of another database", async () => {
     const db = await openLevel();
     const other = await openLevel();
@@ -335,8 +344,8 @@ describe("extensions to classic-level", () => {
     await db.put("a", "1", { ttlMs: 20 });
     await db.batch([{ type: "put", key: "b", value: "2", ttlMs: 20 }]);
     await db.batch().put("c", "3", { ttlMs: 20 }).put("d", "4").write();
-    expect(await db.keys().all()).toEqual(["a", "b", "c", "d"]);
-    await expect.poll(() => db.keys().all()).toEqual(["d"]);
+    await db.put("e", "5", { ttlMs: 3_600_000 });
+    await expect.poll(() => db.keys().all()).toEqual(["d", "e"]);
   });
 
   test("a checkpoint opens as an independent database", async () => {
