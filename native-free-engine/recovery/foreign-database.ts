@@ -15,8 +15,8 @@ export function rejectForeignDatabase(disk: Disk, directory: string): void {
   if (!isLevelDb(disk, directory)) return;
   throw new EngineError(
     "DIRECTORY_INVALID",
-    `${directory} holds a LevelDB or RocksDB database and was not modified; to migrate, open it ` +
-      "with its own library (such as classic-level) and copy it to a new directory with an iterator",
+    `${directory} holds a LevelDB or RocksDB database and was not modified; to migrate from ` +
+      'LevelDB, install classic-level and run "kvctl --db NEW_DIR import OLD_DIR"',
   );
 }
 

@@ -22,6 +22,7 @@ export interface KvctlResult {
 
 export interface RunOptions {
   readonly input?: string | Uint8Array;
+  readonly cwd?: string;
   readonly env?: Readonly<Record<string, string>>;
 }
 
@@ -32,6 +33,7 @@ export const kvctlPath = join(root, "dist", "bin", "kvctl.js");
 
 export function kvctl(args: readonly string[], options: RunOptions = {}): Promise<KvctlResult> {
   const child = spawn(process.execPath, [kvctlPath, ...args], {
+    cwd: options.cwd,
     env: { ...process.env, ...options.env },
   });
   // Kill a hung process before the test times out.

@@ -40,7 +40,7 @@ export function apiPages() {
       "Level API",
       "The exports of `everwrite/level`. The abstract-level package documents the inherited methods\n" +
         "and the `Abstract*` types. See the [guide](engine.md#level-adapter) and the\n" +
-        "[differences from classic-level](comparison.md#differences-from-classic-level).",
+        "[differences from classic-level](migration.md#differences-from-classic-level).",
       reference(exportsOf("level")),
     ),
   };

@@ -170,7 +170,7 @@ function checkSizes(key: Buffer, value: Buffer, isCluster: boolean): CommandErro
   const keyMax = isCluster ? clusterLimits.keyBytesMax : keyBytesMax;
   const valueMax = isCluster ? clusterLimits.valueBytesMax : valueBytesMax;
   if (isCluster && key.length === 0) {
-    return entryError("INVALID_ARGUMENT", key, "a cluster cannot store an empty key");
+    return entryError("KEY_EMPTY", key, "a cluster cannot store an empty key");
   }
   if (key.length > keyMax) {
     return entryError("KEY_TOO_LARGE", key, `key is ${key.length} bytes, limit ${keyMax}`);

@@ -34,7 +34,7 @@ for (const [name, attempt] of Object.entries(attempts)) {
     const before = disk.operations;
     await expect(attempt(disk)).rejects.toMatchObject({
       code: "DIRECTORY_INVALID",
-      message: expect.stringMatching(/LevelDB.*classic-level.*iterator/),
+      message: expect.stringMatching(/LevelDB.*classic-level.*kvctl.*import/),
     });
     expect(disk.operations).toBe(before);
   });
