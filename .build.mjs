@@ -10,6 +10,13 @@ import { build } from "rolldown";
 
 const root = import.meta.dirname;
 
+/** The package's entry points, by the name of their CommonJS build. */
+const libraryEntries = {
+  index: "src/index.ts",
+  engine: "native-free-engine/index.ts",
+  level: "native-free-engine/level.ts",
+};
+
 /** Modules that are spawned or imported by path. */
 const entries = [
   ...["bin/kvctl", "bin/demo/writer"],
@@ -26,7 +33,7 @@ const entries = [
  */
 const chunkPatterns = {
   // The only library code that kvctl loads at startup.
-  shared: /^src\/(errors|settings-text|core\/base\/limits)\.ts$/,
+  shared: /^src\/(errors|settings-text|core\/base\/limits)\.ts$|\/real-timers\.ts$/,
   base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
@@ -37,15 +44,30 @@ const chunkPatterns = {
   kvctl: /^bin\/program\.ts$/,
 };
 
-const { output } = await build({
+/** Globals that test runners fake. The output imports them from real-timers.ts instead. */
+const timerGlobals = [
+  ...["setTimeout", "clearTimeout", "setInterval", "clearInterval"],
+  ...["setImmediate", "queueMicrotask", "performance"],
+];
+const realTimers = join(root, "native-free-engine/base/real-timers.ts");
+const inject = {
+  ...Object.fromEntries(timerGlobals.map((name) => [name, [realTimers, name]])),
+  "Date.now": [realTimers, "dateNow"],
+};
+
+const sharedOptions = {
   cwd: root,
-  input: Object.fromEntries(entries.map((path) => [outputName(path), `${path}.ts`])),
   platform: "node",
   // All packages are external, except the runtime helpers for syntax that Node 20 lacks.
   external: /^(?!@oxc-project\/)[@a-z]/,
-  transform: { target: "es2023" },
+  transform: { target: "es2023", inject },
   // Keeps constant names and source path comments in the output.
   optimization: { inlineConst: false },
+};
+
+const esmBuild = build({
+  ...sharedOptions,
+  input: Object.fromEntries(entries.map((path) => [outputName(path), `${path}.ts`])),
   output: {
     dir: "dist",
     chunkFileNames: "chunks/[name].js",
@@ -57,6 +79,23 @@ const { output } = await build({
     },
   },
 });
+
+// Jest cannot load ES modules or run `import()` by default, so it gets a CommonJS copy. The export
+// conditions in package.json give every other loader the ES modules, even for `require`.
+const commonJsBuild = build({
+  ...sharedOptions,
+  input: libraryEntries,
+  output: {
+    dir: "dist",
+    format: "cjs",
+    strict: true,
+    dynamicImportInCjs: false,
+    entryFileNames: "cjs/[name].cjs",
+    chunkFileNames: "cjs/chunk-[name].cjs",
+  },
+});
+
+const output = (await Promise.all([esmBuild, commonJsBuild])).flatMap((result) => result.output);
 
 // Check that the kvctl chunk has no library modules, or library users would also load kvctl.
 for (const { fileName, moduleIds = [] } of output) {
@@ -78,7 +117,7 @@ if (stale.some(isDeclaration)) rmSync(join(dist, "tsconfig.tsbuildinfo"), { forc
 
 function isStale(path) {
   if (isDeclaration(path)) return !existsSync(join(root, path.replace(/\.d\.ts$/, ".ts")));
-  return path.endsWith(".js") && !written.has(toPosixPath(path));
+  return /\.c?js$/.test(path) && !written.has(toPosixPath(path));
 }
 
 function isDeclaration(path) {

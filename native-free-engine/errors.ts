@@ -1,4 +1,5 @@
 /** The engine's error class and the registry of its error codes. */
+import { types } from "node:util";
 
 /** Whether a failed operation took effect. `maybe` means that later reads might see the write. */
 export type Applied = "no" | "maybe" | "yes";
@@ -103,7 +104,7 @@ export function isEngineError(error: unknown, code?: EngineCode): error is Engin
 }
 
 export function errorMessage(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  return isError(error) ? error.message : String(error);
 }
 
 /** Whether `error.code` is in `codes`. Avoids `instanceof`, which fails across vm contexts. */
@@ -152,4 +153,9 @@ export function resourceShortageError(cause: unknown): EngineError {
   const code = isEngineError(cause, "WORKER") ? "WORKER" : "IO";
   const message = `write rejected: ${errorMessage(cause)}; ${remedy}`;
   return new EngineError(code, message, { cause, applied: "no" });
+}
+
+/** Also accepts errors from another realm. Under Jest, Node's own errors fail `instanceof Error`. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value);
 }

@@ -12,6 +12,7 @@ import {
   type AbstractValueIterator,
   type Transcoder,
 } from "abstract-level";
+import { ensureAutoOpen } from "./abstract-level/auto-open.ts";
 import { EntryReader, type EntryReaderOptions } from "./abstract-level/entry-reader.ts";
 import { notOpenError, throwLevelError, toLevelError } from "./abstract-level/errors.ts";
 import {
@@ -137,6 +138,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     validateLocation(location);
     const directory = absolutePath(location);
     super(supportedFeatures, options);
+    ensureAutoOpen(this);
     this.#directory = directory;
     this.#location = location;
   }

@@ -3,6 +3,7 @@
  * failed write was applied. A node sends the code and a message, and the client throws them as a
  * ClusterError. This module does not load the engine.
  */
+import { types } from "node:util";
 
 /** Whether a failed operation took effect. With "maybe", later reads may or may not see a write. */
 export type Applied = "no" | "maybe" | "yes";
@@ -138,9 +139,14 @@ export function isClusterError(error: unknown, code?: ClusterCode): error is Clu
 }
 
 export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  return isError(error) ? error.message : String(error);
 }
 
 export function invalidArgument(message: string): ClusterError {
   return new ClusterError("INVALID_ARGUMENT", message);
+}
+
+/** Also accepts errors from another realm. Under Jest, Node's own errors fail `instanceof Error`. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value);
 }

@@ -169,7 +169,7 @@ describe("the engine", () => {
   test("gets time and randomness only through Env", () => {
     // The exempt files need real time: they implement `Clock` and the timeout for unresponsive
     // worker threads.
-    const exempt = ["system-clock.ts", "compaction/thread-workers.ts"];
+    const exempt = ["system-clock.ts", "real-timers.ts", "compaction/thread-workers.ts"];
     const banned = ["Date.now", "Math.random", "performance", "setTimeout", "setInterval"];
     const inside = engine.filter(({ path }) => !exempt.some((edge) => path.endsWith(edge)));
     expect(offendingNames(banned, inside)).toEqual([]);

@@ -64,7 +64,7 @@ describe("the tarball", () => {
       if (path === "bench/package.json" || path.startsWith("docs/")) return false;
       if (!path.startsWith("dist/")) return !/^(package\.json|LICENSE|[A-Z]+\.md)$/.test(path);
       // The build deletes .js files whose source is gone, so check only for leftover .d.ts files.
-      if (path.endsWith(".js")) return false;
+      if (/\.c?js$/.test(path)) return false;
       return !existsSync(join(root, path.replace(/^dist\//, "").replace(/\.d\.ts$/, ".ts")));
     });
     expect(unexpected).toEqual([]);

@@ -8,6 +8,7 @@ import {
   EngineError,
   engineCodes,
   type FileLocation,
+  isError,
 } from "../errors.ts";
 
 export interface SerializedError {
@@ -24,7 +25,7 @@ export interface SerializedError {
 const causeDepthMax = 4;
 
 export function serializeError(error: unknown, depthLeft = causeDepthMax): SerializedError {
-  if (!(error instanceof Error)) return { message: String(error) };
+  if (!isError(error)) return { message: String(error) };
   const { message, stack, code, cause } = error as Error & { code?: unknown };
   return {
     message,

@@ -5,7 +5,8 @@
 import type { Clock } from "./clock.ts";
 
 export const systemClock: Clock = {
-  now: () => Date.now(),
+  // The build does not replace `globalThis.Date`, so tests can expire TTLs with a fake date.
+  now: () => globalThis.Date.now(),
   elapsed: () => performance.now(),
   sleep: (ms) => (ms <= 0 ? nextTurn() : sleepUntil(performance.now() + ms)),
   setBackgroundTimer(ms, task) {

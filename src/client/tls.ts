@@ -2,6 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
+import { types } from "node:util";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { ClusterError, invalidArgument, messageOf } from "../errors.ts";
 import type { DialTls } from "../transport/sockets.ts";
@@ -45,7 +46,7 @@ export function checkedTlsOptions(input: ConnectOptions["tls"]): DialTls | undef
 /** Returns `input` as PEM text. Throws if it is not PEM, which OpenSSL would silently ignore. */
 function checkedPem(name: string, input: BytesInput | undefined): string | undefined {
   if (input === undefined) return undefined;
-  if (typeof input !== "string" && !(input instanceof Uint8Array)) {
+  if (typeof input !== "string" && !types.isUint8Array(input)) {
     throw new TypeError(`tls.${name} must be a string or a Uint8Array, got ${describeType(input)}`);
   }
   const text = typeof input === "string" ? input : Buffer.from(input).toString("latin1");

@@ -10,6 +10,7 @@ import type { Command, Result } from "../core/commands.ts";
 import type { Effect, Event, Notice, StoreOutcome, StoreWork } from "../core/events.ts";
 import type { Message } from "../core/messages.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
+import { isError } from "../errors.ts";
 import type { NodeClock } from "./clock.ts";
 import { type Log, throttleLog } from "./logging/log.ts";
 import type { NodeCounters } from "./operations/counters.ts";
@@ -176,7 +177,7 @@ export class Driver {
   }
 
   #onCoreError(event: Event, error: unknown): void {
-    const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
+    const what = isError(error) ? (error.stack ?? error.message) : String(error);
     this.#deps.log.error("core.failed", { event: event.kind, what });
     if (event.kind !== "request") return;
     const message = "internal error; see the node's log for details";

@@ -4,7 +4,6 @@
  * scan reports corruption and continues.
  */
 
-import { setTimeout } from "node:timers/promises";
 import { isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError, type Pair, type Snapshot } from "../../native-free-engine/index.ts";
 import type { Partition } from "../core/base/ids.ts";
@@ -108,7 +107,7 @@ export class StartupScan {
       } catch (error) {
         // If the process ran out of file descriptors, wait and resume after the last counted key.
         if (!isResourceShortage(error)) throw error;
-        await setTimeout(resourceShortageRetryMs);
+        await new Promise((resolve) => setTimeout(resolve, resourceShortageRetryMs));
       }
     }
   }

@@ -20,7 +20,13 @@ import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 
 // Load `ws` with `require`, because `import` makes Node.js scan CommonJS source for exports. This
 // saves 38 ms of CPU time at every kvctl start.
-const { WebSocket, WebSocketServer } = createRequire(import.meta.url)("ws") as typeof Ws;
+const load = createRequire(import.meta.url);
+// Bun resolves "ws" to its own implementation, which does not expose the underlying socket.
+const { WebSocket, WebSocketServer } = (
+  process.versions["bun"] === undefined
+    ? load("ws")
+    : load(load.resolve("ws/package.json").replace(/package\.json$/, "index.js"))
+) as typeof Ws;
 
 export type Protocol = "peer" | "client";
 export type Headers = Readonly<Record<string, string>>;

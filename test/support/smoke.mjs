@@ -1,6 +1,6 @@
 /**
  * Smoke test of the built engine: `node --no-addons smoke.mjs`. Writes, flushes, compacts, reopens,
- * scans and verifies. Prints a line that node-versions.mjs parses, or exits 1 on the first failure.
+ * scans and verifies. Exits 1 on the first failure.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";

@@ -6,7 +6,7 @@
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { isResourceShortage } from "../../../native-free-engine/errors.ts";
-import { ClusterError, messageOf } from "../../errors.ts";
+import { ClusterError, isError, messageOf } from "../../errors.ts";
 import { decodePem } from "../../settings-text.ts";
 import { invalidConfig, type NodeConfig } from "../config/config.ts";
 import { fingerprintFile, readSecretFile, readSettingFile } from "../files.ts";
@@ -97,7 +97,7 @@ export class CredentialFiles {
       this.#log.error("protection.kept", { paths, why });
       // If the process ran out of file descriptors, clear the fingerprint so that the next check
       // reloads the file. Otherwise a token that was just revoked would stay valid.
-      if (error instanceof Error && isResourceShortage(error.cause)) watched.fingerprint = "";
+      if (isError(error) && isResourceShortage(error.cause)) watched.fingerprint = "";
       return [];
     }
   }

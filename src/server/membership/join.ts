@@ -3,7 +3,6 @@
  * error, or the timeout expires. It never falls back to creating a new cluster.
  */
 
-import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../../core/base/ids.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
@@ -97,7 +96,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
       const known = code !== undefined && isClusterCode(code) ? code : "SEED_UNREACHABLE";
       throw new ClusterError(known, `could not join through any seed: ${tried.join("; ")}`);
     }
-    await sleep(backoffMs);
+    await new Promise((resolve) => setTimeout(resolve, backoffMs));
     backoffMs = Math.min(backoffMsMax, 2 * backoffMs);
   }
 }

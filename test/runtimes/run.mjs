@@ -1,0 +1,97 @@
+/**
+ * `npm run runtimes [-- 22 bun deno]` installs the packed tarball in a temporary project and runs
+ * the programs in app/ on each runtime. On Node it also runs them under Jest, Vitest and node:test,
+ * with fake timers. Exits 1 if a check fails or a runtime cannot be installed.
+ */
+import { execFileSync } from "node:child_process";
+import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { cachedNode, NodeDownloader, runProgram, supportedNodeMajors } from "../support/nodes.mjs";
+
+const root = join(import.meta.dirname, "../..");
+const known = [...supportedNodeMajors, "bun", "deno"];
+const runtimes = process.argv.length > 2 ? process.argv.slice(2) : known;
+const unknown = runtimes.find((name) => !known.includes(name));
+if (unknown !== undefined) {
+  console.error(`unknown runtime ${unknown}; choose from ${known.join(", ")}`);
+  process.exit(2);
+}
+
+const testRunners = {
+  Jest: ["node_modules/jest/bin/jest.js", "--testTimeout=60000", "jest.spec"],
+  Vitest: ["node_modules/vitest/vitest.mjs", "run", "--testTimeout=60000", "vitest.test"],
+  "node:test": ["node-test.mjs"],
+};
+
+const nodes = new NodeDownloader();
+const project = mkdtempSync(join(tmpdir(), "everwrite-app-"));
+process.on("exit", () => rmSync(project, { recursive: true, force: true }));
+// Turn off Deno's update check and Bun's crash reports.
+Object.assign(process.env, { DENO_NO_UPDATE_CHECK: "1", DO_NOT_TRACK: "1" });
+
+createProject();
+for (const runtime of runtimes) {
+  const command = await commandOf(runtime);
+  const [program] = command;
+  const [version] = /\d+\.\d+\.\d+/.exec((await runProgram(program, ["--version"])).output);
+  console.log(`${isNode(runtime) ? "node" : runtime} ${version}`);
+  await check("engine, Level, client and server", [...command, "library.mjs"]);
+  await check("engine smoke test", [...command, "smoke.mjs"]);
+  await check("abstract-level suite", [...command, "level-suite.mjs"]);
+  await check("kvctl, TLS and locking", [process.execPath, "kvctl.mjs", ...command]);
+  if (!isNode(runtime)) continue;
+  for (const [runner, args] of Object.entries(testRunners)) {
+    for (const when of runner === "Jest" ? ["off", "before", "after"] : ["before", "after"]) {
+      process.env.FAKE_TIMERS = when;
+      const name = when === "off" ? runner : `${runner}, fake timers ${when} import`;
+      await check(name, [program, ...args]);
+    }
+  }
+}
+
+function createProject() {
+  const npm = (cwd, ...args) =>
+    execFileSync("npm", [...args, "--loglevel=error"], { cwd, encoding: "utf8" });
+  cpSync(join(import.meta.dirname, "app"), project, { recursive: true });
+  writeFileSync(join(project, "package.json"), '{ "private": true }');
+  const enginePrograms = {
+    "smoke.mjs": "test/support/smoke.mjs",
+    "level-suite.mjs": "test/engine/abstract-level/run.mjs",
+  };
+  for (const [name, path] of Object.entries(enginePrograms)) {
+    // Make the program import the installed package instead of the repository's build.
+    const source = readFileSync(join(root, path), "utf8");
+    const text = source.replace(/(\.\.\/)+dist\//g, "./node_modules/everwrite/dist/");
+    writeFileSync(join(project, name), text);
+  }
+  const packed = npm(root, "pack", "--ignore-scripts", "--json", "--pack-destination", project);
+  const tools = new Set(
+    runtimes.flatMap((name) => (isNode(name) ? ["jest@30", "vitest@4"] : name)),
+  );
+  const packages = [`./${JSON.parse(packed)[0].filename}`, "tape@5", ...tools];
+  npm(project, "install", "--no-audit", "--no-fund", "--prefer-offline", ...packages);
+}
+
+function isNode(runtime) {
+  return supportedNodeMajors.includes(runtime);
+}
+
+/** Returns the program and flags that run a script on `runtime`. */
+async function commandOf(runtime) {
+  if (runtime === "bun") return [join(project, "node_modules/.bin/bun")];
+  // Deno's entry in .bin is a Node wrapper, which does not forward signals.
+  if (runtime === "deno") return [join(project, "node_modules/deno/deno"), "run", "-A"];
+  const cached = cachedNode(runtime);
+  const { node, reason } = existsSync(cached) ? { node: cached } : await nodes.fetch(runtime);
+  if (node === undefined) throw new Error(reason);
+  return [node, "--no-addons"];
+}
+
+async function check(name, [program, ...args]) {
+  const { code, output } = await runProgram(program, args, project);
+  console.log(`  ${code === 0 ? "ok" : `FAILED (${code})`}: ${name}`);
+  if (code === 0) return;
+  console.log(output.slice(-4000));
+  process.exitCode = 1;
+}
