@@ -1,7 +1,14 @@
 /**
- * Public types of the embedded engine. Keys and values are bytes; strings are encoded as UTF-8. An
- * argument of the wrong type causes a `TypeError`, and any other failure an `EngineError`.
+ * Public types of the embedded engine. Keys are bytes, and so are values unless `valueEncoding` is
+ * set. An argument of the wrong type causes a `TypeError` with the code INVALID_ARGUMENT, and any
+ * other failure an `EngineError`.
  */
+import type {
+  DecodedValue,
+  KeyEncoding,
+  ValueEncoding,
+  ValueInput,
+} from "./base/value-encoding.ts";
 
 /** A key or value. Strings are encoded as UTF-8. Buffers are copied before the call returns. */
 export type BytesInput = string | Uint8Array;
@@ -27,7 +34,9 @@ export type Codec = "none" | "values" | "deflate";
 export type Compression = "auto" | Codec | readonly Codec[];
 
 /** Options of `openEngine`. An unknown or invalid option causes OPTION_INVALID. */
-export interface EngineOptions {
+export interface EngineOptions<V = Uint8Array> {
+  /** How values are encoded and decoded. Each call can override it. Default `view` (Uint8Array). */
+  readonly valueEncoding?: ValueEncoding<V>;
   /** Creates a missing database. If false, opening fails with DATABASE_MISSING. Default true. */
   readonly createIfMissing?: boolean;
   /** Fails with DATABASE_EXISTS if the database exists. Default false. */
@@ -55,6 +64,13 @@ export interface EngineOptions {
   readonly workers?: boolean;
 }
 
+/** Overrides the engine's value encoding for one call or batch entry. */
+export interface WithEncoding<V = unknown> {
+  readonly valueEncoding: ValueEncoding<V>;
+}
+
+export type EncodingOptions = Partial<WithEncoding>;
+
 export interface ReadOptions {
   /** Reads from this snapshot. Default: the current state. */
   readonly snapshot?: Snapshot | undefined;
@@ -77,21 +93,44 @@ export interface PutOptions extends WriteOptions {
   readonly ttlMs?: number | undefined;
 }
 
+export interface UpdateOptions extends WriteOptions {
+  /** New time to live in milliseconds, or Infinity for none. Default: keep the expiry time. */
+  readonly ttlMs?: number | undefined;
+}
+
+/** Computes a key's new value. `undefined` stands for a missing key, as argument and as result. */
+export type UpdateFunction<V> = (
+  value: V | undefined,
+) => ValueInput<V> | undefined | PromiseLike<ValueInput<V> | undefined>;
+
+/** The expiry of one entry in a batch. */
+export interface EntryOptions {
+  /** Time to live in milliseconds: above 0, at most ten years. Default: no expiry. */
+  readonly ttlMs?: number | undefined;
+  /** Absolute expiry time in Unix milliseconds, instead of `ttlMs`. May be in the past. */
+  readonly expiresAtMs?: number | undefined;
+}
+
+/** A key and a value to store in a batch. */
+export interface KeyValue<V = Uint8Array> extends EntryOptions, EncodingOptions {
+  readonly key: BytesInput;
+  readonly value: ValueInput<V>;
+}
+
+/** One entry of `putMany`. */
+export type PutEntry<V = Uint8Array> =
+  | readonly [key: BytesInput, value: ValueInput<V>, options?: EntryOptions & EncodingOptions]
+  | KeyValue<V>;
+
 /** One put or delete of an atomic batch. */
-export type BatchOperation =
-  | {
-      readonly type: "put";
-      readonly key: BytesInput;
-      readonly value: BytesInput;
-      /** Time to live in milliseconds: above 0, at most ten years. Default: no expiry. */
-      readonly ttlMs?: number | undefined;
-      /** Absolute expiry time in Unix milliseconds, instead of `ttlMs`. May be in the past. */
-      readonly expiresAtMs?: number | undefined;
-    }
+export type BatchOperation<V = Uint8Array> =
+  | ({ readonly type: "put" } & KeyValue<V>)
   | { readonly type: "del"; readonly key: BytesInput };
 
 /** A key range in bytewise order. An omitted bound leaves that side unbounded. */
 export interface Range {
+  /** Selects the keys that start with these bytes. The other bounds narrow the range further. */
+  readonly prefix?: BytesInput | undefined;
   /** Exclusive lower bound. */
   readonly gt?: BytesInput | undefined;
   /** Inclusive lower bound. Takes precedence over `gt`. */
@@ -121,8 +160,14 @@ export interface ScanOptions extends Range, ReadOptions {
   readonly patient?: boolean | undefined;
 }
 
+/** Options of `keys`. */
+export type KeysOptions = Omit<ScanOptions, "values" | "expiries" | "patient">;
+
+/** Options of `clear`. */
+export interface ClearOptions extends Range, Pick<WriteOptions, "sync"> {}
+
 /** One entry of a scan. */
-export type Pair = [key: Uint8Array, value: Uint8Array] & {
+export type Pair<V = Uint8Array, K = Uint8Array> = [key: K, value: V] & {
   /** Expiry time in Unix milliseconds. Set only by scans with `expiries: true`. */
   expiresAtMs?: number;
 };
@@ -132,12 +177,12 @@ export type Pair = [key: Uint8Array, value: Uint8Array] & {
  * a time. Close the scan if you stop before its end. Keys and values are views of shared 64 KiB
  * buffers, so copy them if you keep them.
  */
-export interface Scan extends AsyncIterable<Pair> {
+export interface Scan<T = Pair> extends AsyncIterable<T> {
   /**
    * Returns the next `count` entries regardless of their size, or fewer at the end of the scan.
    * After a failure, every call rejects until `seek` sets a new position.
    */
-  nextMany(count: number): Promise<Pair[]>;
+  nextMany(count: number): Promise<T[]>;
   /** Moves to the first key >= `key`. A reverse scan moves to the last key <= `key`. */
   seek(key: BytesInput): void;
   /** Releases the scan's tables and memtables. Idempotent. */
@@ -211,31 +256,132 @@ export interface EngineStats {
   };
 }
 
-/** An open database. Reads fail with CORRUPTION instead of returning damaged data. */
-export interface Engine extends AsyncDisposable {
+/**
+ * An open database with values of type `V`. Reads fail with CORRUPTION instead of returning damaged
+ * data. A value that cannot be encoded or decoded causes VALUE_ENCODING.
+ */
+export interface Engine<V = Uint8Array> extends AsyncDisposable {
   /** Returns the value of `key`, or `undefined` if it is missing or expired. */
-  get(key: BytesInput, options?: ReadOptions): Promise<Uint8Array | undefined>;
+  get<E extends ValueEncoding>(
+    key: BytesInput,
+    options: ReadOptions & { valueEncoding: E },
+  ): Promise<DecodedValue<E> | undefined>;
+  get<T>(key: BytesInput, options: ReadOptions & WithEncoding<T>): Promise<T | undefined>;
+  get(key: BytesInput, options?: ReadOptions): Promise<V | undefined>;
   /** Synchronous `get`. Blocks the event loop if it has to read from disk. */
-  getSync(key: BytesInput, options?: ReadOptions): Uint8Array | undefined;
+  getSync<E extends ValueEncoding>(
+    key: BytesInput,
+    options: ReadOptions & { valueEncoding: E },
+  ): DecodedValue<E> | undefined;
+  getSync<T>(key: BytesInput, options: ReadOptions & WithEncoding<T>): T | undefined;
+  getSync(key: BytesInput, options?: ReadOptions): V | undefined;
   /** Reads all keys from one consistent state. Returns the values in the order of `keys`. */
-  getMany(keys: readonly BytesInput[], options?: ReadOptions): Promise<(Uint8Array | undefined)[]>;
+  getMany<E extends ValueEncoding>(
+    keys: readonly BytesInput[],
+    options: ReadOptions & { valueEncoding: E },
+  ): Promise<(DecodedValue<E> | undefined)[]>;
+  getMany<T>(
+    keys: readonly BytesInput[],
+    options: ReadOptions & WithEncoding<T>,
+  ): Promise<(T | undefined)[]>;
+  getMany(keys: readonly BytesInput[], options?: ReadOptions): Promise<(V | undefined)[]>;
   /** Returns whether `key` exists and has not expired. */
   has(key: BytesInput, options?: ReadOptions): Promise<boolean>;
+  /** Returns the milliseconds until `key` expires: Infinity if never, `undefined` if missing. */
+  ttl(key: BytesInput, options?: ReadOptions): Promise<number | undefined>;
   /**
    * Stores a value of up to 16 MiB under a key of up to 64 KiB, and resolves once the requested
    * `Durability` is reached. Rejects with KEY_TOO_LARGE, VALUE_TOO_LARGE, KEY_ENCODING or
    * TTL_INVALID for invalid input, and with DISK_FULL, READ_ONLY or LOG_FAILED if it cannot write.
    */
-  put(key: BytesInput, value: BytesInput, options?: PutOptions): Promise<void>;
+  put<E extends ValueEncoding>(
+    key: BytesInput,
+    value: ValueInput<DecodedValue<E>>,
+    options: PutOptions & { valueEncoding: E },
+  ): Promise<void>;
+  put(key: BytesInput, value: ValueInput<V>, options?: PutOptions): Promise<void>;
+  /** Alias of `put`. */
+  set: Engine<V>["put"];
   /** Deletes a key. Succeeds if the key does not exist. */
   delete(key: BytesInput, options?: WriteOptions): Promise<void>;
+  /** Alias of `delete`. */
+  del(key: BytesInput, options?: WriteOptions): Promise<void>;
   /**
    * Applies the operations atomically, even across a crash. Rejects with the same errors as `put`,
    * or with BATCH_TOO_LARGE if the batch exceeds 128 MiB.
    */
-  batch(operations: readonly BatchOperation[], options?: WriteOptions): Promise<void>;
+  batch<E extends ValueEncoding>(
+    operations: readonly (
+      | BatchOperation<DecodedValue<E>>
+      | (BatchOperation<unknown> & WithEncoding)
+    )[],
+    options: WriteOptions & { valueEncoding: E },
+  ): Promise<void>;
+  batch(
+    operations: readonly (BatchOperation<V> | (BatchOperation<unknown> & WithEncoding))[],
+    options?: WriteOptions,
+  ): Promise<void>;
+  batch(operations: readonly BatchOperation<V>[], options?: WriteOptions): Promise<void>;
+  /** Stores the entries in one atomic batch. The options of an entry override `options`. */
+  putMany<E extends ValueEncoding>(
+    entries: Iterable<PutEntry<DecodedValue<E>>>,
+    options: PutOptions & { valueEncoding: E },
+  ): Promise<void>;
+  putMany(entries: Iterable<PutEntry<V>>, options?: PutOptions): Promise<void>;
+  /** Alias of `putMany`. */
+  setMany: Engine<V>["putMany"];
+  /** Deletes the keys in one atomic batch. */
+  deleteMany(keys: Iterable<BytesInput>, options?: WriteOptions): Promise<void>;
+  /**
+   * Deletes the keys in a range (default: all keys) and returns their number. Works in batches of
+   * 1,000, so it is not atomic. Keys written during the call may or may not be deleted.
+   */
+  clear(options?: ClearOptions): Promise<number>;
+  /**
+   * Atomically replaces the value of `key` with the result of `fn`, and returns the new value. `fn`
+   * runs once and may be async. If it throws, nothing is written. Updates of one key run in call
+   * order. A put or delete made while `fn` runs is ordered after the update and overwrites it.
+   * Rejects with DEADLOCK if nested updates would wait for each other.
+   */
+  update<E extends ValueEncoding>(
+    key: BytesInput,
+    fn: UpdateFunction<DecodedValue<E>>,
+    options: UpdateOptions & { valueEncoding: E },
+  ): Promise<DecodedValue<E> | undefined>;
+  update<T>(
+    key: BytesInput,
+    fn: UpdateFunction<T>,
+    options: UpdateOptions & WithEncoding<T>,
+  ): Promise<T | undefined>;
+  update(key: BytesInput, fn: UpdateFunction<V>, options?: UpdateOptions): Promise<V | undefined>;
+  /**
+   * Atomically adds the integer `by` (default 1) and returns the sum. A missing key counts as 0.
+   * The counter is stored as decimal text, unless the value encoding is a custom one. Rejects with
+   * VALUE_ENCODING if the stored value is not a safe integer.
+   */
+  increment(
+    key: BytesInput,
+    by?: number,
+    options?: UpdateOptions & EncodingOptions,
+  ): Promise<number>;
+  /** Atomically sets the TTL of `key`; Infinity removes it. Returns false if the key is missing. */
+  expire(key: BytesInput, ttlMs: number, options?: WriteOptions): Promise<boolean>;
   /** Opens an iterator over a key range, by default over all keys. */
-  scan(options?: ScanOptions): Scan;
+  scan<K extends KeyEncoding = "view">(
+    options: ScanOptions & { values: false; keyEncoding?: K },
+  ): Scan<Pair<Uint8Array, DecodedValue<K>>>;
+  scan<E extends ValueEncoding, K extends KeyEncoding = "view">(
+    options: ScanOptions & { valueEncoding: E; keyEncoding?: K },
+  ): Scan<Pair<DecodedValue<E>, DecodedValue<K>>>;
+  scan<T = V>(
+    options: ScanOptions & Partial<WithEncoding<T>> & { keyEncoding: "utf8" },
+  ): Scan<Pair<T, string>>;
+  scan<T>(options: ScanOptions & WithEncoding<T> & { keyEncoding?: "view" }): Scan<Pair<T>>;
+  scan(options?: ScanOptions & { keyEncoding?: "view" }): Scan<Pair<V>>;
+  /** Like `scan`, but yields only keys. `keyEncoding: "utf8"` yields them as strings. */
+  keys<K extends KeyEncoding = "view">(
+    options?: KeysOptions & { keyEncoding?: K },
+  ): Scan<DecodedValue<K>>;
   /** Captures the current state for use as the `snapshot` option. Close it after use. */
   snapshot(): Snapshot;
   /** Flushes all memtables to SSTables, and resolves when the tables are durable. */
@@ -253,7 +399,8 @@ export interface Engine extends AsyncDisposable {
   stats(): EngineStats;
   /**
    * Waits for running calls, syncs the WAL and releases the lock. A running `compact` stops after
-   * its current step. Later reads and writes fail with CLOSED. Idempotent.
+   * its current step. A running `clear`, an update that waits for an async function or a write
+   * stall, and later reads and writes fail with CLOSED. Idempotent.
    */
   close(): Promise<void>;
 }

@@ -1,51 +1,78 @@
 /**
  * The `Engine` implementation. It validates arguments and delegates to write/group-commit.ts,
- * read/point-reader.ts and read/open-scan.ts. Async methods reject instead of throwing.
+ * write/updater.ts, read/point-reader.ts and read/open-scan.ts. Async methods reject instead of
+ * throwing. Decoded values are cast to `T`, which the overloads of `Engine` tie to the encoding.
  */
 
 import type {
   BatchOperation,
   BytesInput,
+  ClearOptions,
+  EncodingOptions,
   Engine,
   EngineStats,
+  KeysOptions,
   LevelStats,
+  Pair,
+  PutEntry,
   PutOptions,
   Range,
   ReadOptions,
   Scan,
   ScanOptions,
   Snapshot,
+  UpdateFunction,
+  UpdateOptions,
   WriteOptions,
 } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
 import { describeType } from "./base/text.ts";
+import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encoding.ts";
 import { createCheckpoint } from "./checkpoint.ts";
 import { pickRangeCompaction } from "./compaction/picker.ts";
 import { type EngineComponents, flushMemtables } from "./components.ts";
-import { EngineError, wrapSystemError } from "./errors.ts";
+import { argumentError, EngineError, wrapSystemError } from "./errors.ts";
 import { toScanBounds } from "./iterator/scan.ts";
 import type { SnapshotMark } from "./iterator/visibility.ts";
 import { type KeyBounds, overlaps } from "./manifest/version.ts";
 import {
+  batchOptionNames,
+  checkOptions,
+  keysOptionNames,
   putOptionNames,
   rangeOptionNames,
   readOptionNames,
   rejectUnknownOptions,
+  resolveKeyEncoding,
+  resolveValueCodec,
   scanOptionNames,
   writeOptionNames,
 } from "./options.ts";
+import { decodeEntries, decodeKeys } from "./read/decoded-scan.ts";
 import { approximateBytes, openScan } from "./read/open-scan.ts";
 import type { TableInfo } from "./sstable/table-info.ts";
 import { ttlToExpiry } from "./write/batch.ts";
+import {
+  checkClearOptions,
+  deleteScannedKeys,
+  encodeOperations,
+  toDeleteOperations,
+  toPutOperations,
+} from "./write/bulk.ts";
+import { Updater, type UpdateSettings } from "./write/updater.ts";
 
 const emptyValue = new Uint8Array(0);
 /** Default `options` argument. Hot paths skip option validation when they receive this object. */
 const noOptions = {};
+/** Counters are stored as decimal text, which is the JSON form of an integer. */
+const counterCodec = resolveValueCodec("json", viewCodec);
 
 export class LsmEngine implements Engine {
   readonly #components: EngineComponents;
   readonly #syncByDefault: boolean;
+  readonly #valueCodec: ValueCodec;
+  readonly #updater: Updater;
   /** Running flush, compact and checkpoint calls, which close() waits for. */
   readonly #runningCalls = new Set<Promise<void>>();
   #closePromise: Promise<void> | undefined;
@@ -53,28 +80,44 @@ export class LsmEngine implements Engine {
   constructor(components: EngineComponents) {
     this.#components = components;
     this.#syncByDefault = components.settings.durability === "sync";
+    this.#valueCodec = components.settings.valueCodec;
+    this.#updater = new Updater(components);
   }
 
-  get(key: BytesInput, options: ReadOptions = noOptions): Promise<Uint8Array | undefined> {
+  get<T = Uint8Array>(
+    key: BytesInput,
+    options: ReadOptions & EncodingOptions = noOptions,
+  ): Promise<NoInfer<T> | undefined> {
     try {
-      return this.#components.reader.get(key, this.#prepareRead(options));
+      const mark = this.#prepareRead(options);
+      const codec = this.#codecFor(options);
+      const read = this.#components.reader.get(key, mark);
+      return (codec === viewCodec ? read : decodeRead(read, key, codec)) as Promise<T | undefined>;
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  getSync(key: BytesInput, options: ReadOptions = noOptions): Uint8Array | undefined {
-    return this.#components.reader.getSync(key, this.#prepareRead(options));
+  getSync<T = Uint8Array>(
+    key: BytesInput,
+    options: ReadOptions & EncodingOptions = noOptions,
+  ): NoInfer<T> | undefined {
+    const bytes = this.#components.reader.getSync(key, this.#prepareRead(options));
+    const codec = this.#codecFor(options);
+    return (bytes && codec.decode(bytes, key)) as T | undefined;
   }
 
-  async getMany(
+  async getMany<T = Uint8Array>(
     keys: readonly BytesInput[],
-    options: ReadOptions = noOptions,
-  ): Promise<(Uint8Array | undefined)[]> {
+    options: ReadOptions & EncodingOptions = noOptions,
+  ): Promise<(NoInfer<T> | undefined)[]> {
     const mark = this.#prepareRead(options);
     if (!Array.isArray(keys))
-      throw new TypeError(`keys must be an array, got ${describeType(keys)}`);
-    return this.#components.reader.getMany(keys, mark);
+      throw argumentError(`keys must be an array, got ${describeType(keys)}`);
+    const codec = this.#codecFor(options);
+    const values = await this.#components.reader.getMany(keys, mark);
+    if (codec === viewCodec) return values as (T | undefined)[];
+    return values.map((bytes, i) => bytes && (codec.decode(bytes, keys[i]) as T));
   }
 
   has(key: BytesInput, options: ReadOptions = noOptions): Promise<boolean> {
@@ -85,20 +128,43 @@ export class LsmEngine implements Engine {
     }
   }
 
-  put(key: BytesInput, value: BytesInput, options: PutOptions = noOptions): Promise<void> {
+  async ttl(key: BytesInput, options: ReadOptions = noOptions): Promise<number | undefined> {
+    const mark = this.#prepareRead(options);
+    const now = mark?.time ?? this.#components.clock.now();
+    const entry = await this.#components.reader.getEntry(key, mark);
+    return entry && (entry.expiry === 0 ? Number.POSITIVE_INFINITY : entry.expiry - now);
+  }
+
+  put(
+    key: BytesInput,
+    value: unknown,
+    options: PutOptions & EncodingOptions = noOptions,
+  ): Promise<void> {
     try {
       this.#checkWritable();
+      if (options !== noOptions) rejectUnknownOptions(options, putOptionNames);
       const usesReserve = (options.useReservedSpace ?? options.frees) === true;
       this.#components.diskSpace.checkWriteAllowed(usesReserve ? "reserved" : "normal");
-      if (options !== noOptions) rejectUnknownOptions(options, putOptionNames);
+      const codec = this.#codecFor(options);
+      // Group commit rejects a value that is not text or bytes.
+      const encoded = codec === viewCodec ? (value as BytesInput) : codec.encode(value, key);
       const sync = options.sync ?? this.#syncByDefault;
       const { ttlMs } = options;
-      if (ttlMs === undefined) return this.#components.commit.write(kindValue, key, value, 0, sync);
+      if (ttlMs === undefined) return this.#write(kindValue, key, encoded, 0, sync);
       const expiry = ttlToExpiry(ttlMs, this.#components.clock.now());
-      return this.#components.commit.write(kindExpiring, key, value, expiry, sync);
+      return this.#write(kindExpiring, key, encoded, expiry, sync);
     } catch (error) {
       return Promise.reject(error);
     }
+  }
+
+  async set(
+    key: BytesInput,
+    value: unknown,
+    options: PutOptions & EncodingOptions = noOptions,
+  ): Promise<void> {
+    if (options !== noOptions) checkOptions(options, putOptionNames);
+    await this.put(key, value, options);
   }
 
   delete(key: BytesInput, options: WriteOptions = noOptions): Promise<void> {
@@ -107,33 +173,120 @@ export class LsmEngine implements Engine {
       this.#components.diskSpace.checkWriteAllowed("reserved");
       if (options !== noOptions) rejectUnknownOptions(options, writeOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
-      return this.#components.commit.write(kindTombstone, key, emptyValue, 0, sync);
+      return this.#write(kindTombstone, key, emptyValue, 0, sync);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  batch(operations: readonly BatchOperation[], options: WriteOptions = noOptions): Promise<void> {
+  del(key: BytesInput, options?: WriteOptions): Promise<void> {
+    return this.delete(key, options);
+  }
+
+  batch(
+    operations: readonly BatchOperation<unknown>[],
+    options: WriteOptions & EncodingOptions = noOptions,
+  ): Promise<void> {
     try {
       this.#checkWritable();
       if (!Array.isArray(operations)) {
-        throw new TypeError(`operations must be an array, got ${describeType(operations)}`);
+        throw argumentError(`operations must be an array, got ${describeType(operations)}`);
       }
-      const usesReserve =
-        options.useReservedSpace ??
-        options.frees ??
-        operations.every((operation) => operation?.type === "del");
-      this.#components.diskSpace.checkWriteAllowed(usesReserve ? "reserved" : "normal");
-      if (options !== noOptions) rejectUnknownOptions(options, writeOptionNames);
-      const sync = options.sync ?? this.#syncByDefault;
-      return this.#components.commit.writeBatch(operations, this.#components.clock.now(), sync);
+      if (options !== noOptions) rejectUnknownOptions(options, batchOptionNames);
+      return this.#writeBatch(encodeOperations(operations, this.#codecFor(options)), options);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  scan(options: ScanOptions = noOptions): Scan {
-    return openScan(this.#components, options, this.#prepareRead(options, scanOptionNames));
+  async putMany(
+    entries: Iterable<PutEntry<unknown>>,
+    options: PutOptions & EncodingOptions = noOptions,
+  ): Promise<void> {
+    this.#checkWritable();
+    checkOptions(options, putOptionNames);
+    await this.#writeBatch(
+      toPutOperations(entries, this.#codecFor(options), options.ttlMs),
+      options,
+    );
+  }
+
+  setMany(
+    entries: Iterable<PutEntry<unknown>>,
+    options?: PutOptions & EncodingOptions,
+  ): Promise<void> {
+    return this.putMany(entries, options);
+  }
+
+  async deleteMany(keys: Iterable<BytesInput>, options: WriteOptions = noOptions): Promise<void> {
+    this.#checkWritable();
+    checkOptions(options, writeOptionNames);
+    await this.#writeBatch(toDeleteOperations(keys), options);
+  }
+
+  async clear(options: ClearOptions = noOptions): Promise<number> {
+    this.#checkWritable();
+    checkClearOptions(options);
+    const { prefix, gt, gte, lt, lte, sync } = options;
+    // Commit the pending group, so that the scan sees the writes made earlier in this tick.
+    this.#components.commit.flushGroup();
+    return deleteScannedKeys(this.keys({ prefix, gt, gte, lt, lte }), (operations) =>
+      this.batch(operations, { sync }),
+    );
+  }
+
+  async update<T = Uint8Array>(
+    key: BytesInput,
+    fn: UpdateFunction<T>,
+    options: UpdateOptions & EncodingOptions = noOptions,
+  ): Promise<T | undefined> {
+    const settings = this.#prepareUpdate(options, putOptionNames);
+    const codec = this.#codecFor(options);
+    return (await this.#updater.update(key, fn as UpdateFunction<unknown>, codec, settings)) as
+      | T
+      | undefined;
+  }
+
+  async increment(
+    key: BytesInput,
+    by = 1,
+    options: UpdateOptions & EncodingOptions = noOptions,
+  ): Promise<number> {
+    const settings = this.#prepareUpdate(options, putOptionNames);
+    const codec = this.#codecFor(options);
+    const isBuiltIn =
+      typeof (options.valueEncoding ?? this.#components.settings.valueEncoding) === "string";
+    return this.#updater.increment(key, by, isBuiltIn ? counterCodec : codec, settings);
+  }
+
+  async expire(
+    key: BytesInput,
+    ttlMs: number,
+    options: WriteOptions = noOptions,
+  ): Promise<boolean> {
+    return this.#updater.expire(key, { ...this.#prepareUpdate(options, writeOptionNames), ttlMs });
+  }
+
+  scan<T = Pair>(
+    options: ScanOptions & EncodingOptions & { keyEncoding?: KeyEncoding } = noOptions,
+  ): Scan<NoInfer<T>> {
+    const mark = this.#prepareRead(options, scanOptionNames);
+    const keyEncoding = resolveKeyEncoding(options.keyEncoding);
+    const codec = this.#codecFor(options);
+    const scan = openScan(this.#components, options, mark);
+    return decodeEntries(
+      scan,
+      keyEncoding,
+      options.values === false ? viewCodec : codec,
+    ) as Scan<T>;
+  }
+
+  keys<T = Uint8Array>(options: KeysOptions & { keyEncoding?: KeyEncoding } = noOptions): Scan<T> {
+    checkOptions(options, keysOptionNames);
+    const mark = this.#prepareRead(options, keysOptionNames);
+    const keyEncoding = resolveKeyEncoding(options.keyEncoding);
+    const scan = openScan(this.#components, { ...options, values: false }, mark);
+    return decodeKeys(scan, keyEncoding) as Scan<T>;
   }
 
   snapshot(): Snapshot {
@@ -165,12 +318,56 @@ export class LsmEngine implements Engine {
   }
 
   close(): Promise<void> {
-    this.#closePromise ??= this.#components.shutDown(this.#runningCalls);
+    this.#closePromise ??= this.#components.shutDown([
+      ...this.#runningCalls,
+      this.#updater.close(),
+    ]);
     return this.#closePromise;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  #write(
+    kind: number,
+    key: BytesInput,
+    value: BytesInput,
+    expiry: number,
+    sync: boolean,
+  ): Promise<void> {
+    const acknowledged = this.#components.commit.write(kind, key, value, expiry, sync);
+    if (this.#updater.isActive) this.#updater.recordWrite(key, acknowledged);
+    return acknowledged;
+  }
+
+  #writeBatch(operations: readonly BatchOperation[], options: WriteOptions): Promise<void> {
+    const { diskSpace, commit, clock } = this.#components;
+    const usesReserve =
+      options.useReservedSpace ??
+      options.frees ??
+      operations.every((operation) => operation?.type === "del");
+    diskSpace.checkWriteAllowed(usesReserve ? "reserved" : "normal");
+    const sync = options.sync ?? this.#syncByDefault;
+    const acknowledged = commit.writeBatch(operations, clock.now(), sync);
+    if (this.#updater.isActive) {
+      for (const { key } of operations) this.#updater.recordWrite(key, acknowledged);
+    }
+    return acknowledged;
+  }
+
+  #codecFor(options: EncodingOptions): ValueCodec {
+    return resolveValueCodec(options.valueEncoding, this.#valueCodec);
+  }
+
+  #prepareUpdate(options: UpdateOptions, names: Record<string, true>): UpdateSettings {
+    this.#checkWritable();
+    checkOptions(options, names);
+    return {
+      sync: options.sync ?? this.#syncByDefault,
+      usesReserve: (options.useReservedSpace ?? options.frees) === true,
+      ttlMs: options.ttlMs,
+    };
   }
 
   #trackCall(work: Promise<void>): Promise<void> {
@@ -217,7 +414,7 @@ export class LsmEngine implements Engine {
 
   async #checkpoint(directory: string): Promise<void> {
     if (typeof directory !== "string" || directory === "") {
-      throw new TypeError(`directory must be a path, got ${describeType(directory)}`);
+      throw argumentError(`directory must be a path, got ${describeType(directory)}`);
     }
     this.#checkWritable();
     this.#components.diskSpace.checkWriteAllowed("normal");
@@ -229,7 +426,10 @@ export class LsmEngine implements Engine {
   }
 
   /** Validates read options. Returns the snapshot's sequence number and time, if one is given. */
-  #prepareRead(options: ReadOptions, names = readOptionNames): SnapshotMark | undefined {
+  #prepareRead(
+    options: ReadOptions,
+    names: Record<string, true> = readOptionNames,
+  ): SnapshotMark | undefined {
     this.#checkOpen();
     if (options === noOptions) return undefined;
     rejectUnknownOptions(options, names);
@@ -247,6 +447,14 @@ export class LsmEngine implements Engine {
       throw new EngineError("READ_ONLY", "cannot write: the engine was opened with readOnly: true");
     }
   }
+}
+
+function decodeRead(
+  read: Promise<Uint8Array | undefined>,
+  key: BytesInput,
+  codec: ValueCodec,
+): Promise<unknown> {
+  return read.then((bytes) => bytes && codec.decode(bytes, key));
 }
 
 function collectEngineStats(components: EngineComponents): EngineStats {

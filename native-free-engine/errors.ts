@@ -14,6 +14,7 @@ export const engineCodes = {
     meaning: "the database exists and errorIfExists is set",
   },
   DATABASE_MISSING: { exit: 2, applied: "no", meaning: "no database exists at this path" },
+  DEADLOCK: { exit: 1, applied: "no", meaning: "nested updates would wait for each other" },
   DIRECTORY_INVALID: {
     exit: 2,
     applied: "no",
@@ -134,6 +135,7 @@ export function ioError(place: FileLocation, operation: string, cause: unknown):
 export function wrapSystemError(error: unknown, operation: string): unknown {
   const code = (error as { code?: unknown } | undefined)?.code;
   if (error instanceof EngineError || typeof code !== "string") return error;
+  if (code === "INVALID_ARGUMENT") return error;
   return new EngineError("IO", `${operation} failed: ${errorMessage(error)}`, { cause: error });
 }
 

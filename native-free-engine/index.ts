@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 import { totalmem } from "node:os";
 import type { Engine, EngineOptions } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
+import type { DecodedValue, ValueEncoding } from "./base/value-encoding.ts";
 import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thread-workers.ts";
 import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./env/node-disk.ts";
@@ -20,22 +21,38 @@ import { loadFilterPackage } from "./sstable/bloom-filter.ts";
 export type {
   BatchOperation,
   BytesInput,
+  ClearOptions,
   Compression,
   Durability,
+  EncodingOptions,
   Engine,
   EngineOptions,
   EngineStats,
+  EntryOptions,
+  KeysOptions,
+  KeyValue,
   LevelStats,
   Pair,
+  PutEntry,
   PutOptions,
   Range,
   ReadOptions,
   Scan,
   ScanOptions,
   Snapshot,
+  UpdateFunction,
+  UpdateOptions,
+  WithEncoding,
   WriteOptions,
 } from "./api.ts";
 export { batchBytesMax, keyBytesMax, valueBytesMax } from "./base/limits.ts";
+export type {
+  CustomEncoding,
+  DecodedValue,
+  KeyEncoding,
+  ValueEncoding,
+  ValueInput,
+} from "./base/value-encoding.ts";
 export {
   type Applied,
   type EngineCode,
@@ -53,7 +70,19 @@ export type { VerifyProblem, VerifyReport } from "./repair/verify.ts";
  * is already open for writing, CORRUPTION if a file is damaged, OPTION_INVALID for a bad option, or
  * another code from `engineCodes`.
  */
-export async function openEngine(location: string, options: EngineOptions = {}): Promise<Engine> {
+export function openEngine<E extends ValueEncoding>(
+  location: string,
+  options: Omit<EngineOptions, "valueEncoding"> & { valueEncoding: E },
+): Promise<Engine<DecodedValue<E>>>;
+export function openEngine<V = Uint8Array>(
+  location: string,
+  options: EngineOptions<V>,
+): Promise<Engine<V>>;
+export function openEngine(location: string, options?: EngineOptions): Promise<Engine>;
+export async function openEngine(
+  location: string,
+  options: EngineOptions<unknown> = {},
+): Promise<Engine<unknown> | Engine> {
   const directory = absolutePath(location);
   const disk = nodeDisk();
   const inline = options?.workers === false || options?.readOnly === true || !hasWorkerScript(disk);

@@ -7,7 +7,7 @@ import { createComponents, type Env } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
 import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
 import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
-import { EngineError, errorMessage, hasCode } from "./errors.ts";
+import { argumentError, EngineError, errorMessage, hasCode } from "./errors.ts";
 import { type EngineTuning, resolveEngineSettings } from "./options.ts";
 import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
 import {
@@ -36,12 +36,12 @@ const readOnlyRetryDelayMs = 10;
 export async function openWithEnv(
   env: Env,
   directory: string,
-  options: EngineOptions,
+  options: EngineOptions<unknown>,
   context: OpenContext,
 ): Promise<LsmEngine> {
   try {
     if (typeof directory !== "string" || directory === "") {
-      throw new TypeError("location must be the path of a directory");
+      throw argumentError("location must be the path of a directory");
     }
     const settings = resolveEngineSettings(options, context, context.tuning);
     await loadHash();
@@ -124,6 +124,7 @@ async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
 function wrapOpenError(error: unknown, directory: string): unknown {
   const code = (error as { code?: unknown } | undefined)?.code;
   if (error instanceof EngineError || typeof code !== "string") return error;
+  if (code === "INVALID_ARGUMENT") return error;
   const message = `cannot open ${directory}: ${errorMessage(error)}`;
   const unusable = ["ENOTDIR", "EACCES", "EPERM", "EROFS", "EEXIST"].includes(code);
   const engineCode = unusable ? "DIRECTORY_INVALID" : "IO";

@@ -1,8 +1,12 @@
 /** Validates engine options and fills in defaults. Tests override `EngineTuning`. */
 import type {
+  ClearOptions,
   Codec,
   Compression,
+  EncodingOptions,
   EngineOptions,
+  EntryOptions,
+  KeysOptions,
   PutOptions,
   Range,
   ReadOptions,
@@ -17,7 +21,14 @@ import {
   openFilesMin,
 } from "./base/limits.ts";
 import { describeType } from "./base/text.ts";
-import { EngineError } from "./errors.ts";
+import {
+  findValueCodec,
+  type KeyEncoding,
+  type ValueCodec,
+  valueEncodingRule,
+  viewCodec,
+} from "./base/value-encoding.ts";
+import { argumentError, EngineError } from "./errors.ts";
 
 export interface LevelLimits {
   /** Level 0 table counts that start a compaction, slow writes, and almost stop writes. */
@@ -31,8 +42,9 @@ export interface LevelLimits {
   readonly tableBytes: number;
 }
 
-export interface EngineSettings extends Required<EngineOptions> {
+export interface EngineSettings extends Required<EngineOptions<unknown>> {
   readonly compression: "auto" | readonly Codec[];
+  readonly valueCodec: ValueCodec;
   readonly tuning: EngineTuning;
 }
 
@@ -59,6 +71,7 @@ const engineOptionNames: Readonly<Record<keyof EngineOptions, true>> = {
   maxOpenFiles: true,
   compression: true,
   workers: true,
+  valueEncoding: true,
 };
 const codecs: readonly Codec[] = ["none", "values", "deflate"];
 const defaultOpenFiles = 1000;
@@ -95,12 +108,12 @@ function defaultTuning(memtableBytes: number): EngineTuning {
 
 /** Validates the options and fills in defaults. Throws OPTION_INVALID for an invalid option. */
 export function resolveEngineSettings(
-  options: EngineOptions,
+  options: EngineOptions<unknown>,
   machine: { readonly memoryBytes: number },
   tuning?: Partial<EngineTuning>,
 ): EngineSettings {
   if (typeof options !== "object" || options === null) {
-    throw new TypeError(`options must be an object, got ${describeType(options)}`);
+    throw argumentError(`options must be an object, got ${describeType(options)}`);
   }
   rejectUnknownOptions(options, engineOptionNames);
   const memtableBytes =
@@ -121,6 +134,8 @@ export function resolveEngineSettings(
       integerOption(options, "maxOpenFiles", openFilesMin, openFilesMax) ?? defaultOpenFiles,
     compression: parseCompression(options.compression ?? "auto"),
     workers: booleanOption("workers", options.workers, true),
+    valueEncoding: options.valueEncoding ?? "view",
+    valueCodec: resolveValueCodec(options.valueEncoding, viewCodec),
     tuning: { ...defaultTuning(memtableBytes), ...tuning },
   };
 }
@@ -138,6 +153,18 @@ export function codecForLevel(
   return compression[Math.min(level, compression.length - 1)] ?? "none";
 }
 
+/** Returns the codec for a `valueEncoding` option, or `defaultCodec` if the option is not set. */
+export function resolveValueCodec(encoding: unknown, defaultCodec: ValueCodec): ValueCodec {
+  if (encoding === undefined) return defaultCodec;
+  const codec = findValueCodec(encoding, EngineError);
+  if (codec === undefined) throw invalidOptionError("valueEncoding", encoding, valueEncodingRule);
+  return codec;
+}
+
+export function resolveKeyEncoding(encoding: unknown): KeyEncoding {
+  return encoding === undefined ? "view" : enumOption("keyEncoding", encoding, ["view", "utf8"]);
+}
+
 function parseCompression(choice: Compression): "auto" | readonly Codec[] {
   if (choice === "auto") return choice;
   const levels: readonly unknown[] = typeof choice === "string" ? [choice] : choice;
@@ -149,7 +176,7 @@ function parseCompression(choice: Compression): "auto" | readonly Codec[] {
 }
 
 function integerOption(
-  options: EngineOptions,
+  options: EngineOptions<unknown>,
   name: "memtableBytes" | "cacheBytes" | "maxOpenFiles",
   min: number,
   max: number,
@@ -180,22 +207,49 @@ function invalidOptionError(name: string, value: unknown, rule: string): EngineE
 /** The option names that a call accepts. */
 type OptionNames<T> = Readonly<Record<keyof T, true>>;
 
-export const readOptionNames: OptionNames<ReadOptions> = { snapshot: true };
+export const readOptionNames: OptionNames<ReadOptions & EncodingOptions> = {
+  snapshot: true,
+  valueEncoding: true,
+};
 export const writeOptionNames: OptionNames<WriteOptions> = {
   sync: true,
   useReservedSpace: true,
   frees: true,
 };
-export const putOptionNames: OptionNames<PutOptions> = { ...writeOptionNames, ttlMs: true };
-export const rangeOptionNames: OptionNames<Range> = { gt: true, gte: true, lt: true, lte: true };
-export const scanOptionNames: OptionNames<ScanOptions> = {
+export const batchOptionNames: OptionNames<WriteOptions & EncodingOptions> = {
+  ...writeOptionNames,
+  valueEncoding: true,
+};
+export const putOptionNames: OptionNames<PutOptions & EncodingOptions> = {
+  ...batchOptionNames,
+  ttlMs: true,
+};
+export const entryOptionNames: OptionNames<EntryOptions & EncodingOptions> = {
+  ttlMs: true,
+  expiresAtMs: true,
+  valueEncoding: true,
+};
+export const rangeOptionNames: OptionNames<Range> = {
+  prefix: true,
+  gt: true,
+  gte: true,
+  lt: true,
+  lte: true,
+};
+export const clearOptionNames: OptionNames<ClearOptions> = { ...rangeOptionNames, sync: true };
+export const keysOptionNames: OptionNames<KeysOptions & { keyEncoding: KeyEncoding }> = {
   ...rangeOptionNames,
-  ...readOptionNames,
+  snapshot: true,
   reverse: true,
   limit: true,
+  lowPriority: true,
+  keyEncoding: true,
+};
+export const scanOptionNames: OptionNames<ScanOptions & EncodingOptions> = {
+  ...keysOptionNames,
+  valueEncoding: true,
   values: true,
   expiries: true,
-  lowPriority: true,
   patient: true,
 };
 
@@ -204,9 +258,21 @@ export const scanOptionNames: OptionNames<ScanOptions> = {
  * would read the whole database. `for … in` does not allocate, so puts can afford the check.
  */
 export function rejectUnknownOptions(options: object, allowedNames: Record<string, true>): void {
+  if (options === null) throw argumentError("options must be an object, got null");
   for (const name in options) {
     if (allowedNames[name] === true) continue;
     const known = Object.keys(allowedNames).join(", ");
     throw new EngineError("OPTION_INVALID", `unknown option ${name}; valid options: ${known}`);
   }
+}
+
+/** Like `rejectUnknownOptions`, but also rejects a primitive, array or other built-in object. */
+export function checkOptions(options: object, allowedNames: Record<string, true>): void {
+  if (Object.prototype.toString.call(options) !== "[object Object]") {
+    const known = Object.keys(allowedNames).join(", ");
+    throw argumentError(
+      `options must be an object, got ${describeType(options)}; valid options: ${known}`,
+    );
+  }
+  rejectUnknownOptions(options, allowedNames);
 }

@@ -3,6 +3,7 @@
  * use, so a client loads no engine or server code, and the engine loads no server or client.
  */
 import { absolutePath, withAbsolutePaths } from "../native-free-engine/base/absolute-path.ts";
+import type { DecodedValue, ValueEncoding } from "../native-free-engine/base/value-encoding.ts";
 import type {
   Engine,
   EngineOptions,
@@ -108,7 +109,19 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
 }
 
 /** Opens the embedded database in directory `location`. "everwrite/engine" also exports this. */
-export async function openEngine(location: string, options?: EngineOptions): Promise<Engine> {
+export function openEngine<E extends ValueEncoding>(
+  location: string,
+  options: Omit<EngineOptions, "valueEncoding"> & { valueEncoding: E },
+): Promise<Engine<DecodedValue<E>>>;
+export function openEngine<V = Uint8Array>(
+  location: string,
+  options: EngineOptions<V>,
+): Promise<Engine<V>>;
+export function openEngine(location: string, options?: EngineOptions): Promise<Engine>;
+export async function openEngine(
+  location: string,
+  options: EngineOptions<unknown> = {},
+): Promise<Engine<unknown> | Engine> {
   const directory = absolutePath(location);
   return (await import("../native-free-engine/index.ts")).openEngine(directory, options);
 }

@@ -4,7 +4,7 @@
  * The next lookup overwrites the buffer, so its contents are invalid after an await.
  */
 import { types } from "node:util";
-import { EngineError } from "../errors.ts";
+import { argumentError, EngineError } from "../errors.ts";
 import { keyBytesMax } from "./limits.ts";
 import { describeType, rejectLoneSurrogates, utf8Bytes } from "./text.ts";
 
@@ -51,7 +51,7 @@ function loadStringKey(key: string): number {
 function loadBinaryKey(key: Uint8Array): number {
   // `instanceof` fails for arrays from another realm, such as a test runner's vm context.
   if (!(key instanceof Uint8Array) && !types.isUint8Array(key)) {
-    throw new TypeError(`key must be a string or a Uint8Array, got ${describeType(key)}`);
+    throw argumentError(`key must be a string or a Uint8Array, got ${describeType(key)}`);
   }
   const length = key.length;
   if (length > keyBytesMax) throw keyTooLargeError(length);

@@ -4,12 +4,12 @@
  * with the first batch, because a large memtable may first need an incremental sort.
  */
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
-import { compareBytes } from "../base/bytes.ts";
+import { compare, compareBytes } from "../base/bytes.ts";
 import { allocateResultBytes, copyRangeForCaller } from "../base/copy-out.ts";
 import { atEnd, blocked, type CursorEntry, kindExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
-import { EngineError } from "../errors.ts";
+import { argumentError, EngineError } from "../errors.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
 
 /** CPU cost of starting a batch, as a multiple of one get(). Used to decide when to yield. */
@@ -71,11 +71,11 @@ export class EngineScan implements Scan {
   /** Returns up to `count` entries, stopping early once their values reach `bytesMax`. */
   async #nextBatch(count: number, bytesMax: number): Promise<Pair[]> {
     if (!Number.isInteger(count) || count < 1) {
-      throw new TypeError(`count must be a positive integer, got ${String(count)}`);
+      throw argumentError(`count must be a positive integer, got ${String(count)}`);
     }
     if (this.#closed) throw new EngineError("CLOSED", "the scan is closed");
     if (this.#isReading)
-      throw new TypeError("the previous nextMany() of this scan has not finished; await it first");
+      throw argumentError("the previous nextMany() of this scan has not finished; await it first");
     if (this.#failure !== undefined) throw this.#failure.error;
     this.#isReading = true;
     try {
@@ -118,7 +118,7 @@ export class EngineScan implements Scan {
   seek(key: string | Uint8Array): void {
     if (this.#closed) throw new EngineError("CLOSED", "the scan is closed");
     if (this.#isReading)
-      throw new TypeError("cannot seek while nextMany() is running; await it first");
+      throw argumentError("cannot seek while nextMany() is running; await it first");
     const length = loadKey(key);
     this.#hasReachedEnd = false;
     try {
@@ -232,10 +232,28 @@ function compareEntryToKey(cursor: CursorEntry, key: Uint8Array): number {
 
 /** Validates a range and copies it as [low, high). `gte` overrides `gt`; `lte` overrides `lt`. */
 export function toScanBounds(range: Range): ScanBounds {
-  return {
+  const bounds = {
     low: boundKey(range.gte, range.gt),
     high: range.lte === undefined ? boundKey(range.lt, undefined) : boundKey(undefined, range.lte),
   };
+  return range.prefix === undefined ? bounds : restrictToPrefix(bounds, copyKey(range.prefix));
+}
+
+function restrictToPrefix({ low, high }: ScanBounds, prefix: Uint8Array): ScanBounds {
+  const end = prefixEnd(prefix);
+  return {
+    low: low !== undefined && compare(low, prefix) > 0 ? low : prefix,
+    high: end === undefined || (high !== undefined && compare(high, end) < 0) ? high : end,
+  };
+}
+
+/** Returns the smallest key above all keys with `prefix`, or undefined if there is none. */
+function prefixEnd(prefix: Uint8Array): Uint8Array | undefined {
+  const last = prefix.findLastIndex((byte) => byte !== 0xff);
+  if (last === -1) return undefined;
+  const end = prefix.slice(0, last + 1);
+  end[last] = prefix[last]! + 1;
+  return end;
 }
 
 export function isWithinBounds({ low, high }: ScanBounds, key: BytesInput): boolean {

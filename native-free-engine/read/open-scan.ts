@@ -7,6 +7,7 @@ import { describeType } from "../base/text.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
+import { argumentError } from "../errors.ts";
 import { LevelIterator } from "../iterator/level-iterator.ts";
 import {
   ForwardMergingIterator,
@@ -94,7 +95,7 @@ function parseLimit(limit: number | undefined): number {
   }
   if (Number.isInteger(limit) && limit >= 0) return limit;
   const actual = typeof limit === "number" ? limit : describeType(limit);
-  throw new TypeError(`limit must be a whole number or -1 for all, got ${actual}`);
+  throw argumentError(`limit must be a whole number or -1 for all, got ${actual}`);
 }
 
 /** Does one step of sorting the memtables. Returns true once every memtable is ready to scan. */

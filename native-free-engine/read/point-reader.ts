@@ -25,6 +25,12 @@ import type { LsmTree } from "./tree.ts";
 type Value = Uint8Array | undefined;
 type Key = string | Uint8Array;
 
+export interface StoredEntry {
+  readonly value: Uint8Array;
+  /** Expiry time in Unix milliseconds, or 0 for none. */
+  readonly expiry: number;
+}
+
 /** Above this many keys or value bytes, getMany works in steps and lets the event loop run. */
 const syncGetManyKeysMax = 256;
 const syncGetManyBytesMax = 256 << 10;
@@ -65,6 +71,13 @@ export class PointReader {
     const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
     const units = value === undefined ? 1 : 1 + (value.length >>> log2BytesPerWorkUnit);
     return this.#resolveNowOrNextTurn(value, units);
+  }
+
+  /** Like `get`, but also returns the expiry time. */
+  async getEntry(key: Key, mark: SnapshotMark | undefined): Promise<StoredEntry | undefined> {
+    const result = newLookupResult();
+    const [value] = await this.#readAsync([key], mark, [], result);
+    return value && { value, expiry: result.kind === kindExpiring ? result.expiry : 0 };
   }
 
   has(key: Key, mark: SnapshotMark | undefined): Promise<boolean> {
@@ -133,17 +146,20 @@ export class PointReader {
     return result.expiry <= (mark === undefined ? this.#clock.now() : mark.time);
   }
 
-  /** Reads the keys asynchronously at one point in time. `values` holds the results so far. */
+  /**
+   * Reads the keys asynchronously at one point in time. `values` holds the results so far.
+   * `result` receives the kind and expiry time of the last entry found.
+   */
   async #readAsync(
     keys: readonly Key[],
     snapshot: SnapshotMark | undefined,
     values: Value[] = [],
+    result = newLookupResult(),
   ): Promise<Value[]> {
     const copies = keys.map(copyKey);
     const view = this.#tree.acquireView();
     const end = snapshot === undefined ? view.sequence : snapshot.sequence + 1;
     const mark = { sequence: end - 1, time: snapshot?.time ?? this.#clock.now() };
-    const result = newLookupResult();
     try {
       for (const key of copies.slice(values.length)) {
         const hash = hash32(key, 0, key.length, this.#hashSeed);

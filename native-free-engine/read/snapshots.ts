@@ -4,7 +4,7 @@
  */
 
 import type { Snapshot } from "../api.ts";
-import { EngineError } from "../errors.ts";
+import { argumentError, EngineError } from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 
 export class SnapshotList {
@@ -20,7 +20,7 @@ export class SnapshotList {
   /** Validates a caller's snapshot and returns its sequence number and time. */
   resolve(snapshot: Snapshot): SnapshotMark {
     if (!(snapshot instanceof LiveSnapshot) || !snapshot.belongsTo(this.#openSnapshots)) {
-      throw new TypeError("options.snapshot must come from snapshot() of this engine");
+      throw argumentError("options.snapshot must come from snapshot() of this engine");
     }
     if (!this.#openSnapshots.has(snapshot))
       throw new EngineError("CLOSED", "the snapshot is closed");

@@ -6,7 +6,8 @@ import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
 import { keyTooLargeError } from "../base/key-buffer.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import { describeType, utf8Bytes } from "../base/text.ts";
-import { EngineError } from "../errors.ts";
+import { valueTypeError } from "../base/value-encoding.ts";
+import { argumentError, EngineError } from "../errors.ts";
 import { operationBytes } from "../wal/operation.ts";
 
 export interface WriteEntry {
@@ -26,7 +27,7 @@ export function toWriteEntry(operation: BatchOperation, now: number): WriteEntry
     return { kind: kindTombstone, key: operation.key, value: emptyValue, expiry: 0 };
   }
   if (operation?.type !== "put") {
-    throw new TypeError('a batch operation must have type "put" or "del"');
+    throw argumentError('a batch operation must have type "put" or "del"');
   }
   const { key, value, ttlMs, expiresAtMs } = operation;
   if (expiresAtMs !== undefined) {
@@ -73,7 +74,8 @@ export function checkBatchSize(bytes: number): void {
 function byteLength(input: BytesInput, name: string): number {
   if (typeof input === "string") return utf8Bytes(input);
   if (input instanceof Uint8Array || types.isUint8Array(input)) return input.length;
-  throw new TypeError(`${name} must be a string or a Uint8Array, got ${describeType(input)}`);
+  if (name === "value") throw valueTypeError(input);
+  throw argumentError(`${name} must be a string or a Uint8Array, got ${describeType(input)}`);
 }
 
 /** Maximum TTL: ten years. A longer TTL was almost certainly given in the wrong unit. */
@@ -81,7 +83,7 @@ export const ttlMsMax = 10 * 365 * 24 * 3600 * 1000;
 
 export function ttlToExpiry(ttlMs: number, now: number): number {
   if (typeof ttlMs !== "number") {
-    throw new TypeError(`ttlMs must be a number of milliseconds, got ${describeType(ttlMs)}`);
+    throw argumentError(`ttlMs must be a number of milliseconds, got ${describeType(ttlMs)}`);
   }
   if (!(ttlMs > 0 && ttlMs <= ttlMsMax)) {
     throw new EngineError(

@@ -119,6 +119,11 @@ export class GroupCommit {
     return this.#stalledWrites.length > 0;
   }
 
+  /** Resolves when the writes that are stalled now have succeeded or failed. Never rejects. */
+  async waitForStalledWrites(): Promise<void> {
+    await this.#stalledWrites.at(-1)?.deferred.promise.catch(() => {});
+  }
+
   /** Adds a put or delete to the next WAL record. Throws synchronously on invalid input. */
   write(
     kind: number,

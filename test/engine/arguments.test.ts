@@ -25,11 +25,11 @@ test("an unknown option is rejected", async () => {
     code: "OPTION_INVALID",
     message: expect.stringMatching(/^unknown option pre.*; valid options: /),
   });
-  expect(() => engine.scan(untyped({ prefix: "a" }))).toThrow(optionError);
-  expect(() => engine.approximateBytes(untyped({ prefix: "a" }))).toThrow(optionError);
+  expect(() => engine.scan(untyped({ prefx: "a" }))).toThrow(optionError);
+  expect(() => engine.approximateBytes(untyped({ prefx: "a" }))).toThrow(optionError);
   expect(() => engine.getSync("a", untyped({ pre: 1 }))).toThrow(optionError);
   await expect(engine.get("a", untyped({ pre: 1 }))).rejects.toEqual(optionError);
-  await expect(engine.compact(untyped({ prefix: "a" }))).rejects.toEqual(optionError);
+  await expect(engine.compact(untyped({ prefx: "a" }))).rejects.toEqual(optionError);
   await expect(engine.put("a", "b", untyped({ sync: true, pre: 1 }))).rejects.toEqual(optionError);
   await expect(engine.delete("a", untyped({ pre: 1 }))).rejects.toEqual(optionError);
   await expect(engine.batch([], untyped({ pre: 1 }))).rejects.toEqual(optionError);

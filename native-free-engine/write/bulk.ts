@@ -1,0 +1,118 @@
+/** Builds the batches for `putMany`, `deleteMany` and `clear`, and encodes batch values. */
+import { types } from "node:util";
+import type { BatchOperation, BytesInput, ClearOptions, PutEntry, Scan } from "../api.ts";
+import { describeType } from "../base/text.ts";
+import { type ValueCodec, viewCodec } from "../base/value-encoding.ts";
+import { argumentError, EngineError, isEngineError } from "../errors.ts";
+import {
+  checkOptions,
+  clearOptionNames,
+  entryOptionNames,
+  rangeOptionNames,
+  resolveValueCodec,
+} from "../options.ts";
+
+/** Keys per batch of `clear`. Even keys of the maximum size fit within `batchBytesMax`. */
+const clearBatchKeys = 1000;
+
+/** Encodes the values of a batch. Returns the same array if no value needs encoding. */
+export function encodeOperations(
+  operations: readonly BatchOperation<unknown>[],
+  batchCodec: ValueCodec,
+): readonly BatchOperation[] {
+  // Group commit rejects malformed operations, and values that are not text or bytes.
+  if (batchCodec === viewCodec && !operations.some(hasOwnEncoding))
+    return operations as readonly BatchOperation[];
+  return operations.map((operation) => {
+    if (operation?.type !== "put") return operation;
+    const { key, ttlMs, expiresAtMs } = operation;
+    const encoded = resolveValueCodec(operation.valueEncoding, batchCodec).encode(
+      operation.value,
+      key,
+    );
+    // Copy the bytes, because a custom encoder may reuse its buffer for the next value.
+    return { type: "put", key, value: copyIfBytes(encoded), ttlMs, expiresAtMs };
+  });
+}
+
+function hasOwnEncoding(operation: BatchOperation<unknown>): boolean {
+  return operation?.type === "put" && operation.valueEncoding !== undefined;
+}
+
+/** Converts and encodes the entries of `putMany`. `defaultTtlMs` applies to those with no expiry. */
+export function toPutOperations(
+  entries: Iterable<PutEntry<unknown>>,
+  codec: ValueCodec,
+  defaultTtlMs: number | undefined,
+): BatchOperation[] {
+  checkIterable("entries", entries);
+  return Array.from(entries, (entry, index) => {
+    const [key, value, options = {}] = toTuple(entry, index);
+    checkOptions(options, entryOptionNames);
+    const { expiresAtMs, ttlMs = expiresAtMs === undefined ? defaultTtlMs : undefined } = options;
+    const encoded = resolveValueCodec(options.valueEncoding, codec).encode(value, key);
+    // Copy the bytes, because a generator may reuse its buffers for the next entry.
+    return { type: "put", key: copyIfBytes(key), value: copyIfBytes(encoded), ttlMs, expiresAtMs };
+  });
+}
+
+function toTuple(entry: PutEntry<unknown>, index: number) {
+  if (typeof entry === "object" && entry !== null) {
+    if ("key" in entry) {
+      const { key, value, ...options } = entry;
+      return [key, value, options] as const;
+    }
+    if (entry.length === 2 || entry.length === 3) return entry;
+  }
+  throw argumentError(
+    `entry ${index} must be [key, value, options?] or { key, value }, got ${describeType(entry)}`,
+  );
+}
+
+export function toDeleteOperations(keys: Iterable<BytesInput>): BatchOperation[] {
+  checkIterable("keys", keys);
+  return Array.from(keys, (key) => ({ type: "del", key: copyIfBytes(key) }));
+}
+
+function copyIfBytes(input: BytesInput): BytesInput {
+  return types.isUint8Array(input) ? new Uint8Array(input) : input;
+}
+
+/** Requires a collection. A single key is also iterable, so strings and bytes are rejected. */
+function checkIterable(name: string, input: unknown): void {
+  const isObject = typeof input === "object" && input !== null;
+  if (isObject && Symbol.iterator in input && !ArrayBuffer.isView(input)) return;
+  throw argumentError(`${name} must be an array or another iterable, got ${describeType(input)}`);
+}
+
+/** Rejects options that would make `clear` delete every key by mistake. */
+export function checkClearOptions(options: ClearOptions): void {
+  checkOptions(options, clearOptionNames);
+  const bounds = Object.entries(options).filter(([name]) => name in rangeOptionNames);
+  if (bounds.length === 0 || bounds.some(([, bound]) => bound !== undefined)) return;
+  throw argumentError(
+    `option ${bounds[0]![0]} is undefined; to delete every key, call clear() without it`,
+  );
+}
+
+/** Deletes the keys of `scan` one batch at a time, closes it and returns their number. */
+export async function deleteScannedKeys(
+  scan: Scan<Uint8Array>,
+  writeBatch: (operations: BatchOperation[]) => Promise<void>,
+): Promise<number> {
+  let deleted = 0;
+  try {
+    for (;;) {
+      const keys = await scan.nextMany(clearBatchKeys);
+      await writeBatch(keys.map((key) => ({ type: "del", key })));
+      deleted += keys.length;
+      if (keys.length < clearBatchKeys) return deleted;
+    }
+  } catch (cause) {
+    if (deleted === 0 || !isEngineError(cause)) throw cause;
+    const message = `clear stopped after deleting ${deleted} keys: ${cause.message}`;
+    throw new EngineError(cause.code, message, { cause, applied: "maybe" });
+  } finally {
+    await scan.close();
+  }
+}

@@ -1,0 +1,258 @@
+/**
+ * Atomic read-modify-write: `update`, `increment` and `expire`.
+ *
+ * Updates of one key hold its lock in turn. Puts, deletes and batches take no lock. If one of them
+ * writes the key between an update's read and write, the update is ordered immediately before it
+ * and skips its own write (the Thomas write rule). The history is linearizable, an update function
+ * never runs twice, and a slow function never delays a put.
+ *
+ * An update releases the lock before its write is acknowledged, so updates of one key share fsyncs.
+ */
+import type { BytesInput } from "../api.ts";
+import { copyForCaller } from "../base/copy-out.ts";
+import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
+import { copyKey } from "../base/key-buffer.ts";
+import { describeType } from "../base/text.ts";
+import { describeKey, type ValueCodec } from "../base/value-encoding.ts";
+import type { Clock } from "../env/clock.ts";
+import type { DiskSpaceMonitor } from "../env/disk-space.ts";
+import { argumentError, EngineError } from "../errors.ts";
+import type { PointReader, StoredEntry } from "../read/point-reader.ts";
+import type { LsmTree } from "../read/tree.ts";
+import { checkedOperationBytes, ttlToExpiry } from "./batch.ts";
+import type { GroupCommit } from "./group-commit.ts";
+import { KeyLocks, type LockRequest, runAsHolder, toKeyId } from "./key-locks.ts";
+
+interface UpdaterDeps {
+  readonly tree: LsmTree;
+  readonly reader: PointReader;
+  readonly commit: GroupCommit;
+  readonly clock: Clock;
+  readonly diskSpace: DiskSpaceMonitor;
+}
+
+export interface UpdateSettings {
+  readonly sync: boolean;
+  readonly usesReserve: boolean;
+  /** The new TTL. Undefined keeps the expiry time, and Infinity removes it. */
+  readonly ttlMs: number | undefined;
+}
+
+/** The value to store (undefined deletes the key) and the result to return to the caller. */
+interface Change<R> {
+  readonly value: BytesInput | undefined;
+  readonly result: R;
+}
+
+type Modifier<R> = (
+  current: StoredEntry | undefined,
+  key: Uint8Array,
+  lock: LockRequest,
+) => Change<R> | Promise<Change<R>>;
+
+export class Updater {
+  readonly #deps: UpdaterDeps;
+  readonly #locks = new KeyLocks();
+  /** For each key being updated, the acknowledgement of the last write since the update's read. */
+  readonly #overwrites = new Map<string, Promise<void> | undefined>();
+  /** Callbacks that reject the updates waiting for an async function or a write stall. */
+  readonly #cancelCallbacks = new Set<() => void>();
+  /** Number of updates that hold or wait for a lock. */
+  #activeCount = 0;
+  #isClosing = false;
+  #onIdle: (() => void) | undefined;
+
+  constructor(deps: UpdaterDeps) {
+    this.#deps = deps;
+  }
+
+  /** While true, the engine must report every put and delete to `recordWrite`. */
+  get isActive(): boolean {
+    return this.#activeCount > 0;
+  }
+
+  recordWrite(key: BytesInput, acknowledged: Promise<void>): void {
+    const keyId = toKeyId(copyKey(key));
+    if (this.#overwrites.has(keyId)) this.#overwrites.set(keyId, acknowledged);
+  }
+
+  update(
+    keyInput: BytesInput,
+    fn: (value: unknown) => unknown,
+    codec: ValueCodec,
+    settings: UpdateSettings,
+  ): Promise<unknown> {
+    if (typeof fn !== "function") {
+      throw argumentError(
+        `update requires a function, got ${describeType(fn)}; use set to store a value`,
+      );
+    }
+    return this.#readModifyWrite(keyInput, settings, async (current, key, lock) => {
+      const next = await runAsHolder(lock, () => {
+        const returned = fn(current && codec.decode(current.value, key));
+        return isThenable(returned) ? this.#rejectOnClose(returned) : returned;
+      });
+      if (next === undefined) return { value: undefined, result: undefined };
+      const encoded = codec.encode(next, key);
+      checkedOperationBytes(kindValue, key, encoded);
+      const value = copyForCaller(typeof encoded === "string" ? Buffer.from(encoded) : encoded);
+      // Decode the stored bytes, so that the result equals what `get` would return. Pass a copy,
+      // because a custom decoder may modify its input.
+      return { value, result: codec.decode(copyForCaller(value), key) };
+    });
+  }
+
+  increment(
+    keyInput: BytesInput,
+    by: number,
+    codec: ValueCodec,
+    settings: UpdateSettings,
+  ): Promise<number> {
+    if (!Number.isSafeInteger(by)) {
+      const actual = typeof by === "number" ? by : describeType(by);
+      throw argumentError(`the increment must be a safe integer, got ${actual}`);
+    }
+    return this.#readModifyWrite(keyInput, settings, (current, key) => {
+      const count = current === undefined ? 0 : codec.decode(current.value, key);
+      if (typeof count !== "number" || !Number.isSafeInteger(count)) {
+        const problem = `the value of key ${describeKey(key)} is not a safe integer`;
+        throw new EngineError("VALUE_ENCODING", `${problem}; change it with update or set`);
+      }
+      const result = count + by;
+      if (!Number.isSafeInteger(result)) {
+        const problem = `adding ${by} to ${count} in key ${describeKey(key)}`;
+        throw argumentError(
+          `${problem} exceeds the safe integer range; use update with BigInt text`,
+        );
+      }
+      return { value: codec.encode(result, key), result };
+    });
+  }
+
+  /** Rewrites the value with `settings.ttlMs`. Returns whether the key exists. */
+  expire(key: BytesInput, settings: UpdateSettings): Promise<boolean> {
+    if (settings.ttlMs === undefined) {
+      throw argumentError(
+        "expire requires a TTL in milliseconds, or Infinity to remove the expiry",
+      );
+    }
+    return this.#readModifyWrite(key, settings, (current) => ({
+      value: current?.value,
+      result: current !== undefined,
+    }));
+  }
+
+  /**
+   * Resolves when every update has submitted its write or failed. Cancels updates that wait for an
+   * async function, because the function may never finish or may itself be awaiting `close()`.
+   */
+  async close(): Promise<void> {
+    this.#isClosing = true;
+    for (const cancel of this.#cancelCallbacks) cancel();
+    if (!this.isActive) return;
+    await new Promise<void>((resolve) => {
+      this.#onIdle = resolve;
+    });
+  }
+
+  async #readModifyWrite<R>(
+    keyInput: BytesInput,
+    settings: UpdateSettings,
+    modify: Modifier<R>,
+  ): Promise<R> {
+    const key = copyKey(keyInput);
+    // Reject an invalid TTL before the update function runs.
+    this.#newExpiry(settings.ttlMs, undefined);
+    const { request, granted } = this.#locks.acquire(key);
+    this.#activeCount += 1;
+    let change: Change<R>;
+    let acknowledged: Promise<void>;
+    try {
+      if (granted !== undefined) await granted;
+      const current = await this.#readLatest(key, request.keyId);
+      // Await only if needed: a custom encoder may reuse its buffer in the next microtask.
+      const modified = modify(current, key, request);
+      change = modified instanceof Promise ? await modified : modified;
+      acknowledged =
+        this.#overwrites.get(request.keyId) ?? this.#write(key, current, change.value, settings);
+      if (settings.sync && this.#overwrites.get(request.keyId) !== undefined) {
+        // The write that replaced this update may not have requested an fsync.
+        acknowledged = acknowledged.then(() => this.#syncUnlessClosing());
+      }
+    } finally {
+      this.#overwrites.delete(request.keyId);
+      this.#locks.release(request);
+      this.#activeCount -= 1;
+      if (!this.isActive) this.#onIdle?.();
+    }
+    await acknowledged;
+    return change.result;
+  }
+
+  /** Reads the key after all accepted writes, and starts recording later writes to it. */
+  async #readLatest(key: Uint8Array, keyId: string): Promise<StoredEntry | undefined> {
+    const { commit, tree, reader, clock } = this.#deps;
+    // Stalled writes are not in a memtable yet. Wait again if the key is written during the wait.
+    do {
+      this.#overwrites.set(keyId, undefined);
+      if (commit.hasStalledWrites) await this.#rejectOnClose(commit.waitForStalledWrites());
+    } while (this.#overwrites.get(keyId) !== undefined);
+    if (commit.failure !== undefined) throw commit.failure;
+    // Include memtable entries that are not in the WAL yet. If their WAL write fails, the engine
+    // rejects all later writes, including this update's.
+    const { memtable } = tree.activeSegment;
+    const sequence = memtable.firstSequence + memtable.end - 1;
+    const entry = await reader.getEntry(key, { sequence, time: clock.now() });
+    // The key may have expired during a disk read.
+    return entry !== undefined && (entry.expiry === 0 || entry.expiry > clock.now())
+      ? entry
+      : undefined;
+  }
+
+  #write(
+    key: Uint8Array,
+    current: StoredEntry | undefined,
+    value: BytesInput | undefined,
+    { sync, usesReserve, ttlMs }: UpdateSettings,
+  ): Promise<void> {
+    const { commit, diskSpace } = this.#deps;
+    // A missing key needs no tombstone, but the delete that removed it may still be pending.
+    if (value === undefined && current === undefined && !sync) return commit.waitForWrites();
+    diskSpace.checkWriteAllowed(usesReserve || value === undefined ? "reserved" : "normal");
+    if (value === undefined) return commit.write(kindTombstone, key, "", 0, sync);
+    const expiry = this.#newExpiry(ttlMs, current);
+    return commit.write(expiry === 0 ? kindValue : kindExpiring, key, value, expiry, sync);
+  }
+
+  #newExpiry(ttlMs: number | undefined, current: StoredEntry | undefined): number {
+    if (ttlMs === undefined) return current?.expiry ?? 0;
+    return ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlToExpiry(ttlMs, this.#deps.clock.now());
+  }
+
+  #syncUnlessClosing(): Promise<void> {
+    if (this.#isClosing) throw closedError();
+    return this.#deps.commit.syncAll();
+  }
+
+  #rejectOnClose(pending: PromiseLike<unknown>): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const cancel = () => reject(closedError());
+      this.#cancelCallbacks.add(cancel);
+      void Promise.resolve(pending)
+        .then(resolve, reject)
+        .then(() => this.#cancelCallbacks.delete(cancel));
+      if (this.#isClosing) cancel();
+    });
+  }
+}
+
+function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as { then?: unknown } | null | undefined)?.then === "function";
+}
+
+function closedError(): EngineError {
+  return new EngineError(
+    "CLOSED",
+    "the engine was closed during an update; await updates before close()",
+  );
+}
