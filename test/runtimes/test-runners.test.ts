@@ -81,7 +81,8 @@ test("the library uses only the timers and clocks that the build redirects to re
 
 test("the library pairs instanceof Error and Uint8Array with a check that works across realms", () => {
   const uses = library.flatMap(({ path, text }) =>
-    (text.match(/.* instanceof (Error|Uint8Array)\b.*/g) ?? [])
+    // The cross-realm check may be on the same line or the next.
+    (text.match(/.* instanceof (Error|Uint8Array)\b.*\n.*/g) ?? [])
       .filter((line) => !/isNativeError|isUint8Array|viewToBytes/.test(line))
       .map((line) => `${path}: ${line.trim()}`),
   );
