@@ -150,3 +150,8 @@ export function invalidArgument(message: string): ClusterError {
 export function isError(value: unknown): value is Error {
   return value instanceof Error || types.isNativeError(value);
 }
+
+/** Builds the `TypeError` for an argument of the wrong type. Its code is INVALID_ARGUMENT. */
+export function invalidType(message: string): TypeError {
+  return Object.assign(new TypeError(message), { code: "INVALID_ARGUMENT", applied: "no" });
+}

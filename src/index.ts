@@ -2,6 +2,7 @@
  * Package entry point: cluster node, cluster client and embedded engine. Each is loaded on first
  * use, so a client loads no engine or server code, and the engine loads no server or client.
  */
+
 import { absolutePath, withAbsolutePaths } from "../native-free-engine/base/absolute-path.ts";
 import type { DecodedValue, ValueEncoding } from "../native-free-engine/base/value-encoding.ts";
 import type {
@@ -10,7 +11,14 @@ import type {
   SalvageReport,
   VerifyReport,
 } from "../native-free-engine/index.ts";
-import type { Client, ConnectOptions } from "./client/api.ts";
+import type {
+  Client,
+  ConnectOptions,
+  EncodingFor,
+  EncodingOption,
+  Endpoint,
+  ValueOf,
+} from "./client/api.ts";
 import { pathSettings } from "./path-settings.ts";
 import type { NodeConfig } from "./server/config/config.ts";
 import type { Restored, RestoreOptions } from "./server/operations/restore.ts";
@@ -26,24 +34,40 @@ export type { EngineStats } from "../native-free-engine/index.ts";
 export type {
   Bucket,
   BucketProperties,
+  BuiltInResolver,
   BytesInput,
   CallOptions,
+  ClearOptions,
   Client,
   ConnectOptions,
   DeleteOptions,
+  EncodingFor,
+  EncodingOption,
+  Endpoint,
+  EntryScanOptions,
   ExportedEntry,
   ExportedSibling,
   ExportOptions,
   Found,
   GetOptions,
+  KeyOf,
+  KeyScanOptions,
   NamedBucket,
   PutOptions,
   PutSiblingsOptions,
+  ReadOptions,
+  ReadWriteOptions,
+  ResumableScan,
   ScanOptions,
   Session,
+  SetOptions,
   SiblingInput,
   Stored,
   TlsOptions,
+  UpdateFunction,
+  ValueOf,
+  WriteEntry,
+  WriteResult,
 } from "./client/api.ts";
 export { Context } from "./client/context.ts";
 export { type Crdt, fromSiblings } from "./client/crdt/crdt.ts";
@@ -87,12 +111,21 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   return (await import("./server/server.ts")).startNode(resolved);
 }
 
+/** Connects with a default `valueEncoding` for all calls and buckets. */
+export function connect<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+  endpoints: Endpoint | readonly Endpoint[],
+  options: ConnectOptions & EncodingOption<E>,
+): Promise<Client<ValueOf<T, E>>>;
 /**
- * Connects to a cluster. `endpoints` gives the `HOST:PORT` of one or more nodes, as an array or a
+ * Connects to a cluster. `endpoints` gives the address or URL of one or more nodes, as an array or a
  * comma-separated string. Rejects with a `ClusterError` if no endpoint accepts the connection.
  */
+export function connect(
+  endpoints: Endpoint | readonly Endpoint[],
+  options?: ConnectOptions,
+): Promise<Client>;
 export async function connect(
-  endpoints: string | readonly string[],
+  endpoints: Endpoint | readonly Endpoint[],
   options?: ConnectOptions,
 ): Promise<Client> {
   return (await import("./client/client.ts")).connect(endpoints, options);

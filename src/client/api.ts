@@ -3,13 +3,61 @@
  *
  * Keys and values are bytes, and strings are encoded as UTF-8. A key has 1 to 1,024 bytes and a
  * value at most 1 MiB. A failed call rejects with a `ClusterError`. Its `applied` field says
- * whether a write took effect. A key or value of the wrong type causes a `TypeError`.
+ * whether a write took effect. A key or value of the wrong type causes a `TypeError` with the code
+ * INVALID_ARGUMENT.
  */
+import type {
+  CustomEncoding,
+  DecodedValue,
+  KeyEncoding,
+  ValueEncoding,
+  ValueInput,
+} from "../../native-free-engine/base/value-encoding.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
+import type { Applied, ClusterCode } from "../errors.ts";
 import type { Context } from "./context.ts";
+import type { ResolverName } from "./resolvers.ts";
 
 /** A UTF-8 string or bytes. Bytes are copied before the call returns, so buffers can be reused. */
 export type BytesInput = string | Uint8Array;
+
+/**
+ * A node's address: `HOST:PORT`, `{ host, port }` or a URL such as `everwrite://TOKEN@HOST:PORT`.
+ * The schemes `everwrites`, `wss` and `https` enable TLS. A string may list several hosts,
+ * separated by commas. The default port is 7400, or the standard port of an HTTP or WebSocket URL.
+ */
+export type Endpoint = string | URL | { readonly host: string; readonly port?: number | undefined };
+
+/** An option of `connect`, `bucket` and every call that reads or writes values. */
+export interface EncodingOption<E = ValueEncoding> {
+  /**
+   * `view` (Uint8Array), `buffer`, `utf8`, `json` or `{ encode, decode }`. Default: the encoding of
+   * the bucket handle or client, or else `view`. A failed conversion causes VALUE_ENCODING.
+   */
+  readonly valueEncoding: E;
+}
+
+/** The encodings that can produce values of type `T`. */
+export type EncodingFor<T> =
+  | "json"
+  | CustomEncoding<T>
+  | (string extends T ? "utf8" : never)
+  | (Uint8Array extends T ? "view" : never)
+  | (Buffer extends T ? "buffer" : never);
+
+/** The value type under encoding `E`. For JSON it is the caller's `T`, which is not verified. */
+export type ValueOf<T, E> = E extends "json" ? T : DecodedValue<E>;
+
+/** The key type that a scan yields under key encoding `K`. */
+export type KeyOf<K> = K extends "utf8" ? string : Uint8Array;
+
+/** A built-in resolver, by name (`"lww"`) or by value (`resolvers.lww`). `siblings` merges nothing. */
+export type BuiltInResolver = ResolverName | "siblings" | { readonly resolverName: ResolverName };
+
+/** Computes a key's new value from its current values. Returning undefined deletes the key. */
+export type UpdateFunction<V = Uint8Array> = (
+  values: V[],
+) => ValueInput<V> | undefined | PromiseLike<ValueInput<V> | undefined>;
 
 export interface ConnectOptions {
   /**
@@ -64,18 +112,21 @@ export interface CallOptions {
   readonly trace?: boolean | undefined;
 }
 
-export interface GetOptions extends CallOptions {
+export interface ReadOptions extends CallOptions {
   /**
    * Read quorum: 1 to n, capped at the number of nodes. Default: the bucket's setting, or else the
    * cluster's.
    */
   readonly r?: number | undefined;
+}
+
+export interface GetOptions<V = Uint8Array> extends ReadOptions {
   /**
    * Merges siblings into `found.value`, overriding the bucket's resolver. Called only if the key
    * has several values. `found.values` still lists all of them. `get` does not store the merged
    * value; use `update` for that.
    */
-  readonly resolve?: ((values: Uint8Array[]) => BytesInput) | undefined;
+  readonly resolve?: ((values: V[]) => ValueInput<V>) | BuiltInResolver | undefined;
 }
 
 export interface PutOptions extends CallOptions {
@@ -101,8 +152,32 @@ export interface PutOptions extends CallOptions {
   readonly expiresAt?: number | undefined;
 }
 
-export interface SiblingInput {
-  readonly value: BytesInput;
+export type SetOptions = ReadOptions & Omit<PutOptions, "context">;
+
+/** Options of `expire` and `deleteMany`, which read each key and then write it. */
+export type ReadWriteOptions = ReadOptions & Pick<PutOptions, "w">;
+
+export interface ClearOptions extends ReadWriteOptions {
+  /** Deletes only keys that start with these bytes. Default: all keys of the bucket. */
+  readonly prefix?: BytesInput | undefined;
+}
+
+/** One write of a batch. Its options `O` override the options of the call. */
+export type WriteEntry<V = Uint8Array, O = PutOptions> =
+  | readonly [key: BytesInput, value: ValueInput<V>, options?: O | undefined]
+  | ({ readonly key: BytesInput; readonly value: ValueInput<V> } & O);
+
+/** The outcome of one write of a batch. `key` is the key as the caller passed it. */
+export type WriteResult =
+  | ({ readonly key: BytesInput; readonly ok: true } & Stored)
+  | {
+      readonly key: BytesInput;
+      readonly ok: false;
+      readonly error: Error & { readonly code: ClusterCode; readonly applied: Applied };
+    };
+
+export interface SiblingInput<V = Uint8Array> {
+  readonly value: ValueInput<V>;
   /** The expiry time in milliseconds since 1970. Default: never. */
   readonly expiresAt?: number | undefined;
 }
@@ -117,16 +192,16 @@ export interface DeleteOptions extends CallOptions {
 }
 
 /** The result of a read: the key's current values and their causal context. */
-export interface Found {
+export interface Found<V = Uint8Array> {
   /** The key's values: none if it is absent or deleted, several after concurrent writes. */
-  readonly values: readonly Uint8Array[];
+  readonly values: readonly V[];
   /** The causal context to pass to the next write of this key. Set even if the key is absent. */
   readonly context: Context;
   /**
    * The single or resolved value, or undefined if the key is absent. Accessing it throws CONFLICT
    * if there are siblings that no resolver merged.
    */
-  readonly value: Uint8Array | undefined;
+  readonly value: V | undefined;
   /**
    * True if the read found nothing, but may have missed values because too few of the replies came
    * from replicas with complete data.
@@ -166,6 +241,24 @@ export interface ScanOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+export interface KeyScanOptions<K extends KeyEncoding = "view"> extends ScanOptions {
+  /** Resumes from the `cursor` of an earlier scan of the same bucket and prefix, by any client. */
+  readonly cursor?: string | undefined;
+  /** `utf8` yields keys as strings, and fails with KEY_ENCODING on invalid UTF-8. Default: `view`. */
+  readonly keyEncoding?: K | undefined;
+}
+
+export interface EntryScanOptions<K extends KeyEncoding = "view"> extends KeyScanOptions<K> {
+  /** Default: true. With `false`, a scan yields undefined in place of each key's values. */
+  readonly values?: true | undefined;
+}
+
+/** A running scan. It can be iterated once. */
+export type ResumableScan<T> = AsyncIterable<T> & {
+  /** The position after the last yielded key, or undefined once the scan has reached the end. */
+  readonly cursor: string | undefined;
+};
+
 export interface ExportOptions extends ScanOptions {
   /** The named bucket to read. Default: the default bucket. */
   readonly bucket?: string | undefined;
@@ -191,23 +284,95 @@ export interface ExportedSibling {
 }
 
 /** Operations on the keys of one bucket. */
-export interface Bucket {
+export interface Bucket<V = Uint8Array> {
+  /** `set` with a `valueEncoding` for this call. */
+  set<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    key: BytesInput,
+    value: ValueInput<ValueOf<T, E>>,
+    options: SetOptions & EncodingOption<E>,
+  ): Promise<Stored>;
+  /**
+   * Overwrites the key: reads its context, then writes the value with it. The previous expiry time
+   * is not kept. One client's calls apply in order. Concurrent calls from different clients leave
+   * siblings, or one value in an `lww` bucket.
+   */
+  set(key: BytesInput, value: ValueInput<V>, options?: SetOptions): Promise<Stored>;
+  /** `get` with a `valueEncoding` for this call. */
+  get<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    key: BytesInput,
+    options: GetOptions<ValueOf<T, E>> & EncodingOption<E>,
+  ): Promise<Found<ValueOf<T, E>>>;
   /**
    * Reads a key. An absent key is not an error: its `values` are empty. Rejects with
    * QUORUM_UNAVAILABLE or READ_TIMEOUT if too few replicas reply.
    */
-  get(key: BytesInput, options?: GetOptions): Promise<Found>;
+  get(key: BytesInput, options?: GetOptions<V>): Promise<Found<V>>;
+  /** `put` with a `valueEncoding` for this call. */
+  put<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    key: BytesInput,
+    object: ValueInput<ValueOf<T, E>>,
+    options: PutOptions & EncodingOption<E>,
+  ): Promise<Stored>;
   /**
    * Writes a value of up to 1 MiB. Pass `options.context` to replace the values of an earlier read.
    * Rejects with QUORUM_UNAVAILABLE or WRITE_TIMEOUT if too few replicas acknowledge it, and with
    * TOO_MANY_SIBLINGS if the key would exceed a sibling limit.
    */
-  put(key: BytesInput, object: BytesInput, options?: PutOptions): Promise<Stored>;
+  put(key: BytesInput, object: ValueInput<V>, options?: PutOptions): Promise<Stored>;
   /** Deletes the values that `options.context` covers. Concurrently written values survive. */
   delete(key: BytesInput, options?: DeleteOptions): Promise<Stored>;
+  /** An alias of `delete`. */
+  del(key: BytesInput, options?: DeleteOptions): Promise<Stored>;
+  /** Returns true if the key has at least one value. */
+  has(key: BytesInput, options?: ReadOptions): Promise<boolean>;
+  /** Returns the ms until the key expires, Infinity if it never does, or undefined if it is absent. */
+  ttl(key: BytesInput, options?: ReadOptions): Promise<number | undefined>;
   /**
-   * Reads the key, passes its values to `merge` and writes the result. The key keeps its expiry
-   * time unless the options set one.
+   * Rewrites the key's distinct values with a new TTL; Infinity removes the expiry. Returns false
+   * and writes nothing if the key is absent. Like any write, it survives a concurrent delete by
+   * another client. A key with siblings needs cluster protocol 2.
+   */
+  expire(key: BytesInput, ttlMs: number, options?: ReadWriteOptions): Promise<boolean>;
+  /**
+   * Scans the bucket, deletes the matching keys and returns their number. It is not atomic, and can
+   * be repeated after a failure. The timeout applies to each page and each key.
+   */
+  clear(options?: ClearOptions): Promise<number>;
+  /** `setMany` with a `valueEncoding` for this call. */
+  setMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    entries: Iterable<WriteEntry<ValueOf<T, E>, SetOptions>>,
+    options: SetOptions & EncodingOption<E>,
+  ): Promise<WriteResult[]>;
+  /**
+   * Calls `set` for each entry, and returns a result for each in input order. The batch is not
+   * atomic, and the timeout applies to each key. If a key is repeated, its last entry wins.
+   */
+  setMany(
+    entries: Iterable<WriteEntry<V, SetOptions>>,
+    options?: SetOptions,
+  ): Promise<WriteResult[]>;
+  /** `putMany` with a `valueEncoding` for this call. */
+  putMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    entries: Iterable<WriteEntry<ValueOf<T, E>>>,
+    options: Omit<PutOptions, "context"> & EncodingOption<E>,
+  ): Promise<WriteResult[]>;
+  /** Like `setMany`, but calls `put`. Each entry can have its own `context`. */
+  putMany(
+    entries: Iterable<WriteEntry<V>>,
+    options?: Omit<PutOptions, "context">,
+  ): Promise<WriteResult[]>;
+  /** Like `setMany`, but calls `delete`. */
+  deleteMany(keys: Iterable<BytesInput>, options?: ReadWriteOptions): Promise<WriteResult[]>;
+  /** `update` with a `valueEncoding` for this call. */
+  update<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    key: BytesInput,
+    merge: UpdateFunction<ValueOf<T, E>>,
+    options: GetOptions<ValueOf<T, E>> & PutOptions & EncodingOption<E>,
+  ): Promise<Stored>;
+  /**
+   * Reads the key, passes its values to `merge` and writes the result, or deletes the key if the
+   * result is undefined. The key keeps its expiry time unless the options set one. `merge` may be
+   * async, but must not await another write of the same key, which would wait for this update.
    *
    * The change is applied exactly once if a resolver applies (the `resolve` option or the
    * bucket's), or if the result is a built-in CRDT. With a resolver, `merge` receives at most one
@@ -218,8 +383,8 @@ export interface Bucket {
    */
   update(
     key: BytesInput,
-    merge: (values: Uint8Array[]) => BytesInput,
-    options?: GetOptions & PutOptions,
+    merge: UpdateFunction<V>,
+    options?: GetOptions<V> & PutOptions,
   ): Promise<Stored>;
   /**
    * Adds the integer `by` (default 1) to the key's PN-Counter, exactly once, and returns the new
@@ -228,6 +393,12 @@ export interface Bucket {
    * The stored counter grows by about 20 bytes per client.
    */
   increment(key: BytesInput, by?: number, options?: GetOptions & PutOptions): Promise<number>;
+  /** `putSiblings` with a `valueEncoding` for this call. */
+  putSiblings<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    key: BytesInput,
+    siblings: readonly SiblingInput<ValueOf<T, E>>[],
+    options: PutSiblingsOptions & EncodingOption<E>,
+  ): Promise<Stored>;
   /**
    * Atomically writes up to 512 values, 16 MiB in total, as siblings of each other, oldest first.
    * The bucket's TTL does not apply. The returned context covers the last value only. Rejects with
@@ -235,19 +406,42 @@ export interface Bucket {
    */
   putSiblings(
     key: BytesInput,
-    siblings: readonly SiblingInput[],
+    siblings: readonly SiblingInput<V>[],
     options?: PutSiblingsOptions,
   ): Promise<Stored>;
+  /** `getMany` with a `valueEncoding` for this call. */
+  getMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    keys: readonly BytesInput[],
+    options: GetOptions<ValueOf<T, E>> & EncodingOption<E>,
+  ): Promise<Found<ValueOf<T, E>>[]>;
   /**
    * Reads several keys under one timeout. Returns the results in the order of `keys`, or rejects
    * with the first error.
    */
-  getMany(keys: readonly BytesInput[], options?: GetOptions): Promise<Found[]>;
+  getMany(keys: readonly BytesInput[], options?: GetOptions<V>): Promise<Found<V>[]>;
+  /** Like `scan`, but yields only the keys. */
+  keys<K extends KeyEncoding = "view">(options?: KeyScanOptions<K>): ResumableScan<KeyOf<K>>;
+  /** `scan` without values. */
+  scan<K extends KeyEncoding = "view">(
+    options: KeyScanOptions<K> & { readonly values: false },
+  ): ResumableScan<[key: KeyOf<K>, found: undefined]>;
+  /** `scan` with string keys and a `valueEncoding` for this call. */
+  scan<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: EntryScanOptions<"utf8"> & { readonly keyEncoding: "utf8" } & EncodingOption<E>,
+  ): ResumableScan<[key: string, found: Found<ValueOf<T, E>>]>;
+  /** `scan` with a `valueEncoding` for this call. */
+  scan<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: EntryScanOptions & EncodingOption<E>,
+  ): ResumableScan<[key: Uint8Array, found: Found<ValueOf<T, E>>]>;
+  /** `scan` with string keys. */
+  scan(
+    options: EntryScanOptions<"utf8"> & { readonly keyEncoding: "utf8" },
+  ): ResumableScan<[key: string, found: Found<V>]>;
   /**
    * Yields every key once, in token order rather than key order. A scan is not a snapshot. Its
    * results have empty contexts, so `get` a key before overwriting it.
    */
-  scan(options?: ScanOptions): AsyncIterable<[key: Uint8Array, found: Found]>;
+  scan(options?: EntryScanOptions): ResumableScan<[key: Uint8Array, found: Found<V>]>;
 }
 
 /** Defaults for calls on a named bucket. The options of a call override them. */
@@ -257,7 +451,7 @@ export interface BucketProperties {
   /** Write quorum: 1 to n, or 0 (default) for the cluster's setting. */
   readonly w?: number | undefined;
   /** How reads merge siblings. `siblings` (default) leaves merging to the caller. */
-  readonly resolver?: BucketRecord["resolver"] | undefined;
+  readonly resolver?: BuiltInResolver | undefined;
   /**
    * Time to live of new values in milliseconds; 0 (default) or Infinity for no expiry. A change
    * does not affect existing values.
@@ -265,12 +459,19 @@ export interface BucketProperties {
   readonly ttlMs?: number | undefined;
 }
 
-export interface Client extends Bucket, AsyncDisposable {
+export interface Client<V = Uint8Array> extends Bucket<V>, AsyncDisposable {
+  /** `bucket` with its own encoding, as in `bucket<Cart>("carts", { valueEncoding: "json" })`. */
+  bucket<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    name: string,
+    options: EncodingOption<E>,
+  ): NamedBucket<ValueOf<T, E>>;
+  /** `bucket` with the client's encoding and a narrower value type. */
+  bucket<T extends V = V>(name: string): NamedBucket<T>;
   /**
    * Returns a handle to a named bucket. Calling `createBucket` first is optional. Throws
    * INVALID_ARGUMENT if `name` is invalid, for example empty or over 64 bytes.
    */
-  bucket(name: string): NamedBucket;
+  bucket(name: string): NamedBucket<V>;
   /**
    * Creates a bucket, and resolves once every reachable live node uses its properties. Rejects with
    * BUCKET_EXISTS if the bucket exists with different properties. A bucket cannot be removed.
@@ -301,19 +502,19 @@ export interface Client extends Bucket, AsyncDisposable {
    * `Session.token` to resume a session in another client. A malformed token throws
    * CONTEXT_INVALID.
    */
-  session(token?: string): Session;
+  session(token?: string): Session<V>;
   /** Runs an admin command, such as `status`, `ring` or `locate`, and returns its parsed reply. */
   admin(name: string, args?: object, options?: CallOptions): Promise<unknown>;
   /** Closes all connections. Pending and later calls reject with CLOSED. Idempotent. */
   close(): Promise<void>;
 }
 
-export interface NamedBucket extends Bucket {
+export interface NamedBucket<V = Uint8Array> extends Bucket<V> {
   /** Like `Client.session`, for this bucket. Use the session's token with this bucket only. */
-  session(token?: string): Session;
+  session(token?: string): Session<V>;
 }
 
-export interface Session extends Bucket {
+export interface Session<V = Uint8Array> extends Bucket<V> {
   /** The session's state as base64url. Pass it to `session` to resume the session. */
   readonly token: string;
 }

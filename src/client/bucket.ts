@@ -1,216 +1,339 @@
-/** Implements `Bucket`: validates arguments, builds requests and converts replies. */
-
+/**
+ * Implements `Bucket` for clients, named buckets and sessions: checks options, converts values and
+ * builds each call from the requests of a `ReadWriter`. Values are `unknown` here; the overloads in
+ * api.ts give callers the type that their encoding produces.
+ */
+import { describeType } from "../../native-free-engine/base/text.ts";
+import {
+  type KeyEncoding,
+  type ValueCodec,
+  viewCodec,
+} from "../../native-free-engine/base/value-encoding.ts";
 import type { Key } from "../core/base/key.ts";
-import type { ExpiringValue } from "../core/commands.ts";
-import { clusterProtocolOf } from "../core/ring/ring-state.ts";
-import type { Operation } from "../core/versions/operations.ts";
-import { ClusterError, invalidArgument } from "../errors.ts";
+import { ClusterError, invalidType } from "../errors.ts";
 import type {
+  Bucket,
   BytesInput,
-  CallOptions,
+  ClearOptions,
   DeleteOptions,
+  EncodingOption,
   Found,
   GetOptions,
-  NamedBucket,
+  KeyScanOptions,
   PutOptions,
   PutSiblingsOptions,
-  ScanOptions,
-  Session,
+  ReadOptions,
+  ReadWriteOptions,
+  ResumableScan,
+  SetOptions,
   SiblingInput,
   Stored,
+  UpdateFunction,
+  WriteResult,
 } from "./api.ts";
-import type { CallRequest } from "./call.ts";
+import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
+import { deleteScannedKeys } from "./clear.ts";
 import { mapConcurrently } from "./concurrency.ts";
-import type { NodeReply } from "./connection.ts";
 import type { Incrementer } from "./increment.ts";
 import {
-  checkedContext,
+  checkExpiry,
+  checkedCodec,
   checkedKey,
+  checkedKeyBytes,
   checkedKeyList,
-  checkedQuorum,
-  checkedSiblings,
-  checkedSignal,
   checkedTimeout,
   checkedValue,
   checkOptions,
+  checkSiblingList,
   deadlineAfter,
-  toWireExpiry,
   toWireTtl,
 } from "./input.ts";
-import {
-  applyBucketResolver,
-  applyCustomResolver,
-  findBucketResolver,
-  foundFromReply,
-  storedFromReply,
-} from "./results.ts";
+import { KeyRequests, type ReadWriter } from "./key-requests.ts";
+import { queueOverwrite } from "./overwrite.ts";
+import { isCustomResolver, resolverNameOf } from "./resolvers.ts";
+import { applyResolver, decodeFound, findBucketResolver, foundFromScan } from "./results.ts";
 import { scanBucket } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
-import { type ReadWriter, readOptions, Update, type UpdateDeps } from "./update.ts";
+import { Update, type UpdateDeps } from "./update.ts";
 
 export interface ClusterBucketDeps extends UpdateDeps {
   readonly incrementer: Incrementer;
 }
 
-export class ClusterBucket implements NamedBucket {
+type WithEncoding<Options> = Options & Partial<EncodingOption>;
+
+export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   readonly #deps: ClusterBucketDeps;
   readonly #name: string;
+  readonly #codec: ValueCodec;
+  readonly #session: ClusterSession | undefined;
+  readonly #requests: ReadWriter;
 
-  constructor(name: string, deps: ClusterBucketDeps) {
+  constructor(name: string, deps: ClusterBucketDeps, codec: ValueCodec, session?: ClusterSession) {
     this.#name = name;
     this.#deps = deps;
+    this.#codec = codec;
+    this.#session = session;
+    this.#requests = session ?? new KeyRequests(name, deps);
   }
 
-  async get(key: BytesInput, options: GetOptions = {}): Promise<Found> {
-    checkOptions("get", options);
-    const request = this.#readRequest(checkedKey(this.#name, key), options);
-    return this.#resolveSiblings(await this.#deps.calls.run(request), options);
+  // `get` and `put` are not async, which saves a promise per call.
+  get(key: BytesInput, options: WithEncoding<GetOptions<unknown>> = {}): Promise<Found<unknown>> {
+    try {
+      checkOptions("get", options);
+      const codec = this.#codecOf(options);
+      const found = this.#requests.get(key, withByteResolver(options, codec, key));
+      return codec === viewCodec ? found : found.then((bytes) => decodeFound(bytes, codec, key));
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
-  async put(key: BytesInput, object: BytesInput, options: PutOptions = {}): Promise<Stored> {
-    checkOptions("put", options);
-    const request = this.#writeRequest(checkedKey(this.#name, key), checkedValue(object), options);
-    return storedFromReply(await this.#deps.calls.run(request));
+  put(key: BytesInput, value: unknown, options: WithEncoding<PutOptions> = {}): Promise<Stored> {
+    try {
+      checkOptions("put", options);
+      return this.#requests.put(key, this.#codecOf(options).encode(value, key), options);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  async set(
+    key: BytesInput,
+    value: unknown,
+    options: WithEncoding<SetOptions> = {},
+  ): Promise<Stored> {
+    checkOptions("set", options);
+    return this.#prepareWrite("set", key, value, { ...options }).send();
   }
 
   async delete(key: BytesInput, options: DeleteOptions = {}): Promise<Stored> {
     checkOptions("delete", options);
-    const parsedKey = checkedKey(this.#name, key);
-    let writeOptions = options;
-    if (options.context === undefined) {
-      const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
-      const { context } = await this.#get(parsedKey, readOptions(options));
-      writeOptions = { ...options, context, timeoutMs: remainingMs() };
+    if (options.context !== undefined) return this.#requests.delete(key, options);
+    return this.#overwrite(this.#keyOf(key), undefined, { ...options });
+  }
+
+  del(key: BytesInput, options?: DeleteOptions): Promise<Stored> {
+    return this.delete(key, options);
+  }
+
+  async has(key: BytesInput, options: ReadOptions = {}): Promise<boolean> {
+    checkOptions("has", options);
+    return (await this.#requests.get(key, options)).values.length > 0;
+  }
+
+  async ttl(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
+    checkOptions("ttl", options);
+    return this.#newUpdate(this.#keyOf(key), options).readTtl();
+  }
+
+  async expire(key: BytesInput, ttlMs: number, options: ReadWriteOptions = {}): Promise<boolean> {
+    checkOptions("expire", options);
+    if (toWireTtl(ttlMs) === undefined) {
+      throw new ClusterError("TTL_INVALID", "ttlMs is missing; pass Infinity to remove the expiry");
     }
-    const request = this.#writeRequest(parsedKey, undefined, writeOptions);
-    return storedFromReply(await this.#deps.calls.run(request));
+    return this.#newUpdate(this.#keyOf(key), options).expire(ttlMs);
   }
 
   async update(
     key: BytesInput,
-    merge: (values: Uint8Array[]) => BytesInput,
-    options: GetOptions & PutOptions = {},
+    merge: UpdateFunction<unknown>,
+    options: WithEncoding<GetOptions<unknown> & PutOptions> = {},
   ): Promise<Stored> {
-    return this.#newUpdate(this, key, options).run(merge);
+    checkOptions("update", options);
+    if (typeof merge !== "function") {
+      throw invalidType(
+        `update takes a function, got ${describeType(merge)}; use set() for a value`,
+      );
+    }
+    const codec = this.#codecOf(options);
+    const update = this.#newUpdate(this.#keyOf(key), withByteResolver(options, codec, key));
+    const encode = (value: unknown) =>
+      value === undefined ? undefined : checkedValue(codec.encode(value, key));
+    return update.run((values) => {
+      const result = merge(values.map((bytes) => codec.decode(bytes, key)));
+      // Copy a synchronous result at once, because the function may reuse its buffer.
+      return isThenable(result) ? Promise.resolve(result).then(encode) : encode(result);
+    });
   }
 
   async increment(key: BytesInput, by = 1, options: GetOptions & PutOptions = {}): Promise<number> {
-    return this.#deps.incrementer.add(this.#newUpdate(this, key, options), by);
+    checkOptions("increment", options);
+    return this.#deps.incrementer.add(this.#newUpdate(this.#keyOf(key), options), by);
   }
 
   async putSiblings(
     key: BytesInput,
-    siblings: readonly SiblingInput[],
-    options: PutSiblingsOptions = {},
+    siblings: readonly SiblingInput<unknown>[],
+    options: WithEncoding<PutSiblingsOptions> = {},
   ): Promise<Stored> {
     checkOptions("putSiblings", options);
-    const older = checkedSiblings(siblings);
-    const newest = older.pop()!;
-    const expiring = { ...options, expiresAt: newest.expiresAt || Number.POSITIVE_INFINITY };
-    const request = this.#writeRequest(checkedKey(this.#name, key), newest.value, expiring, older);
-    return storedFromReply(await this.#deps.calls.run(request));
+    checkSiblingList(siblings);
+    const codec = this.#codecOf(options);
+    const encoded = siblings.map(({ value, expiresAt }) => ({
+      value: codec.encode(value, key),
+      expiresAt,
+    }));
+    return this.#requests.putSiblings(key, encoded, options);
   }
 
-  async getMany(keys: readonly BytesInput[], options: GetOptions = {}): Promise<Found[]> {
+  async getMany(
+    keys: readonly BytesInput[],
+    options: WithEncoding<GetOptions<unknown>> = {},
+  ): Promise<Found<unknown>[]> {
     checkOptions("getMany", options);
-    const parsedKeys = checkedKeyList(keys).map((key) => checkedKey(this.#name, key));
-    const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
-    return mapConcurrently(parsedKeys, (parsedKey) =>
-      this.#get(parsedKey, { ...options, timeoutMs: remainingMs() }),
+    const copies = checkedKeyList(keys).map((key) => checkedKeyBytes(key));
+    const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
+    return mapConcurrently(copies, this.#deps.calls.batchConcurrency, (key) =>
+      this.get(key, { ...options, timeoutMs: remainingMs() }),
     );
   }
 
-  scan(options: ScanOptions = {}): AsyncIterable<[key: Uint8Array, found: Found]> {
-    return scanBucket(this.#deps, this.#name, options);
+  putMany(
+    entries: Iterable<unknown>,
+    options: WithEncoding<PutOptions> = {},
+  ): Promise<WriteResult[]> {
+    return this.#writeMany("put", entries, options);
   }
 
-  session(token?: string): Session {
-    const { timeoutMs, ring, incrementer } = this.#deps;
-    const newUpdate = this.#newUpdate.bind(this);
+  setMany(
+    entries: Iterable<unknown>,
+    options: WithEncoding<SetOptions> = {},
+  ): Promise<WriteResult[]> {
+    return this.#writeMany("set", entries, options);
+  }
+
+  async deleteMany(
+    keys: Iterable<BytesInput>,
+    options: ReadWriteOptions = {},
+  ): Promise<WriteResult[]> {
+    checkOptions("deleteMany", options);
+    return runBatch(parseKeys(keys), this.#deps.calls.batchConcurrency, (entry) => {
+      const key = this.#keyOf(entry.key);
+      return { valueBytes: 0, send: () => this.#overwrite(key, undefined, options) };
+    });
+  }
+
+  async clear(options: ClearOptions = {}): Promise<number> {
+    checkOptions("clear", options);
+    const keys = scanBucket(this.#deps, this.#name, options, (key) => this.#keyOf(key));
+    return deleteScannedKeys(keys, this.#deps.calls.batchConcurrency, (key) =>
+      this.#overwrite(key, undefined, options),
+    );
+  }
+
+  scan(
+    options: WithEncoding<
+      KeyScanOptions<KeyEncoding> & { readonly values?: boolean | undefined }
+    > = {},
+  ): ResumableScan<[key: BytesInput, found: Found<unknown> | undefined]> {
+    checkOptions("scan", options);
+    const codec = this.#codecOf(options);
+    const { values = true } = options;
+    if (typeof values !== "boolean")
+      throw invalidType(`values must be true or false, got ${describeType(values)}`);
+    return scanBucket(this.#deps, this.#name, options, (key, { versions }) => {
+      if (!values) return [key, undefined];
+      const resolver = findBucketResolver(this.#deps.ring(), this.#name);
+      const found = applyResolver(foundFromScan(versions), resolver);
+      return [key, codec === viewCodec ? found : decodeFound(found, codec, key)];
+    });
+  }
+
+  keys(options: KeyScanOptions<KeyEncoding> = {}): ResumableScan<BytesInput> {
+    checkOptions("keys", options);
+    return scanBucket(this.#deps, this.#name, options, (key) => key);
+  }
+
+  session(token?: string): SessionBucket {
+    const { timeoutMs, ring } = this.#deps;
     const n = (): number => ring()?.n ?? 1;
-    return new ClusterSession({ bucket: this, timeoutMs, n, incrementer, newUpdate }, token);
+    const session = new ClusterSession({ bucket: this.#requests, timeoutMs, n }, token);
+    return new SessionBucket(this.#name, this.#deps, this.#codec, session);
   }
 
-  #newUpdate(target: ReadWriter, key: BytesInput, options: GetOptions & PutOptions): Update {
-    return new Update(this.#deps, target, checkedKey(this.#name, key), options);
-  }
-
-  async #get(key: Key, options: GetOptions): Promise<Found> {
-    const reply = await this.#deps.calls.run(this.#readRequest(key, options));
-    return this.#resolveSiblings(reply, options);
-  }
-
-  #resolveSiblings(reply: NodeReply, options: GetOptions): Found {
-    const found = foundFromReply(reply);
-    if (options.resolve !== undefined) return applyCustomResolver(found, options.resolve);
-    return applyBucketResolver(found, findBucketResolver(this.#deps.ring(), this.#name));
-  }
-
-  #readRequest(key: Key, options: GetOptions): CallRequest {
-    return {
-      command: {
-        kind: "get",
-        key,
-        r: checkedQuorum("r", options.r),
-        strict: options.strict === true,
-        deadlineMs: 0,
-        trace: options.trace === true,
+  async #writeMany(
+    method: "put" | "set",
+    entries: Iterable<unknown>,
+    defaults: WithEncoding<PutOptions>,
+  ): Promise<WriteResult[]> {
+    checkOptions(`${method}Many`, defaults);
+    return runBatch(
+      parseEntries(entries),
+      this.#deps.calls.batchConcurrency,
+      ({ key, value, options }) => {
+        checkOptions(method, options);
+        return this.#prepareWrite(method, key, value, entryOptions(defaults, options));
       },
-      position: key,
-      token: undefined,
-      preferred: 0,
-      timeoutMs: this.#timeoutMsOf(options),
-      signal: checkedSignal(options.signal),
-    };
+    );
   }
 
-  #writeRequest(
-    key: Key,
-    value: Uint8Array | undefined,
-    options: PutOptions,
-    olderSiblings?: readonly ExpiringValue[],
-  ): CallRequest {
-    const context = checkedContext(options.context);
-    return {
-      command: {
-        kind: "put",
-        key,
-        context: undefined,
-        value,
-        ttlMs: toWireTtl(options.ttlMs),
-        expiresAt: this.#checkedExpiresAt(options),
-        olderSiblings,
-        operation: newOperation(),
-        w: checkedQuorum("w", options.w),
-        strict: options.strict === true,
-        deadlineMs: 0,
-        trace: options.trace === true,
-      },
-      position: key,
-      token: context?.bytes,
-      preferred: context?.fastest ?? 0,
-      timeoutMs: this.#timeoutMsOf(options),
-      signal: checkedSignal(options.signal),
-    };
+  #prepareWrite(
+    method: "put" | "set",
+    input: BytesInput,
+    value: unknown,
+    options: WithEncoding<PutOptions>,
+  ): PreparedWrite {
+    const key = this.#keyOf(input);
+    const bytes = checkedValue(this.#codecOf(options).encode(value, input));
+    checkExpiry(options);
+    const send = () =>
+      method === "set"
+        ? this.#overwrite(key, bytes, options)
+        : this.#requests.put(key.bytes, bytes, options);
+    return { valueBytes: bytes.length, send };
   }
 
-  #checkedExpiresAt({ expiresAt, ttlMs }: PutOptions): number | undefined {
-    if (expiresAt === undefined) return undefined;
-    if (ttlMs !== undefined) {
-      throw invalidArgument("pass either ttlMs or expiresAt, not both");
-    }
-    const ring = this.#deps.ring();
-    if (ring !== undefined && clusterProtocolOf(ring) >= 2) return toWireExpiry(expiresAt);
-    const problem = "expiresAt and putSiblings need cluster protocol 2";
-    throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use ttlMs`);
+  async #overwrite(key: Key, value: Uint8Array | undefined, options: SetOptions): Promise<Stored> {
+    const write = { value, options, session: this.#session };
+    return queueOverwrite(this.#deps.updateQueue, this.#newUpdate(key, options), write);
   }
 
-  #timeoutMsOf({ timeoutMs }: CallOptions): number {
-    return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
+  #newUpdate(key: Key, options: GetOptions & PutOptions): Update {
+    return new Update(this.#deps, this.#requests, key, options);
+  }
+
+  #keyOf(input: BytesInput): Key {
+    return checkedKey(this.#name, input);
+  }
+
+  #codecOf({ valueEncoding }: Partial<EncodingOption>): ValueCodec {
+    return checkedCodec(valueEncoding, this.#codec);
   }
 }
 
-/** Creates the operation ID that identifies a write across retries. */
-function newOperation(): Operation {
-  return { at: Date.now(), nonce: Math.floor(Math.random() * 0x100000000), retried: false };
+/** Implements `Session`: a bucket whose requests go through a `ClusterSession`. */
+export class SessionBucket extends ClusterBucket {
+  readonly #session: ClusterSession;
+
+  constructor(name: string, deps: ClusterBucketDeps, codec: ValueCodec, session: ClusterSession) {
+    super(name, deps, codec, session);
+    this.#session = session;
+  }
+
+  get token(): string {
+    return this.#session.token;
+  }
+}
+
+/** Validates the `resolve` option, and adapts a custom function to take and return bytes. */
+function withByteResolver(
+  options: GetOptions<unknown> & PutOptions,
+  codec: ValueCodec,
+  key: BytesInput,
+): GetOptions & PutOptions {
+  const { resolve } = options;
+  if (resolve === undefined) return options as Omit<typeof options, "resolve">;
+  if (!isCustomResolver(resolve)) return { ...options, resolve: resolverNameOf(resolve) };
+  const decode = (bytes: Uint8Array) => codec.decode(bytes, key);
+  return { ...options, resolve: (values) => codec.encode(resolve(values.map(decode)), key) };
+}
+
+function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return (
+    typeof value === "object" &&
+    value !== null &&
+    "then" in value &&
+    typeof value.then === "function"
+  );
 }

@@ -61,6 +61,11 @@ export class CallDispatcher {
     return 2 * (this.#calls.length + 1) <= this.#callsMax;
   }
 
+  /** Maximum concurrent requests of one multi-key call. It leaves capacity for other calls. */
+  get batchConcurrency(): number {
+    return Math.min(256, Math.ceil(this.#callsMax / 2));
+  }
+
   run(request: CallRequest): Promise<NodeReply> {
     const { signal, timeoutMs } = request;
     if (this.#isClosed) return Promise.reject(new ClusterError("CLOSED", "the client was closed"));

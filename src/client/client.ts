@@ -3,26 +3,30 @@
  * surface only through calls, never as events or uncaught exceptions.
  */
 
+import { type ValueCodec, viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
-import { ClusterError, invalidArgument } from "../errors.ts";
+import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
 import type {
+  Bucket,
   BucketProperties,
   CallOptions,
   Client,
   ConnectOptions,
+  EncodingOption,
+  Endpoint,
   ExportedEntry,
   ExportOptions,
-  NamedBucket,
   ScanOptions,
 } from "./api.ts";
 import { ClusterBucket, type ClusterBucketDeps } from "./bucket.ts";
 import { CallDispatcher } from "./call-dispatcher.ts";
-import { parseEndpoints } from "./endpoints.ts";
+import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
 import { Incrementer } from "./increment.ts";
 import {
   checkBucket,
   checkedBucketProperties,
+  checkedCodec,
   checkedSignal,
   checkedTimeout,
   checkOptions,
@@ -34,34 +38,45 @@ import { bucketsWithData, exportEntries } from "./scan.ts";
 import { UpdateQueue } from "./update-queue.ts";
 
 /**
- * Connects through any of the `HOST:PORT` endpoints and resolves once a node has sent the ring.
+ * Connects through any of the endpoints and resolves once a node has sent the ring.
  * Waits for nodes that are starting. If all endpoints fail or the timeout passes, rejects with
  * NO_ENDPOINT or a handshake error such as AUTH_FAILED.
  */
 export async function connect(
-  endpoints: string | readonly string[],
-  options: ConnectOptions = {},
+  endpoints: Endpoint | readonly Endpoint[],
+  options: ConnectOptions & Partial<EncodingOption> = {},
 ): Promise<Client> {
-  const client = new ClusterClient(parseEndpoints(endpoints), options);
+  checkOptions("connect", options);
+  const codec = checkedCodec(options.valueEncoding, viewCodec);
+  const client = new ClusterClient(
+    parseEndpoints(endpoints),
+    withUrlOptions(endpoints, options),
+    codec,
+  );
   try {
     await client.ready();
   } catch (error) {
     await client.close();
     throw error;
   }
-  return client;
+  // The codec determines the value type at run time. The overloads of `Client` declare it.
+  return client as unknown as Client;
 }
 
 /** How long `connect` waits for the requested data centre before accepting another. */
 const dcWaitMs = 1_000;
 
 /** Implements `Client`: key operations on the default bucket, plus bucket and admin commands. */
-class ClusterClient extends ClusterBucket implements Client {
+class ClusterClient
+  extends ClusterBucket
+  implements Omit<Client, keyof Bucket | "bucket" | "session">
+{
+  readonly #codec: ValueCodec;
   readonly #pool: ConnectionPool;
   readonly #deps: ClusterBucketDeps;
   readonly #changeListeners = new Set<() => void>();
 
-  constructor(endpoints: readonly string[], options: ConnectOptions) {
+  constructor(endpoints: readonly string[], options: ConnectOptions, codec: ValueCodec) {
     const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
     const { callsMax, hedge, ...poolOptions } = resolveConnectOptions(options);
     const pool = new ConnectionPool({
@@ -80,7 +95,8 @@ class ClusterClient extends ClusterBucket implements Client {
       updateQueue: new UpdateQueue(),
       incrementer: new Incrementer(),
     };
-    super("", deps);
+    super("", deps, codec);
+    this.#codec = codec;
     this.#pool = pool;
     this.#deps = deps;
   }
@@ -111,9 +127,10 @@ class ClusterClient extends ClusterBucket implements Client {
     });
   }
 
-  bucket(name: string): NamedBucket {
+  bucket(name: string, options: Partial<EncodingOption> = {}): ClusterBucket {
     checkBucket(name);
-    return new ClusterBucket(name, this.#deps);
+    checkOptions("bucket", options);
+    return new ClusterBucket(name, this.#deps, checkedCodec(options.valueEncoding, this.#codec));
   }
 
   async createBucket(
@@ -149,7 +166,9 @@ class ClusterClient extends ClusterBucket implements Client {
 
   async admin(name: string, args: object = {}, options: CallOptions = {}): Promise<unknown> {
     checkOptions("admin", options);
-    const text = JSON.stringify(args);
+    if (typeof name !== "string")
+      throw invalidType(`command name must be a string, got ${typeof name}`);
+    const text = encodeAdminArguments(args);
     if (text.length > valueBytesMax / 4) {
       throw invalidArgument(
         `arguments of "${name}" have ${text.length} characters; the limit is ${valueBytesMax / 4}`,
@@ -185,5 +204,15 @@ class ClusterClient extends ClusterBucket implements Client {
       this.#pool.describeFailures() ?? {};
     const problem = code === "NO_ENDPOINT" ? "no node is reachable" : "connection rejected";
     return new ClusterError(code, `${problem}: ${reason}`);
+  }
+}
+
+function encodeAdminArguments(args: object): string {
+  if (typeof args !== "object")
+    throw invalidType(`arguments must be an object, got ${typeof args}`);
+  try {
+    return JSON.stringify(args);
+  } catch (error) {
+    throw invalidType(`arguments cannot be encoded as JSON: ${messageOf(error)}`);
   }
 }

@@ -1,10 +1,9 @@
-/** Maximum concurrent reads of one `getMany`. The limit leaves capacity for other calls. */
-
-const concurrencyMax = 256;
+/** Runs the requests of a multi-key call with bounded concurrency. */
 
 /** Returns results in input order. Rejects on the first failure and starts no further items. */
 export async function mapConcurrently<T, R>(
   items: readonly T[],
+  concurrencyMax: number,
   map: (item: T) => Promise<R>,
 ): Promise<R[]> {
   const results: R[] = new Array(items.length);

@@ -2,7 +2,7 @@
  * A signed causal context. It records which writes of a key the client has seen, so that the next
  * write can replace them. Its text form is base64url.
  */
-import { ClusterError } from "../errors.ts";
+import { ClusterError, invalidType } from "../errors.ts";
 
 export class Context {
   /** The signed bytes. Empty if the key was never written. */
@@ -17,6 +17,7 @@ export class Context {
 
   /** Parses the output of `toString`. Throws CONTEXT_INVALID if `text` is not base64url. */
   static parse(text: string): Context {
+    if (typeof text !== "string") throw invalidType(`context must be a string, got ${typeof text}`);
     if (!/^[A-Za-z0-9_-]*$/.test(text) || text.length % 4 === 1) {
       throw new ClusterError(
         "CONTEXT_INVALID",

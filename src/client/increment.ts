@@ -21,9 +21,9 @@ export class Incrementer {
 
   async add(update: Update, by: number): Promise<number> {
     if (!Number.isSafeInteger(by)) {
-      throw invalidArgument(`an increment must be an integer, got ${by}`);
+      throw invalidArgument(`an increment must be an integer, got ${String(by)}`);
     }
-    if (update.isLww || update.hasCustomResolver) {
+    if (update.isLww || update.hasResolveOption) {
       const problem = "an lww bucket or a resolve option would discard concurrent increments";
       throw invalidArgument(`${problem}; use a counter bucket or no resolver`);
     }

@@ -2,6 +2,11 @@
 
 import { types } from "node:util";
 import { describeType, findLoneSurrogate } from "../../native-free-engine/base/text.ts";
+import {
+  findValueCodec,
+  type ValueCodec,
+  valueEncodingRule,
+} from "../../native-free-engine/base/value-encoding.ts";
 import { type Key, keyOf } from "../core/base/key.ts";
 import {
   bucketBytesMax,
@@ -20,7 +25,7 @@ import {
 import { copyToSlab, tryEncodeAscii } from "../core/base/slab.ts";
 import type { ExpiringValue } from "../core/commands.ts";
 import { validateBucketName } from "../core/ring/buckets.ts";
-import { ClusterError, invalidArgument } from "../errors.ts";
+import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type {
   BucketProperties,
   BytesInput,
@@ -33,6 +38,7 @@ import type {
   SiblingInput,
 } from "./api.ts";
 import { Context } from "./context.ts";
+import { resolverNameOf } from "./resolvers.ts";
 import { checkedTlsOptions } from "./tls.ts";
 
 /** Default limit on pending calls. It is high because applications often start calls in bulk. */
@@ -72,15 +78,32 @@ const connectOptionNames: OptionNames<ConnectOptions> = {
   tls: true,
   hedge: true,
 };
+const readOptionNames = { ...callOptionNames, r: true } as const;
+const readWriteOptionNames = { ...readOptionNames, w: true } as const;
+const valueOptionNames = { ttlMs: true, expiresAt: true, valueEncoding: true } as const;
+const keysOptionNames = { ...scanOptionNames, cursor: true, keyEncoding: true } as const;
 const optionNamesByMethod = {
-  connect: connectOptionNames,
-  get: getOptionNames,
-  getMany: getOptionNames,
-  put: putOptionNames,
+  connect: { ...connectOptionNames, valueEncoding: true },
+  bucket: { valueEncoding: true },
+  get: { ...getOptionNames, valueEncoding: true },
+  getMany: { ...getOptionNames, valueEncoding: true },
+  has: readOptionNames,
+  ttl: readOptionNames,
+  put: { ...putOptionNames, valueEncoding: true },
+  putMany: { ...callOptionNames, w: true, ...valueOptionNames },
+  set: { ...readWriteOptionNames, ...valueOptionNames },
+  setMany: { ...readWriteOptionNames, ...valueOptionNames },
+  expire: readWriteOptionNames,
   delete: deleteOptionNames,
-  putSiblings: deleteOptionNames,
-  update: { ...getOptionNames, ...putOptionNames },
-  scan: scanOptionNames,
+  deleteMany: readWriteOptionNames,
+  clear: { prefix: true, ...readWriteOptionNames },
+  putSiblings: { ...deleteOptionNames, valueEncoding: true },
+  update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
+  increment: { ...getOptionNames, ...putOptionNames },
+  scan: { ...keysOptionNames, values: true, valueEncoding: true },
+  keys: keysOptionNames,
+  exportEntries: { ...scanOptionNames, bucket: true, allBuckets: true },
+  bucketsWithData: scanOptionNames,
   admin: callOptionNames,
 } as const;
 
@@ -91,7 +114,7 @@ export function copyInputBytes(input: BytesInput, label: string): Uint8Array {
   // `instanceof` fails for arrays from another realm, such as a test runner's VM context.
   if (input instanceof Uint8Array || types.isUint8Array(input)) return copyToSlab(input);
   if (typeof input !== "string") {
-    throw new TypeError(`${label} must be a string or a Uint8Array, got ${describeType(input)}`);
+    throw invalidType(`${label} must be a string or a Uint8Array, got ${describeType(input)}`);
   }
   const ascii = tryEncodeAscii(input);
   if (ascii !== undefined) return ascii;
@@ -105,6 +128,10 @@ export function copyInputBytes(input: BytesInput, label: string): Uint8Array {
 }
 
 export function checkedKey(bucket: string, input: BytesInput): Key {
+  return keyOf(bucket, checkedKeyBytes(input));
+}
+
+export function checkedKeyBytes(input: BytesInput): Uint8Array {
   const bytes = copyInputBytes(input, "key");
   if (bytes.length === 0) {
     throw new ClusterError("KEY_EMPTY", `key is empty; it must have 1 to ${keyBytesMax} bytes`);
@@ -113,12 +140,12 @@ export function checkedKey(bucket: string, input: BytesInput): Key {
     const message = `key is ${bytes.length} bytes, over the limit of ${keyBytesMax}`;
     throw new ClusterError("KEY_TOO_LARGE", message);
   }
-  return keyOf(bucket, bytes);
+  return bytes;
 }
 
 export function checkedKeyList(keys: readonly BytesInput[]): readonly BytesInput[] {
-  if (Array.isArray(keys)) return keys;
-  throw new TypeError(`keys must be an array of strings or Uint8Arrays, got ${describeType(keys)}`);
+  if (Array.isArray(keys)) return [...keys];
+  throw invalidType(`keys must be an array of strings or Uint8Arrays, got ${describeType(keys)}`);
 }
 
 export function checkedValue(input: BytesInput): Uint8Array {
@@ -142,7 +169,7 @@ export function checkedPrefix(input: BytesInput | undefined): Uint8Array {
 export function checkedContext(input: Context | undefined): Context | undefined {
   if (input === undefined) return undefined;
   if (!(input instanceof Context)) {
-    throw new TypeError("context must be a Context returned by get, put or Context.parse");
+    throw invalidType("context must be a Context returned by get, put or Context.parse");
   }
   if (input.bytes.length <= contextBytesMax) return input;
   const message = `context is ${input.bytes.length} bytes, over the limit of ${contextBytesMax}`;
@@ -151,7 +178,7 @@ export function checkedContext(input: Context | undefined): Context | undefined 
 
 export function checkedSignal(input: AbortSignal | undefined): AbortSignal | undefined {
   if (input === undefined || input instanceof AbortSignal) return input;
-  throw new TypeError(`signal must be an AbortSignal, got ${describeType(input)}`);
+  throw invalidType(`signal must be an AbortSignal, got ${describeType(input)}`);
 }
 
 export function checkedLimit(input: number | undefined): number {
@@ -164,11 +191,32 @@ export function checkedLimit(input: number | undefined): number {
 /** Rejects unknown options. Otherwise a misspelt `prefix`, for example, would scan all keys. */
 export function checkOptions(call: keyof typeof optionNamesByMethod, options: object): void {
   const names: Readonly<Record<string, true>> = optionNamesByMethod[call];
+  if (!isOptionsObject(options)) {
+    const example = `{ ${Object.keys(names).join(", ")} }`;
+    const message = `${call} takes an options object ${example}, got ${describeType(options)}`;
+    throw options === null ? invalidType(message) : invalidArgument(message);
+  }
   for (const name in options) {
     if (names[name] === true) continue;
     const message = `${call} has no option ${name}; valid options: ${Object.keys(names).join(", ")}`;
     throw invalidArgument(message);
   }
+}
+
+/** False for primitives and for built-in objects such as arrays, patterns and promises. */
+export function isOptionsObject(input: unknown): input is object {
+  if (typeof input !== "object" || input === null) return false;
+  return (
+    input.constructor === Object || Object.prototype.toString.call(input) === "[object Object]"
+  );
+}
+
+/** Returns the codec for a `valueEncoding` option, or `fallback` if the option is not set. */
+export function checkedCodec(encoding: unknown, fallback: ValueCodec): ValueCodec {
+  const codec = encoding === undefined ? fallback : findValueCodec(encoding, ClusterError);
+  if (codec !== undefined) return codec;
+  const given = typeof encoding === "string" ? JSON.stringify(encoding) : describeType(encoding);
+  throw invalidArgument(`valueEncoding ${valueEncodingRule}, got ${given}`);
 }
 
 export function resolveConnectOptions(options: ConnectOptions) {
@@ -181,7 +229,7 @@ export function resolveConnectOptions(options: ConnectOptions) {
     throw invalidArgument(`requestsMax must be a positive integer, got ${String(requestsMax)}`);
   }
   if (dc !== undefined && typeof dc !== "string") {
-    throw new TypeError(`dc must be a string, got ${describeType(dc)}`);
+    throw invalidType(`dc must be a string, got ${describeType(dc)}`);
   }
   // The token is sent in an HTTP header, so allow only printable ASCII characters.
   if (token !== undefined && !/^[\x21-\x7e]+$/.test(token)) {
@@ -199,7 +247,7 @@ export function resolveConnectOptions(options: ConnectOptions) {
 
 export function checkBucket(name: string): void {
   if (typeof name !== "string")
-    throw new TypeError(`bucket name must be a string, got ${describeType(name)}`);
+    throw invalidType(`bucket name must be a string, got ${describeType(name)}`);
   const problem = validateBucketName(name);
   if (problem === undefined) return;
   const quoted = JSON.stringify(name.slice(0, bucketBytesMax));
@@ -208,7 +256,10 @@ export function checkBucket(name: string): void {
 
 /** Rejects unknown properties, so that a misspelt one is not silently ignored. */
 export function checkedBucketProperties(input: BucketProperties): BucketProperties {
-  const { r, w, resolver, ttlMs, ...unknown } = input;
+  if (!isOptionsObject(input))
+    throw invalidType(`bucket properties must be an object, got ${describeType(input)}`);
+  const { r, w, resolver: nameOrValue, ttlMs, ...unknown } = input;
+  const resolver = typeof nameOrValue === "function" ? resolverNameOf(nameOrValue) : nameOrValue;
   const [unknownName] = Object.keys(unknown);
   const wireTtlMs = ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlMs;
   if (unknownName === undefined) return { r, w, resolver, ttlMs: wireTtlMs };
@@ -242,6 +293,14 @@ export function toWireTtl(input: number | undefined): number | undefined {
   throw new ClusterError("TTL_INVALID", `ttlMs must be ${expected}, got ${String(input)}`);
 }
 
+/** Validates the expiry options of a write that is sent later. */
+export function checkExpiry({ ttlMs, expiresAt }: PutOptions): void {
+  if (ttlMs !== undefined && expiresAt !== undefined)
+    throw invalidArgument("pass either ttlMs or expiresAt, not both");
+  toWireTtl(ttlMs);
+  toWireExpiry(expiresAt);
+}
+
 /** Converts an expiry time to its wire form, in which 0 means never. */
 export function toWireExpiry(input: number | undefined): number {
   if (input === undefined || input === Number.POSITIVE_INFINITY) return 0;
@@ -250,10 +309,12 @@ export function toWireExpiry(input: number | undefined): number {
   throw new ClusterError("TTL_INVALID", `expiresAt must be ${expected}, got ${String(input)}`);
 }
 
+export function checkSiblingList(input: readonly SiblingInput<unknown>[]): void {
+  if (Array.isArray(input) && input.length > 0 && [...input].every(isOptionsObject)) return;
+  throw invalidArgument("siblings must be a non-empty array of { value, expiresAt }");
+}
+
 export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[] {
-  if (!Array.isArray(input) || input.length === 0) {
-    throw invalidArgument("siblings must be a non-empty array of { value, expiresAt }");
-  }
   const siblings = input.map(({ value, expiresAt }) => ({
     value: checkedValue(value),
     expiresAt: toWireExpiry(expiresAt),

@@ -1,6 +1,7 @@
 /** Built-in sibling resolvers. They are pure, so all clients compute the same bytes. */
 
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
+import { invalidArgument } from "../errors.ts";
 import { decodeJson, fromSiblings } from "./crdt/crdt.ts";
 import { pnCounter } from "./crdt/pn-counter.ts";
 
@@ -80,7 +81,32 @@ const counter: Resolver = (siblings) => {
   return merged === undefined || values.length === 0 ? undefined : pnCounter.encode(merged);
 };
 
-/** The built-in resolvers, by the name used in `BucketProperties.resolver`. */
-export const resolvers = { lww, union, counter } as const satisfies Record<string, Resolver>;
+export type ResolverName = "lww" | "union" | "counter";
 
-export type ResolverName = keyof typeof resolvers;
+/**
+ * The built-in resolvers. `resolverName` distinguishes them from a custom `resolve` function, which
+ * receives plain values.
+ */
+export const resolvers = {
+  lww: Object.assign(lww, { resolverName: "lww" } as const),
+  union: Object.assign(union, { resolverName: "union" } as const),
+  counter: Object.assign(counter, { resolverName: "counter" } as const),
+} as const satisfies Record<ResolverName, Resolver>;
+
+export function isCustomResolver(resolve: unknown): resolve is (values: never) => unknown {
+  return typeof resolve === "function" && !("resolverName" in resolve);
+}
+
+/** Returns the name of a built-in resolver that is given by name or by value. */
+export function resolverNameOf(input: unknown): ResolverName | "siblings" {
+  const name = typeof input === "function" && "resolverName" in input ? input.resolverName : input;
+  if (name === "siblings" || name === "lww" || name === "union" || name === "counter") return name;
+  const given = typeof name === "string" ? JSON.stringify(name) : `of type ${typeof name}`;
+  throw invalidArgument(`unknown resolver ${given}; use "lww", "union", "counter" or "siblings"`);
+}
+
+/** Looks up a built-in resolver by name or by value. Returns undefined for `siblings`. */
+export function builtInResolver(input: unknown): Resolver | undefined {
+  const name = resolverNameOf(input);
+  return name === "siblings" ? undefined : resolvers[name];
+}

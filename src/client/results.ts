@@ -1,6 +1,7 @@
 /** Converts node replies to the public `Found` and `Stored` results, and applies resolvers. */
 
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
+import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
 import type { Result } from "../core/commands.ts";
 import { findBucket } from "../core/ring/buckets.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
@@ -17,15 +18,16 @@ const noBytes = new Uint8Array(0);
 export function foundFromReply({ result, token }: NodeReply): Found {
   if (result.kind !== "found") throw unexpectedReplyError(result);
   const context = new Context(copyForCaller(token ?? noBytes), result.fastest);
-  return new FoundValues(result, context);
+  // Copy the values, because they are unaligned views of a buffer that other replies share.
+  return new FoundValues(result, result.values.map(copyForCaller), context);
 }
 
 /** Converts a scanned key's versions to a read result. Scans return an empty causal context. */
 export function foundFromScan({ siblings }: Versions): Found {
-  const values = siblings.map(({ value }) => value);
+  const values = siblings.map(({ value }) => copyForCaller(value));
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
-  return new FoundValues({ values, written, expiries }, new Context(copyForCaller(noBytes)));
+  return new FoundValues({ written, expiries }, values, new Context(copyForCaller(noBytes)));
 }
 
 export function applyCustomResolver(
@@ -34,14 +36,23 @@ export function applyCustomResolver(
 ): Found {
   if (found.values.length < 2) return found;
   const merged = copyInputBytes(resolve([...found.values]), "resolved value");
-  return new FoundValues(found, found.context, merged);
+  return new FoundValues(found, found.values, found.context, copyForCaller(merged));
 }
 
-/** Merges siblings with the bucket's resolver. Returns `found` unchanged if the merge fails. */
-export function applyBucketResolver(found: Found, resolver: Resolver | undefined): Found {
+/** Merges siblings with a built-in resolver. Returns `found` unchanged if the merge fails. */
+export function applyResolver(found: Found, resolver: Resolver | undefined): Found {
   if (resolver === undefined || found.values.length < 2) return found;
   const merged = resolver(writtenValues(found));
-  return merged === undefined ? found : new FoundValues(found, found.context, merged);
+  return merged === undefined
+    ? found
+    : new FoundValues(found, found.values, found.context, copyForCaller(merged));
+}
+
+/** Decodes the siblings and the resolved value. `key` is used in error messages. */
+export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): Found<unknown> {
+  const values = found.values.map((value) => codec.decode(value, key));
+  const merged: Uint8Array | undefined = found instanceof FoundValues ? found.merged : undefined;
+  return new FoundValues(found, values, found.context, merged && codec.decode(merged, key));
 }
 
 /** Pairs each sibling value with its write time and writer ID. */
@@ -69,41 +80,46 @@ export function unexpectedReplyError(result: Result): ClusterError {
   return new ClusterError("INTERNAL", `the node sent an unexpected ${result.kind} reply`);
 }
 
-class FoundValues implements Found {
-  readonly values: readonly Uint8Array[];
+class FoundValues<V> implements Found<V> {
+  readonly values: readonly V[];
   readonly context: Context;
   readonly written: Found["written"];
   readonly degraded: boolean;
   readonly trace: string | undefined;
   readonly #expiries: Found["expiries"];
-  readonly #mergedValue: Uint8Array | undefined;
+  readonly #mergedValue: V | undefined;
 
-  constructor(fields: Omit<Found, "context" | "value">, context: Context, merged?: Uint8Array) {
-    // Copy the values, because they are unaligned views of a buffer that other replies share.
-    this.values = fields.values.map(copyForCaller);
+  constructor(
+    fields: Omit<Found, "context" | "value" | "values">,
+    values: readonly V[],
+    context: Context,
+    merged?: V,
+  ) {
+    this.values = values;
     this.written = fields.written;
     this.degraded = fields.degraded === true;
     this.trace = fields.trace;
     this.context = context;
     this.#expiries = fields.expiries;
-    this.#mergedValue = merged && copyForCaller(merged);
+    this.#mergedValue = merged;
   }
 
   get expiries(): Found["expiries"] {
     return this.#expiries?.map((expiresAt) => expiresAt || Number.POSITIVE_INFINITY);
   }
 
-  get merged(): Uint8Array | undefined {
+  get merged(): V | undefined {
     return this.#mergedValue;
   }
 
-  get value(): Uint8Array | undefined {
+  get value(): V | undefined {
     if (this.#mergedValue !== undefined) return this.#mergedValue;
     if (this.values.length < 2) return this.values[0];
     throw new ClusterError(
       "CONFLICT",
       `the key has ${this.values.length} values from concurrent writes; ` +
-        "read `values`, or merge them with update()",
+        "read `values`, pass `resolve`, or merge them with update(). To overwrite a key, " +
+        "use set(), pass the context of a read to put(), or use an lww bucket",
     );
   }
 }

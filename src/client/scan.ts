@@ -1,6 +1,7 @@
 /** Scans the cluster partition by partition. Each page is read from r replicas. */
 
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
+import { decodeUtf8Key, type KeyEncoding } from "../../native-free-engine/base/value-encoding.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { partitionsDefault } from "../core/base/limits.ts";
 import type { Command, Result } from "../core/commands.ts";
@@ -8,7 +9,15 @@ import type { RingState } from "../core/ring/ring-state.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Entry } from "../core/versions/versions.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
-import type { ExportedEntry, ExportOptions, Found, ScanOptions } from "./api.ts";
+import type {
+  BytesInput,
+  ExportedEntry,
+  ExportOptions,
+  Found,
+  KeyScanOptions,
+  ResumableScan,
+  ScanOptions,
+} from "./api.ts";
 import type { CallDispatcher } from "./call-dispatcher.ts";
 import {
   checkBucket,
@@ -18,12 +27,8 @@ import {
   checkedTimeout,
   checkOptions,
 } from "./input.ts";
-import {
-  applyBucketResolver,
-  findBucketResolver,
-  foundFromScan,
-  unexpectedReplyError,
-} from "./results.ts";
+import { foundFromScan, unexpectedReplyError } from "./results.ts";
+import { formatCursor, parseCursor } from "./scan-cursor.ts";
 
 const keysPerPage = 500;
 const prefetchPartitions = 8;
@@ -49,6 +54,10 @@ interface ScanSpec {
   readonly namesOnly?: boolean;
   /** How many times a page that timed out is requested again. Default 0. */
   readonly retries?: number;
+  /** The key after which the scan resumes. */
+  readonly after?: Key | undefined;
+  /** Called at the end of the last partition, but not if the scan stops at its limit. */
+  readonly onComplete?: () => void;
   readonly prefix: Uint8Array;
   readonly limit: number;
   readonly timeoutMs: number;
@@ -56,21 +65,39 @@ interface ScanSpec {
 }
 
 /** Scans a bucket. Copies the options before returning, so the caller can reuse `prefix`. */
-export function scanBucket(
+export function scanBucket<T>(
   deps: ClientDeps,
   bucket: string,
-  options: ScanOptions,
-): AsyncGenerator<[key: Uint8Array, found: Found]> {
-  return scanEntries(deps, toScanSpec(deps, bucket, options), ({ key, versions }) => [
-    copyForCaller(key.bytes),
-    applyBucketResolver(foundFromScan(versions), findBucketResolver(deps.ring(), bucket)),
-  ]);
+  options: KeyScanOptions<KeyEncoding>,
+  convert: (key: BytesInput, entry: Entry) => T,
+): ResumableScan<T> {
+  const { keyEncoding = "view" } = options;
+  if (keyEncoding !== "view" && keyEncoding !== "utf8") {
+    throw invalidArgument(`keyEncoding must be "view" or "utf8", got ${String(keyEncoding)}`);
+  }
+  const scan = toScanSpec(deps, bucket, options);
+  let lastKey = parseCursor(bucket, scan.prefix, options.cursor);
+  let isComplete = false;
+  const onComplete = (): void => {
+    isComplete = true;
+  };
+  const items = scanEntries(deps, { ...scan, after: lastKey, onComplete }, (entry) => {
+    const { bytes } = entry.key;
+    const key = keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : copyForCaller(bytes);
+    const item = convert(key, entry);
+    lastKey = entry.key;
+    return item;
+  });
+  const get = () => (isComplete ? undefined : formatCursor(bucket, scan.prefix, lastKey?.bytes));
+  return Object.defineProperty(items, "cursor", { get }) as typeof items & ResumableScan<T>;
 }
 
 export function exportEntries(
   deps: ClientDeps,
-  { bucket, allBuckets, ...options }: ExportOptions,
+  options: ExportOptions,
 ): AsyncGenerator<ExportedEntry> {
+  checkOptions("exportEntries", options);
+  const { bucket, allBuckets } = options;
   if (bucket !== undefined) checkBucket(bucket);
   if (bucket !== undefined && allBuckets)
     throw invalidArgument("set bucket or allBuckets, not both");
@@ -88,6 +115,7 @@ export function exportEntries(
 }
 
 export async function bucketsWithData(deps: ClientDeps, options: ScanOptions): Promise<string[]> {
+  checkOptions("bucketsWithData", options);
   const scan = { ...toScanSpec(deps, undefined, options), namesOnly: true, retries: exportRetries };
   const names = new Set<string>();
   for await (const name of scanEntries(deps, scan, ({ key }) => key.bucket)) names.add(name);
@@ -95,7 +123,6 @@ export async function bucketsWithData(deps: ClientDeps, options: ScanOptions): P
 }
 
 function toScanSpec(deps: ClientDeps, bucket: string | undefined, options: ScanOptions): ScanSpec {
-  checkOptions("scan", options);
   return {
     bucket,
     prefix: checkedPrefix(options.prefix),
@@ -135,12 +162,15 @@ async function* scanEntries<T>(
   convert: (entry: Entry) => T,
 ): AsyncGenerator<T> {
   const { limit, timeoutMs, signal } = scan;
+  if (limit === 0) return;
   const partitions = ring()?.owners.length ?? partitionsDefault;
   // A scan with a limit may end early, so it does not prefetch.
   const prefetchMax = limit === Number.POSITIVE_INFINITY ? prefetchPartitions : 1;
   const prefetchQueue: Promise<Page>[] = [];
   let remaining = limit;
-  let nextToFetch = 0;
+  const firstPartition = scan.after === undefined ? 0 : partitionOf(scan.after, partitions);
+  const startOf = (partition: number) => (partition === firstPartition ? scan.after : undefined);
+  let nextToFetch = firstPartition;
   const fetchPage = async (partition: number, after: Key | undefined): Promise<Page> => {
     const limit = Math.min(remaining, keysPerPage);
     const { result } = await calls
@@ -170,15 +200,16 @@ async function* scanEntries<T>(
     }
     return pending;
   };
-  for (let partition = 0; partition < partitions && remaining > 0; partition++) {
+  for (let partition = firstPartition; partition < partitions; partition++) {
     const end = Math.min(partitions, partition + prefetchMax);
     while (nextToFetch < end && (nextToFetch === partition || calls.hasSpareCapacity)) {
-      const first = fetchPage(nextToFetch++, undefined);
+      const first = fetchPage(nextToFetch, startOf(nextToFetch));
+      nextToFetch += 1;
       // Prevents an unhandled rejection if the scan ends before this page is awaited.
       first.catch(() => undefined);
       prefetchQueue.push(first);
     }
-    let page: Page | undefined = await read(partition, undefined, prefetchQueue.shift());
+    let page: Page | undefined = await read(partition, startOf(partition), prefetchQueue.shift());
     while (page !== undefined) {
       for (const entry of page.entries) {
         yield convert(entry);
@@ -188,6 +219,7 @@ async function* scanEntries<T>(
       page = page.next === undefined ? undefined : await read(partition, page.next);
     }
   }
+  scan.onComplete?.();
 }
 
 /** Finds one key by scanning its partition, which is far slower than a `get`. */

@@ -8,7 +8,6 @@ import { decodeUnverifiedContext } from "../core/protocol/context-token.ts";
 import { includesContext } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type {
-  Bucket,
   BytesInput,
   CallOptions,
   DeleteOptions,
@@ -16,37 +15,24 @@ import type {
   GetOptions,
   PutOptions,
   PutSiblingsOptions,
-  ScanOptions,
-  Session,
   SiblingInput,
   Stored,
 } from "./api.ts";
-import { mapConcurrently } from "./concurrency.ts";
 import { Context } from "./context.ts";
-import type { Incrementer } from "./increment.ts";
-import {
-  checkedKeyList,
-  checkedTimeout,
-  checkOptions,
-  copyInputBytes,
-  deadlineAfter,
-} from "./input.ts";
-import { type ReadWriter, readOptions, type Update } from "./update.ts";
+import { checkedTimeout, copyInputBytes, deadlineAfter } from "./input.ts";
+import type { ReadWriter } from "./key-requests.ts";
 
 /** Maximum number of keys that a session tracks, with LRU eviction. */
 const keysMax = 10_000;
 
 export interface ClusterSessionDeps {
-  readonly bucket: Bucket;
+  readonly bucket: ReadWriter;
   readonly timeoutMs: number;
   /** The replication factor, which is the largest read quorum. */
   n(): number;
-  readonly incrementer: Incrementer;
-  /** Creates an update that goes through `session`, so that its reads get session guarantees. */
-  newUpdate(session: ReadWriter, key: BytesInput, options: GetOptions & PutOptions): Update;
 }
 
-export class ClusterSession implements Session {
+export class ClusterSession implements ReadWriter {
   readonly #deps: ClusterSessionDeps;
   /** The causal contexts seen so far, by hex key. Later reads must include the writes in them. */
   readonly #contextsByKey = new Map<string, readonly Context[]>();
@@ -78,53 +64,24 @@ export class ClusterSession implements Session {
     return this.#recordContext(hexKey, found);
   }
 
-  async put(key: BytesInput, object: BytesInput, options?: PutOptions): Promise<Stored> {
+  async put(key: BytesInput, object: BytesInput, options: PutOptions = {}): Promise<Stored> {
     const bytes = copyInputBytes(key, "key");
     return this.#recordContext(toHex(bytes), await this.#deps.bucket.put(bytes, object, options));
   }
 
-  async delete(key: BytesInput, options: DeleteOptions = {}): Promise<Stored> {
-    checkOptions("delete", options);
+  async delete(key: BytesInput, options: DeleteOptions): Promise<Stored> {
     const bytes = copyInputBytes(key, "key");
-    const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
-    const context = options.context ?? (await this.get(bytes, readOptions(options))).context;
-    const deleteOptions = { ...options, context, timeoutMs: remainingMs() };
-    return this.#recordContext(toHex(bytes), await this.#deps.bucket.delete(bytes, deleteOptions));
-  }
-
-  async update(
-    key: BytesInput,
-    merge: (values: Uint8Array[]) => BytesInput,
-    options: GetOptions & PutOptions = {},
-  ): Promise<Stored> {
-    return this.#deps.newUpdate(this, key, options).run(merge);
-  }
-
-  async increment(key: BytesInput, by = 1, options: GetOptions & PutOptions = {}): Promise<number> {
-    return this.#deps.incrementer.add(this.#deps.newUpdate(this, key, options), by);
+    return this.#recordContext(toHex(bytes), await this.#deps.bucket.delete(bytes, options));
   }
 
   async putSiblings(
     key: BytesInput,
     siblings: readonly SiblingInput[],
-    options?: PutSiblingsOptions,
+    options: PutSiblingsOptions,
   ): Promise<Stored> {
     const bytes = copyInputBytes(key, "key");
     const stored = await this.#deps.bucket.putSiblings(bytes, siblings, options);
     return this.#recordContext(toHex(bytes), stored);
-  }
-
-  async getMany(keys: readonly BytesInput[], options: GetOptions = {}): Promise<Found[]> {
-    checkOptions("getMany", options);
-    const copies = checkedKeyList(keys).map((key) => copyInputBytes(key, "key"));
-    const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
-    return mapConcurrently(copies, (key) =>
-      this.get(key, { ...options, timeoutMs: remainingMs() }),
-    );
-  }
-
-  scan(options?: ScanOptions): AsyncIterable<[key: Uint8Array, found: Found]> {
-    return this.#deps.bucket.scan(options);
   }
 
   #timeoutMsOf({ timeoutMs }: CallOptions): number {

@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { types } from "node:util";
 import { describeType } from "../../native-free-engine/base/text.ts";
-import { ClusterError, invalidArgument, messageOf } from "../errors.ts";
+import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
 import type { DialTls } from "../transport/sockets.ts";
 import type { BytesInput, ConnectOptions } from "./api.ts";
 
@@ -16,7 +16,7 @@ export function checkedTlsOptions(input: ConnectOptions["tls"]): DialTls | undef
   if (input === undefined) return undefined;
   if (input === true) return {};
   if (typeof input !== "object" || input === null) {
-    throw new TypeError(
+    throw invalidType(
       `tls must be true or { ca, cert, key, servername }, got ${describeType(input)}`,
     );
   }
@@ -47,7 +47,7 @@ export function checkedTlsOptions(input: ConnectOptions["tls"]): DialTls | undef
 function checkedPem(name: string, input: BytesInput | undefined): string | undefined {
   if (input === undefined) return undefined;
   if (typeof input !== "string" && !types.isUint8Array(input)) {
-    throw new TypeError(`tls.${name} must be a string or a Uint8Array, got ${describeType(input)}`);
+    throw invalidType(`tls.${name} must be a string or a Uint8Array, got ${describeType(input)}`);
   }
   const text = typeof input === "string" ? input : Buffer.from(input).toString("latin1");
   const label = name === "key" ? "KEY" : "CERTIFICATE";

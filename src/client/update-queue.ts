@@ -6,7 +6,7 @@ import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import { abortedError } from "./call.ts";
 
-interface QueuedUpdate {
+export interface QueuedUpdate {
   /** Identifies the bucket and key to update. */
   readonly name: string;
   /** How long this update may wait for earlier updates of the same key. */
@@ -16,7 +16,10 @@ interface QueuedUpdate {
 
 export class UpdateQueue {
   /** The queue of each key. `drained` resolves when all updates queued so far have ended. */
-  readonly #queues = new Map<string, { size: number; drained: Promise<void> }>();
+  readonly #queues = new Map<
+    string,
+    { size: number; drained: Promise<void>; last: QueuedUpdate }
+  >();
   readonly #abortWatch = new AbortWatch<() => void>((wake) => wake());
 
   /** Whether an update of the key is running or waiting. */
@@ -24,8 +27,18 @@ export class UpdateQueue {
     return this.#queues.has(name);
   }
 
+  /** Returns the most recently queued update of the key, unless the key's queue is empty. */
+  lastQueued(name: string): QueuedUpdate | undefined {
+    return this.#queues.get(name)?.last;
+  }
+
   async run<T>(update: QueuedUpdate, action: () => Promise<T>): Promise<T> {
-    const queue = this.#queues.get(update.name) ?? { size: 0, drained: Promise.resolve() };
+    const queue = this.#queues.get(update.name) ?? {
+      size: 0,
+      drained: Promise.resolve(),
+      last: update,
+    };
+    queue.last = update;
     this.#queues.set(update.name, queue);
     const result =
       queue.size++ === 0 ? action() : this.#waitForTurn(update, queue.drained).then(action);

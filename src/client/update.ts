@@ -1,26 +1,21 @@
-/** Read-modify-write of one key. `Bucket.update` documents the guarantees. */
+/** Read-modify-write of one key. It implements `update`, `set`, `delete` and `expire`. */
 
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
-import type { Bucket, BytesInput, Found, GetOptions, PutOptions, Stored } from "./api.ts";
+import type { BytesInput, Found, GetOptions, PutOptions, Stored } from "./api.ts";
 import { type Crdt, fromSiblings } from "./crdt/crdt.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import { pnCounter } from "./crdt/pn-counter.ts";
-import {
-  checkedSignal,
-  checkedTimeout,
-  checkedValue,
-  checkOptions,
-  deadlineAfter,
-} from "./input.ts";
-import { lww, type Resolver } from "./resolvers.ts";
+import { checkedSignal, checkedTimeout, checkedValue, deadlineAfter } from "./input.ts";
+import type { ReadWriter } from "./key-requests.ts";
+import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
 import { findBucketResolver, mergedValues, writtenValues } from "./results.ts";
 import { type ClientDeps, scanForKey } from "./scan.ts";
-import type { UpdateQueue } from "./update-queue.ts";
+import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
 /** Maximum read-merge-write rounds of one update while other clients keep creating siblings. */
 const mergeRoundsMax = 16;
@@ -33,9 +28,9 @@ export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
 }
 
-/** The bucket or session that performs the reads and writes of an update. */
-export type ReadWriter = Pick<Bucket, "get" | "put">;
-type ChangeFunction = (values: Uint8Array[]) => BytesInput;
+/** A key's new value. Undefined deletes the key. */
+type NewValue = BytesInput | undefined;
+type ChangeFunction = (values: Uint8Array[]) => NewValue | Promise<NewValue>;
 /** Merges siblings without reapplying the update. Returns undefined if they cannot be merged. */
 type SiblingMerger = (found: Found) => Uint8Array | undefined;
 type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
@@ -48,56 +43,118 @@ export class Update {
   readonly #bucketOrSession: ReadWriter;
   readonly #key: Key;
   readonly #options: GetOptions & PutOptions;
-  readonly #remainingMs: () => number;
+  #remainingMs: () => number;
   #backoffCount = 0;
 
   constructor(deps: UpdateDeps, target: ReadWriter, key: Key, options: GetOptions & PutOptions) {
-    checkOptions("update", options);
     this.name = `${key.bucket}\0${Buffer.from(key.bytes).toString("latin1")}`;
     this.#deps = deps;
     this.#bucketOrSession = target;
     this.#key = key;
-    this.#options = options;
+    this.#options = { ...options };
     this.#remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, deps.timeoutMs));
   }
 
   /** Whether this update uses the last-write-wins resolver, which keeps only one sibling. */
   get isLww(): boolean {
-    return this.#bucketResolver() === lww;
+    return this.#builtInResolver() === lww;
   }
 
-  get hasCustomResolver(): boolean {
+  get hasResolveOption(): boolean {
     return this.#options.resolve !== undefined;
   }
 
+  /** This update's entry for the per-key queue. */
+  queueEntry(): QueuedUpdate {
+    const signal = checkedSignal(this.#options.signal);
+    return { name: this.name, waitMs: this.#remainingMs(), signal };
+  }
+
   async run(change: ChangeFunction): Promise<Stored> {
-    const { resolve, signal } = this.#options;
-    const queued = { name: this.name, waitMs: this.#remainingMs(), signal: checkedSignal(signal) };
-    const { stored, value, merge } = await this.#deps.updateQueue.run(queued, async () => {
-      const { stored, value } = await this.#readModifyWrite(change);
-      // If the bucket's resolver accepts this value's format (JSON arrays for `union`, for
-      // example), reads will merge any siblings, so the update is complete.
-      if (this.#bucketResolver()?.([{ value, time: 0, actor: "" }])) return { stored, value };
-      const merge = resolve === undefined ? crdtMergeFor(value) : (found: Found) => found.value;
-      if (merge !== undefined) return { stored, value, merge };
-      const last = await this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
-      return { stored: last, value };
-    });
+    const { stored, value, merge } = await this.#deps.updateQueue.run(
+      this.queueEntry(),
+      async () => {
+        const { stored, value } = await this.#readThenWrite(
+          async (found, value) => ({ stored: await this.#write(value, found), value }),
+          change,
+        );
+        if (value === undefined) return { stored };
+        // If the bucket's resolver accepts this value's format (JSON arrays for `union`, for
+        // example), reads will merge any siblings, so the update is complete.
+        const isAccepted = this.#builtInResolver()?.([{ value, time: 0, actor: "" }]) !== undefined;
+        if (isAccepted && !this.hasResolveOption) return { stored, value };
+        const isResolved = isAccepted || isCustomResolver(this.#options.resolve);
+        const merge = isResolved ? (found: Found) => found.value : crdtMergeFor(value);
+        if (merge !== undefined) return { stored, value, merge };
+        const last = await this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
+        return { stored: last, value };
+      },
+    );
     // Ignore a failure to merge siblings. The change is already stored, and an error could make the
     // caller apply it twice.
     return merge ? this.#mergeSiblings(stored, value, merge).catch(() => stored) : stored;
   }
 
-  /** Reads, changes and writes the value. Starts again after TOO_MANY_SIBLINGS or CONFLICT. */
-  async #readModifyWrite(
-    change: ChangeFunction,
-  ): Promise<{ readonly stored: Stored; readonly value: Uint8Array }> {
+  /** Replaces the key's values and expiry. The caller must be at the head of the key's queue. */
+  overwrite(value: NewValue, expiry: Expiry): Promise<Stored> {
+    return this.#readThenWrite((found) => this.#write(value, found, expiry));
+  }
+
+  /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */
+  async expire(ttlMs: number): Promise<boolean> {
+    const rewrite = async (found: Found) => {
+      const values = distinctValuesOldestFirst(found);
+      if (values.length === 0) return undefined;
+      const value = values.at(-1)!;
+      if (values.length === 1) return { value, stored: await this.#write(value, found, { ttlMs }) };
+      const expiresAt = Date.now() + ttlMs;
+      const siblings = values.map((value) => ({ value, expiresAt }));
+      const options = this.#writeOptions(found);
+      return {
+        value,
+        stored: await this.#bucketOrSession.putSiblings(this.#key.bytes, siblings, options),
+      };
+    };
+    const written = await this.#deps.updateQueue.run(this.queueEntry(), () =>
+      this.#readThenWrite(rewrite),
+    );
+    if (written === undefined) return false;
+    // Clients that change the TTL concurrently each write a copy of the value, so merge the copies.
+    // Ignore a failure to merge, because the new TTL is already stored.
+    await this.#mergeSiblings(written.stored, written.value, mergeIdenticalValues).catch(
+      () => undefined,
+    );
+    return true;
+  }
+
+  /** Returns the ms until the key expires, or undefined if it is absent. */
+  async readTtl(): Promise<number | undefined> {
+    const found = await this.#read();
+    const expiresAt = found.values.length === 0 ? undefined : await this.#expiresAt(found);
+    // The node's clock decides expiry. Report at least 1 ms even if the client's clock is ahead.
+    return expiresAt === undefined ? undefined : Math.max(1, expiresAt - Date.now());
+  }
+
+  async #applyChange(change: ChangeFunction, found: Found): Promise<Uint8Array | undefined> {
+    const remainingMs = this.#remainingMs();
+    const value = await change([...mergedValues(found)]);
+    // Time spent in the caller's function does not count towards the timeout.
+    this.#remainingMs = deadlineAfter(remainingMs);
+    return value === undefined ? undefined : checkedValue(value);
+  }
+
+  /** Reads the key and calls `write`. Starts again after TOO_MANY_SIBLINGS or CONFLICT. */
+  async #readThenWrite<T>(
+    write: (found: Found, changed: Uint8Array | undefined) => Promise<T>,
+    change?: ChangeFunction,
+  ): Promise<T> {
     for (;;) {
       const startedAt = performance.now();
       const found = await this.#read();
-      const value = checkedValue(change([...mergedValues(found)]));
+      // An error from the caller's function is never retried, whatever its code.
+      const changed = change && (await this.#applyChange(change, found));
       try {
-        return { stored: await this.#write(value, found), value };
+        return await write(found, changed);
       } catch (error) {
         if (!isContentionError(error) || this.#remainingMs() <= deadlineMsMin) throw error;
       }
@@ -114,7 +171,7 @@ export class Update {
         throw new ClusterError("CONFLICT", `${problem}; retry later, or use a resolver`);
       }
       const startedAt = performance.now();
-      stored = await this.#write(change([...mergedValues(found)]), found);
+      stored = await this.#write(await this.#applyChange(change, found), found);
       found = await this.#read();
       if (found.values.length < 2) break;
       await this.#backOff(startedAt);
@@ -149,8 +206,10 @@ export class Update {
     return stored;
   }
 
-  #bucketResolver(): Resolver | undefined {
-    if (this.hasCustomResolver) return undefined;
+  #builtInResolver(): Resolver | undefined {
+    const { resolve } = this.#options;
+    if (isCustomResolver(resolve)) return undefined;
+    if (resolve !== undefined) return builtInResolver(resolve);
     return findBucketResolver(this.#deps.ring(), this.#key.bucket);
   }
 
@@ -160,34 +219,40 @@ export class Update {
     return this.#bucketOrSession.get(this.#key.bytes, options);
   }
 
-  async #write(value: BytesInput, found: Found): Promise<Stored> {
-    const { resolve: _resolve, r: _r, ...options } = this.#options;
-    const setsExpiry = options.ttlMs !== undefined || options.expiresAt !== undefined;
-    const expiry = setsExpiry || found.values.length === 0 ? {} : await this.#existingExpiry(found);
-    const { context } = found;
-    const timeoutMs = this.#remainingMs();
-    return this.#bucketOrSession.put(this.#key.bytes, value, {
-      ...options,
-      ...expiry,
-      context,
-      timeoutMs,
+  /** Replaces the values in `found`. The default expiry is that of the options, or else the key's. */
+  async #write(value: NewValue, found: Found, expiry?: Expiry): Promise<Stored> {
+    const { bytes } = this.#key;
+    if (value === undefined) return this.#bucketOrSession.delete(bytes, this.#writeOptions(found));
+    const { ttlMs, expiresAt } = expiry ?? (await this.#defaultExpiry(found));
+    return this.#bucketOrSession.put(bytes, value, {
+      ...this.#writeOptions(found),
+      ttlMs,
+      expiresAt,
     });
   }
 
-  async #existingExpiry(found: Found): Promise<Expiry> {
-    const { signal } = this.#options;
-    const ring = this.#deps.ring();
+  #writeOptions({ context }: Found): PutOptions {
+    const { w, strict, trace, signal } = this.#options;
+    return { w, strict, trace, signal, context, timeoutMs: this.#remainingMs() };
+  }
+
+  async #expiresAt(found: Found): Promise<number | undefined> {
     // Under cluster protocol 1, `get` returns no expiry times. Read them with a scan instead.
     const source = found.expiries
       ? found
-      : await scanForKey(this.#deps, this.#key, this.#remainingMs, signal).catch(
-          throwExpiryLookupError,
-        );
-    if (source === undefined) {
+      : await scanForKey(this.#deps, this.#key, this.#remainingMs, this.#options.signal);
+    return source && expiryOf(source, this.isLww);
+  }
+
+  async #defaultExpiry(found: Found): Promise<Expiry> {
+    const setsExpiry = this.#options.ttlMs !== undefined || this.#options.expiresAt !== undefined;
+    if (setsExpiry || found.values.length === 0) return this.#options;
+    const ring = this.#deps.ring();
+    const expiresAt = await this.#expiresAt(found).catch(throwExpiryLookupError);
+    if (expiresAt === undefined) {
       const problem = "the key expired, was deleted or has not reached its owners yet";
       throw new ClusterError("CONFLICT", `${problem}; retry the update, or pass ttlMs`);
     }
-    const expiresAt = expiryOf(source, this.isLww);
     if (expiresAt === Number.POSITIVE_INFINITY) return { ttlMs: expiresAt };
     if (ring !== undefined && clusterProtocolOf(ring) >= 2) return { expiresAt };
     return { ttlMs: Math.min(ttlMsMax, Math.max(1, expiresAt - Date.now())) };
@@ -214,6 +279,21 @@ function expiryOf(found: Found, isLww: boolean): number {
   return Math.max(...(found.expiries ?? []).filter((_, i) => isRelevant(i)));
 }
 
+/** Keeps the newest of identical values, so the last-write-wins winner comes last. */
+function distinctValuesOldestFirst(found: Found): Uint8Array[] {
+  const values = [...writtenValues(found)]
+    .sort((a, b) => Number(isLaterWrite(a, b)) - Number(isLaterWrite(b, a)))
+    .map(({ value }) => value);
+  return values.filter(
+    (value, i) => !values.some((other, j) => j > i && Buffer.compare(value, other) === 0),
+  );
+}
+
+function mergeIdenticalValues(found: Found): Uint8Array | undefined {
+  const values = distinctValuesOldestFirst(found);
+  return values.length === 1 ? values[0] : undefined;
+}
+
 function crdtMergeFor(value: Uint8Array): SiblingMerger | undefined {
   const crdt = crdts.find((type) => type.decode(value) !== undefined);
   if (crdt === undefined) return undefined;
@@ -236,6 +316,6 @@ function throwExpiryLookupError(cause: unknown): never {
 }
 
 /** Picks the options that apply to the read before a write. */
-export function readOptions({ timeoutMs, signal, strict, r }: GetOptions): GetOptions {
+function readOptions({ timeoutMs, signal, strict, r }: GetOptions): GetOptions {
   return { timeoutMs, signal, strict, r };
 }

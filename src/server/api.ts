@@ -1,5 +1,12 @@
 /** The public interface of a started node. */
-import type { Client, ConnectOptions } from "../client/api.ts";
+import type { ValueEncoding } from "../../native-free-engine/base/value-encoding.ts";
+import type {
+  Client,
+  ConnectOptions,
+  EncodingFor,
+  EncodingOption,
+  ValueOf,
+} from "../client/api.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Member } from "../core/ring/ring-state.ts";
 import type { ClusterError } from "../errors.ts";
@@ -26,6 +33,10 @@ export interface RunningNode extends AsyncDisposable {
   readonly died: Promise<ClusterError>;
   /** Reloads changed certificate, secret and token files now. The node also checks every 2 s. */
   reload(): void;
+  /** Connects with a default `valueEncoding` for all calls and buckets. */
+  client<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: ConnectOptions & EncodingOption<E>,
+  ): Promise<Client<ValueOf<T, E>>>;
   /**
    * Connects a client through this node. The caller must close the client. If the node requires
    * authentication, `options` must include a token or certificate.

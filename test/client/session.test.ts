@@ -1,10 +1,11 @@
 /** Tests session guarantees: read-your-writes and monotonic reads with any read quorum. */
 
 import { describe, expect, test } from "vitest";
+import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import type { Bucket, Found, GetOptions, PutOptions } from "../../src/client/api.ts";
+import { SessionBucket } from "../../src/client/bucket.ts";
 import { Context } from "../../src/client/context.ts";
 import { ClusterSession } from "../../src/client/session.ts";
-import { Update } from "../../src/client/update.ts";
 import { UpdateQueue } from "../../src/client/update-queue.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/context-token.ts";
@@ -83,11 +84,10 @@ function signedContext(context: Parameters<typeof signContext>[0]["context"]): C
   return new Context(signContext({ context, fastest: 1 }, { clusterId, key }, macKeys));
 }
 
-function openSession(replicas: FakeReplicas, token?: string): ClusterSession {
+function openSession(replicas: FakeReplicas, token?: string): SessionBucket {
   const deps = { timeoutMs: 5000, ring: () => undefined, updateQueue: new UpdateQueue() };
-  const newUpdate = (session, key, options) =>
-    new Update(deps, session, keyOf("", Buffer.from(key)), options);
-  return new ClusterSession({ ...deps, bucket: replicas.bucket, n: () => 3, newUpdate }, token);
+  const session = new ClusterSession({ ...deps, bucket: replicas.bucket, n: () => 3 }, token);
+  return new SessionBucket("", deps, viewCodec, session);
 }
 
 describe("a session", () => {

@@ -44,7 +44,8 @@ export const pnCounter: PnCounterType = {
 function addToWriter(counts: Counts, writer: string, by: number): Counts {
   const count = (counts.get(writer) ?? 0) + by;
   if (!Number.isSafeInteger(by) || !Number.isSafeInteger(count)) {
-    throw new RangeError(`cannot add ${by}: increments and totals must be integers below 2^53`);
+    const message = `cannot add ${by}: increments and totals must be integers below 2^53`;
+    throw Object.assign(new RangeError(message), { code: "INVALID_ARGUMENT", applied: "no" });
   }
   return by === 0 ? counts : new Map(counts).set(writer, count);
 }

@@ -154,7 +154,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
     } else if (outcome.kind === "too-many-siblings") {
       const problem = `key would have ${outcome.siblings} siblings (${outcome.bytes} bytes)`;
       const reason = `${problem}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes`;
-      this.#fail(failed("TOO_MANY_SIBLINGS", `${reason}; read the key and resolve its siblings`));
+      const remedy = "overwrite with set(), pass the context of a read, or use an lww bucket";
+      this.#fail(failed("TOO_MANY_SIBLINGS", `${reason}; ${remedy}`));
       return;
     } else if (outcome.kind === "failed") {
       const { code, message, applied } = outcome;
