@@ -299,6 +299,7 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
     value: ValueInput<DecodedValue<E>>,
     options: PutOptions & { valueEncoding: E },
   ): Promise<void>;
+  put<T>(key: BytesInput, value: T, options: PutOptions & { valueEncoding: "json" }): Promise<void>;
   put(key: BytesInput, value: ValueInput<V>, options?: PutOptions): Promise<void>;
   /** Alias of `put`. */
   set: Engine<V>["put"];
