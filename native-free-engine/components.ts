@@ -99,6 +99,7 @@ export function createComponents(
   const components: EngineComponents = {
     reader: new PointReader({ tree, hashSeed, clock, budget, readLatency }),
     reclaimer: new SpaceReclaimer({
+      budget,
       clock,
       settings,
       hashSeed,

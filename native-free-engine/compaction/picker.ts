@@ -168,15 +168,28 @@ export function planPushDown(
 }
 
 /**
- * Plans a rewrite of `table` to drop obsolete entries, unless the table has been removed. A level 0
- * table goes to level 1, because a new file number would make it the newest table of level 0.
+ * Plans a rewrite of `table` to drop obsolete entries, unless the table has been removed. Includes
+ * the tables of `batch` that follow it in its level, to share the fixed cost of a compaction. Level
+ * 0 tables go to level 1, because new file numbers would make them the newest tables of level 0.
  */
-export function planRewrite(version: Version, table: TableInfo): CompactionPlan | undefined {
+export function planRewrite(
+  version: Version,
+  table: TableInfo,
+  batch: ReadonlySet<TableInfo>,
+): CompactionPlan | undefined {
   const level = version.levels.findIndex((tables) => tables.includes(table));
   if (level === -1) return undefined;
-  return level === 0
-    ? pickLevel0(version, version.levels[0]!, table, () => true)
-    : planMerge(version, level, level, [[table]], []);
+  const tables = version.levels[level]!;
+  const inputs = [table];
+  let bytes = table.bytes;
+  for (const next of tables.slice(tables.indexOf(table) + 1)) {
+    bytes += next.bytes;
+    if (!batch.has(next) || bytes > manualStepBytesMax) break;
+    inputs.push(next);
+  }
+  if (level > 0) return planMerge(version, level, level, [inputs], []);
+  const runs = transitiveOverlaps(tables, inputs).map((each) => [each]);
+  return planIntoNextLevel(version, 0, runs, () => true);
 }
 
 /**
@@ -215,7 +228,7 @@ function pickLevel0(
   first = level0.at(-1)!,
   shouldRewrite: RewritePredicate = wouldDropTombstones,
 ): CompactionPlan {
-  const runs = transitiveOverlaps(level0, first).map((table) => [table]);
+  const runs = transitiveOverlaps(level0, [first]).map((table) => [table]);
   return planIntoNextLevel(version, 0, runs, shouldRewrite);
 }
 
@@ -283,9 +296,12 @@ function wouldDropTombstones(version: Version, to: number, table: TableInfo): bo
   return isTombstoneHeavy(table) && rangesBelow(version, to, table).length === 0;
 }
 
-/** Returns `first` and all tables that overlap it transitively, newest first. */
-function transitiveOverlaps(level0: readonly TableInfo[], first: TableInfo): readonly TableInfo[] {
-  let group: readonly TableInfo[] = [first];
+/** Returns `initial` and all tables that overlap its key range transitively, newest first. */
+function transitiveOverlaps(
+  level0: readonly TableInfo[],
+  initial: readonly TableInfo[],
+): readonly TableInfo[] {
+  let group = initial;
   for (;;) {
     // The group covers one contiguous key range, so a table that overlaps the range joins the
     // group.

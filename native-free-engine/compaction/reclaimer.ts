@@ -6,9 +6,11 @@
  *
  * Each compaction either drops entries or moves them down a level, so the work ends after writes do.
  */
+import { sampleCount } from "../base/entry-sample.ts";
 import { levelCount } from "../base/limits.ts";
 import type { Clock } from "../env/clock.ts";
 import { isDiskFullError } from "../env/disk-space.ts";
+import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError, isResourceShortage } from "../errors.ts";
 import { type SnapshotMark, VersionRetention } from "../iterator/visibility.ts";
 import { totalTableBytes, type Version } from "../manifest/version.ts";
@@ -31,6 +33,7 @@ const garbageFractionMin = 0.4;
 
 interface SpaceReclaimerDeps {
   readonly clock: Clock;
+  readonly budget: EventLoopBudget;
   readonly settings: EngineSettings;
   readonly hashSeed: number;
   readonly tree: LsmTree;
@@ -95,7 +98,10 @@ export class SpaceReclaimer {
 
   async #check(): Promise<void> {
     const { tree, clock, settings } = this.#deps;
-    const isFull = this.#startFullCheckIfDue();
+    const writtenBytes = tree.sequence - this.#lastCheckSequence;
+    this.#lastCheckSequence = tree.sequence;
+    const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
+    const isFull = this.#startFullCheckIfDue(isBusy);
     const { version } = tree.tableSet;
     const now = clock.now();
     const snapshots = this.#deps.snapshots();
@@ -106,18 +112,17 @@ export class SpaceReclaimer {
 
     const estimates = await this.#estimate(version, snapshots, now, isFull);
     const targets = selectTargets(estimates, version, settings.memtableBytes);
-    if (targets.length > 0) await this.#reclaim(targets);
-    else if (isFull) {
+    if (targets.length > 0) {
+      // Heavy writes flush the memtable anyway, and waiting for an empty flush queue could starve.
+      await this.#reclaim(isBusy ? targets.filter(({ needsFlush }) => !needsFlush) : targets);
+    } else if (isFull) {
       this.#cleanCheck = { version, readState, nextExpiry: nextExpiryAfter(now, estimates) };
     }
     if (isFull) this.#didLastCheckFail = false;
   }
 
-  #startFullCheckIfDue(): boolean {
-    const { tree, clock, settings } = this.#deps;
-    const writtenBytes = tree.sequence - this.#lastCheckSequence;
-    this.#lastCheckSequence = tree.sequence;
-    const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
+  #startFullCheckIfDue(isBusy: boolean): boolean {
+    const { clock } = this.#deps;
     const intervalMs = isBusy ? busyFullCheckIntervalMs : fullCheckIntervalMs;
     const elapsedMs = clock.elapsed();
     if (elapsedMs - this.#lastFullCheckMs < intervalMs) return false;
@@ -132,7 +137,7 @@ export class SpaceReclaimer {
       for (const table of tables) {
         const hasExpiredEntries = table.firstExpiry > 0 && table.firstExpiry <= now;
         if (!isFull && !hasExpiredEntries) continue;
-        await this.#deps.clock.sleep(0);
+        await this.#yieldIfDue();
         if (!this.#isActive) return [];
         estimates.push(await this.#estimator.estimateTable(table, level, retention, isFull));
       }
@@ -148,8 +153,9 @@ export class SpaceReclaimer {
         await this.#compact((version) => planPushDown(version, level, table));
       }
     }
-    for (const { table } of targets) {
-      if (table !== undefined) await this.#compact((version) => planRewrite(version, table));
+    const batch = new Set(targets.flatMap(({ table }) => table ?? []));
+    for (const table of this.#deps.tree.tableSet.version.levels.flat()) {
+      if (batch.has(table)) await this.#compact((version) => planRewrite(version, table, batch));
     }
   }
 
@@ -157,13 +163,19 @@ export class SpaceReclaimer {
     const tables = new Set<TableInfo>();
     for (const target of targets) {
       if (target.level <= level || target.shadowedKeys.length === 0) continue;
-      await this.#deps.clock.sleep(0);
+      await this.#yieldIfDue();
       if (!this.#isActive) break;
       for (const key of target.shadowedKeys) {
         for (const table of await this.#estimator.tablesWithKey(level, key)) tables.add(table);
       }
     }
     return tables;
+  }
+
+  /** Called once per table. Lets the event loop run if the engine has used up its time slice. */
+  async #yieldIfDue(): Promise<void> {
+    const { budget } = this.#deps;
+    if (budget.shouldYield(sampleCount)) await budget.resolveNextTurn(undefined);
   }
 
   /** Runs a single compaction, so that size-triggered compactions can run before the next one. */

@@ -6,25 +6,24 @@ import type { BlockReader } from "./block-reader.ts";
 
 export async function sampleTable(reader: BlockReader): Promise<EntrySample[]> {
   const offsets = reader.blockOffsets;
-  const columns = new BlockColumns();
-  const samples: EntrySample[] = [];
-  let block = -1;
-  reader.retain();
-  try {
-    for (const position of samplePositions(offsets[reader.blockCount]!)) {
-      if (offsets[block + 1]! <= position) {
-        while (offsets[block + 1]! <= position) block++;
-        const body = reader.decodeBody(await reader.readRangeAsync(block, block + 1), block);
-        const problem = columns.decode(body.bytes, body.at, body.end, 0);
-        if (problem !== undefined) throw reader.corruptionError(block, problem);
-      }
-      const blockBytes = offsets[block + 1]! - offsets[block]!;
-      samples.push(entryAtFraction(columns, (position - offsets[block]!) / blockBytes));
-    }
-    return samples;
-  } finally {
-    reader.release();
+  const fractionsByBlock = new Map<number, number[]>();
+  let at = 0;
+  for (const position of samplePositions(offsets[reader.blockCount]!)) {
+    while (offsets[at + 1]! <= position) at++;
+    const fraction = (position - offsets[at]!) / (offsets[at + 1]! - offsets[at]!);
+    fractionsByBlock.set(at, [...(fractionsByBlock.get(at) ?? []), fraction]);
   }
+  // Read concurrently. Serial reads take an event-loop turn each, which is slow in a busy process.
+  const columns = new BlockColumns();
+  const reads = [...fractionsByBlock].map(async ([block, fractions]) => {
+    const body = reader.decodeBody(await reader.readRangeAsync(block, block + 1), block);
+    const problem = columns.decode(body.bytes, body.at, body.end, 0);
+    if (problem !== undefined) throw reader.corruptionError(block, problem);
+    return fractions.map((fraction) => entryAtFraction(columns, fraction));
+  });
+  // If a read fails, wait for the others, so that none keeps the file open after the engine closes.
+  await Promise.allSettled(reads);
+  return (await Promise.all(reads)).flat();
 }
 
 /** Returns the entry at `fraction` (0 to 1) of the way through the bytes of a decoded block. */
