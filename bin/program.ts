@@ -233,6 +233,9 @@ async function codeRegistryFor(error: unknown): Promise<Record<string, { exit: n
 /** Converts commander's parse errors to USAGE errors. */
 function convertCommanderError(error: unknown): unknown {
   if (!(error instanceof CommanderError)) return error;
+  if (error.message.includes("unknown command 'backup'")) {
+    return usageError("unknown command 'backup'", 'create a backup with "kvctl checkpoint"');
+  }
   const message = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");
   const hint = '"kvctl COMMAND --help" shows examples';
   const mayBeData = /unknownOption|missingArgument/i.test(error.code);

@@ -1,8 +1,9 @@
-/** del: deletes one key. */
+/** del: deletes one key, or every key with a prefix. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
-import { parseKeyArgument } from "../lib/arguments.ts";
+import { parseKeyArgument, parseKeyOption } from "../lib/arguments.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
+import { doubleDashHint } from "../lib/command-line.ts";
 import {
   parseContextOption,
   parseQuorumOptions,
@@ -11,12 +12,15 @@ import {
   withClient,
 } from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
+import { usageError } from "../lib/exit.ts";
+import { plural } from "../lib/units.ts";
 
 export const delCommand: CommandSpec = {
   name: "del",
-  summary: "delete a key; succeeds even if the key does not exist",
-  arguments: [["<key>", "the key"]],
+  summary: "delete a key, or all keys with a prefix; succeeds even if none exists",
+  arguments: [["[key]", "the key; omit it with --prefix"]],
   options: [
+    ["--prefix <p>", "delete every key with this non-empty prefix; not atomic"],
     flags.sync,
     flags.context,
     flags.bucket,
@@ -26,11 +30,23 @@ export const delCommand: CommandSpec = {
     flags.timeout,
     ...flags.encodings,
   ],
-  examples: ["kvctl --db data del user:42", "kvctl -e localhost:7400 del user:42"],
+  examples: [
+    "kvctl --db data del user:42",
+    "kvctl -e localhost:7400 del user:42",
+    "kvctl --db data del --prefix session:",
+  ],
   run: del,
 };
 
 async function del(invocation: Invocation): Promise<void> {
+  const prefix = parseKeyOption(invocation.options, "prefix");
+  if (prefix !== undefined) return delPrefix(invocation, prefix);
+  if (invocation.args[0] === undefined) {
+    throw usageError(
+      "missing required argument 'key'",
+      `give KEY or --prefix P; ${doubleDashHint}`,
+    );
+  }
   if (targetsCluster(invocation)) return delOnCluster(invocation);
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
@@ -53,4 +69,29 @@ async function delOnCluster(invocation: Invocation): Promise<void> {
     return bucket.delete(key, { context, w, strict });
   });
   await printWriteResult(invocation.output, { deleted: true, keyBytes: key.length }, stored);
+}
+
+async function delPrefix(invocation: Invocation, prefix: Uint8Array): Promise<void> {
+  const { args, options, output } = invocation;
+  if (args[0] !== undefined) throw usageError("give either KEY or --prefix, not both");
+  if (options["context"] !== undefined) {
+    throw usageError("--context belongs to one key and cannot be combined with --prefix");
+  }
+  // An unset shell variable must not delete the whole database.
+  if (prefix.length === 0) {
+    throw usageError("--prefix is empty and would match every key", "give at least one byte");
+  }
+  let count: number;
+  if (targetsCluster(invocation)) {
+    const quorum = parseQuorumOptions(invocation);
+    count = await withClient(
+      invocation,
+      (client) => selectBucket(client, invocation).clear({ prefix, ...quorum }),
+      "aware",
+    );
+  } else {
+    const sync = options["sync"] === true ? true : undefined;
+    count = await writeDirectory(invocation, "write", (engine) => engine.clear({ prefix, sync }));
+  }
+  await output.result({ deleted: true, count }, `deleted ${plural(count, "key")}\n`);
 }

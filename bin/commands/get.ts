@@ -50,7 +50,12 @@ async function getFromEngine({ options, output }: Invocation, engine: Engine, ke
   const value = await engine.get(key);
   if (value === undefined) throw notFoundError(key);
   if (!output.json) return printValue(output, value);
-  await output.result(entryObject(key, value, parseEncoding(options)), "");
+  // Unlike ttl(), a scan returns the exact expiry time.
+  const scan = engine.scan({ gte: key, lte: key, expiries: true });
+  const [entry] = await scan.nextMany(1).finally(() => scan.close());
+  if (entry === undefined) throw notFoundError(key);
+  const fields = entryObject(key, value, parseEncoding(options));
+  await output.result({ ...fields, ...expiryField(entry.expiresAtMs) }, "");
   return exitCodes.ok;
 }
 
@@ -116,10 +121,16 @@ async function printResult(
     const entry = entryObject(key, values.length > 1 ? undefined : only, encoding);
     const siblings = found.values.map((value, i) => {
       const { key: _, keyBase64: __, ...fields } = entryObject(key, value, encoding);
-      return { ...fields, ...found.written[i] };
+      return { ...fields, ...found.written[i], ...expiryField(found.expiries?.[i]) };
     });
     const { context, degraded } = found;
-    await output.result({ ...entry, siblings, context, degraded: degraded === true }, "");
+    // A value that was merged from several siblings has no expiry time of its own.
+    const expiry =
+      values.length > 1 ? {} : expiryField(found.expiries?.[found.values.indexOf(only)]);
+    await output.result(
+      { ...entry, ...expiry, siblings, context, degraded: degraded === true },
+      "",
+    );
     return values.length > 1 && !showSiblings ? exitCodes.conflict : exitCodes.ok;
   }
   if (values.length === 1) return printValue(output, only);
@@ -128,6 +139,11 @@ async function printResult(
   const subject = `${plural(values.length, "sibling")} for ${escapeBytes(key)}`;
   const message = `${subject}, caused by concurrent writes`;
   throw new CommandError("CONFLICT", message, { exit: exitCodes.conflict });
+}
+
+/** Returns the `expiresAt` JSON field in Unix milliseconds, or no field if there is no expiry. */
+function expiryField(expiresAt = Number.POSITIVE_INFINITY): { expiresAt?: number } {
+  return Number.isFinite(expiresAt) ? { expiresAt } : {};
 }
 
 function notFoundError(key: Uint8Array): CommandError {

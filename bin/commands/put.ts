@@ -17,7 +17,8 @@ import { parseDuration } from "../lib/units.ts";
 
 export const putCommand: CommandSpec = {
   name: "put",
-  summary: "store a value under a key",
+  alias: "set",
+  summary: "store a value under a key (alias: set)",
   arguments: [
     ["<key>", "the key"],
     ["[value]", 'the value; omit it or use "-" to read stdin ("-" after "--" is a literal dash)'],

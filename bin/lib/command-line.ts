@@ -38,8 +38,9 @@ export function tokenize(argv: readonly string[], commands: readonly CommandSpec
   const words = argv.values();
   for (const text of words) {
     if (isAfterSeparator || !looksLikeOption(text)) {
-      if (!tokens.some(isOperand)) spec = commands.find(({ name }) => name === text);
-      tokens.push({ kind: "operand", text });
+      const isCommand = !tokens.some(isOperand);
+      if (isCommand) spec = commands.find(({ name, alias }) => name === text || alias === text);
+      tokens.push({ kind: "operand", text: isCommand ? (spec?.name ?? text) : text });
     } else if (text === "--") {
       isAfterSeparator = true;
       tokens.push({ kind: "separator", text });
@@ -94,6 +95,18 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
     if (consumesOption || skipsWrite) {
       throw usageError(`${quote(token.text)} could be an option or an argument`, doubleDashHint);
     }
+  }
+
+  // If $k is "--prefix=a", `del "$k"` would delete every key that starts with "a". If $k is "-V", it
+  // would exit 0 without deleting.
+  const possibleKey = tokens.find(
+    (token) => isVersion(token) || optionText(token).startsWith("--prefix="),
+  );
+  if (spec?.name === "del" && operands.length === 0 && possibleKey !== undefined) {
+    throw usageError(
+      `${quote(possibleKey.text)} could be an option or the key`,
+      'to delete by prefix, use "del --prefix P"; to delete one key, use "del -- KEY"',
+    );
   }
 
   if (!isPut || key === undefined || operands.length >= forms.length) return;

@@ -5,6 +5,8 @@ import type { Output } from "./output.ts";
 
 export interface CommandSpec {
   readonly name: string;
+  /** Another name that runs the same command. */
+  readonly alias?: string;
   readonly summary: string;
   /** Positional arguments, each with its syntax (`<required>` or `[optional]`) and help text. */
   readonly arguments?: readonly (readonly [form: string, meaning: string])[];
