@@ -19,7 +19,19 @@ import { count, duration, plural, rate, size } from "../units.ts";
 import type { LevelEntry } from "./classic-level.ts";
 import { LevelDbSource } from "./source.ts";
 
-const fileOnlyOptions = ["format", "hex", "base64"];
+const fileOnlyOptions = [
+  "format",
+  "key",
+  "value",
+  "rowJson",
+  "header",
+  "skipLines",
+  "delimiter",
+  "trim",
+  "encoding",
+  "hex",
+  "base64",
+];
 const reportedSkipsMax = 10;
 const reportedKeyBytesMax = 64;
 
@@ -29,7 +41,8 @@ type Writer = BatchWriter | ClusterWriter;
 export function importLevelDb(invocation: Invocation, path: string): Promise<number> {
   const misplaced = fileOnlyOptions.find((name) => invocation.options[name] !== undefined);
   if (misplaced !== undefined) {
-    throw new CommandError("FILE", `--${misplaced} applies to files, but ${path} is a directory`, {
+    const flag = misplaced.replace(/[A-Z]/g, "-$&").toLowerCase();
+    throw new CommandError("FILE", `--${flag} applies to files, but ${path} is a directory`, {
       hint: "omit the option to import a LevelDB database",
     });
   }
