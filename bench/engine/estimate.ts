@@ -17,6 +17,7 @@ const typicalRates: Readonly<Record<WorkloadOperation, number>> = {
   put: 50_000,
   putDurable: 4_000,
   delete: 60_000,
+  queue: 10_000,
   mix: 50_000,
   get: 120_000,
   getSync: 300_000,

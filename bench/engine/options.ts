@@ -18,6 +18,8 @@ export interface BenchOptions {
   readonly sizes: readonly DatasetSize[];
   /** Names of the other engines to compare with Everwrite. */
   readonly peers: readonly string[];
+  /** Package directory of another Everwrite build to compare with. */
+  readonly baselineDirectory: string | undefined;
   /** Number of times to repeat each measurement. */
   readonly rounds: number;
   readonly selectedWorkloads: readonly string[];
@@ -58,6 +60,7 @@ bench chart FILE.json        draw the first data set as SVG; filter with --workl
 --n 1000000            number of keys; accepts a comma-separated list
 --value 100            value size in bytes; accepts a comma-separated list
 --peers a,b            engines to compare with: ${peerNames.join(", ")}; or none
+--baseline D           also run the Everwrite build in package directory D
 --rounds 3             number of rounds; engines are interleaved
 --workloads a,b        any of ${workloadNames.slice(0, 7).join(", ")},
                        ${workloadNames.slice(7).join(", ")}
@@ -92,6 +95,7 @@ export function parseBenchOptions(argv: readonly string[]): BenchOptions | undef
     secondsMax: parseIntegerFlag("seconds", values.seconds, { min: 1, max: 86_400 }),
     directory: values.dir,
     peersDirectory: values["peers-dir"],
+    baselineDirectory: values.baseline,
     json: values.json,
     out: values.out,
   };
@@ -124,6 +128,7 @@ function parseFlags(argv: readonly string[]) {
     callers: { ...text, default: "1,128" },
     seconds: { ...text, default: "30" },
     peers: text,
+    baseline: text,
     workloads: text,
     json: text,
     out: text,

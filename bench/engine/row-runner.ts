@@ -105,7 +105,7 @@ export async function measureWorkload(
     writtenBytes,
     writeAmplification: writes ? writtenBytes / counters.userBytes : undefined,
     spaceAmplification:
-      workload.plan === "fill" && !request.skipVerification
+      workload.plan === "fill" && workload.operation !== "queue" && !request.skipVerification
         ? onDisk / counters.userBytes
         : undefined,
     details: target.engineStats?.(),
@@ -168,6 +168,8 @@ function createOperation(
           return target.delete(keyAt(indexOf(i)));
         },
       };
+    case "queue":
+      return { operate: (i) => runQueueJob(request, counters, i) };
     case "mix":
       return {
         operate: mixOperation({ ...request, random: new Xorshift32(seed) }, counters),
@@ -181,6 +183,19 @@ function createOperation(
     default:
       return readOperation(request, counters, indexOf);
   }
+}
+
+async function runQueueJob(
+  { target, values }: MeasureWorkloadOptions,
+  counters: WorkloadCounters,
+  index: number,
+): Promise<void> {
+  await target.put(keyAt(index), values.valueAt(index));
+  const found = await target.scan({ count: 1 });
+  await target.delete(keyAt(index));
+  counters.userBytes += 2 * keyBytes + values.bytes;
+  counters.lookupCount += 1;
+  counters.hitCount += found;
 }
 
 function keyOrder({ workload, n, seed }: MeasureWorkloadOptions): (i: number) => number {

@@ -30,6 +30,7 @@ import { runEngineScenario } from "./scenario-runner.ts";
 import { type BenchSchedule, buildSchedule, estimateScheduleSeconds } from "./schedule.ts";
 import type { TargetAdapter } from "./target.ts";
 import { allTargets } from "./targets/all.ts";
+import { baseline, useBaseline } from "./targets/baseline.ts";
 
 interface Engines {
   readonly targets: readonly TargetAdapter[];
@@ -49,6 +50,7 @@ export async function runEngineSuite(
   const { json, peersDirectory, directory = tmpdir() } = options;
   const { note, print, command } = output;
   if (peersDirectory !== undefined) usePeersDirectory(peersDirectory);
+  if (options.baselineDirectory !== undefined) useBaseline(options.baselineDirectory);
   const schedule = buildSchedule(options);
   const engines = installDependencies(schedule, options, note);
   const seconds = estimateScheduleSeconds(schedule, options, engines.available);
@@ -122,7 +124,7 @@ async function runSchedule(
 /** Installs the measurement tools, and any other engines that the run compares with Everwrite. */
 function installDependencies(
   { suites, sizes, scenarios }: BenchSchedule,
-  { peers }: BenchOptions,
+  { peers, baselineDirectory }: BenchOptions,
   note: (line: string) => void,
 ): Engines {
   const runsEngines = sizes.length > 0 || scenarios.length > 0;
@@ -131,9 +133,10 @@ function installDependencies(
     ...(runsEngines ? [histogramPackage] : []),
   ];
   installTools(tools, note);
-  const targets = allTargets.filter(
-    ({ name, package: packageName }) =>
-      packageName === undefined || (runsEngines && peers.includes(name)),
+  const targets = allTargets.filter(({ name, package: packageName }) =>
+    name === baseline.name
+      ? baselineDirectory !== undefined
+      : packageName === undefined || (runsEngines && peers.includes(name)),
   );
   const failures = installPeers(
     targets.flatMap(({ package: packageName }) => packageName ?? []),

@@ -18,6 +18,7 @@ export type WorkloadOperation =
   | "scan"
   | "seek"
   | "delete"
+  | "queue"
   | "mix";
 
 export type KeyOrder = "sequential" | "shuffled" | "random";
@@ -118,6 +119,14 @@ export const workloads: readonly Workload[] = [
     operation: "putDurable",
     durability: "power cut",
     share: 0.05,
+  },
+  {
+    ...fillDefaults,
+    name: "queue",
+    what: "put the next key, read the first entry, delete it; counted in jobs",
+    operation: "queue",
+    order: "sequential",
+    callers: singleCaller,
   },
   { ...read, name: "readrandom", what: "awaited gets of present keys", operation: "get" },
   {

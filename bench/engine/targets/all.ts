@@ -1,5 +1,6 @@
 /** The engines that can be compared, in the order of the tables. */
 import type { TargetAdapter } from "../target.ts";
+import { baseline } from "./baseline.ts";
 import { classicLevel } from "./classic-level.ts";
 import { everwrite } from "./everwrite.ts";
 import { lmdb } from "./lmdb.ts";
@@ -9,6 +10,7 @@ import { sqlite } from "./sqlite.ts";
 
 export const allTargets: readonly TargetAdapter[] = [
   everwrite,
+  baseline,
   classicLevel,
   lmdb,
   rocksdb,

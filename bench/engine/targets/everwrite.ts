@@ -1,5 +1,5 @@
 /** Adapter for Everwrite's engine, through its public API with default options. */
-import { openEngine } from "../../../native-free-engine/index.ts";
+import { type Engine, openEngine } from "../../../native-free-engine/index.ts";
 import type { BenchTarget, TargetAdapter, TargetScanOptions } from "../target.ts";
 
 const drainPollMs = 2;
@@ -8,50 +8,51 @@ export const everwrite: TargetAdapter = {
   name: "everwrite",
   notes: ["all options at their defaults; scans by nextMany(1000)"],
   relativeSpeed: 3,
-  async open({ directory }): Promise<BenchTarget> {
-    const engine = await openEngine(directory);
-    return {
-      put: (key, value) => engine.put(key, value),
-      putDurable: (key, value) => engine.put(key, value, { sync: true }),
-      delete: (key) => engine.delete(key),
-      batch: (entries) =>
-        engine.batch(entries.map(({ key, value }) => ({ type: "put" as const, key, value }))),
-      get: (key) => engine.get(key),
-      getSync: (key) => engine.getSync(key),
-      getMany: (keys) => engine.getMany(keys),
-      scan: async ({ from, reverse = false, count }: TargetScanOptions) => {
-        const start = from === undefined ? {} : reverse ? { lte: from } : { gte: from };
-        const limit = count === undefined ? {} : { limit: count };
-        const scan = engine.scan({ ...start, ...limit, reverse });
-        let entries = 0;
-        for (;;) {
-          const pairs = await scan.nextMany(Math.min(1000, count ?? 1000));
-          entries += pairs.length;
-          if (pairs.length === 0 || entries === count) break;
-        }
-        await scan.close();
-        return entries;
-      },
-      drain: async () => {
-        while (engine.stats().backgroundJobs > 0) {
-          await new Promise((resolve) => setTimeout(resolve, drainPollMs));
-        }
-      },
-      engineStats: () => {
-        const stats = engine.stats();
-        const levels = stats.levels.filter(({ tables }) => tables > 0);
-        return {
-          levels: levels.map(({ level, bytes }) => `L${level} ${bytes >> 20} MiB`).join(", "),
-          writeAmplification: stats.writeAmplification,
-          flushes: stats.flushes,
-          compactions: stats.compactions,
-          trivialMoves: stats.trivialMoves,
-          stallMs: stats.stallMs,
-          cacheHits: stats.cacheHits,
-          cacheMisses: stats.cacheMisses,
-        };
-      },
-      close: () => engine.close(),
-    };
-  },
+  open: async ({ directory }) => engineTarget(await openEngine(directory)),
 };
+
+export function engineTarget(engine: Engine): BenchTarget {
+  return {
+    put: (key, value) => engine.put(key, value),
+    putDurable: (key, value) => engine.put(key, value, { sync: true }),
+    delete: (key) => engine.delete(key),
+    batch: (entries) =>
+      engine.batch(entries.map(({ key, value }) => ({ type: "put" as const, key, value }))),
+    get: (key) => engine.get(key),
+    getSync: (key) => engine.getSync(key),
+    getMany: (keys) => engine.getMany(keys),
+    scan: async ({ from, reverse = false, count }: TargetScanOptions) => {
+      const start = from === undefined ? {} : reverse ? { lte: from } : { gte: from };
+      const limit = count === undefined ? {} : { limit: count };
+      const scan = engine.scan({ ...start, ...limit, reverse });
+      let entries = 0;
+      for (;;) {
+        const pairs = await scan.nextMany(Math.min(1000, count ?? 1000));
+        entries += pairs.length;
+        if (pairs.length === 0 || entries === count) break;
+      }
+      await scan.close();
+      return entries;
+    },
+    drain: async () => {
+      while (engine.stats().backgroundJobs > 0) {
+        await new Promise((resolve) => setTimeout(resolve, drainPollMs));
+      }
+    },
+    engineStats: () => {
+      const stats = engine.stats();
+      const levels = stats.levels.filter(({ tables }) => tables > 0);
+      return {
+        levels: levels.map(({ level, bytes }) => `L${level} ${bytes >> 20} MiB`).join(", "),
+        writeAmplification: stats.writeAmplification,
+        flushes: stats.flushes,
+        compactions: stats.compactions,
+        trivialMoves: stats.trivialMoves,
+        stallMs: stats.stallMs,
+        cacheHits: stats.cacheHits,
+        cacheMisses: stats.cacheMisses,
+      };
+    },
+    close: () => engine.close(),
+  };
+}
