@@ -5,7 +5,7 @@
  */
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
 import { compare, compareBytes } from "../base/bytes.ts";
-import { allocateResultBytes, copyRangeForCaller } from "../base/copy-out.ts";
+import { allocateResultBytes, ScanValueCopier } from "../base/copy-out.ts";
 import { atEnd, blocked, type CursorEntry, kindExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
@@ -51,6 +51,7 @@ export class EngineScan implements Scan {
   #pendingSeekKey: Uint8Array | undefined;
   /** The value of every entry in a keys-only scan. */
   readonly #emptyValue = allocateResultBytes(0);
+  readonly #valueCopier = new ScanValueCopier();
   #remainingEntryCount: number;
   #isPositioned = false;
   #isReading = false;
@@ -216,7 +217,7 @@ export class EngineScan implements Scan {
     for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
     for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;
     if (!this.#options.values) return [key, this.#emptyValue];
-    return [key, copyRangeForCaller(bytes, cursor.valueAt, cursor.valueLength)];
+    return [key, this.#valueCopier.copy(bytes, cursor.valueAt, cursor.valueLength)];
   }
 }
 
