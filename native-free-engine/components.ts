@@ -17,6 +17,7 @@ import { TableCache, TableSet } from "./manifest/table-set.ts";
 import type { ManifestState } from "./manifest/version.ts";
 import { SpareBuffers } from "./memtable/buffers.ts";
 import type { EngineSettings } from "./options.ts";
+import { EmptyRangeCache } from "./read/empty-range-cache.ts";
 import { PointReader } from "./read/point-reader.ts";
 import { SnapshotList } from "./read/snapshots.ts";
 import { LsmTree } from "./read/tree.ts";
@@ -53,6 +54,7 @@ interface SharedState extends EngineEnv {
   readonly tableCache: TableCache;
   readonly descriptorCache: DescriptorCache;
   readonly tree: LsmTree;
+  readonly emptyRanges: EmptyRangeCache;
   readonly snapshots: SnapshotList;
   readonly spareBuffers: SpareBuffers;
   readonly diskSpace: DiskSpaceMonitor;
@@ -152,6 +154,13 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
   const tableCache = new TableCache({ disk, directory, hashSeed, cache, readLatency });
   const set = new TableSet(tableCache, recovered.version, recovered.metadataByTable);
   const { reserveBytes } = settings.tuning;
+  const tree = new LsmTree(
+    recovered.activeSegment,
+    recovered.sealedSegments,
+    set,
+    recovered.sequence,
+  );
+  const emptyRanges = new EmptyRangeCache(tree);
   let nextFile = recovered.nextFile;
   return {
     identity: recovered.identity,
@@ -161,8 +170,9 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     cache,
     readLatency,
     tableCache,
-    tree: new LsmTree(recovered.activeSegment, recovered.sealedSegments, set, recovered.sequence),
-    snapshots: new SnapshotList(),
+    tree,
+    emptyRanges,
+    snapshots: new SnapshotList((mark) => emptyRanges.onSnapshot(mark)),
     spareBuffers: new SpareBuffers(),
     diskSpace: new DiskSpaceMonitor({ disk, directory, clock, budget, reserveBytes }),
     scans: new Set(),
@@ -183,6 +193,7 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
     getScheduler: () => scheduler,
     getGroupCommit: () => commit,
     onWritten: () => {
+      state.emptyRanges.onWritten();
       diskSpace.onWritten();
       scheduler.onWritten();
       scheduleSync?.();

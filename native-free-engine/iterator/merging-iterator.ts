@@ -3,6 +3,7 @@
  * newest version that the reader's sequence number can see. Skips deleted and expired keys.
  */
 import { atEnd, atEntry, blocked, type Cursor, type CursorEntry } from "../base/cursor.ts";
+import { seekCost, type TombstoneSkipper } from "./tombstone-skipper.ts";
 import { isDeletedOrExpired, type SnapshotMark } from "./visibility.ts";
 
 export interface MergingIterator {
@@ -29,25 +30,29 @@ export class ForwardMergingIterator implements MergingIterator {
   current: Cursor;
   readonly #cursors: readonly Cursor[];
   readonly #readPoint: SnapshotMark;
+  readonly #skipper: TombstoneSkipper | undefined;
   /**
    * The last key that the iterator returned or found deleted. Older versions of this key are
    * skipped. The key points into a cursor's buffer, so cursors must not overwrite their buffers.
    */
   readonly #previousKey = emptyEntry();
 
-  constructor(cursors: readonly Cursor[], readPoint: SnapshotMark) {
+  constructor(cursors: readonly Cursor[], readPoint: SnapshotMark, skipper?: TombstoneSkipper) {
+    this.#skipper = skipper;
     this.#cursors = cursors;
     this.#readPoint = readPoint;
     this.current = cursors[0]!;
   }
 
   start(): void {
+    this.#skipper?.endRun();
     this.#previousKey.head = Number.NaN;
     for (const cursor of this.#cursors) cursor.first();
     this.#findNextVisible();
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
+    this.#skipper?.endRun();
     this.#previousKey.head = Number.NaN;
     for (const cursor of this.#cursors) cursor.seek(key, at, length);
     this.#findNextVisible();
@@ -98,17 +103,28 @@ export class ForwardMergingIterator implements MergingIterator {
         if (best === undefined || cursor.head < best.head) best = cursor;
         else if (cursor.head === best.head && compareEntryKeys(cursor, best) < 0) best = cursor;
       }
-      if (best === undefined) {
-        this.state = atEnd;
-        return;
-      }
+      if (best === undefined) break;
       this.current = best;
       if (!isDeletedOrExpired(best.kind, best.expiry, time)) {
+        this.#skipper?.endRun();
         this.state = atEntry;
         return;
       }
-      this.#skipKey(best);
+      const move = this.#skipper?.visit(best) ?? "step";
+      if (move === "stop") break;
+      if (move === "step") this.#skipKey(best);
+      else {
+        this.#seekForward(move.high);
+        skipped += seekCost;
+      }
     }
+    this.#skipper?.endRun();
+    this.state = atEnd;
+  }
+
+  /** Moves the cursors to `key`, which must be greater than the current key. */
+  #seekForward(key: Uint8Array): void {
+    for (const cursor of this.#cursors) if (cursor.state !== atEnd) cursor.seek(key, 0, key.length);
   }
 }
 
@@ -129,14 +145,17 @@ export class ReverseMergingIterator implements MergingIterator {
   current: CursorEntry;
   readonly #sources: readonly ReverseSource[];
   readonly #readPoint: SnapshotMark;
+  readonly #skipper: TombstoneSkipper | undefined;
 
-  constructor(cursors: readonly Cursor[], readPoint: SnapshotMark) {
+  constructor(cursors: readonly Cursor[], readPoint: SnapshotMark, skipper?: TombstoneSkipper) {
+    this.#skipper = skipper;
     this.#readPoint = readPoint;
     this.#sources = cursors.map((cursor) => ({ cursor, entry: emptyEntry(), isEntryFinal: false }));
     this.current = emptyEntry();
   }
 
   start(): void {
+    this.#skipper?.endRun();
     for (const source of this.#sources) {
       clearEntry(source);
       source.cursor.last();
@@ -145,11 +164,16 @@ export class ReverseMergingIterator implements MergingIterator {
   }
 
   seek(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
+    this.#skipper?.endRun();
+    this.#seekSources(key, at, length, orEqual);
+    this.#findNextVisible();
+  }
+
+  #seekSources(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
     for (const source of this.#sources) {
       clearEntry(source);
       source.cursor.seekBelow(key, at, length, orEqual);
     }
-    this.#findNextVisible();
   }
 
   next(): void {
@@ -186,21 +210,27 @@ export class ReverseMergingIterator implements MergingIterator {
         if (best === undefined || entry.head > best.head) best = entry;
         else if (entry.head === best.head && compareEntryKeys(entry, best) > 0) best = entry;
       }
-      if (best === undefined) {
-        this.state = atEnd;
-        return;
-      }
+      if (best === undefined) break;
       this.current = best;
       if (!isDeletedOrExpired(best.kind, best.expiry, this.#readPoint.time)) {
+        this.#skipper?.endRun();
         this.state = atEntry;
         return;
       }
-      this.#skipKey(best);
+      const move = this.#skipper?.visit(best) ?? "step";
+      if (move === "stop") break;
+      if (move === "step") this.#skipKey(best);
+      else {
+        this.#seekSources(move.low, 0, move.low.length, false);
+        skipped += seekCost;
+      }
       if (skipped > skipsBeforeYield) {
         this.state = blocked;
         return;
       }
     }
+    this.#skipper?.endRun();
+    this.state = atEnd;
   }
 
   /** Buffers the newest visible version of the next key. Returns false at the end or if blocked. */

@@ -15,15 +15,18 @@ import {
   ReverseMergingIterator,
 } from "../iterator/merging-iterator.ts";
 import { EngineScan, type ScanBounds, toScanBounds } from "../iterator/scan.ts";
+import { TombstoneSkipper } from "../iterator/tombstone-skipper.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import type { TableHandle } from "../manifest/table-set.ts";
 import { overlapIndexRange, overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
+import type { EmptyRangeCache } from "./empty-range-cache.ts";
 import type { LsmTree, ReadView } from "./tree.ts";
 
 interface OpenScanDeps {
   readonly tree: LsmTree;
+  readonly emptyRanges: EmptyRangeCache;
   readonly clock: Clock;
   readonly budget: EventLoopBudget;
   readonly readLatency: ReadLatencyMonitor;
@@ -40,13 +43,20 @@ export function openScan(
   const view = deps.tree.acquireView();
   const readPoint = mark ?? { sequence: view.sequence - 1, time: deps.clock.now() };
   const reverse = options.reverse === true;
+  const skipper = new TombstoneSkipper({
+    ranges: deps.emptyRanges.rangesFor(mark),
+    time: readPoint.time,
+    reverse,
+    endKey: reverse ? bounds.low : bounds.high,
+    onEmptyRange: (range, cost) => deps.emptyRanges.add(range, readPoint, cost),
+  });
   let cursors: readonly Cursor[] = [];
   const createIterator = (): MergingIterator | undefined => {
     if (!sortMemtablesOneStep(view.memtables, readPoint.sequence)) return undefined;
     cursors = createCursors(deps, view, bounds, readPoint.sequence);
     return reverse
-      ? new ReverseMergingIterator(cursors, readPoint)
-      : new ForwardMergingIterator(cursors, readPoint);
+      ? new ReverseMergingIterator(cursors, readPoint, skipper)
+      : new ForwardMergingIterator(cursors, readPoint, skipper);
   };
   const scan: EngineScan = new EngineScan({
     createIterator,
@@ -58,6 +68,7 @@ export function openScan(
     budget: deps.budget,
     isLowPriority: (options.lowPriority ?? options.patient) === true,
     onClose: () => {
+      skipper.endRun();
       for (const cursor of cursors) cursor.close();
       view.release();
       deps.scans.delete(scan);
