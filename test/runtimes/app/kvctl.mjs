@@ -77,7 +77,7 @@ await inTemporaryDirectory(async (cwd) => {
   for (const data of ["first", "second"]) {
     await assert.rejects(serve(runtime, serveCommand(data)), /locked|in use/i);
   }
-  kvctl(runtime, `status --wait 50s ${client}`);
+  kvctl(runtime, `put replicated value --w 2 ${client}`);
   assert.ok(kvctl(runtime, `get key ${client}`) === value, "the value changed after the restart");
   for (const { stop } of [restarted, second]) assert.deepEqual(await stop("SIGTERM"), [0, null]);
 });
