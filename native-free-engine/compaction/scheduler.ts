@@ -31,7 +31,9 @@ import type { Segment } from "../memtable/memtable.ts";
 import { codecForLevel, type EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 import type { GroupCommit } from "../write/group-commit.ts";
+import { withoutExpiredTables } from "./expired-inputs.ts";
 import type { Job, JobResult } from "./job.ts";
 import {
   type CompactionPlan,
@@ -340,7 +342,13 @@ export class JobScheduler {
     }
     const { settings, tableCache, allocateFileNumber, clock, workers, tree } = this.#deps;
     const { tableBytes } = settings.tuning.limits;
-    const { runs, deeper } = plan;
+    const { deeper } = plan;
+    const runs = withoutExpiredTables(plan.runs, deeper, (table) => this.#isFullyExpired(table));
+    if (runs.length === 0) {
+      await this.installEdit({ added: [], removed: plan.removed });
+      this.counters.compactions += 1;
+      return;
+    }
     const bytes = totalTableBytes(runs.flat());
     const isManual = this.#manualCompactionCount > 0;
     const budget = await this.#diskSpaceLimiter.budgetFor(bytes, tree.tableSet.version, isManual);
@@ -382,6 +390,13 @@ export class JobScheduler {
     this.counters.compactions += 1;
     this.counters.compactionBytesRead += result.bytesRead;
     this.counters.compactionBytesWritten += result.bytesWritten;
+  }
+
+  /** Whether `table` has no live value, neither now nor for any open snapshot. */
+  #isFullyExpired(table: TableInfo): boolean {
+    const { tree, clock, snapshots } = this.#deps;
+    const { fullyExpiredAt } = tree.tableSet.handle(table.number)!;
+    return fullyExpiredAt <= clock.now() && snapshots().every(({ time }) => fullyExpiredAt <= time);
   }
 
   #elapsedSince(startMs: number): number {

@@ -16,6 +16,8 @@ type TableCacheDeps = Omit<TableOptions, "path" | "info"> & { readonly directory
 /** A table file that is opened on first use. `TableCache` closes the least recently used tables. */
 export class TableHandle {
   readonly info: TableInfo;
+  /** Time from which the table has no live value. Infinity if never, or unknown after reopening. */
+  readonly fullyExpiredAt: number;
   readonly #tableCache: TableCache;
   #table: Table | undefined;
   #pendingOpen: Promise<Table> | undefined;
@@ -28,6 +30,7 @@ export class TableHandle {
   constructor(tableCache: TableCache, info: TableInfo, metadata: CloneableMetadata | undefined) {
     this.#tableCache = tableCache;
     this.info = info;
+    this.fullyExpiredAt = metadata?.fullyExpiredAt ?? Number.POSITIVE_INFINITY;
     if (metadata !== undefined) {
       this.#table = Table.fromMetadata(tableCache.tableOptions(info), metadata);
       tableCache.trackOpen(this);

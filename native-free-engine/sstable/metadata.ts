@@ -39,6 +39,8 @@ export interface TableMetadata {
  */
 export interface CloneableMetadata extends Omit<TableMetadata, "index"> {
   readonly index: KeyIndexData;
+  /** Time from which every entry is expired or a tombstone, or Infinity. Not stored in the file. */
+  readonly fullyExpiredAt: number;
 }
 
 /** Metadata of newly written tables, by file number. */

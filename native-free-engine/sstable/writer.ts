@@ -56,6 +56,8 @@ export class TableWriter {
   #hasCompressedValues = false;
   #lastKeyHash = 0;
   #lastSequence = 0;
+  #expiringCount = 0;
+  #lastExpiry = 0;
 
   constructor(options: {
     readonly disk: Disk;
@@ -136,6 +138,8 @@ export class TableWriter {
     counts.valueBytes += kind < packedBit ? valueLength : readVarint(value, valueAt);
     if (kind === kindTombstone) counts.tombstones++;
     if ((kind & kindMask) !== kindExpiring) return;
+    this.#expiringCount++;
+    if (expiry > this.#lastExpiry) this.#lastExpiry = expiry;
     if (counts.firstExpiry === 0 || expiry < counts.firstExpiry) counts.firstExpiry = expiry;
   }
 
@@ -169,7 +173,9 @@ export class TableWriter {
     this.#file.closeSync();
     const info = toTableInfo(properties, this.#fileNumber, metadataAt + encoded.length);
     const { index, ...rest } = decodeMetadata(encoded, metadataAt, this.#fileNumber);
-    return { info, metadata: { ...rest, index: index.data } };
+    const hasPermanentValues = this.#expiringCount + info.tombstones < info.entries;
+    const fullyExpiredAt = hasPermanentValues ? Number.POSITIVE_INFINITY : this.#lastExpiry;
+    return { info, metadata: { ...rest, index: index.data, fullyExpiredAt } };
   }
 
   /** Closes and deletes the file. Never throws. */

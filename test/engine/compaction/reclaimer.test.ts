@@ -167,10 +167,27 @@ test("a little garbage in a large database causes no flush or compaction", async
   await expectNoMoreJobs();
 });
 
-/** Opens an idle engine whose values all expire within 15 s. */
+test("fully expired tables are deleted without a merge once no snapshot needs them", async () => {
+  const { db, wait, usedBytes } = await open();
+  for (let i = 0; i < 100; i++) await db.put(ascendingKey(i), value, { ttlMs: 5000 });
+  const snapshot = db.snapshot();
+  await wait(20);
+  await db.compact();
+  expect(await db.has(ascendingKey(0), { snapshot })).toBe(true);
+  const { compactionBytesRead } = db.stats();
+  await snapshot.close();
+  await wait(60);
+  expect(usedBytes()).toBe(0);
+  expect(db.stats().compactionBytesRead).toBe(compactionBytesRead);
+});
+
+/** Opens an idle engine with large values that expire within 15 s, among tiny permanent ones. */
 async function openExpiring() {
   const fixture = await open();
-  for (let i = 0; i < 100; i++) await fixture.db.put(ascendingKey(i), value, { ttlMs: 20_000 });
+  for (let i = 0; i < 100; i++) {
+    await fixture.db.put(ascendingKey(i), value, { ttlMs: 20_000 });
+    if (i % 10 === 0) await fixture.db.put(`${ascendingKey(i)}-permanent`, "x");
+  }
   await fixture.db.flush();
   await fixture.wait(5);
   return fixture;
