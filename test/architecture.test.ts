@@ -72,6 +72,8 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
     files: /^bench\//,
     mayImport: /^(bench\/|src\/index|native-free-engine\/(index|inspect|level)\.ts)/,
   },
+  // Examples import the package by name, as an application does.
+  { files: /^examples\//, mayImport: /^examples\// },
   { files: /^test\//, mayImport: /./ },
 ];
 

@@ -21,9 +21,11 @@ import { anchor } from "./markdown.mjs";
 
 const root = join(import.meta.dirname, "../..");
 const docs = readdirSync(join(root, "docs"), { recursive: true, encoding: "utf8" });
-const pages = [...readdirSync(root), ...docs.map((name) => join("docs", name))].filter((path) =>
-  path.endsWith(".md"),
-);
+const pages = [
+  ...readdirSync(root),
+  "examples/README.md",
+  ...docs.map((name) => join("docs", name)),
+].filter((path) => path.endsWith(".md"));
 const read = (page: string) => readFileSync(join(root, page), "utf8");
 const proseOf = (page: string) => read(page).replace(/^```.*?^```/gms, "");
 
@@ -41,7 +43,8 @@ test.each(pages)("links in %s resolve", (page) => {
 });
 
 /** Matches a repository path in prose or in a code block, excluding a trailing full stop. */
-const repositoryPath = /(?<![\w./-])(?:src|bin|bench|test|docs|native-free-engine)\/[\w./-]*\w/g;
+const repositoryPath =
+  /(?<![\w./-])(?:src|bin|bench|test|docs|examples|native-free-engine)\/[\w./-]*\w/g;
 
 test.each(pages)("repository paths in %s exist", (page) => {
   const named = read(page).match(repositoryPath) ?? [];

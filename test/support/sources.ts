@@ -24,7 +24,7 @@ export interface Source {
   readonly tree: ts.SourceFile;
 }
 
-const allFolders = ["bin", "bench", "src", "native-free-engine", "test"];
+const allFolders = ["bin", "bench", "examples", "src", "native-free-engine", "test"];
 
 export function readSources(folders: readonly string[] = allFolders): Source[] {
   const paths = folders.flatMap((folder) => {

@@ -1,0 +1,37 @@
+/** An Express application that keeps its sessions in Everwrite. Usage: node app.mjs [URL] [PORT] */
+import { randomUUID } from "node:crypto";
+import { connect } from "everwrite";
+import express from "express";
+import session from "express-session";
+import { EverwriteStore } from "./store.mjs";
+
+const [url = "everwrite://127.0.0.1:7400", port = 3000] = process.argv.slice(2);
+const cluster = await connect(url);
+// If concurrent requests save the same session, the last write wins.
+await cluster.createBucket("sessions", { resolver: "lww" });
+
+const app = express();
+app.use(
+  session({
+    store: new EverwriteStore(cluster.bucket("sessions", { valueEncoding: "json" })),
+    // Set SESSION_SECRET to keep cookies valid across restarts and servers.
+    secret: process.env.SESSION_SECRET ?? randomUUID(),
+    cookie: { maxAge: 30 * 60_000, sameSite: "lax" },
+    rolling: true,
+    resave: false,
+    saveUninitialized: false,
+  }),
+);
+app.get("/visits", (req, res) => res.json(req.session.visits ?? 0));
+app.post("/visits", (req, res) => {
+  req.session.visits = (req.session.visits ?? 0) + 1;
+  res.json(req.session.visits);
+});
+app.post("/logout", (req, res, next) => {
+  req.session.destroy((error) => (error ? next(error) : res.json("logged out")));
+});
+
+const server = app.listen(Number(port), "127.0.0.1", (error) => {
+  if (error) throw error;
+  console.log(`http://127.0.0.1:${server.address().port}`);
+});
