@@ -61,7 +61,7 @@ describe("the tarball", () => {
 
   test("contains only build output, current declarations and documentation", () => {
     const unexpected = packed.filter((path) => {
-      if (path === "bench/package.json" || path.startsWith("docs/")) return false;
+      if (path === "bench/package.json" || /^(docs|examples)\//.test(path)) return false;
       if (!path.startsWith("dist/")) return !/^(package\.json|LICENSE|[A-Z]+\.md)$/.test(path);
       // The build deletes .js files whose source is gone, so check only for leftover .d.ts files.
       if (/\.c?js$/.test(path)) return false;

@@ -18,6 +18,7 @@ const copiedPaths = [
   "bin",
   "test",
   "docs",
+  "examples",
   "README.md",
   "package.json",
 ];
