@@ -216,6 +216,9 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 
   async clear(options: ClearOptions = {}): Promise<number> {
     checkOptions("clear", options);
+    if ("prefix" in options && options.prefix === undefined) {
+      throw invalidType("option prefix is undefined; to delete every key, call clear() without it");
+    }
     const keys = scanBucket(this.#deps, this.#name, options, (key) => this.#keyOf(key));
     return deleteScannedKeys(keys, this.#deps.calls.batchConcurrency, (key) =>
       this.#overwrite(key, undefined, options),
