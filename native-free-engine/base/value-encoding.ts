@@ -60,13 +60,31 @@ const utf8Encoding: CustomEncoding<unknown> = {
 
 const jsonEncoding: CustomEncoding<unknown> = {
   encode(value) {
-    // JSON.stringify would store "{}" for a promise that the caller forgot to await.
-    const text = types.isPromise(value) ? undefined : JSON.stringify(value);
+    rejectLossyJson(value);
+    const text = JSON.stringify(value);
     if (text === undefined) throw new Error(`JSON cannot represent ${describeType(value)}`);
     return text;
   },
   decode: (bytes) => JSON.parse(decodeUtf8(bytes)),
 };
+
+/**
+ * Rejects values that JSON.stringify would silently change, such as a Map to "{}" or NaN to "null".
+ * Nested values are not checked, and follow the rules of JSON.stringify.
+ */
+function rejectLossyJson(value: unknown): void {
+  if (typeof value === "number" && !Number.isFinite(value)) {
+    throw new Error(`JSON cannot represent ${value}`);
+  }
+  if (typeof value !== "object" || value === null) return;
+  if (ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value)) {
+    throw new Error('JSON cannot represent bytes; pass valueEncoding "view" to this call');
+  }
+  if (types.isPromise(value)) throw new Error("JSON cannot represent Promise; await it first");
+  if ((types.isMap(value) || types.isSet(value)) && !("toJSON" in value)) {
+    throw new Error(`JSON cannot represent ${describeType(value)}; convert it to an array`);
+  }
+}
 
 /** Describes the valid values of `valueEncoding`, for error messages. */
 export const valueEncodingRule = 'must be "view", "buffer", "utf8", "json" or { encode, decode }';
