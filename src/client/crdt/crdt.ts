@@ -10,6 +10,7 @@
  *
  * `update` recognizes these types and applies the change exactly once.
  */
+import { types } from "node:util";
 
 export interface Crdt<State> {
   readonly empty: State;
@@ -22,15 +23,15 @@ export interface Crdt<State> {
 
 /**
  * Decodes and merges the siblings of a key. Returns `crdt.empty` if there are no values, and
- * undefined if any value is not of this type.
+ * undefined if any value is not of this type. The values may be bytes, text or parsed JSON.
  */
 export function fromSiblings<State>(
   crdt: Crdt<State>,
-  values: readonly Uint8Array[],
+  values: readonly unknown[],
 ): State | undefined {
   let merged = crdt.empty;
   for (const value of values) {
-    const state = crdt.decode(value);
+    const state = crdt.decode(toStoredBytes(value));
     if (state === undefined) return undefined;
     merged = crdt.merge(merged, state);
   }
@@ -39,6 +40,12 @@ export function fromSiblings<State>(
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** Reverses the `utf8` or `json` value encoding. */
+function toStoredBytes(value: unknown): Uint8Array {
+  if (types.isUint8Array(value)) return value;
+  return typeof value === "string" ? encoder.encode(value) : encodeJson(value);
+}
 
 export function encodeJson(value: unknown): Uint8Array {
   return encoder.encode(JSON.stringify(value));
