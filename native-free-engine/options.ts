@@ -262,7 +262,11 @@ export function rejectUnknownOptions(options: object, allowedNames: Record<strin
   for (const name in options) {
     if (allowedNames[name] === true) continue;
     const known = Object.keys(allowedNames).join(", ");
-    throw new EngineError("OPTION_INVALID", `unknown option ${name}; valid options: ${known}`);
+    const problem =
+      typeof options === "string"
+        ? "options must be an object, got string"
+        : `unknown option ${name}`;
+    throw new EngineError("OPTION_INVALID", `${problem}; valid options: ${known}`);
   }
 }
 

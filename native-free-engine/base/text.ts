@@ -33,5 +33,5 @@ export function rejectLoneSurrogates(text: string): void {
 export function describeType(value: unknown): string {
   if (value === null) return "null";
   if (typeof value !== "object") return typeof value;
-  return value.constructor?.name ?? "object";
+  return value.constructor?.name || "object";
 }

@@ -61,7 +61,11 @@ export class UpdateQueue {
     if (isFree) return;
     if (signal?.aborted) throw abortedError(signal, "no");
     const problem = `earlier updates of this key took more than ${Math.round(waitMs)} ms`;
-    throw new ClusterError("OVERLOADED", `${problem}; start fewer at once, or raise timeoutMs`);
+    throw new ClusterError(
+      "OVERLOADED",
+      `${problem}; start fewer at once, or raise timeoutMs. ` +
+        "An update function must not write its own key",
+    );
   }
 
   /** Resolves after `ms`, or earlier if `signal` aborts or `wakeUp` resolves. */

@@ -23,7 +23,7 @@ import {
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
-import { ClusterError, messageOf } from "../../errors.ts";
+import { ClusterError, invalidType, messageOf } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { markIncomplete } from "../../store/mark-incomplete.ts";
 import { parseAddress } from "../../transport/address.ts";
@@ -65,6 +65,9 @@ export interface Restored {
 
 /** Restores a checkpoint into `options.data`. Throws CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY. */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
+  if (typeof options?.checkpoint !== "string" || typeof options.data !== "string") {
+    throw invalidType("restoreNode takes { checkpoint, data }, and both must be directory paths");
+  }
   for (const [id, address] of options.addresses ?? []) {
     if (parseAddress(address) !== undefined) continue;
     const message = `the address of node ${id} must be HOST:PORT, got ${JSON.stringify(address)}`;
