@@ -24,6 +24,11 @@ import type { NodeConfig } from "./server/config/config.ts";
 import type { Restored, RestoreOptions } from "./server/operations/restore.ts";
 import type { RunningNode } from "./server/server.ts";
 
+export type {
+  CustomEncoding,
+  KeyEncoding,
+  ValueEncoding,
+} from "../native-free-engine/base/value-encoding.ts";
 export {
   type EngineCode,
   EngineError,
