@@ -116,15 +116,36 @@ export class Update {
       };
     };
     const written = await this.#deps.updateQueue.run(this.queueEntry(), () =>
-      this.#readThenWrite(rewrite),
+      this.#readThenWrite(async (found) => {
+        const result = await rewrite(found);
+        if (result && this.isLww) await this.#restoreHiddenWrite(found).catch(throwAsApplied);
+        return result;
+      }),
     );
     if (written === undefined) return false;
+    if (this.isLww) return true;
     // Clients that change the TTL concurrently each write a copy of the value, so merge the copies.
     // Ignore a failure to merge, because the new TTL is already stored.
     await this.#mergeSiblings(written.stored, written.value, mergeIdenticalValues).catch(
       () => undefined,
     );
     return true;
+  }
+
+  /**
+   * `expire` gives the value in `before` a new timestamp. Under last-write-wins, that copy hides a
+   * value that another client wrote since the read. Rewrites such a value so that it wins again.
+   */
+  async #restoreHiddenWrite(before: Found): Promise<void> {
+    const isOld = (value: Uint8Array) =>
+      before.values.some((old) => Buffer.compare(old, value) === 0);
+    const found = await this.#read();
+    if (found.value === undefined || !isOld(found.value)) return;
+    const oldTime = Math.max(...before.written.map(({ time }) => time));
+    const hidden = lww(
+      writtenValues(found).filter(({ value, time }) => time >= oldTime && !isOld(value)),
+    );
+    if (hidden !== undefined) await this.#write(hidden, found);
   }
 
   /** Returns the ms until the key expires, or undefined if it is absent. */
