@@ -1,7 +1,7 @@
 /** Tests `set`, encodings, TTL calls, batches and scans on a real three-node cluster. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { KeyRequests } from "../../src/client/key-requests.ts";
-import { type Client, Context, connect, resolvers } from "../../src/index.ts";
+import { type Client, Context, connect, fromSiblings, pnCounter, resolvers } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 
 const fixture = new NodeFixture();
@@ -241,4 +241,38 @@ test("invalid arguments fail with a code and change nothing", async () => {
   for (const call of calls)
     await expect(async () => call(), String(call)).rejects.toEqual(failure("INVALID_ARGUMENT"));
   expect((await db.get("k")).value).toBe(1);
+});
+
+test("clear rejects an undefined prefix and deletes nothing", async () => {
+  const db = newBucket();
+  await db.set("k", 1);
+  await expect(db.clear({ prefix: undefined })).rejects.toEqual(failure("INVALID_ARGUMENT"));
+  expect(await db.has("k")).toBe(true);
+});
+
+test("the JSON encoding rejects values that it would change", async () => {
+  for (const value of [new Map([[1, 2]]), new Set([1]), Uint8Array.of(1), Number.NaN]) {
+    await expect(newBucket().set("k", value)).rejects.toEqual(failure("VALUE_ENCODING"));
+  }
+});
+
+test.each(["json", "utf8"] as const)("fromSiblings reads %s values", async (valueEncoding) => {
+  const db = newBucket();
+  await db.increment("hits", 3);
+  const { values } = await db.get("hits", { valueEncoding });
+  expect(pnCounter.value(fromSiblings(pnCounter, values)!)).toBe(3);
+});
+
+test("expire in an lww bucket keeps a value that was set after its read", async () => {
+  const db = client.bucket("latest");
+  await db.set("renewed", "old");
+  const { put } = KeyRequests.prototype;
+  const spy = vi.spyOn(KeyRequests.prototype, "put");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockImplementationOnce(async function (this: KeyRequests, ...args) {
+    await other.bucket("latest").set("renewed", "new");
+    return put.apply(this, args);
+  });
+  expect(await db.expire("renewed", hourMs)).toBe(true);
+  expect((await db.get("renewed")).value).toBe("new");
 });
