@@ -135,14 +135,18 @@ function section([name, symbol]) {
       field.comment,
     ]);
   const methods = members.filter((member) => !isField(member));
+  const overloads = symbol.declarations
+    .filter(ts.isFunctionDeclaration)
+    .filter(({ body }) => !body);
+  const documented = overloads.length > 0 ? overloads : [declaration];
   const hasHeader =
     !ts.isInterfaceDeclaration(declaration) ||
     declaration.heritageClauses ||
     declaration.typeParameters;
   return [
     `### ${name}`,
-    hasHeader && codeBlock("ts", signatureOf(declaration)),
-    commentOf(declaration),
+    hasHeader && codeBlock("ts", documented.map(signatureOf).join("\n")),
+    documented.map(commentOf),
     rows.length > 0 && table(["Field", "Type", "Description"], rows),
     methodSections(name, methods),
   ];
