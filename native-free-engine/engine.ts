@@ -357,6 +357,7 @@ export class LsmEngine implements Engine {
   }
 
   #codecFor(options: EncodingOptions): ValueCodec {
+    if (options === noOptions) return this.#valueCodec;
     return resolveValueCodec(options.valueEncoding, this.#valueCodec);
   }
 
