@@ -37,7 +37,8 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/server/logging/log-sink.ts",
     "src/server/operations/checkpoint-files.ts",
   ],
-  "node:zlib": ["native-free-engine/sstable/compression.ts"],
+  "csv-parse": ["bin/import/table-rows.ts"],
+  "node:zlib": ["bin/import/decoding.ts", "native-free-engine/sstable/compression.ts"],
 };
 
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */

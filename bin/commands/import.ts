@@ -1,38 +1,37 @@
 /**
- * import: loads NDJSON or TSV into a database or cluster. Writes are pipelined, but writes to the
- * same key stay in file order, so the last line for a key wins. If the import stops early, the
+ * import: loads entries into a database or cluster. Writes are pipelined, but writes to the same
+ * key stay in input order, so the last record for a key wins. If the import stops early, the
  * entries already written are not rolled back.
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
-import { parseFormat } from "../lib/arguments.ts";
+import { inputFlags, parseInputOptions } from "../import/options.ts";
+import type { InputRecord, ReadContext } from "../import/records.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
-import { describeKey, parseEncoding, quote } from "../lib/bytes.ts";
+import { describeKey, escapeControls, quote } from "../lib/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
 import { parseQuorumOptions, withClient } from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
-import {
-  type BucketSettingsLine,
-  type EntryLimits,
-  type EntryLine,
-  type InvalidLine,
-  lineParser,
+import type {
+  BucketSettingsLine,
+  EntryLimits,
+  EntryLine,
+  InvalidLine,
 } from "../lib/entry-lines.ts";
 import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
 import { type Input, isDirectory, openInput } from "../lib/files.ts";
-import { readLineBatches, transcodeToUtf8 } from "../lib/line-reader.ts";
 import { type Output, warn } from "../lib/output.ts";
 import { createProgress, progressBar } from "../lib/progress.ts";
 import { count, duration, plural, rate, size } from "../lib/units.ts";
 
 export const importCommand: CommandSpec = {
   name: "import",
-  summary: "load entries from a file or standard input, one per line",
+  summary: "load CSV, TSV, JSON or NDJSON from a file or standard input",
   arguments: [["<file>", "input file, LevelDB directory, or - for standard input"]],
   options: [
-    flags.format,
+    ...inputFlags,
     [
       "--on-error <what>",
       "on an invalid line: stop (default), or skip the line and finish with exit code 9",
@@ -49,6 +48,8 @@ export const importCommand: CommandSpec = {
     "kvctl --db data import cities.ndjson",
     "kvctl --db data import ./old-leveldb",
     "kvctl -e localhost:7400 import cities.ndjson",
+    "kvctl --db data import products.csv --key sku --value price",
+    "kvctl --db data import users.json.gz --key id --row-json",
     "cut -f1,2 people.tsv | kvctl --db data import - --format tsv",
     'echo \'{"key":"a","value":{"any":"JSON"}}\' | kvctl --db data import -',
   ],
@@ -79,17 +80,29 @@ async function importEntries(invocation: Invocation): Promise<number> {
     const { importLevelDb } = await import("../lib/leveldb/import.ts");
     return importLevelDb(invocation, args[0]);
   }
-  const form = { format: parseFormat(options), encoding: parseEncoding(options) };
+  const inputOptions = parseInputOptions(options);
+  const { readRecords, verifyFile } = await import("../import/reader.ts");
   const limits = await loadEntryLimits(invocation);
-  const input = await openInput(args[0] ?? "-");
+  const path = args[0] ?? "-";
+  const input = await openInput(path);
   const progress = new ImportProgress();
   invocation.onInterrupt(() => {
     progress.interrupted = true;
     input.stop();
   });
   const started = performance.now();
-  const job = { input, parse: lineParser(form, limits), limits, skipsBadLines: onError === "skip" };
+  // Allow records six times the maximum entry size: JSON may escape one byte as six (\u0000).
+  const entryBytesMax = limits.keyBytesMax + (limits.siblingBytesMax ?? limits.valueBytesMax);
+  const records = readRecords(countBytes(input, progress), path, {
+    options: inputOptions,
+    limits,
+    recordBytesMax: 6 * entryBytesMax + 1024,
+    progress,
+    warnOnce: warningPrinter(output),
+  });
+  const job = { input, records, skipsBadLines: onError === "skip" };
   try {
+    await verifyFile(path, input, () => progress.interrupted);
     await withWriter(invocation, progress, (writer) => importLines(writer, job, progress, output));
   } catch (error) {
     const entries = plural(progress.imported, "entry", "entries");
@@ -193,8 +206,7 @@ async function loadEntryLimits(invocation: Invocation): Promise<EntryLimits> {
 
 interface ImportJob {
   readonly input: Input;
-  readonly parse: ReturnType<typeof lineParser>;
-  readonly limits: EntryLimits;
+  readonly records: AsyncIterable<InputRecord[]>;
   readonly skipsBadLines: boolean;
 }
 
@@ -206,21 +218,16 @@ async function importLines(
 ): Promise<void> {
   const indicator = createProgress(output);
   const started = performance.now();
-  // Allow lines six times the maximum entry size: JSON may escape one byte as six (\u0000).
-  const { keyBytesMax, valueBytesMax, siblingBytesMax = valueBytesMax } = job.limits;
-  const lineBytesMax = 6 * (keyBytesMax + siblingBytesMax) + 1024;
   try {
-    const text = transcodeToUtf8(countBytes(job.input, progress));
-    for await (const lines of readLineBatches(text, lineBytesMax)) {
-      for (const line of lines) {
-        progress.lineCount += 1;
-        const entry = typeof line === "string" ? job.parse(line) : line;
-        if (entry === undefined) continue;
+    for await (const records of job.records) {
+      for (const { line, entry } of records) {
         let bad = "problem" in entry ? entry : checkTargetBucket(entry, writer, progress);
         if (bad === undefined && "settings" in entry) bad = await writer.createBucket?.(entry);
         if (bad !== undefined) {
-          if (job.skipsBadLines) reportSkippedLine(progress, bad.problem, output);
-          else throw new CommandError("BAD_LINE", `line ${progress.lineCount}: ${bad.problem}`);
+          const problem = escapeControls(bad.problem);
+          const advice = bad.hint === undefined ? {} : { hint: bad.hint };
+          if (job.skipsBadLines) reportSkippedLine(progress, line, problem, output);
+          else throw new CommandError("BAD_LINE", `line ${line}: ${problem}`, advice);
         } else if ("key" in entry && writer.add(entry)) await writer.waitForCapacity();
       }
       indicator.update(() =>
@@ -230,17 +237,35 @@ async function importLines(
     }
   } catch (error) {
     // Ignore the error after Ctrl-C, because destroying the input stream makes the read throw.
-    if (!progress.interrupted) throw error;
+    if (progress.interrupted) return;
+    if (error instanceof CommandError && error.code === "FILE" && progress.lineCount > 0) {
+      error.message += ` (after line ${progress.lineCount})`;
+    }
+    throw error;
   } finally {
     indicator.finish();
     await writer.finish();
   }
 }
 
-function reportSkippedLine(progress: ImportProgress, problem: string, output: Output): void {
+function warningPrinter(output: Output): ReadContext["warnOnce"] {
+  const printed = new Set<string>();
+  return (code, line, message) => {
+    if (printed.has(code)) return;
+    printed.add(code);
+    if (!output.json) output.redraw("");
+    warn(output, { code, message: `line ${line}: ${message}` });
+  };
+}
+
+function reportSkippedLine(
+  progress: ImportProgress,
+  line: number,
+  problem: string,
+  output: Output,
+): void {
   progress.skippedLineCount += 1;
   if (progress.skippedLineCount > reportedBadLinesMax) return;
-  const { lineCount: line } = progress;
   if (output.json) {
     output.note(JSON.stringify({ skipped: { line, problem } }));
     return;

@@ -65,6 +65,14 @@ export function quote(text: string): string {
   return JSON.stringify(short).replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, escapeCharacter);
 }
 
+/** Replaces invisible characters, except tab and LF, with escapes that are also valid in JSON. */
+export function escapeControls(text: string): string {
+  const escapeUnit = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  return text.replace(/(?![\t\n])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (character) =>
+    character.split("").map(escapeUnit).join(""),
+  );
+}
+
 /** Formats a key for an error message. Includes the bucket name unless it is empty. */
 export function describeKey(key: string | Uint8Array, bucket = ""): string {
   const name = `key "${escapeBytes(typeof key === "string" ? Buffer.from(key) : key)}"`;

@@ -38,7 +38,11 @@ export interface EntryLimits {
 
 export interface InvalidLine {
   readonly problem: string;
+  /** A remedy that replaces the default advice to skip the line. */
+  readonly hint?: string;
 }
+
+export const columnsHint = "choose what to store with --key, and --value or --row-json";
 
 /** A parsed import line: a put, with optional siblings, expiry times and bucket. */
 export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
@@ -62,23 +66,15 @@ export interface BucketSettingsLine {
 
 type LineParser = (line: string) => EntryLine | BucketSettingsLine | InvalidLine | undefined;
 
-/** Creates a parser for import lines. The parser returns undefined for a blank line. */
-export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
-  const { encoding } = form;
-  const fields = form.format === "tsv" ? parseTsvFields : parseJsonFields;
-  // Strings up to these lengths always fit the byte limits, because a UTF-16 code unit takes at
-  // most three bytes in UTF-8.
-  const safeKeyLength = Math.floor(limits.keyBytesMax / 3);
-  const safeValueLength = Math.floor(limits.valueBytesMax / 3);
+/** Creates a function that decodes the fields of a record and checks them against the limits. */
+export function entryBuilder(encoding: Encoding, limits: EntryLimits) {
   const keyMin = limits.keyBytesMin ?? 0;
   const read = (name: "key" | "value", text?: string, base64?: string) => {
     const bytes = decodeField(name, text, base64, encoding);
     const max = name === "key" ? limits.keyBytesMax : limits.valueBytesMax;
     return isInvalidLine(bytes) ? bytes : (validateField(name, bytes, max) ?? bytes);
   };
-  const parse: LineParser = (line) => {
-    const found = fields(line);
-    if (found === undefined || "problem" in found || "settings" in found) return found;
+  const build = (found: LineFields): EntryLine | InvalidLine => {
     const key = read("key", found.key, found.keyBase64);
     if (isInvalidLine(key)) return key;
     if (key.length < keyMin) return { problem: "the key is empty" };
@@ -102,6 +98,27 @@ export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
     }
     return { type: "put", key, value, siblings };
   };
+  return build;
+}
+
+/** Creates a parser for import lines. The parser returns undefined for a blank line. */
+export function lineParser(
+  form: LineOptions,
+  limits: EntryLimits,
+  onUnknownFields?: (names: string[]) => void,
+): LineParser {
+  const { encoding } = form;
+  const build = entryBuilder(encoding, limits);
+  const parse: LineParser = (line) => {
+    const found =
+      form.format === "tsv" ? parseTsvFields(line) : parseJsonFields(line, onUnknownFields);
+    return found === undefined || "problem" in found || "settings" in found ? found : build(found);
+  };
+  // Strings up to these lengths always fit the byte limits, because a UTF-16 code unit takes at
+  // most three bytes in UTF-8.
+  const safeKeyLength = Math.floor(limits.keyBytesMax / 3);
+  const safeValueLength = Math.floor(limits.valueBytesMax / 3);
+  const keyMin = limits.keyBytesMin ?? 0;
   if (form.format === "tsv" || encoding !== "text") return parse;
   return (line) => {
     const plain = plainLinePattern.exec(line);
@@ -181,27 +198,56 @@ function parseTsvFields(line: string): LineFields | InvalidLine | undefined {
   const text = line.endsWith("\r") ? line.slice(0, -1) : line;
   if (text === "") return undefined;
   const tab = text.indexOf("\t");
-  if (tab === -1) return { problem: `no TAB between key and value in ${quote(text)}` };
+  if (tab === -1)
+    return { problem: `no TAB between key and value in ${quote(text)}`, hint: formatHint };
   return { key: text.slice(0, tab), value: text.slice(tab + 1) };
 }
 
-function parseJsonFields(line: string): LineFields | BucketSettingsLine | InvalidLine | undefined {
+const formatHint = "if the input has another format, omit --format or name the right one";
+const knownField = /^((key|values?)(Base64)?|expiresAt|bucket|versions)$/;
+
+function parseJsonFields(
+  line: string,
+  onUnknownFields?: (names: string[]) => void,
+): LineFields | BucketSettingsLine | InvalidLine | undefined {
   let parsed: unknown;
   try {
     parsed = JSON.parse(line);
   } catch (error) {
     if (line.trim() === "") return undefined;
     if (line.startsWith("["))
-      return { problem: "found a JSON array; expected one object per line" };
-    return { problem: `not JSON: ${error instanceof Error ? error.message : error}` };
+      return {
+        problem: "found a JSON array; expected one object per line",
+        hint: "use --format json",
+      };
+    return {
+      problem: `not JSON: ${error instanceof Error ? error.message : error}`,
+      ...(line.startsWith('{"') ? {} : { hint: formatHint }),
+    };
   }
   if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) {
-    return { problem: `not a JSON object: ${quote(line)}` };
+    return {
+      problem: `not a JSON object: ${quote(line)}`,
+      hint: line.startsWith("[") ? `use --format json, and ${columnsHint}` : formatHint,
+    };
   }
   const { key, value, keyBase64, valueBase64, expiresAt, bucket, settings, versions } =
     parsed as Record<string, unknown>;
   if (settings !== undefined && key === undefined && keyBase64 === undefined) {
     return parseSettingsLine(bucket, settings);
+  }
+  const unknown = Object.keys(parsed).filter((name) => !knownField.test(name));
+  if (unknown.length > 0) {
+    const hasKey = key !== undefined || keyBase64 !== undefined;
+    const hasValue = Object.keys(parsed).some((name) => /^values?(Base64)?$/.test(name));
+    if (!hasKey || !hasValue) {
+      const found = unknown.slice(0, 20).map(quote).join(", ");
+      return {
+        problem: `missing "${hasKey ? "value" : "key"}"; found ${found}`,
+        hint: columnsHint,
+      };
+    }
+    onUnknownFields?.(unknown);
   }
   for (const [name, field] of [
     ["key", key],
@@ -212,7 +258,10 @@ function parseJsonFields(line: string): LineFields | BucketSettingsLine | Invali
       // Report the field's raw JSON. JSON.stringify could overflow the stack on a deeply nested
       // value.
       const found = rawJsonMember(line, name) ?? "";
-      return { problem: `"${name}" must be a string, got ${quote(found)}` };
+      return {
+        problem: `"${name}" must be a string, got ${quote(found)}`,
+        ...(typeof key === "number" ? { hint: "use --key key to accept numbers as keys" } : {}),
+      };
     }
   }
   const fields = { key, keyBase64, valueBase64, expiresAt, bucket, versions } as LineFields;
@@ -300,16 +349,25 @@ export function entryLine(
  * object. Reserializing would lose precision: 12345678901234567890 becomes 12345678901234567000.
  */
 export function rawJsonMember(line: string, name: string): string | undefined {
-  let found: string | undefined;
-  let at = line.indexOf("{") + 1;
+  return rawJsonMembers(line).get(name);
+}
+
+/** Returns the source text of each member of a valid JSON object or array (numbered from 1). */
+export function rawJsonMembers(line: string): Map<string, string> {
+  const found = new Map<string, string>();
+  let at = skipWhitespace(line, 0);
+  const isObject = line[at++] === "{";
   for (;;) {
     at = skipWhitespace(line, at);
-    if (line[at] !== '"') return found;
-    const afterName = endOfString(line, at);
-    const isWanted = JSON.parse(line.slice(at, afterName)) === name;
-    const start = skipWhitespace(line, skipWhitespace(line, afterName) + 1);
-    const end = endOfValue(line, start);
-    if (isWanted) found = line.slice(start, end);
+    if (line[at] === "}" || line[at] === "]") return found;
+    let name = String(found.size + 1);
+    if (isObject) {
+      const afterName = endOfString(line, at);
+      name = JSON.parse(line.slice(at, afterName));
+      at = skipWhitespace(line, skipWhitespace(line, afterName) + 1);
+    }
+    const end = endOfValue(line, at);
+    found.set(name, line.slice(at, end));
     at = skipWhitespace(line, end);
     if (line[at] !== ",") return found;
     at += 1;

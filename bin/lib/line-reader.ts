@@ -1,39 +1,41 @@
 /**
  * Splits a byte stream into batches of lines. Each chunk (up to 1 MiB) is validated and decoded at
  * once, which is several times faster than line by line. Only chunks with invalid UTF-8 are decoded
- * per line. A leading byte order mark is dropped. At most `lineBytesMax` of a line is buffered.
+ * per line. A line is reported as soon as it exceeds `lineBytesMax`, and its rest is discarded.
  */
 
 import { isUtf8 } from "node:buffer";
-import { CommandError } from "./exit.ts";
+import type { InvalidLine } from "./entry-lines.ts";
 
 /** A line without its line feed, or the reason it could not be read. */
-export type InputLine = string | { readonly problem: string };
+export type InputLine = string | InvalidLine;
+
+export const invalidUtf8: InvalidLine = {
+  problem: "line is not valid UTF-8",
+  hint: "name the character set of the file, for example --encoding windows-1252",
+};
 
 export async function* readLineBatches(
   chunks: AsyncIterable<Uint8Array>,
   lineBytesMax: number,
 ): AsyncGenerator<InputLine[]> {
   const pending = new PendingLine(lineBytesMax);
-  let isFirst = true;
   for await (const chunk of chunks) {
+    const lines: InputLine[] = [];
     const last = chunk.lastIndexOf(lineFeed);
-    if (last === -1) {
-      pending.add(chunk);
-      continue;
+    if (last !== -1) {
+      // If the previous chunk ended in mid-line, that line ends at this chunk's first line feed.
+      const first = chunk.indexOf(lineFeed);
+      pending.add(chunk.subarray(0, first), lines);
+      pending.finish(lines);
+      if (last > first) appendLines(lines, chunk.subarray(first + 1, last));
     }
-    // If the previous chunk ended in mid-line, that line ends at this chunk's first line feed.
-    const first = pending.isEmpty ? 0 : chunk.indexOf(lineFeed) + 1;
-    const lines = first === 0 ? [] : [pending.finish(chunk.subarray(0, first - 1))];
-    if (last >= first) appendLines(lines, chunk.subarray(first, last));
-    pending.add(chunk.subarray(last + 1));
-    if (isFirst) lines[0] = stripBom(lines[0]!);
-    isFirst = false;
+    pending.add(chunk.subarray(last + 1), lines);
     yield lines;
   }
-  if (pending.isEmpty) return;
-  const line = pending.finish(new Uint8Array(0));
-  yield [isFirst ? checkSingleLine(line) : line];
+  const lines: InputLine[] = [];
+  if (!pending.isEmpty) pending.finish(lines);
+  yield lines;
 }
 
 const lineFeed = 10;
@@ -52,23 +54,21 @@ class PendingLine {
     return this.#byteCount === 0;
   }
 
-  add(part: Uint8Array): void {
+  /** Appends a problem to `lines` if this part takes the line over the limit. */
+  add(part: Uint8Array, lines: InputLine[]): void {
+    if (this.#byteCount > this.#bytesMax) return;
     this.#byteCount += part.length;
-    // Discard an oversized line, but keep counting its length for the error message.
-    if (this.#byteCount > this.#bytesMax) this.#parts = [];
-    else if (part.length > 0) this.#parts.push(part);
+    this.#parts.push(part);
+    if (this.#byteCount <= this.#bytesMax) return;
+    this.#parts = [];
+    lines.push({ problem: `line is over the limit of ${this.#bytesMax} bytes` });
   }
 
-  finish(end: Uint8Array): InputLine {
-    this.add(end);
-    const bytes = this.#byteCount;
-    const line =
-      bytes > this.#bytesMax
-        ? { problem: `line is ${bytes} bytes, limit ${this.#bytesMax}` }
-        : decodeLine(Buffer.concat(this.#parts));
+  /** Appends the line to `lines`, unless it was already reported as too long. */
+  finish(lines: InputLine[]): void {
+    if (this.#byteCount <= this.#bytesMax) lines.push(decodeLine(Buffer.concat(this.#parts)));
     this.#parts = [];
     this.#byteCount = 0;
-    return line;
   }
 }
 
@@ -79,7 +79,7 @@ class PendingLine {
 function appendLines(lines: InputLine[], bytes: Uint8Array): void {
   const block = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (isUtf8(block)) {
-    for (const line of block.toString("utf8").split("\n")) lines.push(line);
+    for (const line of block.toString("utf8").split("\n")) lines.push(stripBom(line));
     return;
   }
   for (let at = 0; at <= block.length; ) {
@@ -91,56 +91,10 @@ function appendLines(lines: InputLine[], bytes: Uint8Array): void {
 }
 
 function decodeLine(line: Buffer): InputLine {
-  return isUtf8(line) ? line.toString("utf8") : { problem: "line is not valid UTF-8" };
+  return isUtf8(line) ? stripBom(line.toString("utf8")) : invalidUtf8;
 }
 
-/** Checks input that contains no line feed. Reports a problem if it uses CR line endings. */
-function checkSingleLine(line: InputLine): InputLine {
-  if (typeof line === "string" && /\r[^\r]/.test(line)) {
-    return { problem: "carriage return line endings are not supported; use LF or CRLF" };
-  }
-  return stripBom(line);
-}
-
-function stripBom(line: InputLine): InputLine {
-  return typeof line === "string" && line.startsWith("\ufeff") ? line.slice(1) : line;
-}
-
-/**
- * Converts UTF-16 input to UTF-8, because `>` in Windows PowerShell writes UTF-16. Input without a
- * UTF-16 byte order mark passes through unchanged.
- */
-export async function* transcodeToUtf8(
-  chunks: AsyncIterable<Uint8Array>,
-): AsyncGenerator<Uint8Array> {
-  let toUtf8: ((chunk?: Uint8Array) => Uint8Array) | undefined;
-  let isFirst = true;
-  for await (const chunk of chunks) {
-    if (isFirst) toUtf8 = detectUtf16Converter(chunk);
-    isFirst = false;
-    yield toUtf8 === undefined ? chunk : toUtf8(chunk);
-  }
-  // Flush the decoder, which throws on a truncated character.
-  toUtf8?.();
-}
-
-function detectUtf16Converter(start: Uint8Array): ((chunk?: Uint8Array) => Uint8Array) | undefined {
-  const [first, second] = start;
-  if (first === 0x1f && second === 0x8b) {
-    throw new CommandError("FILE", "the input is compressed with gzip", {
-      hint: 'decompress the file first: "gunzip -c FILE | kvctl … import -"',
-    });
-  }
-  const isLittleEndian = first === 0xff && second === 0xfe;
-  if (!isLittleEndian && !(first === 0xfe && second === 0xff)) return undefined;
-  const decoder = new TextDecoder(isLittleEndian ? "utf-16le" : "utf-16be", { fatal: true });
-  return (chunk) => {
-    try {
-      return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }), "utf8");
-    } catch (cause) {
-      throw new CommandError("FILE", "input with a UTF-16 byte order mark is not valid UTF-16", {
-        cause,
-      });
-    }
-  };
+/** Any line can start with a byte order mark, because files may have been concatenated. */
+function stripBom(line: string): string {
+  return line.charCodeAt(0) === 0xfeff ? line.replace(/^\ufeff+/, "") : line;
 }

@@ -1,7 +1,8 @@
 import { describe, expect, test } from "vitest";
+import { decodeInput } from "../../bin/import/decoding.ts";
 import { decode, decodeArgument, escapeBytes, quote } from "../../bin/lib/bytes.ts";
 import { formatEntry, lineParser, rawJsonMember } from "../../bin/lib/entry-lines.ts";
-import { type InputLine, readLineBatches, transcodeToUtf8 } from "../../bin/lib/line-reader.ts";
+import { type InputLine, readLineBatches } from "../../bin/lib/line-reader.ts";
 import { duration, parseDuration, rate, size } from "../../bin/lib/units.ts";
 import { pick, randomBytes, randomFrom, seed } from "../support/random.ts";
 
@@ -110,7 +111,7 @@ describe("NDJSON parsing", () => {
   ])("%.40s yields no entry", (line, problem) => {
     const parsed = json(line);
     if (problem === undefined) expect(parsed).toBeUndefined();
-    else expect(parsed).toEqual({ problem: expect.stringMatching(problem) });
+    else expect(parsed).toMatchObject({ problem: expect.stringMatching(problem) });
   });
 
   test("rawJsonMember ignores nested members and string contents", () => {
@@ -126,7 +127,7 @@ describe("TSV parsing", () => {
     expect(tsv('a\t"b\\n"')).toEqual({ type: "put", key: "a", value: '"b\\n"' });
     expect(tsv("\t")).toEqual({ type: "put", key: "", value: "" });
     expect(tsv("")).toBeUndefined();
-    expect(tsv("no tab")).toEqual({ problem: expect.stringMatching(/no TAB/) });
+    expect(tsv("no tab")).toMatchObject({ problem: expect.stringMatching(/no TAB/) });
   });
 });
 
@@ -137,7 +138,11 @@ describe("line reader", () => {
         yield bytes.subarray(at, at + chunkBytes);
     }
     const lines: InputLine[] = [];
-    for await (const batch of readLineBatches(transcodeToUtf8(chunks()), max)) lines.push(...batch);
+    for await (const batch of readLineBatches(
+      bytes[0]! >= 0xfe ? decodeInput(chunks()) : chunks(),
+      max,
+    ))
+      lines.push(...batch);
     return lines;
   }
 
@@ -160,31 +165,22 @@ describe("line reader", () => {
     await expect(read(little.subarray(0, -1), 5)).rejects.toThrow("is not valid UTF-16");
   });
 
-  test("rejects CR line endings", async () => {
-    const problem = expect.stringContaining("carriage return");
-    expect(await read(Buffer.from("a\t1\rb\t2\r"), 100)).toEqual([{ problem }]);
-    expect(await read(Buffer.from("a\t1\r"), 100)).toEqual(["a\t1\r"]);
-  });
-
-  test("rejects gzip input and suggests gunzip", async () => {
-    await expect(read(Buffer.from([0x1f, 0x8b, 8, 0]), 100)).rejects.toMatchObject({
-      code: "FILE",
-      hint: expect.stringContaining("gunzip"),
-    });
-  });
-
   test("invalid UTF-8 affects only its own line", async () => {
     const bytes = Buffer.concat([Buffer.from("a\n"), Buffer.from([0xff, 10]), Buffer.from("é\n")]);
     for (const chunk of [1, 2, 3, 100]) {
-      expect(await read(bytes, chunk)).toEqual(["a", { problem: "line is not valid UTF-8" }, "é"]);
+      expect(await read(bytes, chunk)).toMatchObject([
+        "a",
+        { problem: "line is not valid UTF-8" },
+        "é",
+      ]);
     }
   });
 
-  test("reports the length of an oversized line and continues", async () => {
+  test("reports an oversized line once and continues", async () => {
     const bytes = Buffer.from(`${"x".repeat(50)}\nok\n`);
     for (const chunk of [1, 7, 20]) {
       const [first, second] = await read(bytes, chunk, 20);
-      expect(first).toEqual({ problem: "line is 50 bytes, limit 20" });
+      expect(first).toEqual({ problem: "line is over the limit of 20 bytes" });
       expect(second).toBe("ok");
     }
   });

@@ -1,0 +1,138 @@
+/** Converts import input to a UTF-8 stream: decompresses gzip and decodes other character sets. */
+
+import { pipeline, Readable } from "node:stream";
+import { createGunzip } from "node:zlib";
+import { messageOf } from "../../src/errors.ts";
+import { CommandError } from "../lib/exit.ts";
+
+export type Chunks = AsyncIterable<Uint8Array>;
+
+/** Detection looks at this many bytes at the start of the input. */
+export const sampleBytes = 64 << 10;
+
+/** Returns the start of a stream, and a stream that still yields all of its bytes. */
+export async function peek(source: Chunks): Promise<{ head: Buffer; chunks: Chunks }> {
+  const iterator = source[Symbol.asyncIterator]();
+  let buffered = Buffer.alloc(0);
+  // One complete NDJSON line settles the format, so a slow pipe need not fill the sample.
+  while (
+    buffered.length < sampleBytes &&
+    !/^\{"[^\t\n]*\}\r?\n/.test(buffered.toString("latin1"))
+  ) {
+    const next = await iterator.next();
+    if (next.done) break;
+    buffered = Buffer.concat([buffered, next.value]);
+  }
+  async function* replay(): Chunks {
+    yield buffered;
+    yield* { [Symbol.asyncIterator]: () => iterator };
+  }
+  return { head: buffered.subarray(0, sampleBytes), chunks: replay() };
+}
+
+/** Decodes the input. Without `charset`, it must be UTF-8 or UTF-16. */
+export async function* decodeInput(source: Chunks, charset?: string): Chunks {
+  let { head, chunks } = await peek(source);
+  if (isGzip(head)) ({ head, chunks } = await peek(gunzip(chunks)));
+  rejectUnsupportedFile(head);
+  const name = charsetOfBom(head) ?? charset ?? detectUtf16(head) ?? "utf-8";
+  // UTF-8 is validated later, per record, so that one invalid line can be skipped.
+  if (name === "utf-8") return yield* chunks;
+  const decoder = new TextDecoder(name, { fatal: true });
+  const convert = (chunk?: Uint8Array): Buffer => {
+    try {
+      return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }));
+    } catch (cause) {
+      const hint = "check that the file is complete, or name its character set with --encoding";
+      throw new CommandError("FILE", `input is not valid ${name.toUpperCase()}`, { cause, hint });
+    }
+  };
+  for await (const chunk of chunks) yield convert(chunk);
+  yield convert();
+}
+
+/** Converts CRLF and CR to LF. */
+export async function* normalizeLineEnds(chunks: Chunks): Chunks {
+  let endedWithCr = false;
+  for await (const chunk of chunks) {
+    if (chunk.length === 0) continue;
+    const start: number = endedWithCr && chunk[0] === 0x0a ? 1 : 0;
+    const bytes = Buffer.from(chunk.buffer, chunk.byteOffset + start, chunk.length - start);
+    endedWithCr = chunk.at(-1) === 0x0d;
+    if (!bytes.includes(0x0d)) yield bytes;
+    else yield Buffer.from(bytes.toString("latin1").replace(/\r\n?/g, "\n"), "latin1");
+  }
+}
+
+/** Throws if the input is gzip and is truncated or fails its checksum. */
+export async function verifyGzip(source: Chunks, isCancelled: () => boolean): Promise<void> {
+  const { head, chunks } = await peek(source);
+  if (!isGzip(head)) return;
+  for await (const _ of gunzip(chunks)) if (isCancelled()) return;
+}
+
+function isGzip(head: Buffer): boolean {
+  return head[0] === 0x1f && head[1] === 0x8b;
+}
+
+async function* gunzip(chunks: Chunks): Chunks {
+  try {
+    // The callback can ignore errors, because iterating over the last stream throws them too.
+    const source = Readable.from(chunks, { objectMode: false });
+    yield* pipeline(source, createGunzip({ chunkSize: 256 << 10 }), () => {});
+  } catch (cause) {
+    if (cause instanceof CommandError) throw cause;
+    const message = `gzip input is truncated or corrupt: ${messageOf(cause)}`;
+    throw new CommandError("FILE", message, { cause, hint: "import an intact copy of the file" });
+  }
+}
+
+/** Signature in hex, description and remedy. */
+const unsupportedFiles = [
+  [/^504b0(304|506)/, "a zip archive or an xlsx or ods workbook", "unzip it, or save it as CSV"],
+  [/^d0cf11e0/, "an Excel xls workbook", "save the sheet as CSV"],
+  [/^1f8b/, "compressed with gzip twice", "decompress it with gunzip"],
+  [/^28b52ffd/, "compressed with zstd", "decompress it with zstd -d"],
+  [/^fd377a585a00/, "compressed with xz", "decompress it with xz -d"],
+  [/^425a683.314159265359/, "compressed with bzip2", "decompress it with bzip2 -d"],
+  [/^.{512}007573746172/, "a tar archive", "extract it with tar -xf"],
+  [/^53514c69746520666f726d6174203300/, "an SQLite database", "export the table as CSV"],
+  [/^5041523115/, "a Parquet file", "convert it to CSV or NDJSON"],
+  [
+    /^(fffe0000|0000feff|([02-7][^0]000000|[2-7]0000000){4}|(000000[2-7].)(000000..){3})/,
+    "UTF-32 text",
+    "convert it to UTF-8 with iconv",
+  ],
+] as const;
+
+function rejectUnsupportedFile(head: Buffer): void {
+  const hex = head.toString("hex", 0, 512);
+  for (const [signature, description, hint] of unsupportedFiles) {
+    if (signature.test(hex)) throw new CommandError("FILE", `input is ${description}`, { hint });
+  }
+}
+
+function charsetOfBom(head: Buffer): string | undefined {
+  const hex = head.toString("hex", 0, 3);
+  if (hex.startsWith("fffe")) return "utf-16le";
+  if (hex.startsWith("feff")) return "utf-16be";
+  return hex === "efbbbf" ? "utf-8" : undefined;
+}
+
+/**
+ * Detects UTF-16 without a byte order mark. NUL bytes alone are not proof, because exported values
+ * may contain them. The separators and line ends must also be 16 bits wide.
+ */
+function detectUtf16(head: Buffer): string | undefined {
+  if (!head.includes(0)) return undefined;
+  const count = (text: string, pattern: RegExp) => text.match(pattern)?.length ?? 0;
+  const narrowLineEnds = count(head.toString("latin1"), /[\r\n]/g);
+  const candidates = ["utf-16le", "utf-16be"].flatMap((name) => {
+    const text = new TextDecoder(name).decode(head);
+    const hasWideLineEnds = count(text, /[\r\n]/g) * 2 >= narrowLineEnds;
+    const asciiCount = count(text, /[\t\r\n -~]/g);
+    const isText = hasWideLineEnds && /[\t,;|{[]/.test(text) && !text.includes("\0");
+    return isText ? [{ name, asciiCount }] : [];
+  });
+  return candidates.sort((a, b) => b.asciiCount - a.asciiCount)[0]?.name;
+}

@@ -1,0 +1,78 @@
+/** Detects the format and delimiter of import input from a sample of its first lines. */
+
+import { describesTable, type InputFormat, type InputOptions, selectsColumns } from "./options.ts";
+import { structureError } from "./records.ts";
+
+/** Excel's optional first line, which declares the delimiter. */
+export const separatorLine = /^"?sep=(.)"?[\t,; ]*$/i;
+
+/** Chooses the reader. "csv" stands for any table with quoting, including tab-separated ones. */
+export function detectFormat(sample: string, path: string, options: InputOptions): InputFormat {
+  const { format } = options;
+  if (format !== undefined && format !== "tsv") return format;
+  if (describesTable(options)) return "csv";
+  if (format === "tsv") return selectsColumns(options) || isSpreadsheetTsv(sample) ? "csv" : "tsv";
+  const lines = nonBlankLines(sample);
+  const [first = "", second = "{"] = lines;
+  if (/^\s*\[\s*([{[\]]|$)/.test(first)) return "json";
+  if (lines.slice(0, 20).some(isJsonObject)) return "ndjson";
+  if (/^(```|<\?xml|<!doctype|<html|%PDF-)/i.test(first)) {
+    const problem = first.startsWith("`") ? "a Markdown code fence" : "XML, HTML or PDF";
+    throw structureError(1, `found ${problem}`, "save only the data, as CSV, TSV or JSON");
+  }
+  if (/\.[ct]sv(\.gz)?$/i.test(path)) return "csv";
+  if (/^\s*([{[]|\/[/*])/.test(first) && !/\S\t/.test(first)) {
+    return /^\s*\{/.test(first) && second.startsWith("{") ? "ndjson" : "json";
+  }
+  return /\.(ndjson|jsonl?)(\.gz)?$/i.test(path) || !/[\t,;|]/.test(sample) ? "ndjson" : "csv";
+}
+
+/**
+ * Chooses the delimiter that occurs outside quotes on the most lines. A tie goes to the character
+ * that is rarer in text, so that `a;1,5` has a decimal comma.
+ */
+export function detectDelimiter(sample: string): string {
+  const declared = separatorLine.exec(nonBlankLines(sample)[0] ?? "")?.[1];
+  if (declared !== undefined) return declared;
+  const lines = nonBlankLines(sample.replace(/(?<=^|[\t;,|] ?)("[^"]*")+/gm, "cell"));
+  const score = (delimiter: string) => lines.filter((line) => line.includes(delimiter)).length;
+  return ["\t", ";", ",", "|"].reduce((best, next) => (score(next) > score(best) ? next : best));
+}
+
+/** True if `export --format tsv` could have written the sample: each line has a tab and an LF. */
+export function mayBeTsvExport(sample: string): boolean {
+  const lines = sample.split("\n");
+  return lines.pop() === "" && lines.every((line) => line.includes("\t") && !line.endsWith("\r"));
+}
+
+/** Tells a spreadsheet from `export --format tsv`, in which quotes and the first row are data. */
+function isSpreadsheetTsv(sample: string): boolean {
+  const lines = nonBlankLines(sample);
+  const hasTitle = /^[^\t\r\n]+\t*(\r\n|\r(?!\n)|\n)\t*[\r\n]+[^\r\n]/.test(sample);
+  if (hasTitle || separatorLine.test(lines[0] ?? "")) return true;
+  const isQuoted =
+    lines.length > 0 && lines.every((line) => /^"[^\t]*"\t(".*"|[\d.,-]*)$/.test(line));
+  if (!mayBeTsvExport(sample)) {
+    const hasMultilineCell = /\t"[^"\t\r\n]*[\r\n][^\t]*"[\t\r\n]/.test(`${sample}\n`);
+    const hasEscapedQuote = /\t"[^"\t\r\n]*""/.test(sample);
+    const hasHeader = /^key\tvalue\b/i.test(lines.find((line) => line.includes("\t")) ?? "");
+    return isQuoted || hasMultilineCell || hasEscapedQuote || hasHeader;
+  }
+  if (!isQuoted) return false;
+  throw structureError(1, "every row is quoted, and the quotes may be data", quotesHint);
+}
+
+export const quotesHint = "use --format csv to remove the quotes, or --format raw-tsv to keep them";
+
+function nonBlankLines(text: string): string[] {
+  return text.split(/[\r\n]+/).filter((line) => line.trim() !== "");
+}
+
+/** An indented object counts only on the first line. Later, it is part of a larger document. */
+function isJsonObject(line: string, index: number): boolean {
+  try {
+    return (index === 0 ? line.trim() : line).startsWith("{") && Boolean(JSON.parse(line));
+  } catch {
+    return false;
+  }
+}

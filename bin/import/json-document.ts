@@ -1,0 +1,133 @@
+/**
+ * Streams the records of a JSON array, or of a sequence of objects that span lines. Only one record
+ * is buffered at a time. The scanner finds record boundaries, and JSON.parse validates each record.
+ */
+
+import { quote, tryDecodeUtf8 } from "../lib/bytes.ts";
+import { invalidUtf8 } from "../lib/line-reader.ts";
+import type { Chunks } from "./decoding.ts";
+import { jsonRecordParser } from "./json-record.ts";
+import { type InputRecord, type ReadContext, structureError } from "./records.ts";
+
+export async function* readJsonDocument(
+  chunks: Chunks,
+  context: ReadContext,
+): AsyncGenerator<InputRecord[]> {
+  const parse = jsonRecordParser(context);
+  const records: InputRecord[] = [];
+  const scanner = new RecordScanner(context.recordBytesMax, (bytes, line) => {
+    const text = tryDecodeUtf8(bytes);
+    const entry = text === undefined ? invalidUtf8 : parse(text, line);
+    if (entry !== undefined) records.push({ line, entry });
+  });
+  for await (const chunk of chunks) {
+    if (chunk.length === 0) continue;
+    try {
+      scanner.scan(chunk);
+    } finally {
+      // Deliver the records that precede a syntax error, as the line formats do.
+      context.progress.lineCount = scanner.line - (chunk.at(-1) === 0x0a ? 1 : 0);
+      yield records.splice(0);
+    }
+  }
+  scanner.finish();
+}
+
+/** What may come next at each position between records. */
+const expected = {
+  topLevel: "an array or an object",
+  arrayStart: 'an object or "]"',
+  afterRecord: '"," or "]"',
+  afterComma: "an object after the comma",
+};
+const syntaxHint = "correct the JSON; the input must be an array of records, without comments";
+const byteOrderMark = "\xef\xbb\xbf";
+const wordCharacter = /[\w.+-]/;
+
+class RecordScanner {
+  line = 1;
+  readonly #bytesMax: number;
+  readonly #emit: (record: Uint8Array, line: number) => void;
+  #position: keyof typeof expected = "topLevel";
+  /** The current record without whitespace, so that indentation does not affect stored values. */
+  #record = Buffer.alloc(4096);
+  #length = 0;
+  #startLine = 1;
+  #depth = 0;
+  #inString = false;
+  #isEscaped = false;
+  #followsSpace = false;
+
+  constructor(bytesMax: number, emit: (record: Uint8Array, line: number) => void) {
+    this.#bytesMax = bytesMax;
+    this.#emit = emit;
+  }
+
+  scan(chunk: Uint8Array): void {
+    for (const byte of chunk) {
+      const character = String.fromCharCode(byte);
+      const isSpace = character === " " || character === "\t" || character === "\n";
+      if (this.#inString) this.#scanString(character);
+      else if (character === "\n") this.line += 1;
+      else if (!isSpace && this.#depth > 0) this.#scanRecord(character);
+      else if (!isSpace) this.#scanBetweenRecords(character);
+      this.#followsSpace = isSpace;
+    }
+  }
+
+  finish(): void {
+    if (this.#depth === 0 && this.#position === "topLevel") return;
+    const [line, what] = this.#depth > 0 ? [this.#startLine, "record"] : [this.line, "array"];
+    throw structureError(line, `the JSON ${what} is not closed`, "check if the file is truncated");
+  }
+
+  #scanBetweenRecords(character: string): void {
+    const at = this.#position;
+    if (at === "topLevel" && byteOrderMark.includes(character)) return;
+    if (at === "topLevel" && character === "[") this.#position = "arrayStart";
+    else if (at === "afterRecord" && character === ",") this.#position = "afterComma";
+    else if ((at === "afterRecord" || at === "arrayStart") && character === "]") {
+      this.#position = "topLevel";
+    } else if (at !== "afterRecord" && (character === "{" || character === "[")) {
+      if (at !== "topLevel") this.#position = "afterRecord";
+      this.#startLine = this.line;
+      this.#scanRecord(character);
+    } else {
+      const problem = `expected ${expected[at]}, found ${quote(character)}`;
+      throw structureError(this.line, problem, syntaxHint);
+    }
+  }
+
+  #scanRecord(character: string): void {
+    // Keep the space in `1 2`, which would otherwise become the valid number 12.
+    if (this.#followsSpace && wordCharacter.test(character)) {
+      const previous = String.fromCharCode(this.#record[this.#length - 1] ?? 0);
+      if (wordCharacter.test(previous)) this.#append(" ");
+    }
+    this.#append(character);
+    if (character === '"') this.#inString = true;
+    else if (character === "{" || character === "[") this.#depth += 1;
+    else if (character === "}" || character === "]") this.#depth -= 1;
+    if (this.#depth > 0) return;
+    this.#emit(this.#record.subarray(0, this.#length), this.#startLine);
+    this.#length = 0;
+  }
+
+  #scanString(character: string): void {
+    if (character === "\n") throw structureError(this.line, "unclosed JSON string", syntaxHint);
+    this.#append(character);
+    if (character === '"' && !this.#isEscaped) this.#inString = false;
+    this.#isEscaped = character === "\\" && !this.#isEscaped;
+  }
+
+  #append(character: string): void {
+    if (this.#length === this.#bytesMax) {
+      const problem = `JSON record is over the limit of ${this.#bytesMax} bytes`;
+      throw structureError(this.#startLine, problem, "split it into an array of smaller records");
+    }
+    if (this.#length === this.#record.length) {
+      this.#record = Buffer.concat([this.#record], Math.min(2 * this.#length, this.#bytesMax));
+    }
+    this.#record[this.#length++] = character.charCodeAt(0);
+  }
+}

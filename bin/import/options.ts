@@ -1,0 +1,93 @@
+/** The options of `import` that describe the input file. */
+
+import { type Encoding, parseEncoding, quote } from "../lib/bytes.ts";
+import type { Options } from "../lib/command.ts";
+import { usageError } from "../lib/exit.ts";
+
+const formats = ["ndjson", "json", "csv", "tsv", "raw-tsv"] as const;
+export type InputFormat = (typeof formats)[number];
+
+export const inputFlags = [
+  ["--format <form>", "ndjson, json, csv, tsv or raw-tsv (default: detected)"],
+  ["--key <column>", "column or JSON field that holds the key: a name, or a number from 1"],
+  ["--value <column>", "column or JSON field that holds the value"],
+  ["--row-json", "store the whole row or record as a JSON value"],
+  ["--header", "the table has a row of column names (default: detected)"],
+  ["--no-header", "every row of the table is data"],
+  ["--skip-lines <n>", "ignore this many lines above the table"],
+  ["--delimiter <char>", 'cell separator: one character, or "tab" (default: detected)'],
+  ["--trim", "remove spaces around unquoted cells"],
+  ["--encoding <name>", "character set, such as windows-1252 (default: UTF-8 or UTF-16)"],
+] as const;
+
+/** Undefined properties are detected from the input. */
+export interface InputOptions {
+  readonly format: InputFormat | undefined;
+  readonly key: string | undefined;
+  readonly value: string | undefined;
+  readonly rowJson: boolean;
+  readonly header: boolean | undefined;
+  readonly skipLines: number;
+  readonly delimiter: string | undefined;
+  readonly trim: boolean;
+  /** Character set of the file (--encoding). */
+  readonly charset: string | undefined;
+  /** Representation of keys and values within the text (--hex, --base64). */
+  readonly encoding: Encoding;
+}
+
+export function parseInputOptions(options: Options): InputOptions {
+  const text = (name: string) => (options[name] === undefined ? undefined : String(options[name]));
+  const format = formats.find((name) => name === options["format"]);
+  if (format !== options["format"]) {
+    throw usageError(`--format must be one of ${formats.join(", ")}, got ${text("format")}`);
+  }
+  const delimiter = text("delimiter")?.replace(/^(tab|\\t)$/i, "\t");
+  if (delimiter !== undefined && !/^[^"\r\n]$/.test(delimiter)) {
+    throw usageError(`--delimiter must be one character or "tab", got ${quote(delimiter)}`);
+  }
+  const skipLines = text("skipLines") ?? "0";
+  if (!/^\d+$/.test(skipLines)) {
+    throw usageError(`--skip-lines must be a non-negative integer, got ${quote(skipLines)}`);
+  }
+  const parsed = {
+    format,
+    key: text("key"),
+    value: text("value"),
+    rowJson: options["rowJson"] === true,
+    header: options["header"] === undefined ? undefined : options["header"] === true,
+    skipLines: Number(skipLines),
+    delimiter,
+    trim: options["trim"] === true,
+    charset: parseCharset(text("encoding")),
+    encoding: parseEncoding(options),
+  };
+  if (parsed.rowJson && (parsed.value !== undefined || parsed.encoding !== "text")) {
+    throw usageError("--row-json cannot be combined with --value, --hex or --base64");
+  }
+  if (format === "raw-tsv" && (selectsColumns(parsed) || describesTable(parsed))) {
+    throw usageError("raw-tsv has no header or columns to choose from", "use --format csv");
+  }
+  if (format?.endsWith("json") && describesTable(parsed)) {
+    throw usageError("--header, --skip-lines, --delimiter and --trim do not apply to JSON");
+  }
+  return parsed;
+}
+
+export function selectsColumns({ key, value, rowJson }: InputOptions): boolean {
+  return key !== undefined || value !== undefined || rowJson;
+}
+
+export function describesTable({ header, skipLines, delimiter, trim }: InputOptions): boolean {
+  return header === true || skipLines > 0 || delimiter !== undefined || trim;
+}
+
+function parseCharset(name: string | undefined): string | undefined {
+  if (name === undefined) return undefined;
+  try {
+    return new TextDecoder(name).encoding;
+  } catch {
+    const hint = "use a name such as utf-16le, windows-1252, macintosh or shift_jis";
+    throw usageError(`unknown --encoding ${quote(name)}`, hint);
+  }
+}

@@ -1,0 +1,112 @@
+/** Reads import input as batches of records: decodes it, detects its format and parses it. */
+
+import { lineParser } from "../lib/entry-lines.ts";
+import { type Input, openInput } from "../lib/files.ts";
+import { readLineBatches } from "../lib/line-reader.ts";
+import {
+  type Chunks,
+  decodeInput,
+  normalizeLineEnds,
+  peek,
+  sampleBytes,
+  verifyGzip,
+} from "./decoding.ts";
+import { detectFormat } from "./detection.ts";
+import { readJsonDocument } from "./json-document.ts";
+import { jsonRecordParser } from "./json-record.ts";
+import type { InputRecord, ReadContext } from "./records.ts";
+
+type ParseLine = (text: string, line: number) => InputRecord["entry"] | undefined;
+
+/**
+ * Checks a gzip file in a separate pass. Its checksum comes last, so a single pass would store
+ * corrupt data before detecting it. Pipes cannot be read twice and are not checked in advance.
+ */
+export async function verifyFile(
+  path: string,
+  input: Input,
+  isCancelled: () => boolean,
+): Promise<void> {
+  if (input.totalBytes === undefined || path.startsWith("/dev/")) return;
+  const { chunks, stop } = await openInput(path);
+  await verifyGzip(chunks, isCancelled).finally(stop);
+}
+
+export async function* readRecords(
+  source: Chunks,
+  path: string,
+  context: ReadContext,
+): AsyncGenerator<InputRecord[]> {
+  const { options, limits } = context;
+  const { head, chunks } = await peek(decodeInput(source, options.charset));
+  const sample = sampleText(head);
+  const parseTsv = lineParser({ format: "tsv", encoding: options.encoding }, limits);
+  switch (detectFormat(sample, path, options)) {
+    case "ndjson":
+      return yield* readLines(normalizeLineEnds(chunks), jsonRecordParser(context), context);
+    case "json":
+      return yield* readJsonDocument(normalizeLineEnds(chunks), context);
+    case "raw-tsv":
+      return yield* readLines(chunks, parseTsv, context);
+    case "tsv": {
+      // An export may have CR inside a value, but ends every line with a bare LF.
+      const hasCrLineEnds = /\r\n|\r[^\r\n\t]*\t[^\n]*$/.test(sample);
+      const text = hasCrLineEnds ? normalizeLineEnds(chunks) : chunks;
+      return yield* readLines(text, withSpreadsheetChecks(parseTsv, context), context);
+    }
+    case "csv": {
+      const { readTable } = await import("./table.ts");
+      return yield* readTable(normalizeLineEnds(chunks), sample, context);
+    }
+  }
+}
+
+/** Decodes the start of the input. A partial sample is made to end with a line end. */
+function sampleText(head: Buffer): string {
+  const text = head.toString().replace(/^\ufeff+/, "");
+  if (head.length < sampleBytes) return text;
+  if (text.includes("\n")) return text.slice(0, text.lastIndexOf("\n") + 1);
+  const hasCrRows = /\r[^\r\t]*\t/.test(text);
+  return hasCrRows ? text.slice(0, text.lastIndexOf("\r") + 1) : `${text}\n`;
+}
+
+async function* readLines(
+  chunks: Chunks,
+  parse: ParseLine,
+  { progress, recordBytesMax }: ReadContext,
+): AsyncGenerator<InputRecord[]> {
+  for await (const lines of readLineBatches(chunks, recordBytesMax)) {
+    const records: InputRecord[] = [];
+    for (const text of lines) {
+      const line = ++progress.lineCount;
+      const entry = typeof text === "string" ? parse(text, line) : text;
+      if (entry !== undefined) records.push({ line, entry });
+    }
+    yield records;
+  }
+}
+
+/** Skips empty TSV rows, and warns about text that a spreadsheet would interpret differently. */
+function withSpreadsheetChecks(parse: ParseLine, { warnOnce, options }: ReadContext): ParseLine {
+  return (text, line) => {
+    if (/^ *\r?$/.test(text)) return undefined;
+    // With --hex or --base64 the file is an export, where a lone tab is the empty key.
+    if (options.encoding !== "text") return parse(text, line);
+    if (/^\t+\r?$/.test(text)) {
+      warnOnce("EMPTY_ROW", line, "skipped an empty row; --format raw-tsv stores an empty key");
+      return undefined;
+    }
+    const kept = (code: string, what: string) =>
+      warnOnce(code, line, `stored ${what} as data; for a spreadsheet, use --format csv`);
+    if (/\r./.test(text)) {
+      if (text.endsWith("\r")) return { problem: "mixed line ends", hint: "use --format csv" };
+      kept("CARRIAGE_RETURN_KEPT", "a carriage return");
+    }
+    if (text.indexOf("\t") !== text.lastIndexOf("\t")) kept("TABS_KEPT", "extra tabs or columns");
+    if (/(^|\t)"/.test(text)) kept("QUOTES_KEPT", "quotes");
+    if (options.header === undefined && /^key\tvalue$/i.test(text)) {
+      kept("HEADER_KEPT", "a possible header");
+    }
+    return parse(text, line);
+  };
+}

@@ -1,0 +1,93 @@
+/** Finds the header of a table. Rows that are skipped on a guess are always reported. */
+
+import {
+  findName,
+  isColumnNumber,
+  listNames,
+  type ReadContext,
+  structureError,
+} from "./records.ts";
+import { isFilled, type Row } from "./table-rows.ts";
+
+/** Number of rows at the top of a table that header detection examines. */
+export const headerSearchRows = 20;
+
+const commonColumnName =
+  /^(.*[ _-])?(key|value|id|sku|code|name|user|username|e-?mail|price|amount|count|quantity|qty|title|description|date|city|country|product|data)$/i;
+const numericCell = /^[-+$€£]?\d[\d.,\s]*$/;
+const headerHint = "use --header or --no-header, and --skip-lines N for lines above the table";
+
+/** Returns the index of the header in `rows`, or -1. Throws if the first row is ambiguous. */
+export function findHeader(rows: readonly Row[], { options, warnOnce }: ReadContext): number {
+  const [first, second] = rows;
+  if (first === undefined || options.header === false) return -1;
+  const named = [options.key, options.value].flatMap((name) =>
+    name === undefined || isColumnNumber(name) ? [] : [name],
+  );
+  const isRequested = options.header === true || named.length > 0;
+  const wanted = named.length > 0 ? named : ["key", "value"];
+  let index = rows.findIndex((row, at) => {
+    if (!mayStartTable(rows, at)) return false;
+    if (wanted.every((name) => findName(row.cells, name) !== -1)) return true;
+    const cells = filledCells(row);
+    return (
+      named.length === 0 && cells.length > 1 && cells.every((cell) => commonColumnName.test(cell))
+    );
+  });
+  if (index === -1 && isRequested) {
+    index = Math.max(
+      0,
+      rows.findIndex((row) => filledCells(row).length > 1),
+    );
+  }
+  const header = rows[index];
+  if (header === undefined) {
+    const isTitle = filledCells(first).length === 1 && (second?.line ?? 0) > first.line + 1;
+    if (isTitle || labelsNumericColumn(rows)) {
+      const problem = `${listNames(first.cells)} may be data or a ${isTitle ? "title" : "header"}`;
+      throw structureError(first.line, problem, headerHint);
+    }
+    return -1;
+  }
+  const above = rows.slice(0, index);
+  if (above.length > 0) {
+    const text = listNames(above.map((row) => filledCells(row).join(" ")));
+    warnOnce(
+      "TITLE_SKIPPED",
+      first.line,
+      `skipped ${text} above the header on line ${header.line}`,
+    );
+  }
+  if (!isRequested) {
+    const message = `read ${listNames(header.cells)} as the header; if it is data, use --no-header`;
+    warnOnce("HEADER_DETECTED", header.line, message);
+  }
+  return index;
+}
+
+/** True if every earlier row is narrower, or is a title block that ends with an empty line. */
+function mayStartTable(rows: readonly Row[], index: number): boolean {
+  const row = rows[index]!;
+  const above = rows.slice(0, index);
+  if (above.some(({ invalid }) => invalid !== undefined)) return false;
+  const isNarrower = (other: Row) => filledCells(other).length < filledCells(row).length;
+  if (above.every(isNarrower)) return true;
+  if (row.line === above.at(-1)!.line + 1) return false;
+  if (isNarrower(above[0]!)) return true;
+  if (findName(row.cells, "key") === -1 || findName(row.cells, "value") === -1) return false;
+  throw structureError(row.line, "found a header below rows that may be data", headerHint);
+}
+
+/** True if the first row has no numbers, but some column has only numbers below it. */
+function labelsNumericColumn([first, ...rest]: readonly Row[]): boolean {
+  const labels = first?.cells ?? [];
+  if (rest.length === 0 || labels.some((cell) => numericCell.test(cell))) return false;
+  return labels.some(
+    (label, column) =>
+      isFilled(label) && rest.every(({ cells }) => numericCell.test(cells[column] ?? "")),
+  );
+}
+
+function filledCells(row: Row): string[] {
+  return row.cells.filter(isFilled).map((cell) => cell.trim());
+}

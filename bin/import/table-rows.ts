@@ -1,0 +1,110 @@
+/**
+ * Splits CSV and spreadsheet TSV into rows of cells. Each row is parsed separately, so that an
+ * invalid row has an exact line number and can be skipped.
+ */
+
+import { CsvError, parse } from "csv-parse/sync";
+import type { InvalidLine } from "../lib/entry-lines.ts";
+import { readLineBatches } from "../lib/line-reader.ts";
+import type { Chunks } from "./decoding.ts";
+import { detectDelimiter, mayBeTsvExport, quotesHint, separatorLine } from "./detection.ts";
+import { type ReadContext, structureError } from "./records.ts";
+
+export interface Row {
+  readonly line: number;
+  /** Empty if the row is invalid. */
+  readonly cells: readonly string[];
+  readonly invalid?: InvalidLine;
+}
+
+const quotingHint =
+  'write a quote inside a quoted cell as ""; for a kvctl export, use --format tsv';
+
+/** Yields the rows that are not empty. Line ends in `chunks` must be LF. */
+export async function* readRows(
+  chunks: Chunks,
+  sample: string,
+  context: ReadContext,
+): AsyncGenerator<Row[]> {
+  const { options, progress, recordBytesMax } = context;
+  const parseRow = rowParser(sample, context);
+  /** A row with a quoted cell that continues on the next line. */
+  let open: { line: number; parts: string[]; bytes: number } | undefined;
+  for await (const lines of readLineBatches(chunks, recordBytesMax)) {
+    const rows: Row[] = [];
+    for (const text of lines) {
+      const line = ++progress.lineCount;
+      if (line <= options.skipLines) continue;
+      if (typeof text !== "string") {
+        if (open !== undefined) throw structureError(line, text.problem, text.hint ?? quotingHint);
+        rows.push({ line, cells: [], invalid: text });
+        continue;
+      }
+      if (line === 1 && separatorLine.test(text)) continue;
+      if (open !== undefined) {
+        open.parts.push(text);
+        open.bytes += Buffer.byteLength(text) + 1;
+        if (open.bytes > recordBytesMax) {
+          const problem = `quoted cell is not closed within the limit of ${recordBytesMax} bytes`;
+          throw structureError(open.line, problem, quotingHint);
+        }
+        // Test this line alone, as the rest of a quoted cell, to avoid quadratic reparsing.
+        if (!text.includes('"') || parseRow(`"${text}`, line) === undefined) continue;
+      }
+      const row = parseRow(open?.parts.join("\n") ?? text, open?.line ?? line);
+      if (row === undefined) {
+        open ??= { line, parts: [text], bytes: Buffer.byteLength(text) };
+        continue;
+      }
+      if (open !== undefined && row.invalid !== undefined) {
+        yield rows;
+        throw structureError(open.line, `quote has no valid end by line ${line}`, quotingHint);
+      }
+      open = undefined;
+      if (row.invalid !== undefined || row.cells.some(isFilled)) rows.push(row);
+    }
+    yield rows;
+  }
+  if (open !== undefined) throw structureError(open.line, "quote is never closed", quotingHint);
+}
+
+export function isFilled(cell: string): boolean {
+  return cell.trim() !== "";
+}
+
+/** Creates a parser that returns undefined if the text ends inside a quoted cell. */
+function rowParser(sample: string, { options }: ReadContext) {
+  const lines = sample.split(/\r\n?|\n/).slice(options.skipLines);
+  const delimiter = options.delimiter ?? detectDelimiter(lines.join("\n"));
+  const padding = lines.flatMap((line) => line.split(delimiter).slice(1));
+  const mayBeExport = options.format === undefined && mayBeTsvExport(sample);
+  // A space after every delimiter, as in `a, b`, is layout and not data.
+  const isPadded =
+    delimiter !== "\t" && padding.length > 1 && padding.every((cell) => cell.startsWith(" "));
+  const trim = options.trim || isPadded;
+  const parseQuoted = (text: string, line: number, isRelaxed: boolean): Row | undefined => {
+    try {
+      const settings = { delimiter, trim, record_delimiter: "\n", relax_quotes: isRelaxed };
+      return { line, cells: parse(text, settings)[0] ?? [] };
+    } catch (error) {
+      if (!(error instanceof CsvError)) throw error;
+      if (error.code === "CSV_QUOTE_NOT_CLOSED") return undefined;
+      // A quote inside an unquoted cell, as in `5" disk`, is data.
+      if (error.code === "INVALID_OPENING_QUOTE" && !isRelaxed)
+        return parseQuoted(text, line, true);
+      const invalid = { problem: "unexpected text after a closing quote", hint: quotingHint };
+      return { line, cells: [], invalid };
+    }
+  };
+  return (text: string, line: number): Row | undefined => {
+    const pieces = text.split(delimiter);
+    const cells = trim ? pieces.map((cell) => cell.trim()) : pieces;
+    if (!cells.some((cell) => cell.startsWith('"'))) return { line, cells };
+    // A spreadsheet has no reason to quote only this value, but an exported JSON string looks so.
+    if (mayBeExport && /^[^"\t]*\t"[^"\t\n]*"$/.test(text)) {
+      const invalid = { problem: "the quotes around the value may be data", hint: quotesHint };
+      return { line, cells: [], invalid };
+    }
+    return parseQuoted(text, line, false);
+  };
+}

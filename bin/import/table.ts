@@ -1,0 +1,135 @@
+/** Converts the rows of a CSV or TSV table to entries, using its key and value columns. */
+
+import { quote } from "../lib/bytes.ts";
+import { columnsHint, entryBuilder } from "../lib/entry-lines.ts";
+import type { Chunks } from "./decoding.ts";
+import {
+  findColumn,
+  findName,
+  type InputRecord,
+  isColumnNumber,
+  listNames,
+  type ReadContext,
+  structureError,
+} from "./records.ts";
+import { findHeader, headerSearchRows } from "./table-header.ts";
+import { isFilled, type Row, readRows } from "./table-rows.ts";
+
+export async function* readTable(
+  chunks: Chunks,
+  sample: string,
+  context: ReadContext,
+): AsyncGenerator<InputRecord[]> {
+  let convert: ((row: Row) => InputRecord["entry"]) | undefined;
+  let pending: Row[] = [];
+  const flush = (): InputRecord[] => {
+    let rows = pending;
+    pending = [];
+    const top = rows.slice(0, headerSearchRows);
+    const first = top.find(({ invalid }) => invalid === undefined);
+    if (convert === undefined && first !== undefined) {
+      const index = findHeader(top, context);
+      const start = top[index] ?? top.find(({ cells }) => cells.length > 1) ?? first;
+      convert = rowConverter(start, index !== -1, context);
+      rows = rows.slice(index + 1);
+    }
+    return rows.map((row) => ({ line: row.line, entry: row.invalid ?? convert!(row) }));
+  };
+  for await (const rows of readRows(chunks, sample, context)) {
+    pending = pending.concat(rows);
+    const [first] = pending;
+    if (convert === undefined && first?.invalid && context.options.header !== false) {
+      // The first row may be the header. Skipping it could select the wrong columns.
+      const { problem, hint = "correct the line, or omit it with --skip-lines" } = first.invalid;
+      throw structureError(first.line, problem, hint);
+    }
+    const hasInvalidRow = rows.some(({ invalid }) => invalid !== undefined);
+    if (convert !== undefined || pending.length >= headerSearchRows || hasInvalidRow) yield flush();
+  }
+  yield flush();
+}
+
+/** Creates the converter for a table that starts with the row `first`. */
+function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
+  const { options, limits, warnOnce } = context;
+  const build = entryBuilder(options.encoding, limits);
+  const { names, keyColumn, valueColumn } = chooseColumns(first, hasHeader, context);
+  const cellsMin = options.rowJson ? names.length : Math.max(keyColumn, valueColumn) + 1;
+  if (!hasHeader && options.header === undefined && !first.cells.some((cell) => /\d/.test(cell))) {
+    const message = `read ${listNames(first.cells)} as data; if it is a header, use --header`;
+    warnOnce("HEADER_KEPT", first.line, message);
+  }
+  if (!hasHeader && options.delimiter === undefined && first.cells[0]?.includes(",")) {
+    const message = `read the cells as ${listNames(first.cells)}; if that is wrong, use --delimiter`;
+    warnOnce("DELIMITER_DETECTED", first.line, message);
+  }
+  const toJson = (cells: readonly string[]) =>
+    JSON.stringify(
+      hasHeader
+        ? Object.fromEntries(names.map((name, column) => [name, cells[column]]))
+        : cells.slice(0, names.length),
+    );
+  return ({ line, cells }: Row): InputRecord["entry"] => {
+    if (cells.length < cellsMin || cells.slice(names.length).some(isFilled)) {
+      return {
+        problem: `expected ${names.length} columns, found ${cells.length}: ${listNames(cells)}`,
+        hint: "quote cells that contain the delimiter; for a kvctl export, use --format tsv",
+      };
+    }
+    if (hasHeader && first.cells.every((cell, column) => cell === cells[column])) {
+      return { problem: `repeats the header on line ${first.line}` };
+    }
+    const key = cells[keyColumn]!;
+    if (key === "") return { problem: `the key in column ${keyColumn + 1} is empty` };
+    const value = options.rowJson ? toJson(cells) : cells[valueColumn]!;
+    if (key !== key.trim() || value !== value.trim()) {
+      warnOnce("SPACES_KEPT", line, "kept spaces around a cell; --trim removes unquoted spaces");
+    }
+    if (/^(grand )?totals?:?$/i.test(key)) {
+      warnOnce("TOTAL_KEPT", line, `stored ${quote(key)} as a key, but it may be a totals row`);
+    }
+    return build({ key, value });
+  };
+}
+
+/** Returns the column names and the selected indexes. `valueColumn` is -1 with --row-json. */
+function chooseColumns({ line, cells }: Row, hasHeader: boolean, context: ReadContext) {
+  const { options, warnOnce } = context;
+  const isExplicit = options.value !== undefined || options.rowJson;
+  // Ignore empty columns on the right, unless an option may refer to them.
+  const width =
+    isExplicit && !hasHeader ? cells.length : Math.max(2, cells.findLastIndex(isFilled) + 1);
+  const names = cells.slice(0, width).map((cell, at) => (hasHeader && cell.trim()) || `${at + 1}`);
+  const fail = (problem: string, hint = columnsHint) =>
+    structureError(line, `${problem}: ${listNames(cells)}`, hint);
+  const select = (selector: string | undefined, defaultName: string): number => {
+    const column =
+      selector === undefined ? findName(names, defaultName) : findColumn(names, selector);
+    if (column === -1 && selector !== undefined) throw fail(`no column ${quote(selector)} among`);
+    if (
+      column !== -1 &&
+      !isColumnNumber(selector ?? "") &&
+      names.lastIndexOf(names[column]!) > column
+    ) {
+      throw fail("duplicate column name", "choose the column by number");
+    }
+    return column;
+  };
+  let keyColumn = select(options.key, "key");
+  let valueColumn = options.rowJson ? -1 : select(options.value, "value");
+  if (keyColumn === -1) keyColumn = valueColumn === 0 ? 1 : 0;
+  if (options.rowJson) {
+    if (new Set(names).size < names.length) throw fail("duplicate column name", "rename it");
+  } else if (names.length < 2) {
+    throw fail("found only one column", "name the separator with --delimiter");
+  } else if (valueColumn === -1) {
+    if (names.length > 2) throw fail(`cannot choose the value among ${names.length} columns`);
+    valueColumn = 1 - keyColumn;
+  }
+  const ignored = names.filter((_, column) => column !== keyColumn && column !== valueColumn);
+  if (!isExplicit && ignored.length > 0) {
+    const message = `ignored columns: ${listNames(ignored)}; --row-json stores all columns`;
+    warnOnce("FIELDS_IGNORED", line, message);
+  }
+  return { names, keyColumn, valueColumn };
+}

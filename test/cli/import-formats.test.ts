@@ -1,0 +1,138 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { gzipSync } from "node:zlib";
+import { expect, test } from "vitest";
+import { parseInputOptions } from "../../bin/import/options.ts";
+import { readRecords } from "../../bin/import/reader.ts";
+import { escapeControls } from "../../bin/lib/bytes.ts";
+import type { Options } from "../../bin/lib/command.ts";
+import { newDatabase, scratch } from "./run-kvctl.ts";
+
+type Data = string | Buffer;
+
+async function* inChunks(data: Data, size = 3) {
+  const bytes = Buffer.from(data);
+  for (let at = 0; at < bytes.length; at += size) yield bytes.subarray(at, at + size);
+}
+
+/** Returns entries as "key=value", and warnings as "line code". Throws at an invalid record. */
+async function read(chunks: AsyncIterable<Uint8Array>, options: Options = {}) {
+  const entries: string[] = [];
+  const warnings: string[] = [];
+  const batches = readRecords(chunks, "-", {
+    options: parseInputOptions(options),
+    limits: { keyBytesMax: 100, valueBytesMax: 1000 },
+    recordBytesMax: 100_000,
+    progress: { lineCount: 0 },
+    warnOnce: (code, line) => warnings.push(`${line} ${code}`),
+  });
+  for await (const batch of batches) {
+    for (const { line, entry } of batch) {
+      if ("problem" in entry) throw new Error(`line ${line}: ${entry.problem}`);
+      if ("key" in entry) entries.push(`${entry.key}=${entry.value}`);
+    }
+  }
+  return { entries, warnings };
+}
+
+const tsv = { format: "tsv" };
+const plain = "a\tKäse\nb\t5 €\n";
+const records = [
+  { key: "a", value: "Käse" },
+  { key: "b", value: "5 €" },
+];
+const lines = records.map((record) => JSON.stringify(record));
+
+test.each<[string, Data, Options?]>([
+  ["TSV", plain],
+  ["UTF-16LE without a BOM", Buffer.from(plain, "utf16le"), tsv],
+  ["UTF-16BE without a BOM", Buffer.from(plain, "utf16le").swap16()],
+  ["Windows-1252", Buffer.from("a,Käse\nb,5 \x80", "latin1"), { encoding: "windows-1252" }],
+  ["gzip", gzipSync(plain)],
+  ["mixed line ends", "a\tKäse\rb\t5 €\r\n", tsv],
+  ["CR line ends", "a\tKäse\rb\t5 €\r", tsv],
+  ["empty rows and an inner BOM", "a\tKäse\n\t\n  \n\ufeffb\t5 €\n", tsv],
+  ["quoted TSV", '"a"\t"Käse"\r\n"b"\t"5 €"\r\n', tsv],
+  ["a sep line and a title", "sep=;\nStock, May;\n;\nValue;Key;\nKäse;a;\n;;\n5 €;b;"],
+  ["spaces after commas", 'key, value\na, "Käse"\nb, 5 €\n'],
+  ["named columns", "x,y,z\n1,a,Käse\n2,b,5 €", { key: "Y", value: "z" }],
+  ["numbered columns", "1,a,Käse\n2,b,5 €", { key: "2", value: "3" }],
+  ["an indented array", JSON.stringify(records, null, 2)],
+  ["an array with a record per line", `[${lines.join(",\n")}]`],
+  ["indented objects", records.map((record) => JSON.stringify(record, null, 2)).join("\n")],
+  ["concatenated NDJSON", lines.map((line) => `\ufeff${line}\r`).join("")],
+  ["reordered fields", '{"x":"a","y":"Käse"}\n{"y":"5 €","x":"b"}', { key: "1", value: "2" }],
+  ["an array of arrays", '[["a","Käse"],["b","5 €"]]', { key: "1", value: "2" }],
+])("reads %s", async (_, data, options = {}) => {
+  expect((await read(inChunks(data), options)).entries).toEqual(["a=Käse", "b=5 €"]);
+});
+
+test.each<[string, Options, string[], string[]]>([
+  ['k1,"x\r\n\r\n""y"",z"\nk2,5" disk', {}, ['k1=x\n\n"y",z', 'k2=5" disk'], []],
+  ["sku;price\na;1,5", {}, ["a=1,5"], ["1 HEADER_DETECTED"]],
+  ["key,value\na,1", { header: false }, ["key=value", "a=1"], []],
+  ["a,1\nkey,value", {}, ["a=1", "key=value"], []],
+  ["May\nkey,value\na,1", { header: true }, ["a=1"], ["1 TITLE_SKIPPED"]],
+  ["id,n\n007,1", { key: "id", rowJson: true }, ['007={"id":"007","n":"1"}'], []],
+  [
+    '[{"id": 9007199254740993}]',
+    { key: "id", rowJson: true },
+    ['9007199254740993={"id":9007199254740993}'],
+    [],
+  ],
+  ['{"key":"a","value":"1","ttl":60}', {}, ["a=1"], ["1 FIELDS_IGNORED"]],
+  [
+    'key\tvalue\nl\t"x"\nm\t\\,\t\nn\ta\rb\0\n',
+    tsv,
+    ["key=value", 'l="x"', "m=\\,\t", "n=a\rb\0"],
+    ["1 HEADER_KEPT", "2 QUOTES_KEPT", "3 TABS_KEPT", "4 CARRIAGE_RETURN_KEPT"],
+  ],
+  ['\t\n"a"\t"b"\n', { format: "raw-tsv" }, ["=", '"a"="b"'], []],
+])("stores the exact text of %j", async (data, options, entries, warnings) => {
+  expect(await read(inChunks(data), options)).toEqual({ entries, warnings });
+});
+
+test.each<[string, Data, Options?]>([
+  ["line 2: quote is never closed", 'a,1\nb,"2\nc,3\n'],
+  ["line 2: quote has no valid end", 'a,1\nb,"2\nc,"3"\n'],
+  ["line 3: expected 2 columns", 'a,"1\n2"\nb,1,5\n'],
+  ["line 1: cannot choose the value", "a,1,2\n"],
+  ["may be data or a header", "fruit,kg\napple,1\n"],
+  ["line 1: every row is quoted", '"a"\t"b"\n', tsv],
+  ["line 2: line is not valid UTF-8", Buffer.from("a,1\nb,ä\n", "latin1")],
+  ["line 2: the JSON record is not closed", '[\n{"key":'],
+  ["line 1: not JSON", '[{"key":"a","value":1 2}]'],
+  ["gzip input is truncated", gzipSync(plain).subarray(0, -9)],
+  ["xlsx", "PK\x03\x04"],
+])("reports: %s", async (message, data, options = {}) => {
+  await expect(read(inChunks(data), options)).rejects.toThrow(message);
+});
+
+test.each([
+  ['{"key":"', "x"],
+  ['[{"key":"', "x"],
+  ["a,", "x"],
+  ['a,"', "x\n"],
+])("stops an endless record that starts with %s", async (start, filler) => {
+  async function* endless() {
+    yield Buffer.from(start);
+    for (;;) yield Buffer.alloc(10_000, filler);
+  }
+  await expect(read(endless())).rejects.toThrow(/line 1: .* limit of 100000 bytes/);
+});
+
+test("a gzip file with a wrong checksum stores nothing", async () => {
+  const { run } = newDatabase();
+  const file = join(scratch(), "rows.csv.gz");
+  const bytes = gzipSync(`a,${"1".repeat(1000)}\n`.repeat(2000));
+  bytes[bytes.length - 8]! ^= 1;
+  writeFileSync(file, bytes);
+  const { code, stderr } = await run("import", file);
+  expect([code, stderr]).toEqual([2, expect.stringContaining("corrupt")]);
+  expect(stderr).not.toContain("kept");
+});
+
+test("control characters are escaped", async () => {
+  expect((await newDatabase().feed("x \x1b[31m\n", "import", "-")).stderr).toContain("\\u001b[31m");
+  expect(escapeControls("\u009b\u202e\u{e0001}\n")).toBe("\\u009b\\u202e\\udb40\\udc01\n");
+});
