@@ -76,11 +76,20 @@ export function isFilled(cell: string): boolean {
 function rowParser(sample: string, { options }: ReadContext) {
   const lines = sample.split(/\r\n?|\n/).slice(options.skipLines);
   const delimiter = options.delimiter ?? detectDelimiter(lines.join("\n"));
-  const padding = lines.flatMap((line) => line.split(delimiter).slice(1));
+  const unquotedCells = lines
+    .flatMap((line) =>
+      line
+        .replace(/"[^"]*"/g, "")
+        .split(delimiter)
+        .slice(1),
+    )
+    .filter((cell) => cell !== "");
   const mayBeExport = options.format === undefined && mayBeTsvExport(sample);
   // A space after every delimiter, as in `a, b`, is layout and not data.
   const isPadded =
-    delimiter !== "\t" && padding.length > 1 && padding.every((cell) => cell.startsWith(" "));
+    delimiter !== "\t" &&
+    unquotedCells.length > 1 &&
+    unquotedCells.every((cell) => cell.startsWith(" "));
   const trim = options.trim || isPadded;
   const parseQuoted = (text: string, line: number, isRelaxed: boolean): Row | undefined => {
     try {
