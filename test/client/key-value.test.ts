@@ -1,7 +1,14 @@
 /** Tests `set`, encodings, TTL calls, batches and scans on a real three-node cluster. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { KeyRequests } from "../../src/client/key-requests.ts";
-import { type Client, Context, connect, fromSiblings, pnCounter, resolvers } from "../../src/index.ts";
+import {
+  type Client,
+  Context,
+  connect,
+  fromSiblings,
+  pnCounter,
+  resolvers,
+} from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 
 const fixture = new NodeFixture();
