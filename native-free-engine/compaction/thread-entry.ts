@@ -8,6 +8,7 @@ import { nodeDisk } from "../env/node-disk.ts";
 import { systemClock } from "../env/system-clock.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
+import { type Envelope, unwrap, wrap } from "./thread-envelope.ts";
 import { type SerializedError, serializeError } from "./thread-failure.ts";
 import { jobSliceMs, runInSlices, runJob } from "./workers.ts";
 
@@ -40,7 +41,12 @@ function lowerThreadPriority(): void {
   }
 }
 
-/** Runs one task in the worker thread. Piscina, the thread pool, finds this export by name. */
+/** Piscina, the thread pool, finds this export by name. */
+export async function handleMessage(task: Envelope<WorkerTask>): Promise<Envelope<WorkerReply>> {
+  return wrap(await runTask(unwrap(task)));
+}
+
+/** Runs one task in the worker thread. */
 export async function runTask(task: WorkerTask): Promise<WorkerReply> {
   await Promise.all([loadHash(), loadFilterPackage()]);
   lowerThreadPriority();

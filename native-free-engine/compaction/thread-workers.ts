@@ -11,6 +11,7 @@ import type { Disk } from "../env/disk.ts";
 import { EngineError, errorMessage, workerInitFailedCode } from "../errors.ts";
 import type { Job, JobResult } from "./job.ts";
 import type { WorkerReply, WorkerTask } from "./thread-entry.ts";
+import { unwrap, wrap } from "./thread-envelope.ts";
 import { deserializeError } from "./thread-failure.ts";
 import type { Workers } from "./workers.ts";
 
@@ -133,7 +134,7 @@ async function runInPool({ threads, watchdog }: Pool, job: Job): Promise<JobResu
   let reply: WorkerReply;
   try {
     const task: WorkerTask = { kind: "job", job, heartbeat: watchdog.heartbeat };
-    reply = await threads.run(task);
+    reply = unwrap(await threads.run(wrap(task)));
   } catch (cause) {
     throw threadError(watchdog.isHung ? new Error("no job made progress for 5 minutes") : cause);
   } finally {
@@ -152,7 +153,7 @@ async function startPool(onEnd: () => void): Promise<Pool> {
   try {
     threads = new Piscina({
       filename,
-      name: "runTask" satisfies keyof typeof import("./thread-entry.ts"),
+      name: "handleMessage" satisfies keyof typeof import("./thread-entry.ts"),
       ...workerOptionsWithoutPreloads(),
       minThreads: 1,
       maxThreads: 1,
@@ -195,7 +196,7 @@ async function ping(threads: Piscina): Promise<void> {
     timer = setTimeout(() => reject(new Error(message)), pingTimeoutMs);
   });
   try {
-    await Promise.race([threads.run({ kind: "ping" } satisfies WorkerTask), timeout]);
+    await Promise.race([threads.run(wrap<WorkerTask>({ kind: "ping" })), timeout]);
   } finally {
     clearTimeout(timer);
   }
