@@ -81,14 +81,15 @@ async function serve(invocation: Invocation): Promise<number> {
  */
 function waitForStopSignal(invocation: Invocation): Promise<"SIGINT" | "SIGTERM"> {
   return new Promise((resolve) => {
+    // Use a flag instead of a new listener. Deno also delivers a signal to listeners that are
+    // added while that signal is being handled.
+    let isStopping = false;
     const stop = (signal: "SIGINT" | "SIGTERM"): void => {
-      const force = (): void => process.exit(exitCodes.interrupted);
-      invocation.onInterrupt(force);
-      process.off("SIGTERM", onTerminate).on("SIGTERM", force);
+      if (isStopping) process.exit(exitCodes.interrupted);
+      isStopping = true;
       resolve(signal);
     };
-    const onTerminate = (): void => stop("SIGTERM");
-    process.on("SIGTERM", onTerminate);
+    process.on("SIGTERM", () => stop("SIGTERM"));
     invocation.onInterrupt(() => stop("SIGINT"));
   });
 }
