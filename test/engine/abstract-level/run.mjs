@@ -67,7 +67,9 @@ function finish() {
   if (assertions < assertionsMin) {
     fail(`only ${assertions} assertions ran, ${assertionsMin} were expected`);
   }
-  const addons = process.report.getReport().sharedObjects.filter((path) => path.endsWith(".node"));
+  // Deno does not report shared objects.
+  const { sharedObjects = [] } = process.report.getReport();
+  const addons = sharedObjects.filter((path) => path.endsWith(".node"));
   if (addons.length > 0) fail(`native add-ons were loaded: ${addons.join(", ")}`);
   const seconds = ((Date.now() - started) / 1000).toFixed(1);
   const megabytes = Math.round(process.memoryUsage.rss() / 2 ** 20);
