@@ -37,6 +37,8 @@ export const clusterCodes = {
   CONFLICT: info(4, "no", "the key has unresolved siblings"),
   BUCKET_EXISTS: info(4, "no", "the bucket exists with different settings"),
   BUCKET_UNKNOWN: info(3, "no", "the bucket has not been created"),
+  NOT_FOUND: info(3, "no", "the key of an HTTP request has no value"),
+  ROUTE_UNKNOWN: info(2, "no", "the HTTP API has no such path"),
   CHECKPOINT_EXISTS: info(4, "no", "the checkpoint name is already in use"),
 
   // The cluster is unavailable, or the outcome of the request is unknown.
@@ -64,7 +66,8 @@ export const clusterCodes = {
     "the remote side does not support the required protocol version",
   ),
   FRAME_INVALID: info(1, "no", "a protocol frame is malformed"),
-  ORIGIN_REFUSED: info(8, "no", "connections from web pages are refused"),
+  ORIGIN_REFUSED: info(8, "no", "cross-origin requests and WebSockets from web pages are refused"),
+  HOST_REFUSED: info(8, "no", "a node without client authentication does not serve this host name"),
   TLS_FAILED: info(8, "no", "TLS handshake or certificate check failed"),
   AUTH_REQUIRED: info(8, "no", "the node requires a token or certificate"),
   AUTH_FAILED: info(8, "no", "the token or certificate is invalid or expired"),

@@ -25,6 +25,7 @@ import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
 import { Driver } from "./driver.ts";
+import type { Router } from "./http/router.ts";
 import type { Admission, IncomingConnection, Listener } from "./listener/listener.ts";
 import type { Log } from "./logging/log.ts";
 import {
@@ -44,6 +45,7 @@ import { runLocalCommand } from "./operations/local-commands.ts";
 export interface NodeServerDeps {
   readonly engine: Engine;
   readonly listener: Listener;
+  readonly router: Router;
   readonly auth: Authenticator;
   readonly membership: Membership;
   readonly settings: Settings;
@@ -256,7 +258,7 @@ export class NodeServer implements RunningNode {
     auth.close();
     this.#contextKeys.close();
     listener.stopAccepting();
-    await this.#clients.drain(drainMsMax);
+    await Promise.all([this.#clients.drain(drainMsMax), this.#deps.router.drain(drainMsMax)]);
     this.#driver.stop();
     this.#clients.close();
     this.#peers.close();

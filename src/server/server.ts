@@ -9,6 +9,7 @@ import { NodeClock } from "./clock.ts";
 import { enforceBindPolicy, missingSecurityFlags } from "./config/bind-policy.ts";
 import { checkConfig, listenDefault, type NodeConfig, type Settings } from "./config/config.ts";
 import { openNodeEngine, readIdentity } from "./data-directory.ts";
+import { Router } from "./http/router.ts";
 import { listen } from "./listener/listener.ts";
 import { openLog } from "./logging/log.ts";
 import type { Identity } from "./membership/identity.ts";
@@ -34,8 +35,15 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     openResources.push(engine);
     const identity = await readIdentity(engine, settings.data);
     const bindAddress = addressToListenOn(settings, identity);
+    const advertisedName = (parseAddress(settings.advertise ?? "") ?? bindAddress).host;
+    const router = new Router({ auth, insecure: settings.insecure, advertisedName });
     // Listen before joining, because members connect as soon as they learn of this node.
-    const listener = await listen({ ...bindAddress, tls: auth.nodeTls });
+    const listener = await listen({
+      ...bindAddress,
+      tls: auth.nodeTls,
+      onRequest: (request, response, connection) =>
+        void router.serve(request, response, connection),
+    });
     openResources.push(listener);
     auth.onFilesChecked((changed) => {
       if (changed.has("tls") && auth.nodeTls !== undefined) listener.setTls(auth.nodeTls);
@@ -48,7 +56,16 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const initialize = settings.join.length === 0 ? bootstrapCluster : joinAsNewNode;
     const membership =
       identity === undefined ? await initialize(deps) : await resumeMembership(deps, identity);
-    return await NodeServer.start({ engine, listener, auth, membership, settings, log, clock });
+    return await NodeServer.start({
+      engine,
+      listener,
+      router,
+      auth,
+      membership,
+      settings,
+      log,
+      clock,
+    });
   } catch (error) {
     for (const resource of openResources.reverse()) await resource.close().catch(() => undefined);
     log.error("node.failed", { code: (error as ClusterError).code, why: String(error) });

@@ -1,6 +1,6 @@
 /**
- * Authenticates peers and clients from the upgrade headers and the TLS certificate, before any
- * frame is read.
+ * Authenticates peers and clients from the request headers and the TLS certificate, before any
+ * frame or body is read.
  *
  * A peer secret or a CA enables peer authentication. A token file or a CA enables client
  * authentication. With only a token file, peers must prove that they know an admin token's hash,
@@ -27,7 +27,7 @@ import {
 import { type Proof, ProofVerifier, prove } from "./peer-proof.ts";
 import type { TokenEntry } from "./tokens.ts";
 
-/** A WebSocket upgrade to authenticate: headers, remote IP address and client certificate. */
+/** A WebSocket upgrade or HTTP request: headers, remote IP address and client certificate. */
 export interface ConnectionRequest {
   readonly headers: Readonly<Record<string, unknown>>;
   readonly remote: string;
@@ -98,6 +98,11 @@ export class Authenticator implements OutboundAuth {
     this.#credentialFiles = new CredentialFiles(paths, deps.log, (changed) => {
       for (const listener of this.#filesCheckedListeners) listener(changed);
     });
+  }
+
+  get requiresClientAuth(): boolean {
+    const { tls, tokens } = this.#credentialFiles.current;
+    return tokens !== undefined || tls?.ca !== undefined;
   }
 
   get nodeTls(): NodeTls | undefined {

@@ -25,6 +25,17 @@ export interface Principal {
   readonly scopes: readonly Scope[] | undefined;
 }
 
+/** The authenticated sender of a request. */
+export interface Caller {
+  readonly principal: Principal;
+  /** The caller's name in the audit log. */
+  readonly by: string;
+}
+
+export function auditName({ name }: Principal, remote: string): string {
+  return `${name} at ${remote}`;
+}
+
 /** Commands that do not require the admin role. They only describe the cluster. */
 const unprivilegedCommands = new Set(["ring", "ring-record", "status", "bucket-list"]);
 const joiningNodeCommands = new Set(["ring", "ring-record", "join"]);

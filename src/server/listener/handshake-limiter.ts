@@ -33,6 +33,11 @@ export class HandshakeLimiter {
     this.#queues.set(address, queue);
   }
 
+  /** Returns the token of a connection whose request was served, so that only failures are limited. */
+  refund(): void {
+    if (this.#availableTokens < burstMax) this.#refill();
+  }
+
   /** Removes a handshake that is still waiting. */
   cancel(address: string, start: () => void): void {
     const queue = this.#queues.get(address)?.filter((other) => other !== start) ?? [];

@@ -1,10 +1,10 @@
 /**
  * Listens on one port for peers, clients and plain HTTP, using TLS if the node has a certificate.
- * Connections are authenticated during the WebSocket upgrade, before any frame is read, and have
- * tight size and time limits until then. Requests with an Origin header are always refused.
+ * A WebSocket is authenticated during its upgrade, which must have no Origin header. Other requests
+ * go to the HTTP handler. A connection has tight limits until it has authenticated.
  */
 import { constants } from "node:crypto";
-import http, { type IncomingMessage, type RequestListener, STATUS_CODES } from "node:http";
+import http, { type IncomingMessage, type ServerResponse } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
@@ -44,7 +44,21 @@ const refuseAsNotReady: AdmissionHandler = () => ({
   message: "the node is starting or stopping; retry shortly or use another node",
 });
 
+/** A connection that has sent at least one plain HTTP request. */
+export interface HttpConnection extends Omit<ConnectionRequest, "headers"> {
+  /** Records a served request: the handshake does not count towards the rate limit. */
+  markServed(): void;
+  /** Like `markServed`, and also lifts the limits on unauthenticated connections. */
+  markAuthenticated(): void;
+}
+
 export interface ListenOptions extends Address {
+  /** Serves plain HTTP requests, and must answer `Expect: 100-continue`. Default: 404. */
+  readonly onRequest?: (
+    request: IncomingMessage,
+    response: ServerResponse,
+    connection: HttpConnection,
+  ) => void;
   /** The certificate and key for accepting TLS connections. Default: plaintext. */
   readonly tls?: NodeTls | undefined;
   /** Accepts or refuses each connection. Default: refuse with NOT_READY until `setAdmit`. */
@@ -54,6 +68,8 @@ export interface ListenOptions extends Address {
 export interface Listener {
   /** The bound address, with the actual port if port 0 was requested. */
   readonly address: Address;
+  /** Returns the number of open connections that have sent a plain HTTP request. */
+  httpConnectionCount(): number;
   /** Replaces the certificate for new connections. Has no effect on a plaintext listener. */
   setTls(tls: NodeTls): void;
   /** Replaces the function that accepts or refuses new connections. */
@@ -68,10 +84,6 @@ const connectionsMax = 10_000;
 /** At most 500 plaintext or 100 TLS handshakes start per second. */
 const handshakeIntervalMs = { plaintext: 2, tls: 10 };
 
-const httpBanner =
-  "This is a node of an Everwrite cluster. It speaks WebSocket, not plain HTTP:\n" +
-  'try "kvctl -e HOST:PORT status", or connect() of the npm package everwrite.\n';
-
 /**
  * The length of the TCP accept queue. Node.js accepts the whole queue in one event-loop turn, at
  * 0.1 ms per connection, so a long queue would stall requests. If the queue is full, TCP retries.
@@ -79,23 +91,36 @@ const httpBanner =
 const backlog = 64;
 
 const httpLimits = {
-  maxHeaderSize: 8192,
+  maxHeaderSize: 32 << 10,
   headersTimeout: handshakeMsMax,
-  requestTimeout: 2 * handshakeMsMax,
+  requestTimeout: 60_000,
   connectionsCheckingInterval: 100,
-  keepAliveTimeout: 1000,
+  keepAliveTimeout: 65_000,
 };
 
 export function listen(options: ListenOptions): Promise<Listener> {
   const tls = options.tls;
   let admit = options.admit ?? refuseAsNotReady;
-  const https =
-    tls && createHttpsServer({ ...httpLimits, ...tlsOptionsOf(tls) }, handleHttpRequest);
-  const server = https ?? http.createServer(httpLimits, handleHttpRequest);
+  const https = tls && createHttpsServer({ ...httpLimits, ...tlsOptionsOf(tls) });
+  const server = https ?? http.createServer(httpLimits);
   server.maxConnections = connectionsMax;
   const pending = new PendingConnections();
   const limiter = new HandshakeLimiter(handshakeIntervalMs[tls ? "tls" : "plaintext"]);
   limitHandshakes(server, pending, limiter);
+  const httpConnections = new Map<Socket, HttpConnection>();
+  const onRequest = (request: IncomingMessage, response: ServerResponse): void => {
+    const { socket } = request;
+    let connection = httpConnections.get(socket);
+    if (connection === undefined) {
+      connection = newHttpConnection(socket, pending, limiter);
+      httpConnections.set(socket, connection);
+      socket.once("close", () => httpConnections.delete(socket));
+    }
+    if (options.onRequest === undefined) response.writeHead(404).end();
+    else options.onRequest(request, response, connection);
+  };
+  server.on("request", onRequest);
+  server.on("checkContinue", onRequest);
   const upgradeHandlers = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy());
@@ -123,6 +148,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
       };
       resolve({
         address: { host: address, port },
+        httpConnectionCount: () => httpConnections.size,
         setTls: (next) => https?.setSecureContext(tlsOptionsOf(next)),
         setAdmit: (next) => {
           admit = next;
@@ -170,12 +196,27 @@ function limitHandshakes(
 
 const ignore = (): void => undefined;
 
-const handleHttpRequest: RequestListener = (request, response) => {
-  const isGet = request.method === "GET" || request.method === "HEAD";
-  const status = request.headers.origin !== undefined ? 403 : isGet ? 200 : 405;
-  response.writeHead(status, { "content-type": "text/plain", connection: "close" });
-  response.end(status === 200 ? httpBanner : `${STATUS_CODES[status]}\n`);
-};
+function newHttpConnection(
+  socket: Socket,
+  pending: PendingConnections,
+  limiter: HandshakeLimiter,
+): HttpConnection {
+  const id = connectionId(socket);
+  let state: "new" | "served" | "authenticated" = "new";
+  const advanceTo = (next: typeof state): void => {
+    if (state === "authenticated") return;
+    if (state === "new") limiter.refund();
+    state = next;
+    if (next === "authenticated") pending.delete(id);
+    else pending.extend(id, httpLimits.keepAliveTimeout);
+  };
+  return {
+    remote: socket.remoteAddress ?? "",
+    presented: presentedCertificate(socket),
+    markServed: () => advanceTo("served"),
+    markAuthenticated: () => advanceTo("authenticated"),
+  };
+}
 
 /**
  * Returns the server's TLS options. The handshake succeeds even without a valid client certificate,

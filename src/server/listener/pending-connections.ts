@@ -12,8 +12,8 @@ const authTimeoutMs = 15_000;
 interface PendingConnection {
   readonly address: string;
   readonly socket: { destroy(): unknown };
-  readonly acceptedAt: number;
-  readonly timer: NodeJS.Timeout;
+  evictableAt: number;
+  timer: NodeJS.Timeout;
 }
 
 /** Unauthenticated connections by connection ID, oldest first. */
@@ -30,10 +30,19 @@ export class PendingConnections {
     if (group.size >= pendingPerAddressMax && !this.#evictOldest(group)) return false;
     if (this.#byId.size >= pendingTotalMax && !this.#evictOldest(this.#byId)) return false;
     const timer = setTimeout(() => this.#evict(id), authTimeoutMs).unref();
-    const pending = { address, socket, acceptedAt: performance.now(), timer };
+    const pending = { address, socket, evictableAt: performance.now() + evictionAgeMsMin, timer };
     this.#byId.set(id, pending);
     this.#byAddress.set(address, group.set(id, pending));
     return true;
+  }
+
+  /** Gives a pending connection `timeoutMs` more. At a cap, it can be evicted at any age. */
+  extend(id: string, timeoutMs: number): void {
+    const pending = this.#byId.get(id);
+    if (pending === undefined) return;
+    clearTimeout(pending.timer);
+    pending.timer = setTimeout(() => this.#evict(id), timeoutMs).unref();
+    pending.evictableAt = 0;
   }
 
   /** Stops tracking a connection that has authenticated or closed. */
@@ -53,8 +62,8 @@ export class PendingConnections {
 
   #evictOldest([oldest]: ConnectionsById): boolean {
     if (oldest === undefined) return false;
-    const [id, { acceptedAt }] = oldest;
-    if (performance.now() - acceptedAt < evictionAgeMsMin) return false;
+    const [id, { evictableAt }] = oldest;
+    if (performance.now() < evictableAt) return false;
     this.#evict(id);
     return true;
   }

@@ -1,0 +1,84 @@
+/** Reads request bodies, and limits the size of each body and the memory that all of them use. */
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { valueBytesMax } from "../../core/base/limits.ts";
+import { ClusterError, invalidArgument } from "../../errors.ts";
+
+const bufferedBytesMax = 64 << 20;
+const noBytes = new Uint8Array(0);
+
+interface Body {
+  buffer: Uint8Array;
+  length: number;
+  abort(error: ClusterError): void;
+}
+
+export class BodyReader {
+  /** The bodies that count towards `bufferedBytesMax`, oldest first. */
+  readonly #bodies = new Map<IncomingMessage, Body>();
+  #bufferedBytes = 0;
+
+  /** Reads a whole body. Its memory counts towards the limit until `release` is called. */
+  read(message: IncomingMessage, response: ServerResponse): Promise<Uint8Array> {
+    const { "content-length": declared, expect } = message.headers;
+    const lengthMax = declared === undefined ? valueBytesMax : Number(declared);
+    if (lengthMax > valueBytesMax) return Promise.reject(tooLargeError(`${lengthMax}`));
+    if (expect !== undefined && message.httpVersion === "1.1") response.writeContinue();
+    return new Promise((resolve, reject) => {
+      const onData = (chunk: Uint8Array): void => this.#append(body, chunk, lengthMax);
+      const abort = (error: ClusterError): void => {
+        // The stream keeps flowing, which discards the rest of the body.
+        message.off("data", onData);
+        this.release(message);
+        reject(error);
+      };
+      const body: Body = { buffer: noBytes, length: 0, abort };
+      this.#bodies.set(message, body);
+      message.on("data", onData);
+      message.on("end", () => resolve(body.buffer.subarray(0, body.length)));
+      message.on("close", () => {
+        if (!message.readableEnded) abort(invalidArgument("the request body is truncated"));
+      });
+    });
+  }
+
+  release(message: IncomingMessage): void {
+    const body = this.#bodies.get(message);
+    if (body === undefined) return;
+    this.#bodies.delete(message);
+    this.#bufferedBytes -= body.buffer.length;
+    body.buffer = noBytes;
+  }
+
+  /** Grows one buffer by doubling. A list of tiny chunks would use far more memory than it holds. */
+  #append(body: Body, chunk: Uint8Array, lengthMax: number): void {
+    const length = body.length + chunk.length;
+    if (length > lengthMax) {
+      body.abort(tooLargeError(`at least ${length}`));
+      return;
+    }
+    if (length > body.buffer.length) {
+      const slice = Buffer.allocUnsafe(Math.min(lengthMax, 2 * length));
+      slice.set(body.buffer);
+      this.#bufferedBytes += slice.length - body.buffer.length;
+      body.buffer = new Uint8Array(slice.buffer, slice.byteOffset, slice.length);
+    }
+    body.buffer.set(chunk, body.length);
+    body.length = length;
+    if (this.#bufferedBytes > bufferedBytesMax) this.#shed();
+  }
+
+  /** Aborts the oldest unfinished uploads, so that stalled clients cannot block other writes. */
+  #shed(): void {
+    const problem = `request bodies fill the node's ${bufferedBytesMax >> 20} MiB buffer`;
+    for (const [message, body] of this.#bodies) {
+      if (this.#bufferedBytes <= bufferedBytesMax) return;
+      if (message.readableEnded || body.length === 0) continue;
+      body.abort(new ClusterError("OVERLOADED", `${problem}; retry with fewer concurrent uploads`));
+    }
+  }
+}
+
+function tooLargeError(bytes: string): ClusterError {
+  const problem = `value is ${bytes} bytes, over the limit of ${valueBytesMax}`;
+  return new ClusterError("VALUE_TOO_LARGE", `${problem}; split it across several keys`);
+}

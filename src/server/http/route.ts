@@ -1,0 +1,51 @@
+/** The entries of the HTTP route table, and the requests and responses of their handlers. */
+import type { IncomingMessage } from "node:http";
+import type { Caller } from "../auth/authorization.ts";
+
+export interface HttpRequest {
+  readonly message: IncomingMessage;
+  /** The part of the raw path that the route's placeholder matched. Not percent-decoded. */
+  readonly rest: string;
+  /** The raw query string, without the question mark. */
+  readonly query: string;
+}
+
+export interface AuthenticatedRequest extends HttpRequest {
+  readonly caller: Caller;
+  /** Reads the whole body. Rejects if it is oversized or truncated. */
+  readBody(): Promise<Uint8Array>;
+}
+
+export interface HttpResponse {
+  readonly status: number;
+  /** The router adds Content-Length. */
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body?: string | Uint8Array;
+  /** The error code, if the response is an error. */
+  readonly code?: string;
+}
+
+interface RouteBase {
+  /** A GET route also serves HEAD. */
+  readonly method: "GET" | "PUT" | "DELETE";
+  /** An exact path, or a prefix and a placeholder for the rest, as in `/v1/kv/{key}`. */
+  readonly path: string;
+  /** The operation under which the request metrics count this route. Default: not counted. */
+  readonly op?: "get" | "put" | "delete" | "scan" | "admin";
+  /** Builds the route's OpenAPI operation object. Default: omitted from the document. */
+  readonly describe?: () => object;
+}
+
+/** A route that skips authentication and the Origin and Host checks. */
+interface PublicRoute extends RouteBase {
+  readonly isPublic: true;
+  handle(request: HttpRequest): HttpResponse | Promise<HttpResponse>;
+}
+
+interface ProtectedRoute extends RouteBase {
+  readonly isPublic?: false;
+  handle(request: AuthenticatedRequest): HttpResponse | Promise<HttpResponse>;
+}
+
+/** A handler reports an error by throwing a ClusterError. */
+export type Route = PublicRoute | ProtectedRoute;

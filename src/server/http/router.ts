@@ -1,0 +1,165 @@
+/**
+ * Matches HTTP requests against the route table, authenticates them and sends the responses. Paths
+ * are matched raw, because normalizing `a//b` or `a/../b` would change a key.
+ */
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../errors.ts";
+import type { Refused } from "../../transport/refusal.ts";
+import type { Authenticator } from "../auth/authenticator.ts";
+import { auditName } from "../auth/authorization.ts";
+import type { HttpConnection } from "../listener/listener.ts";
+import { BodyReader } from "./body-reader.ts";
+import { checkHost, checkOrigin } from "./browser-guards.ts";
+import { problemResponse, quote } from "./responses.ts";
+import type { HttpResponse, Route } from "./route.ts";
+
+interface RouterDeps {
+  readonly auth: Pick<Authenticator, "authenticateClient" | "requiresClientAuth">;
+  readonly insecure: boolean;
+  /** The host name in the node's advertised address. */
+  readonly advertisedName: string;
+}
+
+/** A request's target and the routes that match it. */
+interface Match {
+  readonly path: string;
+  readonly rest: string;
+  readonly query: string;
+  /** The routes of the path, one per method. */
+  readonly candidates: readonly Route[];
+  readonly route: Route | undefined;
+}
+
+export class Router {
+  readonly routes: Route[] = [];
+  /** Called once per request to a route that has an `op`. `code` is `OK` or the error code. */
+  onRequestDone: ((op: NonNullable<Route["op"]>, code: string, ms: number) => void) | undefined;
+  readonly #deps: RouterDeps;
+  readonly #byPath = new Map<string, Route[]>();
+  readonly #byPrefix = new Map<string, Route[]>();
+  readonly #bodies = new BodyReader();
+  #inFlightCount = 0;
+  /** Set once shutdown has begun. */
+  #onDrained: (() => void) | undefined;
+
+  constructor(deps: RouterDeps) {
+    this.#deps = deps;
+  }
+
+  add(routes: readonly Route[]): void {
+    for (const route of routes) {
+      const [path = "", placeholder] = route.path.split("{");
+      const table = placeholder === undefined ? this.#byPath : this.#byPrefix;
+      table.set(path, [...(table.get(path) ?? []), route]);
+      this.routes.push(route);
+    }
+  }
+
+  /** Serves one request. Never rejects. */
+  async serve(
+    message: IncomingMessage,
+    response: ServerResponse,
+    connection: HttpConnection,
+  ): Promise<void> {
+    const startedAt = performance.now();
+    const match = this.#match(message);
+    this.#inFlightCount += 1;
+    let result: HttpResponse;
+    try {
+      result = await this.#dispatch(match, message, response, connection);
+    } catch (error) {
+      result = problemResponse(
+        isClusterError(error) ? error : new ClusterError("INTERNAL", messageOf(error)),
+      );
+    }
+    this.#bodies.release(message);
+    this.#send(response, result);
+    const op = match.route?.op;
+    if (op) this.onRequestDone?.(op, result.code ?? "OK", performance.now() - startedAt);
+    this.#inFlightCount -= 1;
+    if (this.#inFlightCount === 0) this.#onDrained?.();
+  }
+
+  /** Refuses new API requests, and waits up to `timeoutMs` for the requests in flight. */
+  drain(timeoutMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, timeoutMs);
+      this.#onDrained = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+      if (this.#inFlightCount === 0) this.#onDrained();
+    });
+  }
+
+  #match({ url = "", method }: IncomingMessage): Match {
+    // A proxy may send the absolute form, `http://host/path`.
+    const target = url.startsWith("/") ? url : url.replace(/^https?:\/\/[^/?]*\/?/i, "/");
+    const queryAt = target.indexOf("?");
+    const path = queryAt < 0 ? target : target.slice(0, queryAt);
+    const query = queryAt < 0 ? "" : target.slice(queryAt + 1);
+    let candidates = this.#byPath.get(path) ?? [];
+    let rest = "";
+    for (const [prefix, routes] of this.#byPrefix) {
+      if (candidates.length > 0 || !path.startsWith(prefix)) continue;
+      candidates = routes;
+      rest = path.slice(prefix.length);
+    }
+    const route = candidates.find((one) => one.method === (method === "HEAD" ? "GET" : method));
+    return { path, rest, query, candidates, route };
+  }
+
+  #dispatch(
+    match: Match,
+    message: IncomingMessage,
+    response: ServerResponse,
+    connection: HttpConnection,
+  ): HttpResponse | Promise<HttpResponse> {
+    const { auth, insecure, advertisedName } = this.#deps;
+    const { route, candidates, rest, query } = match;
+    if (route?.isPublic) {
+      if (auth.requiresClientAuth) connection.markServed();
+      else connection.markAuthenticated();
+      return route.handle({ message, rest, query });
+    }
+    const { headers } = message;
+    checkOrigin(headers);
+    if (route === undefined && candidates[0]?.isPublic) return noRouteResponse(match);
+    if (!insecure && !auth.requiresClientAuth) checkHost(headers.host, advertisedName);
+    // Authenticate every request, because a proxy sends many users' requests on one connection.
+    const { remote, presented } = connection;
+    const grant = auth.authenticateClient({ headers, remote, presented });
+    if (grant.kind === "refused") return refusalResponse(grant);
+    connection.markAuthenticated();
+    if (route === undefined) return noRouteResponse(match);
+    if (this.#onDrained !== undefined && route.op !== undefined)
+      throw new ClusterError("NOT_READY", "the node is shutting down; use another node");
+    const caller = { principal: grant.principal, by: auditName(grant.principal, remote) };
+    const readBody = () => this.#bodies.read(message, response);
+    return route.handle({ message, rest, query, caller, readBody });
+  }
+
+  #send(response: ServerResponse, { status, headers, body = "" }: HttpResponse): void {
+    const all: Record<string, string> = Object.assign({}, headers);
+    if (status !== 204 && status !== 304) all["Content-Length"] = `${Buffer.byteLength(body)}`;
+    if (this.#onDrained !== undefined) all["Connection"] = "close";
+    response.writeHead(status, all);
+    response.end(body);
+  }
+}
+
+/** Answers a failed authentication after the authenticator's backoff. */
+async function refusalResponse({ code, message, delayMs = 0 }: Refused): Promise<HttpResponse> {
+  if (delayMs > 0) await new Promise((resolve) => setTimeout(resolve, delayMs).unref());
+  return problemResponse({ code, message });
+}
+
+function noRouteResponse({ path, candidates }: Match): HttpResponse {
+  if (candidates.length === 0) {
+    const message = `there is no route ${quote(path)}; see /v1/openapi.json`;
+    return problemResponse({ code: "ROUTE_UNKNOWN", message });
+  }
+  const allow = candidates.map(({ method }) => method.replace("GET", "GET, HEAD")).join(", ");
+  const error = invalidArgument(`${quote(path)} allows only the methods ${allow}`);
+  return problemResponse(error, { status: 405, headers: { Allow: allow } });
+}
