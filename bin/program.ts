@@ -16,6 +16,7 @@ import { commitCommand } from "./commands/commit.ts";
 import { compactCommand } from "./commands/compact.ts";
 import { delCommand } from "./commands/del.ts";
 import { demoCommand } from "./commands/demo.ts";
+import { devCommand } from "./commands/dev.ts";
 import { dumpCommand } from "./commands/dump.ts";
 import { explainCommand } from "./commands/explain.ts";
 import { exportCommand } from "./commands/export.ts";
@@ -71,6 +72,7 @@ export const commands: readonly CommandSpec[] = [
   compactCommand,
   checkpointCommand,
   dumpCommand,
+  devCommand,
   serveCommand,
   statusCommand,
   locateCommand,
@@ -258,6 +260,7 @@ Examples:
   kvctl --db data put greeting hello
   kvctl --db data get greeting
   kvctl --db data import cities.ndjson
+  kvctl dev
   kvctl serve --data n1
   kvctl -e localhost:7400 put greeting hello
 `;

@@ -1,4 +1,4 @@
-/** Health checks on a cluster status, shared by `status` and the demo. */
+/** Health checks on a cluster status, shared by `status`, `dev` and the demo. */
 
 import type { Status } from "../../src/index.ts";
 

@@ -1,0 +1,15 @@
+/** dev: runs a local three-node cluster for development. The implementation is in bin/dev. */
+
+import type { CommandSpec } from "../lib/command.ts";
+
+export const devCommand: CommandSpec = {
+  name: "dev",
+  summary: "run a local three-node cluster for development",
+  options: [
+    ["--data <dir>", "keep the data in this directory (default: delete the data on exit)"],
+    ["--port <port>", "first of three consecutive ports (default 7400); 0 picks free ports"],
+    ["--log-level <level>", "silent (default), error, warn, info or debug"],
+  ],
+  examples: ["kvctl dev", "kvctl dev --data dev-cluster --port 7500"],
+  run: async (invocation) => (await import("../dev/run-dev.ts")).runDev(invocation),
+};

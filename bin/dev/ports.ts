@@ -1,0 +1,68 @@
+/**
+ * Chooses the ports of a development cluster. A member's address cannot change, so the ports are
+ * saved in the data directory and reused after a restart.
+ */
+
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { join } from "node:path";
+import { messageOf } from "../../src/errors.ts";
+import { CommandError, usageError } from "../lib/exit.ts";
+import { exists, readText, writeNewFile } from "../lib/files.ts";
+
+export const host = "127.0.0.1";
+export const nodeCount = 3;
+const firstPortDefault = 7400;
+const portsFileName = "ports";
+
+/** Returns one free port per node. `firstPort` is the value of --port. */
+export async function choosePorts(directory: string, firstPort?: number): Promise<number[]> {
+  const saved = await readSavedPorts(directory);
+  if (saved === undefined) {
+    const first = firstPort ?? firstPortDefault;
+    const ports = Array.from({ length: nodeCount }, (_, i) => (first === 0 ? 0 : first + i));
+    return probePorts(ports, "choose another first port with --port, or --port 0 for free ports");
+  }
+  const constraint = `the cluster in ${directory} must keep its ports ${saved.join(", ")}`;
+  if (firstPort !== undefined && firstPort !== 0 && firstPort !== saved[0]) {
+    throw usageError(constraint, "omit --port, or use a new --data directory");
+  }
+  return probePorts(saved, `${constraint}; check whether it is already running`);
+}
+
+/** Saves the ports, unless an earlier run saved them. */
+export async function savePorts(directory: string, ports: readonly number[]): Promise<void> {
+  const path = join(directory, portsFileName);
+  if (!exists(path)) await writeNewFile(path, `${ports.join(" ")}\n`, 0o600);
+}
+
+async function readSavedPorts(directory: string): Promise<number[] | undefined> {
+  const path = join(directory, portsFileName);
+  if (!exists(path)) return undefined;
+  const ports = (await readText(path)).trim().split(/\s+/).map(Number);
+  const isPort = (port: number) => Number.isInteger(port) && port > 0 && port <= 0xffff;
+  if (ports.length === nodeCount && ports.every(isPort)) return ports;
+  throw new CommandError("FILE", `${path} must contain ${nodeCount} port numbers`, {
+    hint: "delete the file, and give the cluster's first port with --port",
+  });
+}
+
+/**
+ * Binds and releases all ports, and returns them with each 0 replaced by a free port. Without this
+ * check, a busy port would leave a partly created cluster that cannot move to other ports.
+ */
+async function probePorts(ports: readonly number[], hint: string): Promise<number[]> {
+  const servers = ports.map(() => createServer((socket) => socket.destroy()));
+  try {
+    for (const [i, server] of servers.entries()) {
+      await once(server.listen(ports[i], host), "listening").catch((cause: { code?: string }) => {
+        const reason = cause.code === "EADDRINUSE" ? "the port is in use" : messageOf(cause);
+        const message = `cannot listen on ${host}:${ports[i]}: ${reason}`;
+        throw new CommandError("ADDRESS_UNAVAILABLE", message, { hint, cause });
+      });
+    }
+    return servers.map((server) => (server.address() as AddressInfo).port);
+  } finally {
+    await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
+  }
+}

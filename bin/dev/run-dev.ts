@@ -1,0 +1,111 @@
+/** Runs `kvctl dev`: starts the cluster, prints its addresses, and cleans up after a signal. */
+
+import { once } from "node:events";
+import { resolve } from "node:path";
+import { parseIntegerOption } from "../lib/arguments.ts";
+import type { Invocation } from "../lib/command.ts";
+import { exitCodes, usageError } from "../lib/exit.ts";
+import { makeTempDirectory } from "../lib/files.ts";
+import { type Output, warn } from "../lib/output.ts";
+import { DevCluster } from "./dev-cluster.ts";
+import { runNodeCommands } from "./node-commands.ts";
+import { choosePorts, nodeCount } from "./ports.ts";
+
+const firstPortMax = 0x10000 - nodeCount;
+
+export async function runDev(invocation: Invocation): Promise<number> {
+  const { options, output } = invocation;
+  rejectUnsupportedOptions(invocation);
+  const { data, logLevel = "silent" } = options;
+  const firstPort = parseIntegerOption(options, "port", 0, firstPortMax);
+  // Restrict new files to the current user, because they contain data and secrets.
+  process.umask(0o077);
+  const shutdown = abortOnSignals(invocation);
+  const { signal } = shutdown;
+  const temporary = typeof data !== "string";
+  const directory = temporary ? makeDirectoryRemovedOnExit() : resolve(data);
+  await using cluster = new DevCluster({
+    directory,
+    ports: await choosePorts(directory, firstPort),
+    logLevel: String(logLevel),
+    onFatal: (error) => shutdown.abort(error),
+  });
+  if (output.canRedraw) output.note(`Starting ${nodeCount} nodes…`);
+  await cluster.start(signal);
+  const isHealthy = await cluster.waitUntilHealthy(signal);
+  if (!signal.aborted) {
+    const message = 'some replicas are down or incomplete; see "kvctl status"';
+    if (!isHealthy) warn(output, { code: "NOT_READY", message });
+    await printReady(output, cluster.endpoints, { data: directory, temporary });
+    await runNodeCommands(cluster, output, signal);
+  }
+  await waitForAbort(signal);
+  if (signal.reason instanceof Error) throw signal.reason;
+  if (output.canRedraw) output.note(`\nStopping; ${temporary ? "deleting" : "keeping"} the data.`);
+  return signal.reason === "SIGINT" ? exitCodes.interrupted : exitCodes.ok;
+}
+
+/** Rejects global options that would wrongly suggest that the data is kept or protected. */
+function rejectUnsupportedOptions({ db, options }: Invocation): void {
+  if (options["data"] === "") throw usageError("--data is empty", "give a directory");
+  if (db && db !== process.env["KVCTL_DB"]) {
+    throw usageError("dev does not support --db", "keep the cluster's data with --data DIR");
+  }
+  if (["tokenFile", "tls", "tlsCa", "tlsCert", "tlsKey"].some((name) => name in options)) {
+    throw usageError("dev does not support TLS or tokens", 'start each node with "kvctl serve"');
+  }
+}
+
+/** The first signal aborts the controller, with the signal's name as the reason. A second exits. */
+function abortOnSignals(invocation: Invocation): AbortController {
+  const controller = new AbortController();
+  const stop = (name: NodeJS.Signals): void => {
+    if (controller.signal.aborted) process.exit(exitCodes.interrupted);
+    controller.abort(name);
+  };
+  invocation.onInterrupt(() => stop("SIGINT"));
+  // Closing the terminal sends SIGHUP.
+  for (const name of ["SIGTERM", "SIGHUP"] as const) process.on(name, () => stop(name));
+  return controller;
+}
+
+async function waitForAbort(signal: AbortSignal): Promise<void> {
+  // Signal listeners do not keep the process alive if every node is stopped and stdin has ended.
+  const keepAlive = setInterval(() => {}, 60_000);
+  if (!signal.aborted) await once(signal, "abort");
+  clearInterval(keepAlive);
+}
+
+function makeDirectoryRemovedOnExit(): string {
+  const { path, remove } = makeTempDirectory();
+  // Unlike a finally block, this listener also runs when a second signal calls process.exit.
+  process.on("exit", remove);
+  // Keep a SIGINT listener until exit. Without one, a late Ctrl-C would interrupt the removal.
+  process.on("SIGINT", () => {});
+  return path;
+}
+
+function printReady(
+  output: Output,
+  endpoints: readonly string[],
+  { data, temporary }: { data: string; temporary: boolean },
+): Promise<void> {
+  const origin = `http://${endpoints[0]}`;
+  const consoleUrl = `${origin}/console/`;
+  const text = `\
+The ${nodeCount}-node development cluster is ready.
+
+  Endpoints  ${endpoints.join(",")}
+  Console    ${consoleUrl}
+  Data       ${data}${temporary ? " (deleted on exit; use --data DIR to keep data)" : ""}
+
+In another terminal:
+
+  curl -X PUT -d hello ${origin}/v1/kv/greeting
+  curl ${origin}/v1/kv/greeting
+
+To watch hinted handoff, type "stop 3" here, write some keys, then type "start 3".
+Press Ctrl-C to exit.
+`;
+  return output.result({ ready: true, endpoints, consoleUrl, data, temporary }, text);
+}
