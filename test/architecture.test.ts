@@ -23,7 +23,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   commander: ["bin/program.ts"],
   ws: ["src/transport/sockets.ts"],
   pino: ["src/server/logging/log.ts"],
-  zod: ["src/server/config/config.ts"],
+  zod: ["src/server/config/config.ts", "src/server/http/parameters.ts"],
   "abstract-level": ["native-free-engine/level.ts", "native-free-engine/abstract-level/"],
   "crc-32": ["bin/lib/leveldb/format.ts"],
   snappyjs: ["bin/lib/leveldb/format.ts"],

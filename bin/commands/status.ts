@@ -1,6 +1,7 @@
 /** status: node states and replication health. */
 
 import { setTimeout } from "node:timers/promises";
+import { statusJson } from "../../src/client/status-json.ts";
 import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 import { isConverged, isHealthy, nextPollArgs } from "../lib/cluster-health.ts";
@@ -63,13 +64,6 @@ async function fetchStatus(
     }
     await setTimeout(pollIntervalMs);
   }
-}
-
-/** Builds the --json output. Omits fields that serve only the text output or --wait. */
-function statusJson(cluster: Status): object {
-  const nodes = cluster.nodes.map(({ partitions: _owned, hints: _kept, ...node }) => node);
-  const { timeLeftMs: _left, staged: _staged, differing: _differing, ...stableFields } = cluster;
-  return { ...stableFields, nodes };
 }
 
 export function statusText(cluster: Status): string {

@@ -156,6 +156,6 @@ export class KeyRequests implements ReadWriter {
 }
 
 /** Creates the operation ID that identifies a write across retries. */
-function newOperation(): Operation {
+export function newOperation(): Operation {
   return { at: Date.now(), nonce: Math.floor(Math.random() * 0x100000000), retried: false };
 }

@@ -56,7 +56,10 @@ export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): F
 }
 
 /** Pairs each sibling value with its write time and writer ID. */
-export function writtenValues({ values, written }: Found): readonly WrittenValue[] {
+export function writtenValues({
+  values,
+  written,
+}: Pick<Found, "values" | "written">): readonly WrittenValue[] {
   return values.map((value, i) => {
     const { time, actor } = written[i] ?? { time: 0, actor: "" };
     return { value, time, actor };

@@ -25,6 +25,7 @@ import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
 import { Driver } from "./driver.ts";
+import type { Backend } from "./http/backend.ts";
 import type { Router } from "./http/router.ts";
 import type { Admission, IncomingConnection, Listener } from "./listener/listener.ts";
 import type { Log } from "./logging/log.ts";
@@ -62,6 +63,7 @@ export class NodeServer implements RunningNode {
   readonly clusterId: string;
   /** Resolves with the fatal error after the node has shut itself down. */
   readonly died: Promise<ClusterError>;
+  readonly httpBackend: Backend;
   readonly #deps: NodeServerDeps;
   readonly #keepAlive = new KeepAlive();
   readonly #diskMonitor: DiskMonitor;
@@ -142,6 +144,11 @@ export class NodeServer implements RunningNode {
       handleLocally: (command, by, answer) =>
         runLocalCommand(localNode, command.name, by, answer) || joinHandler.handle(command, answer),
     });
+    this.httpBackend = {
+      clients: this.#clients,
+      contextKeys: this.#contextKeys,
+      ring: () => this.#ring,
+    };
     this.#peers = new Peers({
       ...shared,
       self: identity.id,

@@ -9,6 +9,8 @@ import { NodeClock } from "./clock.ts";
 import { enforceBindPolicy, missingSecurityFlags } from "./config/bind-policy.ts";
 import { checkConfig, listenDefault, type NodeConfig, type Settings } from "./config/config.ts";
 import { openNodeEngine, readIdentity } from "./data-directory.ts";
+import { apiRoutes } from "./http/api-routes.ts";
+import { openApiRoute } from "./http/openapi.ts";
 import { Router } from "./http/router.ts";
 import { listen } from "./listener/listener.ts";
 import { openLog } from "./logging/log.ts";
@@ -28,6 +30,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const log = await openLog(settings.logLevel);
   const clock = new NodeClock();
   const openResources: { close(): Promise<void> }[] = [];
+  let node: NodeServer | undefined;
   try {
     const auth = new Authenticator(settings, { log, now: () => clock.now() });
     openResources.push({ close: async () => auth.close() });
@@ -37,6 +40,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const bindAddress = addressToListenOn(settings, identity);
     const advertisedName = (parseAddress(settings.advertise ?? "") ?? bindAddress).host;
     const router = new Router({ auth, insecure: settings.insecure, advertisedName });
+    router.add([...apiRoutes(() => node?.httpBackend), openApiRoute(router.routes)]);
     // Listen before joining, because members connect as soon as they learn of this node.
     const listener = await listen({
       ...bindAddress,
@@ -56,7 +60,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const initialize = settings.join.length === 0 ? bootstrapCluster : joinAsNewNode;
     const membership =
       identity === undefined ? await initialize(deps) : await resumeMembership(deps, identity);
-    return await NodeServer.start({
+    node = await NodeServer.start({
       engine,
       listener,
       router,
@@ -66,6 +70,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       log,
       clock,
     });
+    return node;
   } catch (error) {
     for (const resource of openResources.reverse()) await resource.close().catch(() => undefined);
     log.error("node.failed", { code: (error as ClusterError).code, why: String(error) });

@@ -37,7 +37,7 @@ export function auditName({ name }: Principal, remote: string): string {
 }
 
 /** Commands that do not require the admin role. They only describe the cluster. */
-const unprivilegedCommands = new Set(["ring", "ring-record", "status", "bucket-list"]);
+const unprivilegedCommands = new Set(["ring", "ring-record", "sizes", "status", "bucket-list"]);
 const joiningNodeCommands = new Set(["ring", "ring-record", "join"]);
 
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
@@ -80,11 +80,14 @@ function authorizeDataAccess(
   keyOrPrefix: Uint8Array,
 ): Failed | undefined {
   if (role === "newcomer") return forbidden("a joining node may not read or write data");
-  const allows = (scope: Scope) =>
-    scope.bucket === bucket && scope.prefix.every((byte, i) => byte === keyOrPrefix[i]);
+  const allows = (scope: Scope) => scopeContains(scope, bucket, keyOrPrefix);
   if (scopes === undefined || scopes.some(allows)) return undefined;
   const action = verb === "scan" ? "a scan of this prefix" : `${verb} of this key`;
   return forbidden(`${name} is limited to key prefixes that do not allow ${action}`);
+}
+
+export function scopeContains(scope: Scope, bucket: string, keyOrPrefix: Uint8Array): boolean {
+  return scope.bucket === bucket && scope.prefix.every((byte, i) => byte === keyOrPrefix[i]);
 }
 
 function forbidden(message: string): Failed {

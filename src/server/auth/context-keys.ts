@@ -47,6 +47,11 @@ export class ContextKeys {
     return this.#keys;
   }
 
+  /** The accepted keys, with the current signing key first. */
+  get activeKeys(): MacKeys {
+    return this.#activeKeys;
+  }
+
   /** Signs the causal context of database key `key`, so that a client cannot alter the context. */
   seal(seen: ContextPayload, key: Key): Uint8Array {
     return signContext(seen, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);

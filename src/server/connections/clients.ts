@@ -1,6 +1,6 @@
 /**
- * Connects clients to the core. Authorizes requests, maps per-connection request IDs to node-wide
- * IDs, verifies and signs causal contexts, and enforces per-connection limits.
+ * Connects WebSocket and HTTP clients to the core. Authorizes requests, assigns node-wide request
+ * IDs, verifies and signs causal contexts, and enforces the limits of each WebSocket connection.
  */
 
 import { type Failed, failed } from "../../core/base/failure.ts";
@@ -16,11 +16,12 @@ import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
 import type { Headers } from "../../transport/sockets.ts";
 import type { Authenticator, ClientGrant } from "../auth/authenticator.ts";
-import { authorizeCommand, type Principal } from "../auth/authorization.ts";
+import { auditName, authorizeCommand, type Caller, type Principal } from "../auth/authorization.ts";
 import type { ContextSigner } from "../auth/context-keys.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import { ClientConnection, type ClientLimits, type SignedResult } from "./client-connection.ts";
+import { scanWithinScope } from "./scoped-scan.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
 type PutCommand = Command & { readonly kind: "put" };
@@ -47,7 +48,7 @@ export interface ClientsDeps {
 type ReplyTarget = ClientReplyTarget | { connection: undefined; answer(result: Result): void };
 type ClientReplyTarget = { connection: ClientConnection; request: RequestId; key: Key | undefined };
 
-interface Caller {
+interface ConnectedClient {
   readonly remote: string;
   grant: ClientGrant;
   /** The caller's name in the audit log. */
@@ -60,12 +61,13 @@ const refusalLogIntervalMs = 1_000;
 export class Clients {
   readonly #deps: ClientsDeps;
   readonly #logRefusal: (fields: object) => void;
-  readonly #connections = new Map<ClientConnection, Caller>();
+  readonly #connections = new Map<ClientConnection, ConnectedClient>();
   readonly #replyTargets = new NumberTable<ReplyTarget>();
   #lastRequestId: RequestId = 0;
   #ring: RingState;
   #downNodes: readonly NodeId[] = [];
   #isDraining = false;
+  #isClosed = false;
   #onDrained: (() => void) | undefined;
 
   constructor(deps: ClientsDeps) {
@@ -110,14 +112,14 @@ export class Clients {
         connection.close(1008, "AUTH_FAILED: the token or certificate is no longer valid");
       } else {
         caller.grant = grant;
-        caller.by = auditName(grant, caller.remote);
+        caller.by = auditName(grant.principal, caller.remote);
       }
     }
   }
 
   #accept({ remote }: IncomingConnection, grant: ClientGrant, headers: Headers): Admission {
     const { flusher, keepAlive, limits } = this.#deps;
-    const caller: Caller = { remote, grant, by: auditName(grant, remote) };
+    const caller: ConnectedClient = { remote, grant, by: auditName(grant.principal, remote) };
     return {
       kind: "admitted",
       headers,
@@ -142,6 +144,24 @@ export class Clients {
         };
       },
     };
+  }
+
+  /**
+   * Authorizes and runs a command that did not arrive on a WebSocket. `token` is the signed context
+   * of a write. The `next` key of a scan may be outside the caller's scope and must be concealed.
+   */
+  execute(
+    caller: Caller,
+    command: Command,
+    token: Uint8Array | undefined,
+    answer: (signed: SignedResult) => void,
+  ): void {
+    const verified = this.#isClosed
+      ? failed("NOT_READY", "the node has stopped; use another node")
+      : (this.authorize(caller, command) ?? this.#verifyContext(command, token));
+    const key = "key" in command ? command.key : undefined;
+    if (verified.kind === "failed") answer({ result: verified, token: undefined });
+    else this.request(verified, caller.by, (result) => answer(this.#signContext(result, key)));
   }
 
   /** Submits a request that comes from this process rather than from a client connection. */
@@ -185,13 +205,18 @@ export class Clients {
 
   close(): void {
     this.#isDraining = true;
+    this.#isClosed = true;
     const stopped = failed("CLOSED", "the node stopped before the request completed", maybeApplied);
     for (const id of this.#replyTargets.keys()) this.reply(id, stopped);
     for (const connection of this.#connections.keys())
       connection.close(1001, "the node is shutting down");
   }
 
-  #receive(connection: ClientConnection, caller: Caller, message: Message): string | undefined {
+  #receive(
+    connection: ClientConnection,
+    caller: ConnectedClient,
+    message: Message,
+  ): string | undefined {
     if (message.kind === "request") {
       const refusal = this.#admitRequest(connection, caller, message);
       if (refusal !== undefined) connection.refuse(message.request, refusal);
@@ -205,7 +230,7 @@ export class Clients {
 
   #admitRequest(
     connection: ClientConnection,
-    caller: Caller,
+    caller: ConnectedClient,
     { request, command, token }: Message & { readonly kind: "request" },
   ): Failed | undefined {
     if (this.#isDraining) return failed("CLOSED", "the node is shutting down; try another node");
@@ -217,14 +242,24 @@ export class Clients {
     if (!connection.beginRequest(request)) {
       return failed("INVALID_ARGUMENT", `request ID ${request} is already in use`);
     }
-    const verified = this.#authorize(caller, command) ?? this.#verifyContext(command, token);
+    const { by } = caller;
+    const { principal } = caller.grant;
+    const verified =
+      this.authorize({ principal, by }, command) ?? this.#verifyContext(command, token);
     if (verified.kind === "failed") {
       connection.respond(request, { result: verified, token: undefined });
       return undefined;
     }
     const key = "key" in verified ? verified.key : undefined;
-    const { by } = caller;
     const target = { connection, request, key };
+    if (verified.kind === "scan" && principal.scopes !== undefined) {
+      scanWithinScope(
+        verified,
+        (scan, answer) => this.request(scan, by, answer),
+        (result) => this.#respond(target, result),
+      );
+      return undefined;
+    }
     const isHandledByServer =
       verified.kind === "admin" &&
       this.#deps.handleLocally(verified, by, (result) => this.#respond(target, result));
@@ -237,8 +272,8 @@ export class Clients {
   }
 
   /** Logs and returns a FORBIDDEN failure, or returns undefined if the command is allowed. */
-  #authorize(caller: Caller, command: Command): Failed | undefined {
-    const refusal = authorizeCommand(caller.grant.principal, command);
+  authorize(caller: Caller, command: Command): Failed | undefined {
+    const refusal = authorizeCommand(caller.principal, command);
     if (refusal === undefined) return undefined;
     const act = command.kind === "admin" ? command.name : command.kind;
     this.#logRefusal({ by: caller.by, act, outcome: refusal.code, why: refusal.message });
@@ -308,10 +343,6 @@ function withoutContext(result: Found | Stored): Result {
   if (kind === "stored") return { kind, context, fastest, acks: result.acks, trace };
   const { values, degraded, written, expiries } = result;
   return { kind, values, context, fastest, degraded, written, expiries, trace };
-}
-
-function auditName({ principal }: ClientGrant, remote: string): string {
-  return `${principal.name} at ${remote}`;
 }
 
 function isContextEmpty({ vector, dots }: CausalContext): boolean {

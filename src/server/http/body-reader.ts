@@ -19,10 +19,12 @@ export class BodyReader {
 
   /** Reads a whole body. Its memory counts towards the limit until `release` is called. */
   read(message: IncomingMessage, response: ServerResponse): Promise<Uint8Array> {
+    if (message.destroyed) return Promise.reject(truncatedError());
     const { "content-length": declared, expect } = message.headers;
     const lengthMax = declared === undefined ? valueBytesMax : Number(declared);
     if (lengthMax > valueBytesMax) return Promise.reject(tooLargeError(`${lengthMax}`));
-    if (expect !== undefined && message.httpVersion === "1.1") response.writeContinue();
+    if (expect?.toLowerCase() === "100-continue" && message.httpVersion === "1.1")
+      response.writeContinue();
     return new Promise((resolve, reject) => {
       const onData = (chunk: Uint8Array): void => this.#append(body, chunk, lengthMax);
       const abort = (error: ClusterError): void => {
@@ -36,7 +38,7 @@ export class BodyReader {
       message.on("data", onData);
       message.on("end", () => resolve(body.buffer.subarray(0, body.length)));
       message.on("close", () => {
-        if (!message.readableEnded) abort(invalidArgument("the request body is truncated"));
+        if (!message.readableEnded) abort(truncatedError());
       });
     });
   }
@@ -76,6 +78,10 @@ export class BodyReader {
       body.abort(new ClusterError("OVERLOADED", `${problem}; retry with fewer concurrent uploads`));
     }
   }
+}
+
+function truncatedError(): ClusterError {
+  return invalidArgument("the connection closed before the body was read");
 }
 
 function tooLargeError(bytes: string): ClusterError {

@@ -38,7 +38,7 @@ export function problemResponse(
   const { code, message: detail, applied = "no" } = error;
   const status =
     extra.status ?? statusByCode[code] ?? statusByExitCode[clusterCodes[code].exit] ?? 500;
-  const headers = Object.assign(contentHeaders("application/problem+json"), extra.headers);
+  const headers = { ...extra.headers, ...contentHeaders("application/problem+json") };
   if (status === 401) headers["WWW-Authenticate"] = "Bearer";
   if (status === 503) headers["Retry-After"] = "1";
   return { status, headers, code, body: `${JSON.stringify({ status, code, detail, applied })}\n` };

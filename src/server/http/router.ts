@@ -7,7 +7,7 @@ import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../
 import type { Refused } from "../../transport/refusal.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import { auditName } from "../auth/authorization.ts";
-import type { HttpConnection } from "../listener/listener.ts";
+import type { HttpConnection } from "../listener/http-connections.ts";
 import { BodyReader } from "./body-reader.ts";
 import { checkHost, checkOrigin } from "./browser-guards.ts";
 import { problemResponse, quote } from "./responses.ts";
@@ -29,6 +29,8 @@ interface Match {
   readonly candidates: readonly Route[];
   readonly route: Route | undefined;
 }
+
+const lingerMs = 2_000;
 
 export class Router {
   readonly routes: Route[] = [];
@@ -117,6 +119,8 @@ export class Router {
   ): HttpResponse | Promise<HttpResponse> {
     const { auth, insecure, advertisedName } = this.#deps;
     const { route, candidates, rest, query } = match;
+    if (message.headers.host === undefined && message.httpVersion === "1.1")
+      throw invalidArgument("the Host header is missing; HTTP/1.1 requires it");
     if (route?.isPublic) {
       if (auth.requiresClientAuth) connection.markServed();
       else connection.markAuthenticated();
@@ -144,8 +148,27 @@ export class Router {
     if (status !== 204 && status !== 304) all["Content-Length"] = `${Buffer.byteLength(body)}`;
     if (this.#onDrained !== undefined) all["Connection"] = "close";
     response.writeHead(status, all);
-    response.end(body);
+    if (status >= 400 && isUploading(response.req)) endAfterUpload(response, body);
+    else response.end(body);
   }
+}
+
+function isUploading({ complete, destroyed, headers }: IncomingMessage): boolean {
+  return !complete && !destroyed && ("content-length" in headers || "transfer-encoding" in headers);
+}
+
+/**
+ * Sends an error at once, but discards the upload for up to `lingerMs` before the connection may
+ * close. Closing with unread data resets the connection, and the client would not see the error.
+ */
+function endAfterUpload(response: ServerResponse, body: string | Uint8Array): void {
+  const end = (): void => {
+    clearTimeout(timer);
+    response.end();
+  };
+  const timer = setTimeout(end, lingerMs).unref();
+  response.write(body);
+  response.req.once("close", end).resume();
 }
 
 /** Answers a failed authentication after the authenticator's backoff. */

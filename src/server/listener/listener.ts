@@ -4,7 +4,7 @@
  * go to the HTTP handler. A connection has tight limits until it has authenticated.
  */
 import { constants } from "node:crypto";
-import http, { type IncomingMessage, type ServerResponse } from "node:http";
+import http, { type IncomingMessage } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
@@ -24,6 +24,12 @@ import type { ConnectionRequest } from "../auth/authenticator.ts";
 import { describeVerifyError, type PresentedCertificate } from "../auth/certificates.ts";
 import type { NodeTls } from "../auth/credential-files.ts";
 import { HandshakeLimiter } from "./handshake-limiter.ts";
+import {
+  type HttpConnection,
+  HttpConnections,
+  type HttpHandler,
+  httpOptions,
+} from "./http-connections.ts";
 import { PendingConnections } from "./pending-connections.ts";
 
 export interface IncomingConnection extends ConnectionRequest {
@@ -44,21 +50,9 @@ const refuseAsNotReady: AdmissionHandler = () => ({
   message: "the node is starting or stopping; retry shortly or use another node",
 });
 
-/** A connection that has sent at least one plain HTTP request. */
-export interface HttpConnection extends Omit<ConnectionRequest, "headers"> {
-  /** Records a served request: the handshake does not count towards the rate limit. */
-  markServed(): void;
-  /** Like `markServed`, and also lifts the limits on unauthenticated connections. */
-  markAuthenticated(): void;
-}
-
 export interface ListenOptions extends Address {
-  /** Serves plain HTTP requests, and must answer `Expect: 100-continue`. Default: 404. */
-  readonly onRequest?: (
-    request: IncomingMessage,
-    response: ServerResponse,
-    connection: HttpConnection,
-  ) => void;
+  /** Serves plain HTTP requests. Default: answer 404. */
+  readonly onRequest?: HttpHandler;
   /** The certificate and key for accepting TLS connections. Default: plaintext. */
   readonly tls?: NodeTls | undefined;
   /** Accepts or refuses each connection. Default: refuse with NOT_READY until `setAdmit`. */
@@ -90,37 +84,20 @@ const handshakeIntervalMs = { plaintext: 2, tls: 10 };
  */
 const backlog = 64;
 
-const httpLimits = {
-  maxHeaderSize: 32 << 10,
-  headersTimeout: handshakeMsMax,
-  requestTimeout: 60_000,
-  connectionsCheckingInterval: 100,
-  keepAliveTimeout: 65_000,
-};
-
 export function listen(options: ListenOptions): Promise<Listener> {
-  const tls = options.tls;
+  let tls = options.tls;
   let admit = options.admit ?? refuseAsNotReady;
-  const https = tls && createHttpsServer({ ...httpLimits, ...tlsOptionsOf(tls) });
-  const server = https ?? http.createServer(httpLimits);
+  const https = tls && createHttpsServer({ ...httpOptions, ...tlsOptionsOf(tls) });
+  const server = https ?? http.createServer(httpOptions);
   server.maxConnections = connectionsMax;
   const pending = new PendingConnections();
   const limiter = new HandshakeLimiter(handshakeIntervalMs[tls ? "tls" : "plaintext"]);
   limitHandshakes(server, pending, limiter);
-  const httpConnections = new Map<Socket, HttpConnection>();
-  const onRequest = (request: IncomingMessage, response: ServerResponse): void => {
-    const { socket } = request;
-    let connection = httpConnections.get(socket);
-    if (connection === undefined) {
-      connection = newHttpConnection(socket, pending, limiter);
-      httpConnections.set(socket, connection);
-      socket.once("close", () => httpConnections.delete(socket));
-    }
-    if (options.onRequest === undefined) response.writeHead(404).end();
-    else options.onRequest(request, response, connection);
-  };
-  server.on("request", onRequest);
-  server.on("checkContinue", onRequest);
+  const httpConnections = new HttpConnections(
+    server,
+    (socket) => newHttpConnection(socket, pending, limiter),
+    options.onRequest ?? ((_request, response) => response.writeHead(404).end()),
+  );
   const upgradeHandlers = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy());
@@ -149,7 +126,11 @@ export function listen(options: ListenOptions): Promise<Listener> {
       resolve({
         address: { host: address, port },
         httpConnectionCount: () => httpConnections.size,
-        setTls: (next) => https?.setSecureContext(tlsOptionsOf(next)),
+        setTls: (next) => {
+          https?.setSecureContext(tlsOptionsOf(next));
+          if (next.ca !== tls?.ca) httpConnections.closeCertificateClients();
+          tls = next;
+        },
         setAdmit: (next) => {
           admit = next;
         },
@@ -208,7 +189,7 @@ function newHttpConnection(
     if (state === "new") limiter.refund();
     state = next;
     if (next === "authenticated") pending.delete(id);
-    else pending.extend(id, httpLimits.keepAliveTimeout);
+    else pending.extend(id, httpOptions.keepAliveTimeout);
   };
   return {
     remote: socket.remoteAddress ?? "",

@@ -1,0 +1,103 @@
+/** The route table of the `/v1` API. It drives both request handling and the OpenAPI document. */
+import { ClusterError } from "../../errors.ts";
+import type { Backend } from "./backend.ts";
+import { getRing, getStatus, listBuckets } from "./cluster-handlers.ts";
+import { readKey, writeKey } from "./key-handlers.ts";
+import { listKeys } from "./list-handler.ts";
+import { describeOperation, type Operation, responses } from "./openapi.ts";
+import { parseQuery, type Query } from "./parameters.ts";
+import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
+
+interface ApiRoute extends Operation {
+  readonly op: NonNullable<Route["op"]>;
+  handle(backend: Backend, request: AuthenticatedRequest, query: Query): Promise<HttpResponse>;
+}
+
+const table: readonly ApiRoute[] = [
+  {
+    method: "GET",
+    path: "/v1/kv/{key}",
+    op: "get",
+    operationId: "getKey",
+    summary: "Read a key",
+    parameters: ["r", "strict", "bucket", "timeoutMs"],
+    responses: responses.read,
+    handle: readKey,
+  },
+  {
+    method: "PUT",
+    path: "/v1/kv/{key}",
+    op: "put",
+    operationId: "putKey",
+    summary: "Write a key",
+    parameters: ["r", "w", "strict", "ttlMs", "blind", "bucket", "timeoutMs"],
+    responses: responses.write,
+    handle: writeKey,
+  },
+  {
+    method: "DELETE",
+    path: "/v1/kv/{key}",
+    op: "delete",
+    operationId: "deleteKey",
+    summary: "Delete a key, if it exists",
+    parameters: ["r", "w", "strict", "bucket", "timeoutMs"],
+    responses: responses.write,
+    handle: writeKey,
+  },
+  {
+    method: "GET",
+    path: "/v1/kv",
+    op: "scan",
+    operationId: "listKeys",
+    summary: "List keys in ring order",
+    parameters: ["prefix", "limit", "cursor", "bucket", "timeoutMs"],
+    responses: responses.list,
+    handle: listKeys,
+  },
+  {
+    method: "GET",
+    path: "/v1/status",
+    op: "admin",
+    operationId: "getStatus",
+    summary: "Show node states and replication health",
+    parameters: [],
+    responses: responses.status,
+    handle: getStatus,
+  },
+  {
+    method: "GET",
+    path: "/v1/ring",
+    op: "admin",
+    operationId: "getRing",
+    summary: "Show partition ownership",
+    parameters: [],
+    responses: responses.ring,
+    handle: getRing,
+  },
+  {
+    method: "GET",
+    path: "/v1/buckets",
+    op: "admin",
+    operationId: "listBuckets",
+    summary: "List the created buckets and their settings",
+    parameters: [],
+    responses: responses.buckets,
+    handle: listBuckets,
+  },
+];
+
+/** `currentBackend` returns undefined until the node has started. */
+export function apiRoutes(currentBackend: () => Backend | undefined): Route[] {
+  return table.map((route) => ({
+    method: route.method,
+    path: route.path,
+    op: route.op,
+    describe: () => describeOperation(route),
+    handle: (request: AuthenticatedRequest) => {
+      const backend = currentBackend();
+      if (backend === undefined)
+        throw new ClusterError("NOT_READY", "the node is starting; retry or use another node");
+      return route.handle(backend, request, parseQuery(request.query, route.parameters));
+    },
+  }));
+}

@@ -1,0 +1,40 @@
+/** Handles the routes that describe the cluster. Each returns what kvctl prints with `--json`. */
+import { statusJson } from "../../client/status-json.ts";
+import type { Status } from "../../core/admin/status.ts";
+import { deadlineMsDefault } from "../../core/base/limits.ts";
+import { type Backend, execute } from "./backend.ts";
+import { jsonResponse } from "./responses.ts";
+import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+
+export async function getStatus(
+  backend: Backend,
+  request: AuthenticatedRequest,
+): Promise<HttpResponse> {
+  return jsonResponse(statusJson(await runAdmin<Status>(backend, request, "status")));
+}
+
+export async function getRing(
+  backend: Backend,
+  request: AuthenticatedRequest,
+): Promise<HttpResponse> {
+  const ring = await runAdmin<object>(backend, request, "ring");
+  const { nodes } = await runAdmin<{ nodes: unknown }>(backend, request, "sizes");
+  return jsonResponse({ ...ring, sizes: nodes });
+}
+
+export async function listBuckets(
+  backend: Backend,
+  request: AuthenticatedRequest,
+): Promise<HttpResponse> {
+  const { buckets } = await runAdmin<{ buckets: unknown }>(backend, request, "bucket-list");
+  return jsonResponse({ buckets });
+}
+
+async function runAdmin<T>(
+  backend: Backend,
+  { caller }: AuthenticatedRequest,
+  name: string,
+): Promise<T> {
+  const command = { kind: "admin", name, arguments: "{}", deadlineMs: deadlineMsDefault } as const;
+  return JSON.parse((await execute(backend, caller, command)).result.json);
+}

@@ -1,0 +1,139 @@
+/** Handles GET, PUT and DELETE of one key. */
+import type { IncomingHttpHeaders } from "node:http";
+import { Context } from "../../client/context.ts";
+import { checkedKey, deadlineAfter, toWireTtl } from "../../client/input.ts";
+import { newOperation } from "../../client/key-requests.ts";
+import { findBucketResolver, writtenValues } from "../../client/results.ts";
+import type { Key } from "../../core/base/key.ts";
+import { deadlineMsDefault } from "../../core/base/limits.ts";
+import type { PutCommand } from "../../core/commands.ts";
+import { ClusterError, invalidArgument } from "../../errors.ts";
+import { type Backend, execute, toError } from "./backend.ts";
+import type { Query } from "./parameters.ts";
+import { percentDecode } from "./percent-encoding.ts";
+import { contentHeaders, problemResponse, quote } from "./responses.ts";
+import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+
+/**
+ * The context of an unwritten key. Clients drop empty headers, and a write without the header would
+ * overwrite a concurrent one.
+ */
+const emptyContextText = "0";
+const noBytes = new Uint8Array(0);
+
+export async function readKey(
+  backend: Backend,
+  { rest, caller }: AuthenticatedRequest,
+  query: Query,
+): Promise<HttpResponse> {
+  const key = checkedKey(query.bucket ?? "", percentDecode(rest));
+  const { result, context } = await execute(backend, caller, getCommand(key, query));
+  const { values } = result;
+  const headers = contentHeaders("application/octet-stream");
+  headers["Content-Security-Policy"] = "sandbox";
+  headers["Cross-Origin-Resource-Policy"] = "same-origin";
+  headers["Everwrite-Context"] = formatContext(context);
+  if (result.degraded) headers["Everwrite-Degraded"] = "true";
+  if (values.length === 0)
+    return problemResponse(
+      { code: "NOT_FOUND", message: `key ${quote(rest)} was not found` },
+      { headers },
+    );
+  const value =
+    values.length === 1
+      ? values[0]
+      : findBucketResolver(backend.ring(), key.bucket)?.(writtenValues(result));
+  if (value !== undefined) return { status: 200, headers, body: value };
+  headers["Content-Type"] = "application/json";
+  const encoded = values.map((sibling) => Buffer.from(sibling).toString("base64"));
+  return { status: 300, headers, body: `${JSON.stringify({ values: encoded })}\n` };
+}
+
+/** Handles PUT and DELETE. Without a context, it reads the key first to supersede its values. */
+export async function writeKey(
+  backend: Backend,
+  request: AuthenticatedRequest,
+  query: Query,
+): Promise<HttpResponse> {
+  const { rest, caller, message } = request;
+  const key = checkedKey(query.bucket ?? "", percentDecode(rest));
+  const isDelete = message.method === "DELETE";
+  // Authorize now, so that a forbidden write neither buffers its body nor reads the key.
+  const refusal = backend.clients.authorize(
+    caller,
+    putCommand(key, isDelete ? undefined : noBytes, query, 0),
+  );
+  if (refusal !== undefined) throw toError(refusal);
+  const unsupported = refuseUnsupportedHeaders(message.headers);
+  if (unsupported !== undefined) return unsupported;
+  let context = parseContext(message.headers["everwrite-context"]);
+  if (context !== undefined && query.blind)
+    throw invalidArgument("pass either Everwrite-Context or blind=true, not both");
+  // A DELETE also waits for its body, so that a truncated request has no effect.
+  const body = await request.readBody();
+  const remainingMs = deadlineAfter(query.timeoutMs ?? deadlineMsDefault);
+  if (context === undefined && !query.blind)
+    context = (await execute(backend, caller, getCommand(key, query))).context;
+  const put = putCommand(key, isDelete ? undefined : body, query, Math.round(remainingMs()));
+  const stored = await execute(backend, caller, put, context);
+  const headers = {
+    "Everwrite-Context": formatContext(stored.context),
+    "Everwrite-Acks": `${stored.result.acks}`,
+  };
+  return { status: 204, headers };
+}
+
+function getCommand(key: Key, { r, strict = false, timeoutMs = deadlineMsDefault }: Query) {
+  return { kind: "get", key, r, strict, deadlineMs: Math.round(timeoutMs), trace: false } as const;
+}
+
+function putCommand(
+  key: Key,
+  value: Uint8Array | undefined,
+  { ttlMs, w, strict = false }: Query,
+  deadlineMs: number,
+): PutCommand {
+  return {
+    kind: "put",
+    key,
+    context: undefined,
+    value,
+    ttlMs: toWireTtl(ttlMs === "Infinity" ? Number.POSITIVE_INFINITY : ttlMs),
+    operation: newOperation(),
+    w,
+    strict,
+    deadlineMs,
+    trace: false,
+  };
+}
+
+/** Refuses headers that change the meaning of a write, because ignoring them could lose data. */
+function refuseUnsupportedHeaders(headers: IncomingHttpHeaders): HttpResponse | undefined {
+  if (headers["if-match"] !== undefined || headers["if-none-match"] !== undefined) {
+    const problem = "If-Match and If-None-Match are not supported: there is no compare-and-set";
+    return problemResponse(
+      invalidArgument(`${problem}; send Everwrite-Context to keep concurrent writes`),
+    );
+  }
+  if (headers["content-range"] !== undefined)
+    return problemResponse(invalidArgument("Content-Range is not supported; send the whole value"));
+  const encoding = headers["content-encoding"];
+  if (!encoding || encoding.toLowerCase() === "identity") return undefined;
+  const problem = `Content-Encoding ${quote(encoding)} is not supported`;
+  return problemResponse(
+    invalidArgument(`${problem}; omit the header to store the bytes as sent`),
+    { status: 415 },
+  );
+}
+
+function parseContext(header: string | string[] | undefined): Uint8Array | undefined {
+  if (header === undefined) return undefined;
+  if (header === emptyContextText) return noBytes;
+  if (header !== "") return Context.parse(String(header)).bytes;
+  const message = "Everwrite-Context is empty; send the header that a read of this key returned";
+  throw new ClusterError("CONTEXT_INVALID", message);
+}
+
+function formatContext(context: Uint8Array | undefined): string {
+  return context === undefined ? emptyContextText : Buffer.from(context).toString("base64url");
+}

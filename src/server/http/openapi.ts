@@ -1,0 +1,208 @@
+/** Generates the OpenAPI 3.1 document from the route table, and defines the response schemas. */
+import { keyBytesMax, valueBytesMax } from "../../core/base/limits.ts";
+import { releaseVersion } from "../../core/base/protocol-version.ts";
+import { describeParameter, type ParameterName } from "./parameters.ts";
+import { jsonResponse } from "./responses.ts";
+import type { Route } from "./route.ts";
+
+export interface Operation extends Pick<Route, "method" | "path"> {
+  readonly operationId: string;
+  readonly summary: string;
+  readonly parameters: readonly ParameterName[];
+  /** OpenAPI response objects by status, without the errors that every route can return. */
+  readonly responses: object;
+}
+
+const string = { type: "string" };
+const integer = { type: "integer" };
+const boolean = { type: "boolean" };
+const array = (items: object) => ({ type: "array", items });
+const object = (properties: object) => ({
+  type: "object",
+  properties,
+  required: Object.keys(properties),
+});
+const json = (description: string, properties: object) => ({
+  description,
+  content: { "application/json": { schema: object(properties) } },
+});
+const problem = (description: string) => ({
+  description,
+  content: { "application/problem+json": { schema: { $ref: "#/components/schemas/Problem" } } },
+});
+const rawBytes = { "application/octet-stream": { schema: { type: "string", format: "binary" } } };
+
+const contextSchema = { type: "string", pattern: "^[A-Za-z0-9_-]+$" };
+const contextHeader = {
+  description: "The causal context to send with the next write of this key.",
+  required: true,
+  schema: contextSchema,
+};
+const readHeaders = {
+  "Everwrite-Context": contextHeader,
+  "Everwrite-Degraded": {
+    description: "Set if too few up-to-date replicas replied.",
+    schema: boolean,
+  },
+};
+const writeHeaders = {
+  "Everwrite-Context": contextHeader,
+  "Everwrite-Acks": {
+    description: "The number of replicas that acknowledged.",
+    required: true,
+    schema: integer,
+  },
+};
+const member = { id: integer, address: string, state: string, dc: string };
+
+export const responses = {
+  read: {
+    200: { description: "The value.", headers: readHeaders, content: rawBytes },
+    300: {
+      ...json("Siblings from concurrent writes.", {
+        values: array({ type: "string", contentEncoding: "base64" }),
+      }),
+      headers: readHeaders,
+    },
+    404: { ...problem("The key has no value."), headers: readHeaders },
+  },
+  write: {
+    204: { description: "The write reached its quorum.", headers: writeHeaders },
+    409: problem("The key has too many siblings."),
+    413: problem(`The body exceeds ${valueBytesMax} bytes.`),
+    415: problem("The body has a Content-Encoding."),
+  },
+  list: {
+    200: json("Percent-encoded keys. Pass `next` as `cursor` until it is null.", {
+      keys: array(string),
+      next: { type: ["string", "null"] },
+    }),
+  },
+  status: {
+    200: json("The output of `kvctl status --json`.", {
+      clusterId: string,
+      epoch: integer,
+      n: integer,
+      r: integer,
+      w: integer,
+      nodes: array(object({ ...member, live: boolean })),
+      underReplicated: integer,
+      hintsPending: integer,
+      transfers: integer,
+    }),
+  },
+  ring: {
+    200: json("The output of `kvctl ring --json`.", {
+      epoch: integer,
+      n: integer,
+      members: array(object(member)),
+      owners: array(array(integer)),
+      sizes: array(object({ node: integer, bytes: integer })),
+    }),
+  },
+  buckets: {
+    200: json("The output of `kvctl bucket list --json`.", {
+      buckets: array(
+        object({ name: string, r: integer, w: integer, resolver: string, ttlMs: integer }),
+      ),
+    }),
+  },
+};
+
+const commonErrors = {
+  400: problem("The request is invalid."),
+  401: problem("The token or certificate is missing or invalid."),
+  403: problem("The role, key prefix or origin is not allowed."),
+  408: problem("The request arrived too slowly."),
+  421: problem("The node does not serve this host name."),
+  431: problem("The headers are too large."),
+  500: problem("The node failed. See `applied`."),
+  503: problem("The node or quorum is unavailable. See Retry-After."),
+  504: problem("The request timed out. See `applied`."),
+};
+
+const keyParameter = {
+  name: "key",
+  in: "path",
+  required: true,
+  description: `1 to ${keyBytesMax} bytes, percent-encoded. May contain slashes.`,
+  schema: { type: "string", minLength: 1, maxLength: keyBytesMax },
+};
+const contextParameter = {
+  name: "Everwrite-Context",
+  in: "header",
+  description: "The context of the values to supersede. Without it, the node reads the key first.",
+  schema: contextSchema,
+};
+
+export function describeOperation(operation: Operation): object {
+  const { method, path, operationId, summary } = operation;
+  const parameters = operation.parameters.map(describeParameter);
+  if (path.endsWith("{key}")) parameters.unshift(keyParameter);
+  if (method !== "GET") parameters.push(contextParameter);
+  const requestBody = method === "PUT" ? { content: rawBytes } : undefined;
+  return {
+    operationId,
+    summary,
+    parameters,
+    requestBody,
+    responses: { ...commonErrors, ...operation.responses },
+  };
+}
+
+/** Serves the document. It is built on the first request, so it includes routes added later. */
+export function openApiRoute(routes: readonly Route[]): Route {
+  let document: object | undefined;
+  return {
+    method: "GET",
+    path: "/v1/openapi.json",
+    isPublic: true,
+    describe: () => ({
+      operationId: "getOpenApi",
+      summary: "Describe the API",
+      responses: { 200: json("This document.", { openapi: string }) },
+    }),
+    handle: () => {
+      document ??= buildDocument(routes);
+      return jsonResponse(document);
+    },
+  };
+}
+
+function buildDocument(routes: readonly Route[]): object {
+  const paths: Record<string, object> = {};
+  for (const { path, method, describe, isPublic, op } of routes) {
+    if (describe === undefined) continue;
+    const operation = { ...describe(), ...(isPublic && { security: [] }) };
+    const head = op === "get" && { head: describeHead(operation) };
+    paths[path] = { ...paths[path], [method.toLowerCase()]: operation, ...head };
+  }
+  const applied = { type: "string", enum: ["no", "maybe", "yes"] };
+  return {
+    openapi: "3.1.0",
+    info: { title: "Everwrite HTTP API", version: releaseVersion },
+    paths,
+    // The empty requirement stands for a node without client authentication.
+    security: [{ token: [] }, { certificate: [] }, {}],
+    components: {
+      schemas: { Problem: object({ status: integer, code: string, detail: string, applied }) },
+      securitySchemes: {
+        token: { type: "http", scheme: "bearer" },
+        certificate: { type: "mutualTLS" },
+      },
+    },
+  };
+}
+
+/** Describes HEAD of a key: its GET without the response bodies. */
+function describeHead(get: object): object {
+  const entries = Object.entries({ ...commonErrors, ...responses.read }).map(
+    ([status, { content: _body, ...response }]) => [status, response],
+  );
+  return {
+    ...get,
+    operationId: "headKey",
+    summary: "Read a key's status and context",
+    responses: Object.fromEntries(entries),
+  };
+}

@@ -1,0 +1,140 @@
+/** The query parameters of the API. One schema validates a parameter and describes it in OpenAPI. */
+import { isUtf8 } from "node:buffer";
+import { z } from "zod";
+import {
+  bucketBytesMax,
+  deadlineMsDefault,
+  deadlineMsMax,
+  deadlineMsMin,
+  keyBytesMax,
+  nMax,
+  ttlMsMax,
+} from "../../core/base/limits.ts";
+import { validateBucketName } from "../../core/ring/buckets.ts";
+import { type ClusterCode, ClusterError, invalidArgument } from "../../errors.ts";
+import { percentDecode } from "./percent-encoding.ts";
+import { quote } from "./responses.ts";
+
+interface Parameter {
+  readonly purpose: string;
+  /** Converts the percent-decoded bytes to the input of `schema`. */
+  decode(bytes: Buffer): unknown;
+  readonly schema: z.ZodType;
+  /** Completes the sentence "NAME must be". */
+  readonly rule: string;
+  readonly code: ClusterCode;
+}
+
+export const listLimitDefault = 100;
+const listLimitMax = 1_000;
+
+/** Converts decimal numbers and booleans, and leaves other text as it is. */
+function decodeScalar(bytes: Buffer): unknown {
+  const text = bytes.toString();
+  if (text === "true" || text === "false") return text === "true";
+  return /^\d+(\.\d+)?(e[+-]?\d+)?$/i.test(text) ? Number(text) : text;
+}
+
+const quorum = {
+  decode: decodeScalar,
+  schema: z.int().min(1).max(nMax),
+  rule: "an integer from 1 to n, the replication factor",
+  code: "QUORUM_INVALID",
+} as const;
+const flag = {
+  decode: decodeScalar,
+  schema: z.boolean(),
+  rule: "true or false",
+  code: "INVALID_ARGUMENT",
+} as const;
+
+const parameters = {
+  r: { ...quorum, purpose: "The read quorum" },
+  w: { ...quorum, purpose: "The write quorum" },
+  strict: { ...flag, purpose: "Count only the key's owners towards a quorum" },
+  blind: { ...flag, purpose: "Write without reading first, and keep existing values as siblings" },
+  ttlMs: {
+    purpose: "The time to live in milliseconds, by default that of the bucket",
+    decode: decodeScalar,
+    schema: z.union([z.number().positive().max(ttlMsMax), z.literal("Infinity")]),
+    rule: "above 0 and at most ten years, or Infinity for no expiry",
+    code: "TTL_INVALID",
+  },
+  timeoutMs: {
+    purpose: "The time limit for the whole operation",
+    decode: decodeScalar,
+    schema: z.number().min(deadlineMsMin).max(deadlineMsMax).default(deadlineMsDefault),
+    rule: `${deadlineMsMin} to ${deadlineMsMax} milliseconds`,
+    code: "DEADLINE_INVALID",
+  },
+  bucket: {
+    purpose: "The bucket. Omit it for the default bucket",
+    decode: (bytes) => (isUtf8(bytes) ? bytes.toString() : undefined),
+    schema: z
+      .string()
+      .min(1)
+      .max(bucketBytesMax)
+      .refine((name) => validateBucketName(name) === undefined),
+    rule: `1 to ${bucketBytesMax} bytes of UTF-8 without control characters`,
+    code: "INVALID_ARGUMENT",
+  },
+  prefix: {
+    purpose: "List only the keys that start with these bytes",
+    decode: (bytes) => bytes.toString("latin1"),
+    schema: z
+      .string()
+      .max(keyBytesMax)
+      .transform((text) => Buffer.from(text, "latin1")),
+    rule: `at most ${keyBytesMax} bytes`,
+    code: "KEY_TOO_LARGE",
+  },
+  limit: {
+    purpose: "The maximum number of keys in the page",
+    decode: decodeScalar,
+    schema: z.int().min(1).max(listLimitMax).default(listLimitDefault),
+    rule: `an integer from 1 to ${listLimitMax}`,
+    code: "RANGE_INVALID",
+  },
+  cursor: {
+    purpose: "Where to resume the listing",
+    decode: String,
+    schema: z.string().regex(/^[A-Za-z0-9_-]+$/),
+    rule: "the `next` field of the previous page",
+    code: "INVALID_ARGUMENT",
+  },
+} as const satisfies Record<string, Parameter>;
+
+export type ParameterName = keyof typeof parameters;
+export type Query = { readonly [N in ParameterName]?: z.output<(typeof parameters)[N]["schema"]> };
+
+/** Parses a query string. Rejects unknown names, so that a misspelt `ttlMs` is not ignored. */
+export function parseQuery(query: string, allowed: readonly ParameterName[]): Query {
+  if (query === "") return {};
+  const values: Partial<Record<ParameterName, unknown>> = {};
+  for (const pair of query.replaceAll("+", " ").split("&")) {
+    if (pair === "") continue;
+    const [rawName = ""] = pair.split("=", 1);
+    const given = rawName.includes("%") ? percentDecode(rawName).toString() : rawName;
+    const name = allowed.find((one) => one === given);
+    if (name === undefined) {
+      const valid = allowed.join(", ") || "no parameters";
+      throw invalidArgument(`unknown parameter ${quote(given)}; this route takes ${valid}`);
+    }
+    if (name in values) throw invalidArgument(`parameter ${name} is repeated; pass it once`);
+    const text = pair.slice(rawName.length + 1);
+    const { schema, decode, rule, code }: Parameter = parameters[name];
+    const parsed = schema.safeParse(decode(percentDecode(text)));
+    if (!parsed.success)
+      throw new ClusterError(code, `${name} must be ${rule}, got ${quote(text)}`);
+    values[name] = parsed.data;
+  }
+  // Each value has passed the schema of its name.
+  return values as Query;
+}
+
+/** Returns the OpenAPI parameter object. */
+export function describeParameter(name: ParameterName): object {
+  const { purpose, rule, schema }: Parameter = parameters[name];
+  const { $schema: _dialect, ...json } = z.toJSONSchema(schema, { io: "input" });
+  return { name, in: "query", description: `${purpose}. Must be ${rule}.`, schema: json };
+}

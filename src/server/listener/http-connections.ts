@@ -1,0 +1,160 @@
+/**
+ * Tracks the connections that carry plain HTTP. Runs pipelined requests in order, and answers
+ * requests that are malformed or arrive too slowly.
+ */
+import { IncomingMessage, type Server, type ServerResponse, STATUS_CODES } from "node:http";
+import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
+import { handshakeMsMax } from "../../transport/sockets.ts";
+import type { ConnectionRequest } from "../auth/authenticator.ts";
+
+/** A connection that has sent at least one plain HTTP request. */
+export interface HttpConnection extends Omit<ConnectionRequest, "headers"> {
+  /** Records a served request: the handshake does not count towards the rate limit. */
+  markServed(): void;
+  /** Like `markServed`, and also lifts the limits on unauthenticated connections. */
+  markAuthenticated(): void;
+}
+
+/** Serves a request. The handler is responsible for the Host and Expect headers. */
+export type HttpHandler = (
+  request: IncomingMessage,
+  response: ServerResponse,
+  connection: HttpConnection,
+) => void;
+
+/**
+ * Ignores offers to upgrade to anything but WebSocket, such as the `Upgrade: h2c` of Java and curl.
+ * Node.js emits an ordinary request if `upgrade` is false. Version 20 has no option for this.
+ */
+class WebSocketOnlyMessage extends IncomingMessage {
+  /** Not a private field, because the base constructor already sets `upgrade`. */
+  declare offersUpgrade: boolean;
+
+  get upgrade(): boolean {
+    return this.offersUpgrade && this.headers.upgrade?.toLowerCase() === "websocket";
+  }
+
+  set upgrade(value: boolean) {
+    this.offersUpgrade = value;
+  }
+}
+
+export const httpOptions = {
+  IncomingMessage: WebSocketOnlyMessage as typeof IncomingMessage,
+  maxHeaderSize: 32 << 10,
+  headersTimeout: handshakeMsMax,
+  requestTimeout: 60_000,
+  connectionsCheckingInterval: 100,
+  // Longer than the 60 s of common load balancers, so that they close an idle connection first.
+  keepAliveTimeout: 65_000,
+  requireHostHeader: false,
+};
+
+const pipelinedRequestsMax = 1_024;
+
+interface ConnectionState {
+  readonly connection: HttpConnection;
+  lastResponse: ServerResponse;
+  /** Pipelined requests that wait for an earlier response. */
+  queuedCount: number;
+}
+
+export class HttpConnections {
+  readonly #states = new Map<Duplex, ConnectionState>();
+  readonly #open: (socket: Socket) => HttpConnection;
+  readonly #handle: HttpHandler;
+
+  constructor(server: Server, open: (socket: Socket) => HttpConnection, handle: HttpHandler) {
+    this.#open = open;
+    this.#handle = handle;
+    // Close connections that have stopped reading their response.
+    server.timeout = httpOptions.keepAliveTimeout;
+    // Still answer a client that shuts down its side of the connection after the request.
+    Object.assign(server, { httpAllowHalfOpen: true });
+    for (const event of ["request", "checkContinue", "checkExpectation"])
+      server.on(event, this.#onRequest.bind(this));
+    server.on("clientError", (error, socket) => this.#onClientError(error, socket));
+  }
+
+  get size(): number {
+    return this.#states.size;
+  }
+
+  /** Makes clients with a certificate reconnect, so that TLS verifies them against a new CA. */
+  closeCertificateClients(): void {
+    for (const [socket, { connection }] of this.#states)
+      if (connection.presented !== undefined) socket.destroy();
+  }
+
+  #onRequest(request: IncomingMessage, response: ServerResponse): void {
+    const { socket } = request;
+    const state = this.#states.get(socket) ?? this.#track(socket, response);
+    state.lastResponse = response;
+    if (response.socket !== null) {
+      this.#handle(request, response, state.connection);
+      return;
+    }
+    // A pipelined response gets the socket once the previous one is sent. Waiting for that keeps
+    // writes in order, and buffers only one response per connection.
+    state.queuedCount += 1;
+    if (state.queuedCount > pipelinedRequestsMax) socket.destroy();
+    response.once("socket", () => {
+      state.queuedCount -= 1;
+      if (!socket.destroyed) setImmediate(this.#handle, request, response, state.connection);
+    });
+  }
+
+  #track(socket: Socket, lastResponse: ServerResponse): ConnectionState {
+    const state = { connection: this.#open(socket), lastResponse, queuedCount: 0 };
+    this.#states.set(socket, state);
+    socket.once("close", () => this.#states.delete(socket));
+    return state;
+  }
+
+  #onClientError(error: NodeJS.ErrnoException, socket: Duplex): void {
+    const refusal = describeClientError(error);
+    const last = this.#states.get(socket)?.lastResponse;
+    if (refusal !== undefined && socket.writable && canRefuseAfter(last)) {
+      const { status, detail } = refusal;
+      const body = `${JSON.stringify({ status, code: "INVALID_ARGUMENT", detail, applied: "no" })}\n`;
+      const head = [
+        `HTTP/1.1 ${status} ${STATUS_CODES[status]}`,
+        "Content-Type: application/problem+json",
+        `Content-Length: ${Buffer.byteLength(body)}`,
+        "Connection: close",
+      ];
+      socket.write(`${head.join("\r\n")}\r\n\r\n${body}`);
+    }
+    socket.destroy();
+  }
+}
+
+/** False if the client would take a refusal as the answer to another request, such as a valid write. */
+function canRefuseAfter(last: ServerResponse | undefined): boolean {
+  if (last === undefined) return true;
+  return last.req.complete ? last.writableFinished : last.socket !== null && !last.headersSent;
+}
+
+/** Returns undefined for TCP and TLS errors, which cannot be answered. */
+function describeClientError({ code = "", message }: NodeJS.ErrnoException) {
+  const { maxHeaderSize, headersTimeout, requestTimeout } = httpOptions;
+  switch (code) {
+    case "ERR_HTTP_REQUEST_TIMEOUT": {
+      const limits = `the headers within ${headersTimeout} ms and the body within ${requestTimeout} ms`;
+      return { status: 408, detail: `the request arrived too slowly; send ${limits}` };
+    }
+    case "HPE_HEADER_OVERFLOW":
+      return {
+        status: 431,
+        detail: `the URL and headers exceed the limit of ${maxHeaderSize} bytes`,
+      };
+    case "HPE_INVALID_EOF_STATE":
+      return { status: 400, detail: "the request is truncated; send it again" };
+    case "HPE_INVALID_URL":
+      return { status: 400, detail: "the URL is malformed; percent-encode special characters" };
+    default:
+      if (!code.startsWith("HPE_")) return undefined;
+      return { status: 400, detail: `the request is not valid HTTP/1.1 (${message})` };
+  }
+}
