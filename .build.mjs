@@ -4,7 +4,7 @@
  * external. Every output file is one folder below dist/, so `new URL("../bin/kvctl.js",
  * import.meta.url)` resolves to the same path from each.
  */
-import { existsSync, readdirSync, rmSync } from "node:fs";
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { build } from "rolldown";
 
@@ -95,7 +95,20 @@ const commonJsBuild = build({
   },
 });
 
-const output = (await Promise.all([esmBuild, commonJsBuild])).flatMap((result) => result.output);
+// The web console runs in a browser, so its bundle includes preact and preact's licence.
+const preactLicense = readFileSync(join(root, "node_modules/preact/LICENSE"), "utf8");
+const consoleBuild = build({
+  cwd: root,
+  input: { "console/console": "src/console/main.tsx" },
+  platform: "browser",
+  tsconfig: false,
+  transform: { target: "es2023", jsx: { runtime: "automatic", importSource: "preact" } },
+  output: { dir: "dist", minify: true, postBanner: `/*! Includes preact.\n${preactLicense}*/` },
+});
+cpSync(join(root, "src/console/static"), join(root, "dist/console"), { recursive: true });
+
+const builds = await Promise.all([esmBuild, commonJsBuild, consoleBuild]);
+const output = builds.flatMap((result) => result.output);
 
 // Check that the kvctl chunk has no library modules, or library users would also load kvctl.
 for (const { fileName, moduleIds = [] } of output) {

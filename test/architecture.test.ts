@@ -20,6 +20,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   "xxhash-wasm": ["native-free-engine/base/hash.ts"],
   "bloom-filters": ["native-free-engine/sstable/bloom-filter.ts"],
   piscina: ["native-free-engine/compaction/thread-workers.ts"],
+  preact: ["src/console/"],
   commander: ["bin/program.ts"],
   ws: ["src/transport/sockets.ts"],
   pino: ["src/server/logging/log.ts"],
@@ -55,6 +56,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   { files: /^native-free-engine\/base\//, mayImport: /^native-free-engine\/(base\/|errors\.ts)/ },
   { files: /^native-free-engine\//, mayImport: /^native-free-engine\// },
   { files: /^src\/core\//, mayImport: /^(src\/core\/|native-free-engine\/base\/)/ },
+  { files: /^src\/console\//, mayImport: /^src\/(console|core)\// },
   { files: /^src\/transport\//, mayImport: /^src\/((transport|core)\/|errors\.ts)/ },
   {
     files: /^src\/client\//,
@@ -197,7 +199,7 @@ describe("names and comments", () => {
     const bad = sources
       .map(({ path }) => path)
       .filter((path) => {
-        const stem = basename(path).replace(/(\.test|\.config)?\.(ts|mjs)$/, "");
+        const stem = basename(path).replace(/(\.test|\.config)?\.(tsx?|mjs)$/, "");
         return !/^[a-z0-9]+(-[a-z0-9]+)*$/.test(stem) || banned.test(stem);
       });
     expect(bad).toEqual([]);

@@ -64,10 +64,16 @@ describe("the tarball", () => {
       if (path === "bench/package.json" || /^(docs|examples)\//.test(path)) return false;
       if (!path.startsWith("dist/")) return !/^(package\.json|LICENSE|[A-Z]+\.md)$/.test(path);
       // The build deletes .js files whose source is gone, so check only for leftover .d.ts files.
-      if (/\.c?js$/.test(path)) return false;
+      if (/\.c?js$|^dist\/console\//.test(path)) return false;
       return !existsSync(join(root, path.replace(/^dist\//, "").replace(/\.d\.ts$/, ".ts")));
     });
     expect(unexpected).toEqual([]);
+  });
+
+  test("contains the web console", () => {
+    for (const name of ["index.html", "console.js", "console.css", "icon.svg"]) {
+      expect(packed).toContain(`dist/console/${name}`);
+    }
   });
 
   test("contains no tests or native code", () => {
@@ -93,7 +99,9 @@ describe("the tarball", () => {
 
   test("declares exactly the dependencies that the source imports", () => {
     const shipped = readSources(["bin", "src", "native-free-engine"]);
-    const imported = shipped.flatMap(({ packages }) => packages);
+    // The console's dependencies are bundled.
+    const unbundled = shipped.filter(({ path }) => !path.startsWith("src/console/"));
+    const imported = unbundled.flatMap(({ packages }) => packages);
     const external = imported.filter((name) => !name.startsWith("node:"));
     expect([...new Set(external)].sort()).toEqual(Object.keys(manifest.dependencies).sort());
   });

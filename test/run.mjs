@@ -33,6 +33,7 @@ const tests = {
 };
 const otherChecks = [
   { name: "lint and format", command: ["biome", "check", "--error-on-warnings", "."] },
+  { name: "console types", command: ["tsc", "-p", "src/console"] },
   { name: "unused code", command: ["knip"] },
   { name: "package", command: ["publint", "--strict", "--pack", "npm"] },
   {

@@ -46,7 +46,7 @@ async function serve(invocation: Invocation): Promise<number> {
   const { config, json: _, ...flags } = options;
   const file = typeof config === "string" ? config : undefined;
   const node = await serveNode(file, process.env, flags);
-  const { address, id } = node;
+  const { address, id, consoleUrl } = node;
   // The node checks its certificate, secret and token files periodically. SIGHUP reloads them now.
   process.on("SIGHUP", () => node.reload());
   const stopped = waitForStopSignal(invocation);
@@ -58,7 +58,10 @@ async function serve(invocation: Invocation): Promise<number> {
     );
   }
   void node.joined.then(() =>
-    output.result({ ready: true, address, id }, `node ${id} is ready at ${address}\n`),
+    output.result(
+      { ready: true, address, id },
+      `node ${id} is ready at ${address}\nconsole: ${consoleUrl}\n`,
+    ),
   );
   const signal = await Promise.race([stopped, node.died, node.left.then(() => "left" as const)]);
   // `node.died` resolves to a fatal disk error. Exit with that error, so that a supervisor can

@@ -15,6 +15,8 @@ import type { ClusterError } from "../errors.ts";
 export interface RunningNode extends AsyncDisposable {
   /** The advertised `HOST:PORT` that clients and peers connect to. */
   readonly address: string;
+  /** The URL of the node's web console. */
+  readonly consoleUrl: string;
   /** The node's ID within its cluster. */
   readonly id: NodeId;
   /** The cluster's ID: 32 hex digits. */

@@ -1,4 +1,4 @@
-/** File system access of the server: the data directory, settings files and the open-file limit. */
+/** The server's file access: the data directory, settings, console files and open-file limit. */
 
 import { chmodSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { makeDirectory } from "../../native-free-engine/base/make-directory.ts";
@@ -93,5 +93,18 @@ export function checkOpenFileLimit(): void {
       "RESOURCE_EXHAUSTED",
       `the open-file limit is ${softLimit}; raise it to at least ${openFilesMin} with "ulimit -n ${openFilesMin}"`,
     );
+  }
+}
+
+/** Reads a file from dist/console. Throws ROUTE_UNKNOWN if it is missing, as in a bundled app. */
+export function readConsoleFile(name: string): Uint8Array {
+  const moduleUrl = import.meta.url;
+  try {
+    // Unit tests run this module from its source instead of from dist/.
+    const folder = moduleUrl.endsWith(".ts") ? "../../dist/console/" : "../console/";
+    return readFileSync(new URL(folder + name, moduleUrl));
+  } catch (cause) {
+    const message = `cannot read dist/console/${name}; reinstall everwrite, and do not bundle it`;
+    throw new ClusterError("ROUTE_UNKNOWN", message, { cause });
   }
 }

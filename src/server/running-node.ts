@@ -182,6 +182,10 @@ export class NodeServer implements RunningNode {
     });
   }
 
+  get consoleUrl(): string {
+    return `${this.#deps.auth.nodeTls === undefined ? "http" : "https"}://${this.address}/console/`;
+  }
+
   get state(): Member["state"] {
     return this.#membershipStatus.state;
   }

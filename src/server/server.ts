@@ -10,6 +10,7 @@ import { enforceBindPolicy, missingSecurityFlags } from "./config/bind-policy.ts
 import { checkConfig, listenDefault, type NodeConfig, type Settings } from "./config/config.ts";
 import { openNodeEngine, readIdentity } from "./data-directory.ts";
 import { apiRoutes } from "./http/api-routes.ts";
+import { consoleRoutes } from "./http/console-routes.ts";
 import { openApiRoute } from "./http/openapi.ts";
 import { Router } from "./http/router.ts";
 import { listen } from "./listener/listener.ts";
@@ -41,6 +42,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const advertisedName = (parseAddress(settings.advertise ?? "") ?? bindAddress).host;
     const router = new Router({ auth, insecure: settings.insecure, advertisedName });
     router.add([...apiRoutes(() => node?.httpBackend), openApiRoute(router.routes)]);
+    router.add(consoleRoutes());
     // Listen before joining, because members connect as soon as they learn of this node.
     const listener = await listen({
       ...bindAddress,

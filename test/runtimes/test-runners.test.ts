@@ -8,7 +8,9 @@ import { errorMessage } from "../../native-free-engine/errors.ts";
 import { messageOf } from "../../src/errors.ts";
 import { identifiersIn, readSources, root } from "../support/sources.ts";
 
-const library = readSources(["src", "native-free-engine"]);
+const library = readSources(["src", "native-free-engine"]).filter(
+  ({ path }) => !path.startsWith("src/console/"),
+);
 
 function runNode(...args: readonly string[]): string {
   const env = { ...process.env, FAKE_TIMERS: "before" };

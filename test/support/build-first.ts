@@ -20,7 +20,7 @@ function newestSourceMtimeMs(): number {
   let newest = statSync(script).mtimeMs;
   for (const folder of ["src", "native-free-engine", "bin", "bench"]) {
     for (const name of readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })) {
-      if (!name.endsWith(".ts")) continue;
+      if (!/\.(tsx?|css|html|svg)$/.test(name)) continue;
       newest = Math.max(newest, statSync(join(root, folder, name)).mtimeMs);
     }
   }

@@ -1,0 +1,84 @@
+/** The web console's entry point: navigation, sign-in and the stale data warning. */
+import { render } from "preact";
+import { useLayoutEffect, useState } from "preact/hooks";
+import { Button } from "./components/controls.tsx";
+import { ErrorNotice, Loading, Notice } from "./components/feedback.tsx";
+import { signOut, storedToken, unauthorizedEvent } from "./model/api.ts";
+import { loadCluster, loadScrapes, type Polled, usePolling } from "./model/polling.ts";
+import { routeHref, useRoute } from "./model/route.ts";
+import { Keys } from "./pages/keys/keys.tsx";
+import { Latency } from "./pages/latency.tsx";
+import { Overview } from "./pages/overview.tsx";
+import { SignIn } from "./pages/sign-in.tsx";
+
+const tabs = { overview: "Overview", latency: "Latency", keys: "Keys" };
+
+function App() {
+  const route = useRoute();
+  const [needsToken, setNeedsToken] = useState(false);
+  const [hasConnected, setHasConnected] = useState(false);
+  const cluster = usePolling(loadCluster, !needsToken);
+  const metrics = usePolling(loadScrapes, !needsToken && hasConnected);
+  useLayoutEffect(() => window.addEventListener(unauthorizedEvent, () => setNeedsToken(true)), []);
+  if (cluster.data && !hasConnected) setHasConnected(true);
+  const tab = route.page === "new" ? "keys" : route.page;
+  const polled = tab === "latency" && hasConnected ? metrics : cluster;
+  return (
+    <>
+      <header class="top-bar">
+        <span class="row brand">
+          <img src="icon.svg" alt="" width={22} height={22} />
+          Everwrite
+        </span>
+        <nav hidden={needsToken}>
+          {Object.entries(tabs).map(([page, title]) => (
+            <a
+              key={page}
+              href={routeHref({ ...route, page })}
+              aria-current={page === tab && "page"}
+            >
+              {title}
+            </a>
+          ))}
+        </nav>
+        <div class="row session">
+          <code class="muted">{location.host}</code>
+          {!needsToken && polled.data && (
+            <span class={`badge ${polled.isStale ? "warning" : "good"}`}>
+              {polled.isStale ? "Stale" : "Live"}
+            </span>
+          )}
+          {!needsToken && storedToken() !== null && <Button onClick={signOut}>Sign out</Button>}
+        </div>
+      </header>
+      {needsToken && (
+        <main>
+          <SignIn onSignedIn={() => setNeedsToken(false)} />
+        </main>
+      )}
+      {/* The page stays mounted during sign-in, so that an expired token does not discard a draft. */}
+      <main class={polled.isStale ? "stack stale" : "stack"} hidden={needsToken}>
+        <PollNotice polled={polled} />
+        {tab === "overview" && cluster.data && (
+          <Overview cluster={cluster.data} initialKey={route} />
+        )}
+        {tab === "latency" && metrics.data && <Latency scrapes={metrics.data} />}
+        {tab === "keys" && hasConnected && <Keys route={route} cluster={cluster.data} />}
+      </main>
+    </>
+  );
+}
+
+function PollNotice({ polled: { updatedAt, error, isStale } }: { polled: Polled<unknown> }) {
+  if (updatedAt === undefined)
+    return error ? <ErrorNotice error={error} /> : <Loading>Connecting…</Loading>;
+  if (!isStale) return null;
+  return (
+    <Notice tone="warning">
+      <strong>Showing stale data from {new Date(updatedAt).toLocaleTimeString()}.</strong>{" "}
+      {error instanceof Error ? error.message : "Waiting for the node to respond."}
+    </Notice>
+  );
+}
+
+render(<App />, document.getElementById("app")!);

@@ -1,0 +1,101 @@
+/** Lossless conversions between bytes and the text that the console displays and edits. */
+
+export type Bytes = Uint8Array<ArrayBuffer>;
+
+const encoder = new TextEncoder();
+// `ignoreBOM` keeps a leading byte order mark in the decoded text.
+const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** Returns undefined for invalid UTF-8, and for control characters other than tab, CR and LF. */
+export function decodeText(bytes: Bytes): string | undefined {
+  try {
+    const text = decoder.decode(bytes);
+    return /[^\P{Cc}\t\r\n]/u.test(text) ? undefined : text;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Like `decodeText`, but also rejects CR, because a textarea converts CR and CRLF to LF. */
+export function decodeEditableText(bytes: Bytes): string | undefined {
+  return bytes.includes(0x0d) ? undefined : decodeText(bytes);
+}
+
+export function encodeText(text: string): Bytes {
+  if (/\p{Cs}/u.test(text)) throw new Error("The text has an unpaired surrogate. Remove it.");
+  return encoder.encode(text);
+}
+
+function hexByte(byte: number): string {
+  return byte.toString(16).padStart(2, "0");
+}
+
+/** Encodes every byte except letters, digits, `_`, `.` and `-`. */
+export function percentEncode(bytes: Bytes): string {
+  return Array.from(bytes, (byte) => {
+    const character = String.fromCharCode(byte);
+    return /[\w.-]/.test(character) ? character : `%${hexByte(byte).toUpperCase()}`;
+  }).join("");
+}
+
+/** Parses a key in which `%HH` is one byte and everything else is UTF-8 text. */
+export function parseKey(text: string): Bytes {
+  const parts = text.split(/%([0-9a-f]{2})/i);
+  return Uint8Array.from(
+    parts.flatMap((part, i) => (i % 2 ? [Number.parseInt(part, 16)] : [...encoder.encode(part)])),
+  );
+}
+
+/** The inverse of `parseKey`. Escapes binary keys and characters that would be invisible. */
+export function formatKey(key: Bytes): string {
+  const ambiguous = /%(?=[0-9a-f]{2})|\p{C}|[^\S ]|^ | $/giu;
+  return decodeText(key)?.replace(ambiguous, encodeURIComponent) ?? percentEncode(key);
+}
+
+/** Formats 16 bytes per line. */
+export function formatHex(bytes: Bytes): string {
+  return Array.from(bytes, (byte, i) => hexByte(byte) + (i % 16 === 15 ? "\n" : " "))
+    .join("")
+    .trimEnd();
+}
+
+export function parseHex(text: string): Bytes {
+  if (text.split(/\s+/).some((group) => group.length % 2 === 1 || /[^0-9a-f]/i.test(group))) {
+    throw new Error("Invalid hex. Write each byte as two digits, such as 00 ff.");
+  }
+  return Uint8Array.from(text.match(/\S\S/g) ?? [], (pair) => Number.parseInt(pair, 16));
+}
+
+/** Formats lines of offset, hex and ASCII. */
+export function hexDump(bytes: Bytes): string {
+  const lines: string[] = [];
+  for (let offset = 0; offset < bytes.length; offset += 16) {
+    const row = bytes.subarray(offset, offset + 16);
+    const ascii = String.fromCharCode(...row).replace(/[^ -~]/g, ".");
+    lines.push(`${offset.toString(16).padStart(6, "0")}  ${formatHex(row).padEnd(47)}  ${ascii}`);
+  }
+  return lines.join("\n");
+}
+
+/** Bounds the output for deeply nested JSON, which would otherwise grow quadratically. */
+const indentDepthMax = 20;
+
+/**
+ * Indents JSON, or returns undefined if it is invalid. Only whitespace changes: `JSON.stringify`
+ * would round large numbers and drop duplicate fields.
+ */
+export function indentJson(text: string): string | undefined {
+  try {
+    JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+  let depth = 0;
+  const newline = (level: number) => `\n${"  ".repeat(Math.min(level, indentDepthMax))}`;
+  return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\}|\[\]|[{}[\],:]|\s+/g, (token) => {
+    if (token === "{" || token === "[") return token + newline(++depth);
+    if (token === "}" || token === "]") return newline(--depth) + token;
+    if (token === ",") return token + newline(depth);
+    return token === ":" ? ": " : token.trim();
+  });
+}

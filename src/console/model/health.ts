@@ -1,0 +1,47 @@
+/** Derives cluster and partition health from the status and the ring. */
+import type { Status } from "../../core/admin/status.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
+import { plural } from "./format.ts";
+
+export interface Cluster {
+  readonly status: Status;
+  readonly ring: RingState;
+}
+
+export type Tone = "good" | "info" | "warning" | "danger";
+
+export function describeHealth(status: Status): { tone: Tone; sentence: string } {
+  const { nodes, underReplicated, hintsPending, transfers, rebuilding } = status;
+  const be = (count: number) => (count === 1 ? "is" : "are");
+  const clause = (count: number, noun: string, state: string) =>
+    count === 0 ? [] : [`${plural(count, noun)} ${be(count)} ${state}`];
+  const down = nodes.filter(({ live }) => !live).length;
+  const fullDisks = nodes.filter(({ diskFull }) => diskFull).length;
+  const allUp = nodes.length === 1 ? "The only node is up" : `All ${nodes.length} nodes are up`;
+  const liveness = down === 0 ? allUp : `${down} of ${nodes.length} nodes ${be(down)} down`;
+  const details = [
+    ...clause(fullDisks, "disk", "full"),
+    ...clause(underReplicated, "partition", "under-replicated"),
+    ...clause(rebuilding, "replica", "rebuilding"),
+    ...clause(transfers, "transfer", "pending"),
+    ...clause(hintsPending, "hint", "pending"),
+  ];
+  let tone: Tone = details.length === 0 ? "good" : "info";
+  if (down > 0 || underReplicated > 0) tone = "warning";
+  if (fullDisks > 0 || down * 2 >= nodes.length) tone = "danger";
+  if (details.length === 0) details.push("every partition is fully replicated");
+  return { tone, sentence: `${new Intl.ListFormat("en-GB").format([liveness, ...details])}.` };
+}
+
+/** Returns the partitions that have fewer than n live owners in some data centre. */
+export function underReplicatedPartitions({ status, ring }: Cluster): number[] {
+  const dcOf = new Map(ring.members.map(({ id, dc }) => [id, dc]));
+  const live = new Set(status.nodes.filter((node) => node.live).map(({ id }) => id));
+  const dcs = [...new Set(ring.owners.flat().map((id) => dcOf.get(id)))];
+  return ring.owners.flatMap((owners, partition) => {
+    const counts = dcs.map(
+      (dc) => owners.filter((id) => live.has(id) && dcOf.get(id) === dc).length,
+    );
+    return Math.min(...counts) < ring.n ? [partition] : [];
+  });
+}

@@ -1,0 +1,48 @@
+/** Keeps the page, bucket, prefix and selected key in the URL fragment. */
+import { useLayoutEffect, useState } from "preact/hooks";
+
+export interface Route {
+  readonly page: string;
+  readonly bucket: string;
+  readonly prefix: string;
+  readonly key: string;
+}
+
+let hasUnsavedEdits = false;
+
+export function routeHref({ page, ...selection }: Route): string {
+  const query = new URLSearchParams(Object.entries(selection).filter(([, value]) => value !== ""));
+  return query.size === 0 ? `#/${page}` : `#/${page}?${query}`;
+}
+
+export function navigate(route: Route): void {
+  location.hash = routeHref(route);
+}
+
+function parseRoute(hash: string): Route {
+  const [, page = "overview", query] = /^#\/(overview|latency|keys|new)(\?.*)?$/.exec(hash) ?? [];
+  const get = (name: string) => new URLSearchParams(query).get(name) ?? "";
+  return { page, bucket: get("bucket"), prefix: get("prefix"), key: get("key") };
+}
+
+/** While set, leaving the editor or closing the tab asks for confirmation. */
+export function setUnsavedEdits(value: boolean): void {
+  hasUnsavedEdits = value;
+}
+
+export function useRoute(): Route {
+  const [route, setRoute] = useState(() => parseRoute(location.hash));
+  useLayoutEffect(() => {
+    window.onhashchange = ({ oldURL }) => {
+      const next = parseRoute(location.hash);
+      const closesEditor = routeHref({ ...next, prefix: route.prefix }) !== routeHref(route);
+      if (hasUnsavedEdits && closesEditor && !confirm("Discard your unsaved changes?")) {
+        history.replaceState(null, "", oldURL);
+      } else setRoute(next);
+    };
+    window.onbeforeunload = (event) => {
+      if (hasUnsavedEdits) event.preventDefault();
+    };
+  }, [route]);
+  return route;
+}

@@ -1,0 +1,133 @@
+/** Shows a key's value or siblings. Every write sends the context of the displayed read. */
+import { useEffect, useState } from "preact/hooks";
+import type { Resolver } from "../../../core/ring/ring-state.ts";
+import { Button, useInitialFocus } from "../../components/controls.tsx";
+import { Empty, ErrorNotice, Loading, Notice } from "../../components/feedback.tsx";
+import { useAction } from "../../model/action.ts";
+import {
+  deleteKey,
+  type Entry,
+  type KeyName,
+  readKey,
+  remainingTtlMs,
+  writeKey,
+} from "../../model/api.ts";
+import type { Bytes } from "../../model/bytes.ts";
+import { Editor } from "./editor.tsx";
+import { ValueView } from "./value-view.tsx";
+
+interface KeyDetailProps {
+  readonly name: KeyName;
+  readonly resolver: Resolver;
+  onExistenceChange(): void;
+}
+
+export function KeyDetail({ name, resolver, onExistenceChange }: KeyDetailProps) {
+  const [entry, setEntry] = useState<Entry>();
+  const [editedValue, setEditedValue] = useState<Bytes>();
+  const [confirmation, setConfirmation] = useState("");
+  const { run, isBusy, error } = useAction();
+  const heading = useInitialFocus<HTMLHeadingElement>(editedValue === undefined);
+  const count = entry?.values.length ?? 0;
+
+  /** Discards the displayed entry first, so that a failed read leaves no outdated context. */
+  const reload = async (message = "") => {
+    setConfirmation(message);
+    setEntry(undefined);
+    const fresh = await readKey(name);
+    setEntry(fresh);
+    if (entry && (count === 0) !== (fresh.values.length === 0)) onExistenceChange();
+  };
+  const keepSibling = async (read: Entry, value: Bytes) => {
+    setConfirmation("");
+    await writeKey(name, value, read.context, remainingTtlMs(read));
+    await reload("Saved.");
+  };
+  const remove = async ({ context }: Entry) => {
+    if (!confirm(`Delete "${name.key}"? This cannot be undone.`)) return;
+    setConfirmation("");
+    await deleteKey(name, context);
+    await reload("Deleted the values that were displayed.");
+  };
+  const closeEditor = (isSaved: boolean) => {
+    setEditedValue(undefined);
+    run(() => reload(isSaved ? "Saved." : ""));
+  };
+  useEffect(() => run(reload), []);
+
+  return (
+    <section class="card" aria-label="Selected key">
+      <header class="row wrap">
+        <div class="grow">
+          <h2 class="key-name" ref={heading} tabIndex={-1}>
+            {name.key}
+          </h2>
+          <p class="muted">
+            {name.bucket || "Default bucket"}
+            {resolver !== "siblings" && ` · ${resolver} resolver`}
+            {entry && count > 0 && ` · ${describeExpiry(entry)}`}
+          </p>
+        </div>
+        {!editedValue && (
+          <Button disabled={isBusy} onClick={() => run(reload)}>
+            Reload
+          </Button>
+        )}
+        {!editedValue && entry && count > 0 && (
+          <Button class="danger" disabled={isBusy} onClick={() => run(() => remove(entry))}>
+            Delete
+          </Button>
+        )}
+      </header>
+      {!editedValue && confirmation && <Notice tone="good">{confirmation}</Notice>}
+      {!editedValue && <ErrorNotice error={error} />}
+      {!entry && !error && <Loading>Reading the key…</Loading>}
+      {entry?.isDegraded && (
+        <Notice tone="warning">This read was degraded and may miss recent writes.</Notice>
+      )}
+      {count > 1 && (
+        <Notice tone="warning">
+          <strong>{count} siblings.</strong> These values were written concurrently. Saving one
+          replaces them all.
+        </Notice>
+      )}
+      {entry && count === 0 && (
+        <Empty title="Key not found">It was deleted, has expired or was never written.</Empty>
+      )}
+      {entry && (!editedValue || count > 1) && (
+        <div class="values">
+          {entry.values.map((value, i) => (
+            <ValueView key={i} title={count > 1 ? `Sibling ${i + 1}` : "Value"} value={value}>
+              {!editedValue && count > 1 && (
+                <Button
+                  class="primary"
+                  disabled={isBusy}
+                  onClick={() => run(() => keepSibling(entry, value))}
+                >
+                  Keep this value
+                </Button>
+              )}
+              {!editedValue && (
+                <Button disabled={isBusy} onClick={() => setEditedValue(value)}>
+                  Edit
+                </Button>
+              )}
+            </ValueView>
+          ))}
+        </div>
+      )}
+      {entry && editedValue && (
+        <Editor
+          entry={entry}
+          value={editedValue}
+          save={(value, ttlMs) => writeKey(name, value, entry.context, ttlMs)}
+          onClose={closeEditor}
+        />
+      )}
+    </section>
+  );
+}
+
+function describeExpiry({ expiresAt }: Entry): string {
+  return expiresAt === Infinity ? "no expiry" : `expires ${new Date(expiresAt).toLocaleString()}`;
+}

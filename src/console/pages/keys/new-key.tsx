@@ -1,0 +1,37 @@
+/** Creates a key. It refuses to overwrite an existing one. */
+import { useState } from "preact/hooks";
+import { Field } from "../../components/controls.tsx";
+import { readKey, writeKey } from "../../model/api.ts";
+import { type Bytes, formatKey, parseKey } from "../../model/bytes.ts";
+import { navigate, type Route } from "../../model/route.ts";
+import { Editor } from "./editor.tsx";
+
+export function NewKey({ route, onCreated }: { route: Route; onCreated(): void }) {
+  const [key, setKey] = useState(route.prefix);
+  const target = { ...route, page: "keys", key: formatKey(parseKey(key)) };
+  const create = async (value: Bytes, ttlMs: number | undefined) => {
+    const { values, context } = await readKey(target);
+    if (values.length > 0) throw new Error("This key already exists. Open it to edit its value.");
+    await writeKey(target, value, context, ttlMs);
+    onCreated();
+  };
+  return (
+    <section class="card">
+      <h2>New key in {route.bucket || "the default bucket"}</h2>
+      <Editor
+        value={new Uint8Array()}
+        save={create}
+        onClose={(isSaved) => navigate(isSaved ? target : { ...target, key: "" })}
+      >
+        <Field
+          label="Key"
+          placeholder="Text, with %FF for a raw byte"
+          required
+          takesFocus
+          value={key}
+          onChange={setKey}
+        />
+      </Editor>
+    </section>
+  );
+}

@@ -1,0 +1,258 @@
+/** Drives the web console in Chromium against three `kvctl serve` processes that require tokens. */
+import { spawn } from "node:child_process";
+import { createHash } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import type { Browser, Page } from "playwright-core";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { type Client, connect } from "../../src/index.ts";
+import { root } from "../support/root.ts";
+import { launchBrowser, shouldSkipBrowserTests } from "./browser.ts";
+
+const grants = {
+  admin: { role: "admin" },
+  reader: { role: "read" },
+  limited: { role: "write", prefixes: ["team:mine/"] },
+};
+const tokenOf = (name: string) => name.padEnd(43, "0");
+
+let directory: string;
+let browser: Browser;
+let page: Page;
+let client: Client;
+const nodes: { url: URL; kill(): Promise<unknown> }[] = [];
+const pageErrors: string[] = [];
+
+/** Starts or restarts a node, and reads the console's URL from its output. */
+async function serve(index: number): Promise<void> {
+  const args = [
+    ...[join(root, "dist/bin/kvctl.js"), "serve", "--data", `n${index}`, "--durability", "os"],
+    ...["--listen", nodes[index]?.url.host ?? "127.0.0.1:0", "--token-file", "tokens.json"],
+    ...(index === 0 ? ["--config", "first.json"] : ["--join", nodes[0]!.url.host]),
+    ...["--log-level", "silent"],
+  ];
+  const child = spawn(process.execPath, args, { cwd: directory, stdio: ["ignore", "pipe", 2] });
+  const exited = once(child, "exit");
+  const kill = () => {
+    child.kill("SIGKILL");
+    return exited;
+  };
+  for await (const line of createInterface(child.stdout!)) {
+    if (!line.startsWith("console: ")) continue;
+    nodes[index] = { url: new URL(line.slice("console: ".length)), kill };
+    return;
+  }
+  throw new Error(`node ${index} exited before it was ready`);
+}
+
+const click = (name: string) => page.getByRole("button", { name, exact: true }).first().click();
+const field = (label: string) => page.getByLabel(label, { exact: true });
+const see = (text: string | RegExp) => page.getByText(text).first().waitFor();
+const open = (route: string) => page.goto(`${nodes[0]!.url}#/${route}`);
+const stored = async (key: string | Uint8Array) =>
+  (await client.get(key)).values.map(String).sort();
+
+async function openKey(key: string, bucket = ""): Promise<void> {
+  await open(`keys?${new URLSearchParams({ key, bucket })}`);
+  await page.getByRole("heading", { name: key, exact: true }).waitFor();
+}
+
+async function signIn(name: string): Promise<void> {
+  await field("Token").fill(tokenOf(name));
+  await page.keyboard.press("Enter");
+}
+
+async function signedInAs(name: string, action: () => Promise<void>): Promise<void> {
+  const switchTo = async (user: string) => {
+    await click("Sign out");
+    await signIn(user);
+    await see("Sign out");
+  };
+  await switchTo(name);
+  await action().finally(() => switchTo("admin"));
+}
+
+async function edit(text?: string): Promise<void> {
+  await click("Edit");
+  if (text !== undefined) await field("New value").fill(text);
+  await click("Save");
+}
+
+describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
+  beforeAll(async () => {
+    directory = mkdtempSync(join(tmpdir(), "everwrite-console-"));
+    const tokens = Object.entries(grants).map(([name, grant]) => {
+      return { name, sha256: createHash("sha256").update(tokenOf(name)).digest("hex"), ...grant };
+    });
+    writeFileSync(join(directory, "tokens.json"), JSON.stringify({ tokens }), { mode: 0o600 });
+    writeFileSync(join(directory, "first.json"), '{"partitions": 16}', { mode: 0o600 });
+    browser = await launchBrowser();
+    for (const index of [0, 1, 2]) await serve(index);
+    client = await connect(nodes[0]!.url.host, { token: tokenOf("admin"), timeoutMs: 60_000 });
+    page = await browser.newPage({ reducedMotion: "reduce" });
+    page.setDefaultTimeout(20_000);
+    page.on("dialog", (dialog) => void dialog.accept());
+    page.on("pageerror", (error) => pageErrors.push(error.message));
+    page.on("console", (message) => {
+      if (message.text().includes("Content Security Policy")) pageErrors.push(message.text());
+    });
+    await page.goto(nodes[0]!.url.origin, { waitUntil: "commit" });
+    await signIn("admin");
+    await see("All 3 nodes are up and every partition is fully replicated.");
+  });
+
+  afterEach(() => expect(pageErrors.splice(0)).toEqual([]));
+
+  afterAll(async () => {
+    await Promise.all([browser?.close(), client?.close(), ...nodes.map((node) => node.kill())]);
+    rmSync(directory, { recursive: true, force: true });
+  });
+
+  test("is public, and may load only from its own origin", async () => {
+    const { status, headers } = await fetch(new URL("/console", nodes[0]!.url), { method: "HEAD" });
+    expect(status).toBe(200);
+    expect(headers.get("Content-Security-Policy")).toBe(
+      "default-src 'self'; frame-ancestors 'none'",
+    );
+  });
+
+  test("pages through a prefix, and shows HTML as text", async () => {
+    const html = "<img src=x onerror=fail()>";
+    await Promise.all(Array.from({ length: 200 }, (_, i) => client.put(`${html}${i}`, html)));
+    await client.put(`${html}last`, html);
+    await open(`keys?prefix=${encodeURIComponent(html)}`);
+    const idleFooter = page.locator(".key-list ~ footer:not(:has(:disabled))");
+    while ((await idleFooter.textContent()) !== "201 keys") await click("Load more");
+    await page.getByRole("link", { name: `${html}last` }).press("Enter");
+    expect(await page.locator("pre").textContent()).toBe(html);
+    expect(await page.locator("main img").count()).toBe(0);
+    expect(await field("Owners").locator("li").count()).toBe(3);
+  });
+
+  test.each([
+    ["..", ".."],
+    ["a/../b +?#é", "a/../b +?#é"],
+    ["%FF", Uint8Array.of(0xff)],
+  ])("creates, lists and deletes the key %s", async (typed, key) => {
+    await open(`new?prefix=${encodeURIComponent(typed)}`);
+    await field("New value").fill("created");
+    await click("Save");
+    await page.getByRole("link", { name: typed, exact: true }).waitFor();
+    expect(await stored(key)).toEqual(["created"]);
+    await click("Delete");
+    await see("Key not found");
+    expect(await stored(key)).toEqual([]);
+  });
+
+  test("does not create a key that exists", async () => {
+    await client.put("taken", "first");
+    await open("new?prefix=taken");
+    await click("Save");
+    await see("already exists");
+    await click("Cancel");
+    expect(await stored("taken")).toEqual(["first"]);
+  });
+
+  test("keeps a concurrent write as a sibling, and resolves the conflict", async () => {
+    await client.put("cart", "original", { ttlMs: 3_600_000 });
+    await openKey("cart");
+    await see("original");
+    await client.set("cart", "theirs", { ttlMs: 3_600_000 });
+    await edit("ours");
+    await see("2 siblings");
+    expect(await stored("cart")).toEqual(["ours", "theirs"]);
+    await page.locator("article", { hasText: "theirs" }).getByText("Keep this value").click();
+    await field("Value").waitFor();
+    expect(await stored("cart")).toEqual(["theirs"]);
+    expect(await client.ttl("cart")).toBeLessThan(4_000_000);
+  });
+
+  test.each([
+    ["crlf", Buffer.from("a\r\nb\r")],
+    ["bom", Buffer.from('\ufeff{"id": 9007199254740993}\n')],
+    ["large", Buffer.alloc(1 << 20, 0xfe)],
+  ])("saves and downloads a %s value unchanged", async (key, value) => {
+    await client.put(key, value);
+    await openKey(key);
+    await edit();
+    await see("Saved.");
+    const [download] = await Promise.all([page.waitForEvent("download"), click("Download")]);
+    expect(readFileSync(await download.path()).equals(value)).toBe(true);
+  });
+
+  test("does not add the bucket's TTL to a key without expiry", async () => {
+    await client.createBucket("logins", { ttlMs: 60_000 });
+    await client.bucket("logins").put("permanent", "a", { ttlMs: Infinity });
+    await openKey("permanent", "logins");
+    await edit("b");
+    await see("Saved.");
+    expect(await client.bucket("logins").ttl("permanent")).toBe(Infinity);
+  });
+
+  test("rejects a wrong token, and keeps a valid one in sessionStorage only", async () => {
+    await click("Sign out");
+    await signIn("wrong");
+    await see("AUTH_FAILED");
+    await signIn("admin");
+    await see("Sign out");
+    const storage = "[Object.values(sessionStorage), localStorage.length, document.cookie]";
+    expect(await page.evaluate(storage)).toEqual([[tokenOf("admin")], 0, ""]);
+  });
+
+  test("keeps the draft when a read-only token may not save", async () => {
+    await client.put("protected", "old");
+    await signedInAs("reader", async () => {
+      await openKey("protected");
+      await edit("draft");
+      await see("is read-only");
+      expect(await field("New value").inputValue()).toBe("draft");
+    });
+  });
+
+  test("lets a prefix-limited token browse its prefix", async () => {
+    await client.bucket("team").put("mine/1", "allowed");
+    await signedInAs("limited", async () => {
+      await open("keys");
+      await see("a prefix that your token allows");
+      await field("Bucket").fill("team");
+      await field("Prefix").fill("mine/");
+      await page.keyboard.press("Enter");
+      await page.getByRole("link", { name: "mine/1" }).click();
+      expect(await page.locator("pre").textContent()).toBe("allowed");
+    });
+  });
+
+  test("shows the latency of requests", async () => {
+    await open("latency");
+    const headers = { Authorization: `Bearer ${tokenOf("admin")}` };
+    const latencyAfterRead = async () => {
+      await fetch(new URL("/v1/kv/absent", nodes[0]!.url), { method: "HEAD", headers });
+      return field("p99").locator(".figure").textContent();
+    };
+    await expect.poll(latencyAfterRead, { timeout: 120_000 }).toMatch(/\d ms/);
+  });
+
+  test("shows a killed node and its hints until it recovers", async () => {
+    await open("overview");
+    await nodes[2]!.kill();
+    await client.put("hinted", "value");
+    await see(/1 of 3 nodes is down.* hints? (is|are) pending/);
+    expect(await page.locator(".ring").getAttribute("aria-label")).toContain("16 under-replicated");
+    expect(await page.locator("tr", { hasText: "Down" }).textContent()).toContain(
+      nodes[2]!.url.host,
+    );
+    await serve(2);
+    await see("All 3 nodes are up and every partition is fully replicated.");
+  });
+
+  test("marks data as stale while the node is unreachable", async () => {
+    await open("overview");
+    await see("nodes are up");
+    await page.context().setOffline(true);
+    await see("Showing stale data").finally(() => page.context().setOffline(false));
+    expect(await page.locator("tbody tr").count()).toBe(3);
+  });
+});
