@@ -26,6 +26,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   pino: ["src/server/logging/log.ts"],
   zod: ["src/server/config/config.ts", "src/server/http/parameters.ts"],
   "abstract-level": ["native-free-engine/level.ts", "native-free-engine/abstract-level/"],
+  "prom-client": ["src/server/metrics/registry.ts"],
   "crc-32": ["bin/lib/leveldb/format.ts"],
   snappyjs: ["bin/lib/leveldb/format.ts"],
   "node:fs": [
@@ -36,6 +37,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "native-free-engine/env/node-lock.ts",
     "src/server/files.ts",
     "src/server/logging/log-sink.ts",
+    "src/server/metrics/process-metrics.ts",
     "src/server/operations/checkpoint-files.ts",
   ],
   "csv-parse": ["bin/import/table-rows.ts"],

@@ -5,6 +5,7 @@
 
 import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin } from "./admin/admin.ts";
+import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./background-budget.ts";
 import { failed } from "./base/failure.ts";
@@ -161,6 +162,11 @@ export class Node implements EffectSink {
 
   get ring(): RingView {
     return this.#ring;
+  }
+
+  localStatus(): LocalStatus {
+    const isLive = (node: NodeId): boolean => this.#liveness.isLive(node);
+    return buildLocalStatus(this.#ring.state, isLive, this.#handoff.pendingHintCount());
   }
 
   /** Loads persistent state. Call once, before the first event. */

@@ -188,6 +188,7 @@ export class Driver {
     const { kind, ...fields } = notice;
     const { log, counters } = this.#deps;
     counters.notices.increment(kind);
+    if (notice.kind === "hints-delivered") counters.hintsDelivered += notice.keys;
     switch (notice.kind) {
       case "down":
       case "up":

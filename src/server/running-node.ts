@@ -38,6 +38,8 @@ import { createContextKeys } from "./membership/identity.ts";
 import { JoinHandler } from "./membership/join-handler.ts";
 import { MembershipStatus } from "./membership/membership-status.ts";
 import type { Membership } from "./membership/startup.ts";
+import type { NodePhase } from "./metrics/health.ts";
+import type { NodeMonitor } from "./metrics/node-monitor.ts";
 import { createCheckpointer, defaultBackupsDirectory } from "./operations/checkpoint.ts";
 import { NodeCounters } from "./operations/counters.ts";
 import { DiskMonitor } from "./operations/disk-monitor.ts";
@@ -47,6 +49,7 @@ export interface NodeServerDeps {
   readonly engine: Engine;
   readonly listener: Listener;
   readonly router: Router;
+  readonly monitor: NodeMonitor;
   readonly auth: Authenticator;
   readonly membership: Membership;
   readonly settings: Settings;
@@ -75,6 +78,7 @@ export class NodeServer implements RunningNode {
   readonly #membershipStatus: MembershipStatus;
   #resolveDied: (error: ClusterError) => void = () => undefined;
   #ring: RingState;
+  #hasLogFailed = false;
   #closePromise: Promise<void> | undefined;
 
   static async start(deps: NodeServerDeps): Promise<NodeServer> {
@@ -89,6 +93,7 @@ export class NodeServer implements RunningNode {
       onFatal: (error) => {
         const why = messageOf(error);
         log.error("node.died", { why });
+        server.#hasLogFailed = true;
         server.#abort(new ClusterError("LOG_FAILED", why, { cause: error }));
       },
       onDamage: (partition, error) => {
@@ -140,6 +145,7 @@ export class NodeServer implements RunningNode {
       ...shared,
       contexts: this.#contextKeys,
       limits: clientLimits,
+      stats: deps.monitor.requests.native,
       submit: (id, command, by) => this.#driver.onRequest(id, command, by),
       handleLocally: (command, by, answer) =>
         runLocalCommand(localNode, command.name, by, answer) || joinHandler.handle(command, answer),
@@ -168,9 +174,10 @@ export class NodeServer implements RunningNode {
     const { id: self, started } = identity;
     const random = seededRandom(randomBytes(4).readUInt32LE());
     const gcTuning = extractTuning("cleanup", gcDefaults, settings.tuning);
+    const core = new Node({ self, started, ring, random, r, w, gcTuning });
     this.#driver = new Driver({
       self,
-      core: new Node({ self, started, ring, random, r, w, gcTuning }),
+      core,
       counters,
       clock,
       log,
@@ -179,6 +186,15 @@ export class NodeServer implements RunningNode {
       reply: (id, result) => this.#clients.reply(id, result),
       ringChanged: (state) => this.#onRingChanged(state),
       downChanged: (nodes) => this.#clients.setDown(nodes),
+    });
+    deps.monitor.attach({
+      phase: () => this.#phase(),
+      snapshot: () => ({
+        ...core.localStatus(),
+        nativeConnections: this.#clients.connectionCount,
+        hintsDelivered: counters.hintsDelivered,
+        readRepairs: counters.notices.get("read-repair") ?? 0,
+      }),
     });
   }
 
@@ -216,6 +232,11 @@ export class NodeServer implements RunningNode {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  #phase(): NodePhase {
+    if (this.#hasLogFailed) return "log-failed";
+    return this.#closePromise === undefined ? this.state : "stopping";
   }
 
   #serve(): void {
@@ -268,7 +289,7 @@ export class NodeServer implements RunningNode {
     const { listener, engine, log, auth } = this.#deps;
     auth.close();
     this.#contextKeys.close();
-    listener.stopAccepting();
+    listener.refuseUpgrades();
     await Promise.all([this.#clients.drain(drainMsMax), this.#deps.router.drain(drainMsMax)]);
     this.#driver.stop();
     this.#clients.close();

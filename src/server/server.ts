@@ -11,12 +11,14 @@ import { checkConfig, listenDefault, type NodeConfig, type Settings } from "./co
 import { openNodeEngine, readIdentity } from "./data-directory.ts";
 import { apiRoutes } from "./http/api-routes.ts";
 import { consoleRoutes } from "./http/console-routes.ts";
+import { monitoringRoutes } from "./http/monitoring-routes.ts";
 import { openApiRoute } from "./http/openapi.ts";
 import { Router } from "./http/router.ts";
 import { listen } from "./listener/listener.ts";
 import { openLog } from "./logging/log.ts";
 import type { Identity } from "./membership/identity.ts";
 import { bootstrapCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
+import { NodeMonitor } from "./metrics/node-monitor.ts";
 import { NodeServer } from "./running-node.ts";
 
 export type { RunningNode } from "./api.ts";
@@ -51,6 +53,9 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
         void router.serve(request, response, connection),
     });
     openResources.push(listener);
+    const monitor = new NodeMonitor({ engine, httpConnections: listener.httpConnectionCount });
+    router.add(monitoringRoutes(monitor));
+    router.onRequestDone = (op, code, ms) => monitor.requests.http[op].record(code, ms);
     auth.onFilesChecked((changed) => {
       if (changed.has("tls") && auth.nodeTls !== undefined) listener.setTls(auth.nodeTls);
     });
@@ -66,6 +71,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       engine,
       listener,
       router,
+      monitor,
       auth,
       membership,
       settings,

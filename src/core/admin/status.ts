@@ -124,6 +124,31 @@ export function buildStatus(input: StatusInput): Status {
   };
 }
 
+/** The part of the status that a node knows without a survey. */
+export interface LocalStatus extends Pick<Status, "epoch" | "transfers" | "underReplicated"> {
+  readonly liveMembers: number;
+  readonly unreachableMembers: number;
+  /** Number of hints that this node stores for other nodes. */
+  readonly hintsPending: number;
+}
+
+export function buildLocalStatus(
+  state: RingState,
+  isLive: (node: NodeId) => boolean,
+  hintsPending: number,
+): LocalStatus {
+  const present = state.members.filter((member) => member.state !== "left");
+  const liveMembers = present.filter(({ id }) => isLive(id)).length;
+  return {
+    epoch: state.epoch,
+    transfers: state.moves.length,
+    underReplicated: underReplicated(state, isLive),
+    liveMembers,
+    unreachableMembers: present.length - liveMembers,
+    hintsPending,
+  };
+}
+
 function releaseAndProtocolOf(report?: StateReport): Pick<NodeStatus, "version" | "protocol"> {
   if (report === undefined) return { version: null, protocol: null };
   const { version = firstRelease.version, protocol = firstRelease.protocol } = report;

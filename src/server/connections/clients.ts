@@ -20,6 +20,7 @@ import { auditName, authorizeCommand, type Caller, type Principal } from "../aut
 import type { ContextSigner } from "../auth/context-keys.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
+import { opOf, type ProtocolStats, type RequestStats } from "../metrics/request-metrics.ts";
 import { ClientConnection, type ClientLimits, type SignedResult } from "./client-connection.ts";
 import { scanWithinScope } from "./scoped-scan.ts";
 
@@ -37,6 +38,7 @@ export interface ClientsDeps {
   readonly keepAlive: KeepAlive;
   readonly log: Log;
   readonly limits: ClientLimits;
+  readonly stats: ProtocolStats;
   readonly auth: ClientAuthenticator;
   /** Passes a command to the node's state machine. `by` names the caller in the audit log. */
   submit(id: RequestId, command: Command, by: string): void;
@@ -46,7 +48,15 @@ export interface ClientsDeps {
 
 /** The recipient of a result: a connection or an in-process callback. */
 type ReplyTarget = ClientReplyTarget | { connection: undefined; answer(result: Result): void };
-type ClientReplyTarget = { connection: ClientConnection; request: RequestId; key: Key | undefined };
+
+interface ClientReplyTarget {
+  readonly connection: ClientConnection;
+  readonly request: RequestId;
+  readonly key: Key | undefined;
+  /** Where the request is counted. Undefined for a joining node, which is not a client. */
+  readonly stats: RequestStats | undefined;
+  readonly receivedAt: number;
+}
 
 interface ConnectedClient {
   readonly remote: string;
@@ -218,8 +228,16 @@ export class Clients {
     message: Message,
   ): string | undefined {
     if (message.kind === "request") {
-      const refusal = this.#admitRequest(connection, caller, message);
-      if (refusal !== undefined) connection.refuse(message.request, refusal);
+      const { request, command } = message;
+      const key = "key" in command ? command.key : undefined;
+      const isClient = caller.grant.principal.role !== "newcomer";
+      const stats = isClient ? this.#deps.stats[opOf(command)] : undefined;
+      const target = { connection, request, key, stats, receivedAt: performance.now() };
+      const refusal = this.#admitRequest(target, caller, message);
+      if (refusal !== undefined) {
+        connection.refuse(request, refusal);
+        recordRequest(target, refusal);
+      }
       return undefined;
     }
     if (message.kind !== "watch-ring") return `clients may not send ${message.kind} messages`;
@@ -229,11 +247,12 @@ export class Clients {
   }
 
   #admitRequest(
-    connection: ClientConnection,
+    target: ClientReplyTarget,
     caller: ConnectedClient,
     { request, command, token }: Message & { readonly kind: "request" },
   ): Failed | undefined {
     if (this.#isDraining) return failed("CLOSED", "the node is shutting down; try another node");
+    const { connection } = target;
     const { inFlightMax } = this.#deps.limits;
     if (connection.inFlightCount >= inFlightMax) {
       const message = `the connection is at its limit of ${inFlightMax} requests in flight`;
@@ -247,11 +266,9 @@ export class Clients {
     const verified =
       this.authorize({ principal, by }, command) ?? this.#verifyContext(command, token);
     if (verified.kind === "failed") {
-      connection.respond(request, { result: verified, token: undefined });
+      this.#respond(target, verified);
       return undefined;
     }
-    const key = "key" in verified ? verified.key : undefined;
-    const target = { connection, request, key };
     if (verified.kind === "scan" && principal.scopes !== undefined) {
       scanWithinScope(
         verified,
@@ -267,8 +284,9 @@ export class Clients {
     return undefined;
   }
 
-  #respond({ connection, request, key }: ClientReplyTarget, result: Result): void {
-    connection.respond(request, this.#signContext(result, key));
+  #respond(target: ClientReplyTarget, result: Result): void {
+    target.connection.respond(target.request, this.#signContext(result, target.key));
+    recordRequest(target, result);
   }
 
   /** Logs and returns a FORBIDDEN failure, or returns undefined if the command is allowed. */
@@ -335,6 +353,10 @@ function withContext(put: PutCommand, { context, fastest }: ContextPayload): Put
     deadlineMs: put.deadlineMs,
     trace: put.trace,
   };
+}
+
+function recordRequest({ stats, receivedAt }: ClientReplyTarget, result: Result): void {
+  stats?.record(result.kind === "failed" ? result.code : "OK", performance.now() - receivedAt);
 }
 
 function withoutContext(result: Found | Stored): Result {

@@ -109,7 +109,7 @@ export const responses = {
   },
 };
 
-const commonErrors = {
+export const commonErrors = {
   400: problem("The request is invalid."),
   401: problem("The token or certificate is missing or invalid."),
   403: problem("The role, key prefix or origin is not allowed."),

@@ -68,8 +68,8 @@ export interface Listener {
   setTls(tls: NodeTls): void;
   /** Replaces the function that accepts or refuses new connections. */
   setAdmit(admit: AdmissionHandler): void;
-  /** Stops accepting new connections, and leaves existing connections open. */
-  stopAccepting(): void;
+  /** Refuses new WebSocket connections. The port stays open, so that probes get an answer. */
+  refuseUpgrades(): void;
   /** Closes all connections and resolves once the port is free. */
   close(): Promise<void>;
 }
@@ -119,9 +119,8 @@ export function listen(options: ListenOptions): Promise<Listener> {
       server.on("error", ignore);
       const { address, port } = server.address() as AddressInfo;
       const stopped = new Promise<void>((done) => server.once("close", done));
-      const stopAccepting = (): void => {
+      const refuseUpgrades = (): void => {
         admit = refuseAsNotReady;
-        if (server.listening) server.close();
       };
       resolve({
         address: { host: address, port },
@@ -134,9 +133,10 @@ export function listen(options: ListenOptions): Promise<Listener> {
         setAdmit: (next) => {
           admit = next;
         },
-        stopAccepting,
+        refuseUpgrades,
         close: () => {
-          stopAccepting();
+          refuseUpgrades();
+          if (server.listening) server.close();
           server.closeAllConnections();
           limiter.stop();
           pending.close();

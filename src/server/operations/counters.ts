@@ -16,6 +16,8 @@ export class NodeCounters {
   readonly sent = new CountsByKind();
   /** Internal events, such as a read repair or a peer going down. */
   readonly notices = new CountsByKind();
+  /** Hints that their target acknowledged. `notices` counts only the batches. */
+  hintsDelivered = 0;
 
   snapshot() {
     return {

@@ -13,6 +13,7 @@ import {
 } from "../../../src/server/connections/client-connection.ts";
 import { Clients } from "../../../src/server/connections/clients.ts";
 import { type Log, silentLog } from "../../../src/server/logging/log.ts";
+import { createProtocolStats } from "../../../src/server/metrics/request-metrics.ts";
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../../src/transport/outbox.ts";
 import { allowAllAuth, openPort, ringOf, until } from "../network-fixture.ts";
@@ -48,6 +49,7 @@ async function startServer(limits: Partial<ClientLimits> = {}): Promise<TestServ
     log,
     limits: { ...clientLimits, ...limits },
     auth: allowAllAuth,
+    stats: createProtocolStats("native"),
     contexts: {
       seal: () => signedToken,
       open: (token) =>

@@ -1,0 +1,100 @@
+# Example Prometheus alerts. They assume one job per cluster, with a name that starts with "everwrite".
+groups:
+  - name: everwrite
+    rules:
+      - alert: EverwriteNodeDown
+        expr: up{job=~"everwrite.*"} == 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          description: Check the process and the scrape credentials. Restart or replace the node.
+
+      - alert: EverwriteNodeNotReady
+        expr: everwrite_ready == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is not ready"
+          description: GET /readyz gives the reason.
+
+      - alert: EverwriteMemberUnreachable
+        expr: max by (job) (everwrite_members{live="false"}) > 0
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: "A member of {{ $labels.job }} is unreachable from its peers"
+          description: Run kvctl status. If every node is running, check the network between them.
+
+      - alert: EverwriteUnderReplicated
+        expr: max by (job) (everwrite_partitions_under_replicated) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Partitions of {{ $labels.job }} have fewer than n live owners"
+          description: Restart, replace or add nodes before stopping another one.
+
+      - alert: EverwriteDiskFull
+        expr: everwrite_disk_full == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full"
+          description: Free disk space, delete keys or add nodes.
+
+      - alert: EverwriteHighErrorRate
+        expr: |
+          sum by (job, instance) (rate(everwrite_requests_total{
+            code=~"QUORUM_UNAVAILABLE|READ_TIMEOUT|WRITE_TIMEOUT|OVERLOADED|DISK_FULL|HINTS_FULL|RESOURCE_EXHAUSTED|CORRUPTION|LOG_FAILED|IO|INTERNAL"
+          }[5m]))
+          / sum by (job, instance) (rate(everwrite_requests_total[5m])) > 0.01
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Over 1% of requests to {{ $labels.instance }} fail with a server error"
+          description: Group everwrite_requests_total by code, and look up the code in docs/errors.md.
+
+      - alert: EverwriteHighLatency
+        expr: |
+          histogram_quantile(0.99, sum by (job, instance, le) (
+            rate(everwrite_request_duration_seconds_bucket{op=~"get|put|delete"}[5m])
+          )) > 0.25
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The p99 latency of {{ $labels.instance }} is over 250 ms"
+          description: Check CPU use, write stalls and disk latency. kvctl trace shows the slow replica.
+
+      - alert: EverwriteHintsPending
+        expr: everwrite_hints_pending > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has held hints for 30 minutes"
+          description: Run kvctl hints, then restart or replace the target node.
+
+      - alert: EverwriteTransfersStuck
+        expr: max by (job) (everwrite_transfers > 0 and changes(everwrite_transfers[10m]) == 0)
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Partition transfers in {{ $labels.job }} are not finishing"
+          description: Run kvctl transfers.
+
+      - alert: EverwriteWriteStalls
+        expr: rate(everwrite_engine_stall_seconds_total[5m]) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes on {{ $labels.instance }} are stalled over 10% of the time"
+          description: Compaction is behind. Lower the write rate, use faster disks or add nodes.

@@ -1,0 +1,50 @@
+/** The HTTP routes of the health probes and of `/metrics`. */
+
+import { livenessFailure, readinessFailure } from "../metrics/health.ts";
+import type { NodeMonitor } from "../metrics/node-monitor.ts";
+import { metricsContentType } from "../metrics/registry.ts";
+import { commonErrors } from "./openapi.ts";
+import { contentHeaders, textResponse } from "./responses.ts";
+import type { Route } from "./route.ts";
+
+export function monitoringRoutes(monitor: NodeMonitor): Route[] {
+  const probe = (path: string, summary: string, check: typeof livenessFailure): Route => ({
+    method: "GET",
+    path,
+    isPublic: true,
+    describe: () => ({
+      operationId: path.slice(1),
+      summary,
+      responses: { 200: describeText("The text `ok`."), 503: describeText("The reason.") },
+    }),
+    handle: () => {
+      const reason = check(monitor.phase);
+      return reason === undefined ? textResponse(200, "ok\n") : textResponse(503, `${reason}\n`);
+    },
+  });
+  return [
+    probe("/livez", "Fails if the node needs a restart", livenessFailure),
+    probe("/readyz", "Fails if the node cannot serve requests", readinessFailure),
+    // Release 0.1.0 answered 200 on every path, so existing health checks may use these two.
+    probe("/health", "Alias of /livez", livenessFailure),
+    probe("/healthz", "Alias of /livez", livenessFailure),
+    {
+      method: "GET",
+      path: "/metrics",
+      describe: () => ({
+        operationId: "metrics",
+        summary: "Read this node's metrics",
+        responses: { ...commonErrors, 200: describeText("Prometheus text format 0.0.4.") },
+      }),
+      handle: async () => ({
+        status: 200,
+        headers: contentHeaders(metricsContentType),
+        body: await monitor.scrape(),
+      }),
+    },
+  ];
+}
+
+function describeText(description: string): object {
+  return { description, content: { "text/plain": { schema: { type: "string" } } } };
+}

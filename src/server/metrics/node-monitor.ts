@@ -1,0 +1,123 @@
+/**
+ * One node's health and metrics. The monitor is created before the node joins a cluster, so that
+ * probes and scrapes work during startup. A scrape reads local memory and never queries a peer.
+ */
+import type { Engine } from "../../../native-free-engine/index.ts";
+import type { LocalStatus } from "../../core/admin/status.ts";
+import { releaseVersion } from "../../core/base/protocol-version.ts";
+import { type NodePhase, readinessFailure } from "./health.ts";
+import { counter, gauge, type Metric } from "./metric.ts";
+import { processMetrics } from "./process-metrics.ts";
+import { createRegistry, type MetricsRegistry } from "./registry.ts";
+import { createProtocolStats, requestMetrics } from "./request-metrics.ts";
+
+interface NodeSnapshot extends LocalStatus {
+  readonly nativeConnections: number;
+  readonly hintsDelivered: number;
+  readonly readRepairs: number;
+}
+
+interface MonitoredNode {
+  phase(): NodePhase;
+  snapshot(): NodeSnapshot;
+}
+
+interface NodeMonitorDeps {
+  readonly engine: Pick<Engine, "stats">;
+  httpConnections(): number;
+}
+
+export class NodeMonitor {
+  readonly requests = { native: createProtocolStats("native"), http: createProtocolStats("http") };
+  readonly #deps: NodeMonitorDeps;
+  /** Undefined while the node starts. */
+  #node: MonitoredNode | undefined;
+  /** Taken once per scrape, because it visits every partition. */
+  #snapshot: NodeSnapshot | undefined;
+  #registry: Promise<MetricsRegistry> | undefined;
+
+  constructor(deps: NodeMonitorDeps) {
+    this.#deps = deps;
+  }
+
+  get phase(): NodePhase {
+    return this.#node?.phase() ?? "starting";
+  }
+
+  /** Ends the `starting` phase, during which all cluster metrics are 0. */
+  attach(node: MonitoredNode): void {
+    this.#node = node;
+  }
+
+  /** Returns all metrics in the Prometheus text format. The first call loads prom-client. */
+  async scrape(): Promise<string> {
+    this.#registry ??= createRegistry([
+      ...requestMetrics(Object.values(this.requests)),
+      ...this.#nodeMetrics(),
+      ...engineMetrics(this.#deps.engine),
+      ...processMetrics(),
+    ]);
+    const registry = await this.#registry;
+    this.#snapshot = this.#node?.snapshot();
+    return registry.metrics();
+  }
+
+  #nodeMetrics(): Metric[] {
+    const read = (field: keyof NodeSnapshot): number => this.#snapshot?.[field] ?? 0;
+    return [
+      gauge("everwrite_build_info", "Everwrite release. The value is always 1.", () => [
+        { labels: { version: releaseVersion }, value: 1 },
+      ]),
+      gauge("everwrite_ready", "1 if /readyz succeeds, otherwise 0.", () =>
+        Number(readinessFailure(this.phase) === undefined),
+      ),
+      gauge("everwrite_connections", "Open client connections.", () => [
+        { labels: { protocol: "native" }, value: read("nativeConnections") },
+        { labels: { protocol: "http" }, value: this.#deps.httpConnections() },
+      ]),
+      gauge("everwrite_members", "Members by reachability from this node, itself included.", () => [
+        { labels: { live: "true" }, value: read("liveMembers") },
+        { labels: { live: "false" }, value: read("unreachableMembers") },
+      ]),
+      gauge("everwrite_epoch", "Epoch of this node's ring.", () => read("epoch")),
+      gauge("everwrite_hints_pending", "Hints that this node stores for other nodes.", () =>
+        read("hintsPending"),
+      ),
+      counter("everwrite_hints_delivered_total", "Hints that this node delivered.", () =>
+        read("hintsDelivered"),
+      ),
+      counter("everwrite_read_repairs_total", "Read repairs that this node sent.", () =>
+        read("readRepairs"),
+      ),
+      gauge("everwrite_transfers", "Unfinished partition transfers in the cluster.", () =>
+        read("transfers"),
+      ),
+      gauge(
+        "everwrite_partitions_under_replicated",
+        "Partitions with fewer than n live owners in some data centre.",
+        () => read("underReplicated"),
+      ),
+    ];
+  }
+}
+
+function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
+  return [
+    gauge("everwrite_disk_full", "1 while puts are rejected with DISK_FULL, otherwise 0.", () =>
+      Number(engine.stats().diskFull),
+    ),
+    gauge("everwrite_engine_table_bytes", "Total size of the live SSTables.", () =>
+      engine.stats().levels.reduce((sum, level) => sum + level.bytes, 0),
+    ),
+    counter(
+      "everwrite_engine_compactions_total",
+      "Completed compactions.",
+      () => engine.stats().compactions,
+    ),
+    counter(
+      "everwrite_engine_stall_seconds_total",
+      "Total duration of write stalls.",
+      () => engine.stats().stallMs / 1000,
+    ),
+  ];
+}

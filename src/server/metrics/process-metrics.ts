@@ -1,0 +1,66 @@
+/**
+ * The standard process metrics, under prom-client's names. Its `collectDefaultMetrics` starts a GC
+ * observer and a 10 ms timer that cannot be stopped, so every closed node would leak both.
+ */
+import { readdirSync, readFileSync } from "node:fs";
+import { counter, gauge, type Metric, type Sample } from "./metric.ts";
+
+export function processMetrics(): Metric[] {
+  const startSeconds = Math.round(Date.now() / 1000 - process.uptime());
+  const userSeconds = (): number => process.cpuUsage().user / 1e6;
+  const systemSeconds = (): number => process.cpuUsage().system / 1e6;
+  const memory = (field: keyof NodeJS.MemoryUsage) => () => process.memoryUsage()[field];
+  return [
+    counter("process_cpu_user_seconds_total", "User CPU time.", userSeconds),
+    counter("process_cpu_system_seconds_total", "System CPU time.", systemSeconds),
+    counter("process_cpu_seconds_total", "Total CPU time.", () => userSeconds() + systemSeconds()),
+    gauge("process_start_time_seconds", "Unix time of the process start.", () => startSeconds),
+    optionalGauge("process_resident_memory_bytes", "Resident set size.", memory("rss")),
+    optionalGauge(
+      "process_virtual_memory_bytes",
+      "Virtual memory size.",
+      () => 1024 * readProcNumber("status", /^VmSize:\s+(\d+)/m),
+    ),
+    // Subtract the descriptor that lists the directory.
+    optionalGauge(
+      "process_open_fds",
+      "Open file descriptors.",
+      () => readdirSync("/proc/self/fd").length - 1,
+    ),
+    optionalGauge("process_max_fds", "Limit on open file descriptors.", () =>
+      readProcNumber("limits", /^Max open files\s+(\d+)/m),
+    ),
+    optionalGauge("nodejs_heap_size_total_bytes", "Allocated heap.", memory("heapTotal")),
+    optionalGauge("nodejs_heap_size_used_bytes", "Used heap.", memory("heapUsed")),
+    optionalGauge("nodejs_external_memory_bytes", "Memory outside the heap.", memory("external")),
+    gauge("nodejs_eventloop_lag_seconds", "Event-loop delay at this scrape.", measureLoopLag),
+    gauge("nodejs_version_info", "Node.js version. The value is always 1.", () => [
+      { labels: { version: process.version }, value: 1 },
+    ]),
+  ];
+}
+
+/** A gauge that has no sample if `read` fails: /proc needs Linux and a free file descriptor. */
+function optionalGauge(name: string, help: string, read: () => number): Metric {
+  return gauge(name, help, (): Sample[] => {
+    try {
+      const value = read();
+      return Number.isNaN(value) ? [] : [{ value }];
+    } catch {
+      return [];
+    }
+  });
+}
+
+function readProcNumber(file: string, pattern: RegExp): number {
+  return Number(pattern.exec(readFileSync(`/proc/self/${file}`, "utf8"))?.[1]);
+}
+
+async function measureLoopLag(): Promise<number> {
+  const nextTurn = () => new Promise((resolve) => setImmediate(resolve));
+  // Skip the current turn, so that the result excludes the time to collect the other metrics.
+  await nextTurn();
+  const startedAt = performance.now();
+  await nextTurn();
+  return (performance.now() - startedAt) / 1000;
+}

@@ -1,0 +1,107 @@
+/**
+ * Counts client requests and their durations. Recording only increments plain numbers, because
+ * prom-client would validate and hash the labels of every request.
+ */
+import type { Command } from "../../core/commands.ts";
+import { counter, type Metric, type Sample } from "./metric.ts";
+
+export type RequestOp = "get" | "put" | "delete" | "scan" | "admin";
+
+/** The statistics of one protocol's requests. */
+export type ProtocolStats = Readonly<Record<RequestOp, RequestStats>>;
+
+/** Inclusive upper bounds of the histogram buckets. */
+const bucketBoundsSeconds = [
+  0.0001,
+  0.00025,
+  0.0005,
+  0.001,
+  0.0025,
+  0.005,
+  0.01,
+  0.025,
+  0.05,
+  0.1,
+  0.25,
+  0.5,
+  1,
+  2.5,
+  5,
+  10,
+  Number.POSITIVE_INFINITY,
+];
+const durationName = "everwrite_request_duration_seconds";
+
+export function opOf(command: Command): RequestOp {
+  return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
+}
+
+/** The statistics of one operation on one protocol. */
+export class RequestStats {
+  readonly #labels: { readonly protocol: string; readonly op: RequestOp };
+  /** Requests per bucket, not cumulative. */
+  readonly #bucketCounts = new Float64Array(bucketBoundsSeconds.length);
+  readonly #errorCounts = new Map<string, number>();
+  #successCount = 0;
+  #totalSeconds = 0;
+
+  constructor(protocol: string, op: RequestOp) {
+    this.#labels = { protocol, op };
+  }
+
+  /** Records a finished request. `code` is `OK` or the error code. */
+  record(code: string, durationMs: number): void {
+    const seconds = durationMs / 1000;
+    let bucket = 0;
+    while (seconds > bucketBoundsSeconds[bucket]!) bucket += 1;
+    this.#bucketCounts[bucket]! += 1;
+    this.#totalSeconds += seconds;
+    if (code === "OK") this.#successCount += 1;
+    else this.#errorCounts.set(code, (this.#errorCounts.get(code) ?? 0) + 1);
+  }
+
+  countSamples(): Sample[] {
+    const counts = [["OK", this.#successCount] as const, ...this.#errorCounts];
+    return counts.map(([code, value]) => ({ labels: { ...this.#labels, code }, value }));
+  }
+
+  durationSamples(): Sample[] {
+    const labels = this.#labels;
+    let count = 0;
+    const buckets = bucketBoundsSeconds.map((bound, bucket) => {
+      count += this.#bucketCounts[bucket]!;
+      const le = Number.isFinite(bound) ? bound : "+Inf";
+      return { metricName: `${durationName}_bucket`, labels: { ...labels, le }, value: count };
+    });
+    return [
+      ...buckets,
+      { metricName: `${durationName}_sum`, labels, value: this.#totalSeconds },
+      { metricName: `${durationName}_count`, labels, value: count },
+    ];
+  }
+}
+
+export function createProtocolStats(protocol: string): ProtocolStats {
+  return {
+    get: new RequestStats(protocol, "get"),
+    put: new RequestStats(protocol, "put"),
+    delete: new RequestStats(protocol, "delete"),
+    scan: new RequestStats(protocol, "scan"),
+    admin: new RequestStats(protocol, "admin"),
+  };
+}
+
+export function requestMetrics(protocols: readonly ProtocolStats[]): Metric[] {
+  const all = protocols.flatMap((protocol) => Object.values(protocol));
+  return [
+    counter("everwrite_requests_total", "Client requests that this node answered.", () =>
+      all.flatMap((stats) => stats.countSamples()),
+    ),
+    {
+      name: durationName,
+      help: "Time from receiving a client request to queuing its response.",
+      type: "histogram",
+      collect: () => all.flatMap((stats) => stats.durationSamples()),
+    },
+  ];
+}

@@ -1,0 +1,110 @@
+# Input for `promtool test rules`. Each alert must fire for everwrite-bad and not for everwrite-good.
+rule_files:
+  - ../../../examples/monitoring/alerts.yml
+
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="everwrite-bad"}', values: "0+0x40" }
+      - { series: 'up{job="everwrite-good"}', values: "1+0x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteNodeDown", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_ready{job="everwrite-bad"}', values: "0+0x40" }
+      - { series: 'everwrite_ready{job="everwrite-good"}', values: "1+0x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteNodeNotReady", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_members{job="everwrite-bad", live="false"}', values: "1+0x40" }
+      - { series: 'everwrite_members{job="everwrite-good", live="false"}', values: "0+0x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteMemberUnreachable", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_partitions_under_replicated{job="everwrite-bad"}', values: "9+0x40" }
+      - { series: 'everwrite_partitions_under_replicated{job="everwrite-good"}', values: "0+0x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteUnderReplicated", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_disk_full{job="everwrite-bad"}', values: "1+0x40" }
+      - { series: 'everwrite_disk_full{job="everwrite-good"}', values: "0+0x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteDiskFull", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_requests_total{job="everwrite-bad", code="NOT_FOUND"}', values: "0+90x40" }
+      - { series: 'everwrite_requests_total{job="everwrite-bad", code="READ_TIMEOUT"}', values: "0+2x40" }
+      - { series: 'everwrite_requests_total{job="everwrite-good", code="NOT_FOUND"}', values: "0+90x40" }
+      - { series: 'everwrite_requests_total{job="everwrite-good", code="READ_TIMEOUT"}', values: "5+0x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteHighErrorRate", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-bad", op="get", le="0.25"}', values: "0+90x40" }
+      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-bad", op="get", le="1"}', values: "0+100x40" }
+      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-bad", op="get", le="+Inf"}', values: "0+100x40" }
+      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-good", op="get", le="0.25"}', values: "0+100x40" }
+      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-good", op="get", le="1"}', values: "0+100x40" }
+      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-good", op="get", le="+Inf"}', values: "0+100x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteHighLatency", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_hints_pending{job="everwrite-bad"}', values: "7+0x40" }
+      - { series: 'everwrite_hints_pending{job="everwrite-good"}', values: "7+0x20 0+0x20" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteHintsPending", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_transfers{job="everwrite-bad"}', values: "50+0x40" }
+      - { series: 'everwrite_transfers{job="everwrite-good"}', values: "50-1x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteTransfersStuck", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_engine_stall_seconds_total{job="everwrite-bad"}', values: "0+12x40" }
+      - { series: 'everwrite_engine_stall_seconds_total{job="everwrite-good"}', values: "0+1x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteWriteStalls", job="everwrite-bad"}', value: 1 }

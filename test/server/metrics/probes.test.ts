@@ -1,0 +1,80 @@
+/** Tests the health probes in each phase of a node's life. */
+import fs from "node:fs";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { NodeServer } from "../../../src/server/running-node.ts";
+import { Store } from "../../../src/store/store.ts";
+import { NodeFixture } from "../node-fixture.ts";
+import { probe, scrape } from "./scrape.ts";
+
+const ok = "200 ok\n";
+let fixture: NodeFixture;
+
+beforeEach(() => {
+  fixture = new NodeFixture();
+});
+afterEach(() => {
+  vi.restoreAllMocks();
+  return fixture.close();
+});
+
+async function readHealth(node: { readonly address: string }) {
+  const { ready } = await scrape(node);
+  return { livez: await probe(node, "/livez"), readyz: await probe(node, "/readyz"), ready };
+}
+
+/** Reads the node's health during its shutdown, just before its store closes. */
+function readHealthAtShutdown(node: { readonly address: string }): Promise<unknown> {
+  const { close } = Store.prototype;
+  return new Promise((resolve, reject) => {
+    vi.spyOn(Store.prototype, "close").mockImplementationOnce(async function (this: Store) {
+      await readHealth(node).then(resolve, reject);
+      return close.call(this);
+    });
+  });
+}
+
+test("a serving node passes every probe", async () => {
+  const node = await fixture.start("a");
+  expect(await readHealth(node)).toEqual({ livez: ok, readyz: ok, ready: 1 });
+  expect([await probe(node, "/health"), await probe(node, "/healthz")]).toEqual([ok, ok]);
+});
+
+test("a starting node is live but not ready, and already exports every series", async () => {
+  const { start } = NodeServer;
+  let series: string[] = [];
+  vi.spyOn(NodeServer, "start").mockImplementationOnce(async (deps) => {
+    const readyz = "503 NOT_READY: the node is starting\n";
+    expect(await readHealth(deps.membership.identity)).toEqual({ livez: ok, readyz, ready: 0 });
+    series = Object.keys(await scrape(deps.membership.identity));
+    return start(deps);
+  });
+  expect(Object.keys(await scrape(await fixture.start("a")))).toEqual(series);
+});
+
+test("a node with a staged join is live but not ready", async () => {
+  const seed = await fixture.start("a");
+  const node = await fixture.start("b", { join: [seed.address], stage: true });
+  const readyz = expect.stringMatching(/^503 .*kvctl commit/);
+  expect(await readHealth(node)).toEqual({ livez: ok, readyz, ready: 0 });
+  expect(await probe(node, "/healthz")).toBe(ok);
+});
+
+test("a stopping node is live but not ready", async () => {
+  const node = await fixture.start("a");
+  const [health] = await Promise.all([readHealthAtShutdown(node), node.close()]);
+  expect(health).toEqual({ livez: ok, readyz: "503 NOT_READY: the node is stopping\n", ready: 0 });
+});
+
+test("both probes fail after a failed fsync", async () => {
+  const node = await fixture.start("a", { n: 1, durability: "sync" });
+  const client = await fixture.connect(node);
+  const health = readHealthAtShutdown(node);
+  const error = Object.assign(new Error("EIO: i/o error"), { code: "EIO" });
+  vi.spyOn(fs, "fdatasync").mockImplementation((_fd, done) => void setImmediate(done, error));
+  vi.spyOn(fs, "fdatasyncSync").mockImplementation(() => {
+    throw error;
+  });
+  void client.put("key", "value").catch(() => undefined);
+  const failure = expect.stringMatching(/^503 LOG_FAILED/);
+  expect(await health).toEqual({ livez: failure, readyz: failure, ready: 0 });
+});
