@@ -47,7 +47,8 @@ bench cluster [PART…]  benchmark local clusters (default: every part except pr
                        compaction
 
 --stores a,b           any of ${storeNames.slice(0, 5).join(", ")},
-                       ${storeNames.slice(5).join(", ")} (default: all that are installed)
+                       ${storeNames.slice(5).join(", ")}
+                       (default: all that are installed)
 --n 20000              number of keys
 --value 100            value size in bytes
 --rounds 3             number of rounds; stores are interleaved

@@ -69,6 +69,8 @@ const rateGoals: readonly RateGoal[] = [
   { everwriteStore: "everwrite-sync", peer: "redis-wait", workload: "write", percentMin: 100 },
   { everwriteStore: "everwrite", peer: "redis", workload: "read", percentMin: 100 },
   { everwriteStore: "everwrite", peer: "redis", workload: "read-one", percentMin: 120 },
+  { everwriteStore: "everwrite-http", peer: "etcd-http", workload: "write", percentMin: 200 },
+  { everwriteStore: "everwrite-http", peer: "etcd-http", workload: "read", percentMin: 200 },
 ];
 /** Goals for Everwrite's median latency with one caller, as a multiple of Redis's latency. */
 const medianLatencyGoals = { write: 2.5, read: 2.5, "read-one": 1.2 } as const;

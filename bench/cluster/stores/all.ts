@@ -3,6 +3,7 @@ import type { StoreAdapter } from "../store.ts";
 import { echoStores } from "./echo.ts";
 import { etcdStore } from "./etcd.ts";
 import { everwriteStores, pinnedStore } from "./everwrite.ts";
+import { httpStores } from "./http.ts";
 import { natsStore } from "./nats.ts";
 import { redisStores } from "./redis.ts";
 
@@ -11,6 +12,7 @@ export const allStores: readonly StoreAdapter[] = [
   ...redisStores,
   natsStore,
   etcdStore,
+  ...httpStores,
   ...echoStores,
 ];
 

@@ -16,12 +16,17 @@ interface Connection {
 
 const serverCount = 3;
 
-export const etcdStore: StoreAdapter = {
-  name: "etcd",
-  package: "etcd3",
+/** The server setup that the gRPC and HTTP adapters share. */
+export const etcdServers: Pick<StoreAdapter, "server" | "notes" | "start"> = {
   server: { command: "etcd", debian: "etcd-server" },
   notes: ["writes are synced on two of three nodes; reads are linearizable"],
   start,
+};
+
+export const etcdStore: StoreAdapter = {
+  ...etcdServers,
+  name: "etcd",
+  package: "etcd3",
   connect: async ({ endpoints, keys }): Promise<StoreClient> => {
     const { Etcd3 } = await loadPeer<EtcdModule>("etcd3");
     const hosts = endpoints.map((endpoint) => `http://${endpoint}`);

@@ -31,10 +31,8 @@ const stableTimeoutMs = 60_000;
 const stablePollMs = 100;
 const contextReadConcurrency = 64;
 
-export const everwriteStores: readonly StoreAdapter[] = [
-  createStore("everwrite", "os"),
-  createStore("everwrite-sync", "sync"),
-];
+export const syncStore = createStore("everwrite-sync", "sync");
+export const everwriteStores: readonly StoreAdapter[] = [createStore("everwrite", "os"), syncStore];
 
 /** Sends all requests to one node, so that coordinator and replica costs can be separated. */
 export const pinnedStore: StoreAdapter = {
