@@ -1,6 +1,6 @@
 /** The web console's entry point: navigation, sign-in and the stale data warning. */
 import { render } from "preact";
-import { useLayoutEffect, useState } from "preact/hooks";
+import { useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
 import { Button } from "./components/controls.tsx";
 import { ErrorNotice, Loading, Notice } from "./components/feedback.tsx";
 import { signOut, storedToken, unauthorizedEvent } from "./model/api.ts";
@@ -81,4 +81,11 @@ function PollNotice({ polled: { updatedAt, error, isStale } }: { polled: Polled<
   );
 }
 
-render(<App />, document.getElementById("app")!);
+/** Shows a rendering error instead of a blank page. */
+function Root() {
+  const [error] = useErrorBoundary();
+  if (!error) return <App />;
+  return <main><Notice tone="danger">The console failed: {String(error)}. Reload the page.</Notice></main>;
+}
+
+render(<Root />, document.getElementById("app")!);

@@ -1,5 +1,5 @@
 /** A node's colour, name and state, shown the same way on every page. */
-import type { NodeStatus } from "../../core/admin/status.ts";
+import type { NodeStatus } from "../model/api.ts";
 
 /** Omits red and amber, which indicate problems. */
 const palette = ["#5b7fe8", "#35b5a4", "#c79be8", "#9cc45a", "#6fc8ee", "#e680b4", "#7a5bc4"];

@@ -1,5 +1,5 @@
 /** The console's HTTP API client. It also stores the bearer token. */
-import type { Status } from "../../core/admin/status.ts";
+import type { NodeStatus as FullNodeStatus, Status as FullStatus } from "../../core/admin/status.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { type Bytes, formatKey, parseKey, percentEncode } from "./bytes.ts";
 
@@ -8,6 +8,13 @@ const requestTimeoutMs = 30_000;
 
 /** Dispatched on `window` when a request gets a 401. */
 export const unauthorizedEvent = "everwrite-unauthorized";
+
+export type NodeStatus = Omit<FullNodeStatus, "partitions" | "hints">;
+
+/** The fields of the cluster status that `GET /v1/status` returns. */
+export interface Status extends Omit<FullStatus, "nodes" | "timeLeftMs" | "staged" | "differing"> {
+  readonly nodes: readonly NodeStatus[];
+}
 
 interface Problem {
   readonly code: string;
@@ -36,8 +43,8 @@ export interface Entry {
   /** Empty if the key is absent. Several values are siblings. */
   readonly values: readonly Bytes[];
   readonly context: string;
-  /** The expiry time by the browser's clock, or Infinity. */
-  readonly expiresAt: number;
+  /** The expiry time by the browser's clock, or Infinity. Undefined if the node reported none. */
+  readonly expiresAt: number | undefined;
   readonly isDegraded: boolean;
 }
 
@@ -86,11 +93,12 @@ export async function listKeys(bucket: string, prefix: string, cursor: string): 
 }
 
 export async function readKey(name: KeyName): Promise<Entry> {
-  const response = await request(keyPath(name));
+  const response = await requestKey(name);
   const { headers } = response;
+  const ttlMs = headers.get("Everwrite-Ttl-Ms");
   return {
     context: headers.get("Everwrite-Context") ?? "0",
-    expiresAt: Date.now() + Number(headers.get("Everwrite-Ttl-Ms") ?? Infinity),
+    expiresAt: ttlMs === null ? undefined : Date.now() + Number(ttlMs),
     isDegraded: headers.has("Everwrite-Degraded"),
     values: await readValues(response),
   };
@@ -105,6 +113,9 @@ async function readValues(response: Response): Promise<Bytes[]> {
 
 /** Returns the TTL with which a write keeps the entry's expiry time. */
 export function remainingTtlMs({ expiresAt }: Entry): number {
+  if (expiresAt === undefined) {
+    throw new Error("The node did not report this key's expiry. Choose one in the editor.");
+  }
   const ttlMs = expiresAt - Date.now();
   if (ttlMs <= 0) throw new Error("The key has expired. Choose a new expiry to write it again.");
   return ttlMs;
@@ -118,19 +129,19 @@ export async function writeKey(
   ttlMs: number | undefined,
 ): Promise<void> {
   const headers = { "Everwrite-Context": context };
-  await request(keyPath(name, ttlMs), { method: "PUT", headers, body: value });
+  await requestKey(name, { method: "PUT", headers, body: value }, ttlMs);
 }
 
 export async function deleteKey(name: KeyName, context: string): Promise<void> {
-  await request(keyPath(name), { method: "DELETE", headers: { "Everwrite-Context": context } });
+  await requestKey(name, { method: "DELETE", headers: { "Everwrite-Context": context } });
 }
 
-function keyPath(name: KeyName, ttlMs?: number): string {
+function requestKey(name: KeyName, init: RequestInit = {}, ttlMs?: number): Promise<Response> {
   const key = percentEncode(parseKey(name.key));
-  const parameters = { bucket: encodeURIComponent(name.bucket), ttlMs: String(ttlMs ?? "") };
+  const query = queryString({ bucket: encodeURIComponent(name.bucket), ttlMs: `${ttlMs ?? ""}` });
+  if (key !== "." && key !== "..") return request(`v1/kv/${key}${query}`, init);
   // Browsers remove the path segments "." and "..", even when they are percent-encoded.
-  if (key === "." || key === "..") return `v1/kv/${queryString({ ...parameters, key })}`;
-  return `v1/kv/${key}${queryString(parameters)}`;
+  return request(`v1/kv/${query}`, { ...init, headers: { ...init.headers, "Everwrite-Key": key } });
 }
 
 /** Joins parameters that are already encoded, and omits the empty ones. */

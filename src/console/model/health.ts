@@ -1,5 +1,5 @@
 /** Derives cluster and partition health from the status and the ring. */
-import type { Status } from "../../core/admin/status.ts";
+import type { Status } from "./api.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { plural } from "./format.ts";
 

@@ -1,13 +1,12 @@
 /** The Overview page: health, the ring, hints, transfers and nodes. */
 import { useState } from "preact/hooks";
-import type { NodeStatus } from "../../core/admin/status.ts";
 import { Chart } from "../components/chart.tsx";
 import { Field } from "../components/controls.tsx";
 import { Notice } from "../components/feedback.tsx";
 import { NodeName, NodeState } from "../components/node.tsx";
 import { Owners, Ring } from "../components/ring.tsx";
 import type { KeyName } from "../model/api.ts";
-import { formatDuration, formatNumber, plural } from "../model/format.ts";
+import { formatNumber, plural } from "../model/format.ts";
 import { describeHealth } from "../model/health.ts";
 import type { ClusterHistory } from "../model/polling.ts";
 
@@ -18,8 +17,8 @@ export function Overview({
   cluster: ClusterHistory;
   initialKey: KeyName;
 }) {
-  const { status, history } = cluster;
-  const { clusterId, epoch, n, r, w, timeLeftMs } = status;
+  const { status, ring, history } = cluster;
+  const { clusterId, epoch, n, r, w } = status;
   const { tone, sentence } = describeHealth(status);
   const [selected, setSelected] = useState(initialKey);
   return (
@@ -29,9 +28,9 @@ export function Overview({
         <p class="muted">{`Cluster ${clusterId.slice(0, 8)} · epoch ${epoch} · n=${n}, r=${r}, w=${w}`}</p>
       </header>
       {status.membershipLock && <Notice tone="warning">{status.membershipLock}</Notice>}
-      {status.staged > 0 && (
+      {ring.staged.length > 0 && (
         <Notice tone="info">
-          {plural(status.staged, "membership change")} staged. Review with <code>kvctl plan</code>.
+          {plural(ring.staged.length, "membership change")} staged. Review with <code>kvctl plan</code>.
         </Notice>
       )}
       <div class="overview">
@@ -63,7 +62,7 @@ export function Overview({
           <Owners cluster={cluster} selected={selected} />
         </section>
         <div class="stack">
-          <NodeTable nodes={status.nodes} />
+          <NodeTable cluster={cluster} />
           <div class="charts grow">
             <Chart
               title="Hints"
@@ -73,11 +72,7 @@ export function Overview({
             />
             <Chart
               title="Transfers"
-              caption={
-                timeLeftMs
-                  ? `About ${formatDuration(timeLeftMs)} left`
-                  : "Partitions changing owners"
-              }
+              caption="Partitions changing owners"
               points={history.map(({ time, transfers }) => [time, transfers])}
             />
           </div>
@@ -87,7 +82,8 @@ export function Overview({
   );
 }
 
-function NodeTable({ nodes }: { nodes: readonly NodeStatus[] }) {
+function NodeTable({ cluster: { status, ring } }: { cluster: ClusterHistory }) {
+const ownedBy = (id: number) => ring.owners.filter((owners) => owners.includes(id)).length;
   return (
     <section class="card">
       <h2>Nodes</h2>
@@ -101,13 +97,11 @@ function NodeTable({ nodes }: { nodes: readonly NodeStatus[] }) {
               <th>Location</th>
               <th>Version</th>
               <th class="number">Partitions</th>
-              <th class="number" title="Hints that other nodes store for this node">
-                Hints
-              </th>
+              <th class="number">Weight</th>
             </tr>
           </thead>
           <tbody>
-            {nodes.map((node) => (
+            {status.nodes.map((node) => (
               <tr key={node.id}>
                 <td>
                   <NodeName id={node.id} />
@@ -120,8 +114,8 @@ function NodeTable({ nodes }: { nodes: readonly NodeStatus[] }) {
                 </td>
                 <td>{[node.dc, node.rack].filter(Boolean).join(" / ")}</td>
                 <td>{node.version ?? "–"}</td>
-                <td class="number">{formatNumber(node.partitions)}</td>
-                <td class="number">{formatNumber(node.hints)}</td>
+                <td class="number">{formatNumber(ownedBy(node.id))}</td>
+                <td class="number">{node.weight}</td>
               </tr>
             ))}
           </tbody>

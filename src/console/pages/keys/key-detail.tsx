@@ -129,5 +129,6 @@ export function KeyDetail({ name, resolver, onExistenceChange }: KeyDetailProps)
 }
 
 function describeExpiry({ expiresAt }: Entry): string {
+  if (expiresAt === undefined) return "expiry unknown";
   return expiresAt === Infinity ? "no expiry" : `expires ${new Date(expiresAt).toLocaleString()}`;
 }
