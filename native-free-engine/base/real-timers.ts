@@ -32,7 +32,7 @@ export const setInterval = isFake(timers.setInterval)
   ? (timerFactory({ repeats: true }) ?? timers.setInterval)
   : timers.setInterval;
 export const clearTimeout = isFake(timers.clearTimeout) ? closeTimer : timers.clearTimeout;
-export const clearInterval = clearTimeout;
+export const clearInterval = isFake(timers.clearInterval) ? closeTimer : timers.clearInterval;
 export const setImmediate = isFake(timers.setImmediate) ? runNextTurn : timers.setImmediate;
 
 const resolved = Promise.resolve();
