@@ -46,6 +46,7 @@ import {
   checkOptions,
   checkSiblingList,
   deadlineAfter,
+  lenientOptions,
   toWireTtl,
 } from "./input.ts";
 import { KeyRequests, type ReadWriter } from "./key-requests.ts";
@@ -78,9 +79,12 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   }
 
   // `get` and `put` are not async, which saves a promise per call.
-  get(key: BytesInput, options: WithEncoding<GetOptions<unknown>> = {}): Promise<Found<unknown>> {
+  get(
+    key: BytesInput,
+    rawOptions: WithEncoding<GetOptions<unknown>> = {},
+  ): Promise<Found<unknown>> {
     try {
-      checkOptions("get", options);
+      const options = lenientOptions("get", rawOptions);
       const codec = this.#codecOf(options);
       const found = this.#requests.get(key, withByteResolver(options, codec, key));
       return codec === viewCodec ? found : found.then((bytes) => decodeFound(bytes, codec, key));
@@ -89,9 +93,9 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     }
   }
 
-  put(key: BytesInput, value: unknown, options: WithEncoding<PutOptions> = {}): Promise<Stored> {
+  put(key: BytesInput, value: unknown, rawOptions: WithEncoding<PutOptions> = {}): Promise<Stored> {
     try {
-      checkOptions("put", options);
+      const options = lenientOptions("put", rawOptions);
       return this.#requests.put(key, this.#codecOf(options).encode(value, key), options);
     } catch (error) {
       return Promise.reject(error);
@@ -107,9 +111,10 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     return this.#prepareWrite("set", key, value, { ...options }).send();
   }
 
-  async delete(key: BytesInput, options: DeleteOptions = {}): Promise<Stored> {
-    checkOptions("delete", options);
-    if (options.context !== undefined) return this.#requests.delete(key, options);
+  async delete(key: BytesInput, rawOptions: DeleteOptions = {}): Promise<Stored> {
+    const options = lenientOptions("delete", rawOptions);
+    if (options.context !== undefined && options.context !== null)
+      return this.#requests.delete(key, options);
     return this.#overwrite(this.#keyOf(key), undefined, { ...options });
   }
 
@@ -138,9 +143,9 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   async update(
     key: BytesInput,
     merge: UpdateFunction<unknown>,
-    options: WithEncoding<GetOptions<unknown> & PutOptions> = {},
+    rawOptions: WithEncoding<GetOptions<unknown> & PutOptions> = {},
   ): Promise<Stored> {
-    checkOptions("update", options);
+    const options = lenientOptions("update", rawOptions);
     if (typeof merge !== "function") {
       throw invalidType(
         `update takes a function, got ${describeType(merge)}; use set() for a value`,
@@ -179,9 +184,9 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 
   async getMany(
     keys: readonly BytesInput[],
-    options: WithEncoding<GetOptions<unknown>> = {},
+    rawOptions: WithEncoding<GetOptions<unknown>> = {},
   ): Promise<Found<unknown>[]> {
-    checkOptions("getMany", options);
+    const options = lenientOptions("getMany", rawOptions);
     const copies = checkedKeyList(keys).map((key) => checkedKeyBytes(key));
     const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
     return mapConcurrently(copies, this.#deps.calls.batchConcurrency, (key) =>
@@ -226,11 +231,11 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   }
 
   scan(
-    options: WithEncoding<
+    rawOptions: WithEncoding<
       KeyScanOptions<KeyEncoding> & { readonly values?: boolean | undefined }
     > = {},
   ): ResumableScan<[key: BytesInput, found: Found<unknown> | undefined]> {
-    checkOptions("scan", options);
+    const options = lenientOptions("scan", rawOptions);
     const codec = this.#codecOf(options);
     const { values = true } = options;
     if (typeof values !== "boolean")
@@ -327,6 +332,8 @@ function withByteResolver(
 ): GetOptions & PutOptions {
   const { resolve } = options;
   if (resolve === undefined) return options as Omit<typeof options, "resolve">;
+  // Release 0.1.0 accepts null and false, as in `resolve: shouldMerge && merge`.
+  if (!resolve) return { ...options, resolve: undefined };
   if (!isCustomResolver(resolve)) return { ...options, resolve: resolverNameOf(resolve) };
   const decode = (bytes: Uint8Array) => codec.decode(bytes, key);
   return { ...options, resolve: (values) => codec.encode(resolve(values.map(decode)), key) };

@@ -29,7 +29,7 @@ import {
   checkedCodec,
   checkedSignal,
   checkedTimeout,
-  checkOptions,
+  lenientOptions,
   resolveConnectOptions,
 } from "./input.ts";
 import { ConnectionPool } from "./pool.ts";
@@ -44,9 +44,9 @@ import { UpdateQueue } from "./update-queue.ts";
  */
 export async function connect(
   endpoints: Endpoint | readonly Endpoint[],
-  options: ConnectOptions & Partial<EncodingOption> = {},
+  rawOptions: ConnectOptions & Partial<EncodingOption> = {},
 ): Promise<Client> {
-  checkOptions("connect", options);
+  const options = lenientOptions("connect", rawOptions);
   const codec = checkedCodec(options.valueEncoding, viewCodec);
   const client = new ClusterClient(
     parseEndpoints(endpoints),
@@ -127,9 +127,9 @@ class ClusterClient
     });
   }
 
-  bucket(name: string, options: Partial<EncodingOption> = {}): ClusterBucket {
+  bucket(name: string, rawOptions: Partial<EncodingOption> = {}): ClusterBucket {
     checkBucket(name);
-    checkOptions("bucket", options);
+    const options = lenientOptions("bucket", rawOptions);
     return new ClusterBucket(name, this.#deps, checkedCodec(options.valueEncoding, this.#codec));
   }
 
@@ -164,8 +164,8 @@ class ClusterClient
     return bucketsWithData(this.#deps, options);
   }
 
-  async admin(name: string, args: object = {}, options: CallOptions = {}): Promise<unknown> {
-    checkOptions("admin", options);
+  async admin(name: string, args: object = {}, rawOptions: CallOptions = {}): Promise<unknown> {
+    const options = lenientOptions("admin", rawOptions);
     if (typeof name !== "string")
       throw invalidType(`command name must be a string, got ${typeof name}`);
     const text = encodeAdminArguments(args);

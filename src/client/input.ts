@@ -203,6 +203,30 @@ export function checkOptions(call: keyof typeof optionNamesByMethod, options: ob
   }
 }
 
+/**
+ * Checks the options of a call that exists in release 0.1.0, which accepts any value without unknown
+ * properties: `keys.map(db.get, db)`, for example, passes an index. Returns a plain
+ * object, so that inherited options and getters survive a spread.
+ */
+export function lenientOptions<T extends object>(
+  call: keyof typeof optionNamesByMethod,
+  input: T,
+): Partial<T> {
+  if (input && Object.getPrototypeOf(input) === Object.prototype) {
+    checkOptions(call, input);
+    return input;
+  }
+  if (typeof input === "string" && input !== "") checkOptions(call, input);
+  const options: Partial<T> = {};
+  for (const name in input) options[name] = input[name];
+  checkOptions(call, options);
+  if (!isOptionsObject(input)) return options;
+  for (const name in optionNamesByMethod[call]) {
+    if (name in input) Reflect.set(options, name, Reflect.get(input, name));
+  }
+  return options;
+}
+
 /** False for primitives and for built-in objects such as arrays, patterns and promises. */
 export function isOptionsObject(input: unknown): input is object {
   if (typeof input !== "object" || input === null) return false;
@@ -256,7 +280,7 @@ export function checkBucket(name: string): void {
 
 /** Rejects unknown properties, so that a misspelt one is not silently ignored. */
 export function checkedBucketProperties(input: BucketProperties): BucketProperties {
-  if (!isOptionsObject(input))
+  if (input === null || input === undefined)
     throw invalidType(`bucket properties must be an object, got ${describeType(input)}`);
   const { r, w, resolver: nameOrValue, ttlMs, ...unknown } = input;
   const resolver = typeof nameOrValue === "function" ? resolverNameOf(nameOrValue) : nameOrValue;

@@ -283,3 +283,26 @@ test("expire in an lww bucket keeps a value that was set after its read", async 
   expect(await db.expire("renewed", hourMs)).toBe(true);
   expect((await db.get("renewed")).value).toBe("new");
 });
+
+test("calls of release 0.1.0 ignore an options argument without properties", async () => {
+  for (const options of [null, 60, false, "", [], () => {}]) {
+    const db = client.bucket("lenient", options);
+    await db.put("k", 1, options);
+    await db.update("k", ([n]) => n + 1, options);
+    expect((await db.get("k", options)).value).toBe(2);
+    expect(await db.getMany(["k"], options)).toMatchObject([{ values: [2] }]);
+    expect(db.scan(options).cursor).toBeDefined();
+    await db.delete("k", options);
+    expect(await client.buckets(options)).toMatchObject([{ name: "latest" }]);
+  }
+});
+
+test("options may be inherited, and resolve and a delete's context may be null", async () => {
+  const db = newBucket().session();
+  await db.set("k", 1);
+  const inherited = Object.create({ signal: AbortSignal.abort() });
+  await expect(db.delete("k", inherited)).rejects.toEqual(failure("ABORTED"));
+  expect((await db.get("k", { resolve: null })).value).toBe(1);
+  await db.delete("k", { context: null });
+  expect(await db.has("k")).toBe(false);
+});
