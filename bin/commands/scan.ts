@@ -83,11 +83,16 @@ async function scanCluster(invocation: Invocation): Promise<void> {
   const range = parseClusterScanOptions(invocation);
   const { mergedValues } = await import("../../src/client/results.ts");
   let count = 0;
-  const print = (client: Client) =>
-    printLines(output, selectBucket(client, invocation).scan(range), ([key, found]) => {
-      count += 1;
-      return options["count"] === true ? "" : format(key, mergedValues(found));
-    });
+  const line = (key: Uint8Array, values: readonly Uint8Array[]): string => {
+    count += 1;
+    return options["count"] === true ? "" : format(key, values);
+  };
+  const print = (client: Client) => {
+    const bucket = selectBucket(client, invocation);
+    return options["count"] === true || options["keysOnly"] === true
+      ? printLines(output, bucket.keys(range), (key) => line(key, []))
+      : printLines(output, bucket.scan(range), ([key, found]) => line(key, mergedValues(found)));
+  };
   await withClient(invocation, print, "aware");
   if (options["count"] === true) await output.result({ count }, `${count}\n`);
 }

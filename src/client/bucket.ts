@@ -224,7 +224,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     if ("prefix" in options && options.prefix === undefined) {
       throw invalidType("option prefix is undefined; to delete every key, call clear() without it");
     }
-    const keys = scanBucket(this.#deps, this.#name, options, (key) => this.#keyOf(key));
+    const keys = scanBucket(this.#deps, this.#name, options, "keys", (key) => this.#keyOf(key));
     return deleteScannedKeys(keys, this.#deps.calls.batchConcurrency, (key) =>
       this.#overwrite(key, undefined, options),
     );
@@ -240,17 +240,23 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     const { values = true } = options;
     if (typeof values !== "boolean")
       throw invalidType(`values must be true or false, got ${describeType(values)}`);
-    return scanBucket(this.#deps, this.#name, options, (key, { versions }) => {
-      if (!values) return [key, undefined];
-      const resolver = findBucketResolver(this.#deps.ring(), this.#name);
-      const found = applyResolver(foundFromScan(versions), resolver);
-      return [key, codec === viewCodec ? found : decodeFound(found, codec, key)];
-    });
+    return scanBucket(
+      this.#deps,
+      this.#name,
+      options,
+      values ? "entries" : "keys",
+      (key, { versions }) => {
+        if (!values) return [key, undefined];
+        const resolver = findBucketResolver(this.#deps.ring(), this.#name);
+        const found = applyResolver(foundFromScan(versions), resolver);
+        return [key, codec === viewCodec ? found : decodeFound(found, codec, key)];
+      },
+    );
   }
 
   keys(options: KeyScanOptions<KeyEncoding> = {}): ResumableScan<BytesInput> {
     checkOptions("keys", options);
-    return scanBucket(this.#deps, this.#name, options, (key) => key);
+    return scanBucket(this.#deps, this.#name, options, "keys", (key) => key);
   }
 
   session(token?: string): SessionBucket {

@@ -136,6 +136,7 @@ export function commandForAttempt(
         ttlMs,
         expiresAt,
         olderSiblings,
+        writtenAt: command.writtenAt,
         operation,
         w,
         strict,

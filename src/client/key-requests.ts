@@ -39,10 +39,13 @@ import {
 } from "./results.ts";
 import type { ClientDeps } from "./scan.ts";
 
+/** The options of a write, with the timestamp that `expire` preserves. */
+export type WriteOptions = PutOptions & { readonly writtenAt?: number | undefined };
+
 /** The operations from which all other key operations are built. Sessions implement them too. */
 export interface ReadWriter {
   get(key: BytesInput, options: GetOptions): Promise<Found>;
-  put(key: BytesInput, value: BytesInput, options: PutOptions): Promise<Stored>;
+  put(key: BytesInput, value: BytesInput, options: WriteOptions): Promise<Stored>;
   /** Deletes the values that `options.context` covers. */
   delete(key: BytesInput, options: DeleteOptions): Promise<Stored>;
   putSiblings(
@@ -114,7 +117,7 @@ export class KeyRequests implements ReadWriter {
   #writeRequest(
     key: Key,
     value: Uint8Array | undefined,
-    options: PutOptions,
+    options: WriteOptions,
     olderSiblings?: readonly ExpiringValue[],
   ): CallRequest {
     const context = checkedContext(options.context);
@@ -127,6 +130,7 @@ export class KeyRequests implements ReadWriter {
         ttlMs: toWireTtl(options.ttlMs),
         expiresAt: this.#checkedExpiresAt(options),
         olderSiblings,
+        writtenAt: options.writtenAt,
         operation: newOperation(),
         w: checkedQuorum("w", options.w),
         strict: options.strict === true,

@@ -52,6 +52,8 @@ interface ScanSpec {
   readonly bucket: string | undefined;
   /** If true, each page lists one entry per bucket and no values. Only for scans of all buckets. */
   readonly namesOnly?: boolean;
+  /** Asks the node to omit values. A protocol 1 node sends them anyway. */
+  readonly keysOnly?: boolean;
   /** How many times a page that timed out is requested again. Default 0. */
   readonly retries?: number;
   /** The key after which the scan resumes. */
@@ -69,13 +71,14 @@ export function scanBucket<T>(
   deps: ClientDeps,
   bucket: string,
   options: KeyScanOptions<KeyEncoding>,
+  content: "keys" | "entries",
   convert: (key: BytesInput, entry: Entry) => T,
 ): ResumableScan<T> {
   const { keyEncoding = "view" } = options;
   if (keyEncoding !== "view" && keyEncoding !== "utf8") {
     throw invalidArgument(`keyEncoding must be "view" or "utf8", got ${String(keyEncoding)}`);
   }
-  const scan = toScanSpec(deps, bucket, options);
+  const scan = { ...toScanSpec(deps, bucket, options), keysOnly: content === "keys" };
   let lastKey = parseCursor(bucket, scan.prefix, options.cursor);
   let isComplete = false;
   const onComplete = (): void => {
@@ -133,9 +136,9 @@ function toScanSpec(deps: ClientDeps, bucket: string | undefined, options: ScanO
 }
 
 function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: Key): Command {
-  const { bucket, prefix, namesOnly } = scan;
+  const { bucket, prefix, namesOnly, keysOnly } = scan;
   if (bucket !== undefined) {
-    return { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs: 0 };
+    return { kind: "scan", partition, after, limit, bucket, prefix, keysOnly, deadlineMs: 0 };
   }
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
   const cursor = after && { bucket: after.bucket, key: hex(after.bytes) };

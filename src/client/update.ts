@@ -11,7 +11,7 @@ import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import { pnCounter } from "./crdt/pn-counter.ts";
 import { checkedSignal, checkedTimeout, checkedValue, deadlineAfter } from "./input.ts";
-import type { ReadWriter } from "./key-requests.ts";
+import type { ReadWriter, WriteOptions } from "./key-requests.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
 import { findBucketResolver, mergedValues, writtenValues } from "./results.ts";
 import { type ClientDeps, scanForKey } from "./scan.ts";
@@ -106,21 +106,20 @@ export class Update {
       const values = distinctValuesOldestFirst(found);
       if (values.length === 0) return undefined;
       const value = values.at(-1)!;
-      if (values.length === 1) return { value, stored: await this.#write(value, found, { ttlMs }) };
+      const options: WriteOptions = {
+        ...this.#writeOptions(found),
+        writtenAt: this.#timestampToKeep(found),
+      };
       const expiresAt = Date.now() + ttlMs;
       const siblings = values.map((value) => ({ value, expiresAt }));
-      const options = this.#writeOptions(found);
-      return {
-        value,
-        stored: await this.#bucketOrSession.putSiblings(this.#key.bytes, siblings, options),
-      };
+      const stored =
+        values.length === 1
+          ? await this.#bucketOrSession.put(this.#key.bytes, value, { ...options, ttlMs })
+          : await this.#bucketOrSession.putSiblings(this.#key.bytes, siblings, options);
+      return { value, stored };
     };
     const written = await this.#deps.updateQueue.run(this.queueEntry(), () =>
-      this.#readThenWrite(async (found) => {
-        const result = await rewrite(found);
-        if (result && this.isLww) await this.#restoreHiddenWrite(found).catch(throwAsApplied);
-        return result;
-      }),
+      this.#readThenWrite(rewrite),
     );
     if (written === undefined) return false;
     if (this.isLww) return true;
@@ -133,19 +132,13 @@ export class Update {
   }
 
   /**
-   * `expire` gives the value in `before` a new timestamp. Under last-write-wins, that copy hides a
-   * value that another client wrote since the read. Rewrites such a value so that it wins again.
+   * Under last-write-wins, `expire` keeps the winner's timestamp. With a new timestamp, the
+   * rewritten value would hide a value that another client wrote after the read.
    */
-  async #restoreHiddenWrite(before: Found): Promise<void> {
-    const isOld = (value: Uint8Array) =>
-      before.values.some((old) => Buffer.compare(old, value) === 0);
-    const found = await this.#read();
-    if (found.value === undefined || !isOld(found.value)) return;
-    const oldTime = Math.max(...before.written.map(({ time }) => time));
-    const hidden = lww(
-      writtenValues(found).filter(({ value, time }) => time >= oldTime && !isOld(value)),
-    );
-    if (hidden !== undefined) await this.#write(hidden, found);
+  #timestampToKeep({ written }: Found): number | undefined {
+    const ring = this.#deps.ring();
+    if (!this.isLww || ring === undefined || clusterProtocolOf(ring) < 2) return undefined;
+    return Math.max(...written.map(({ time }) => time));
   }
 
   /** Returns the ms until the key expires, or undefined if it is absent. */

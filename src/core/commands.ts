@@ -30,6 +30,8 @@ export type Command =
       readonly expiresAt?: Millis | undefined;
       /** More values to write atomically as siblings, oldest first. Needs protocol 2. */
       readonly olderSiblings?: readonly ExpiringValue[] | undefined;
+      /** Last-write-wins timestamp to store if it is in the past. Not sent under protocol 1. */
+      readonly writtenAt?: Millis | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
       readonly w: number | undefined;
@@ -44,6 +46,8 @@ export type Command =
       readonly limit: number;
       readonly bucket: string;
       readonly prefix: Uint8Array;
+      /** Return entries without their versions. Not sent on a protocol 1 connection. */
+      readonly keysOnly?: boolean | undefined;
       readonly deadlineMs: number;
     }
   /** An admin command such as `status` or `repair`. Its arguments and result are JSON. */

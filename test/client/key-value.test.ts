@@ -1,5 +1,6 @@
 /** Tests `set`, encodings, TTL calls, batches and scans on a real three-node cluster. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import { KeyRequests } from "../../src/client/key-requests.ts";
 import {
   type Client,
@@ -273,6 +274,8 @@ test.each(["json", "utf8"] as const)("fromSiblings reads %s values", async (valu
 test("expire in an lww bucket keeps a value that was set after its read", async () => {
   const db = client.bucket("latest");
   await db.set("renewed", "old");
+  const setAt = Date.now();
+  await vi.waitUntil(() => Date.now() > setAt + 2);
   const { put } = KeyRequests.prototype;
   const spy = vi.spyOn(KeyRequests.prototype, "put");
   onTestFinished(() => spy.mockRestore());
@@ -305,4 +308,31 @@ test("options may be inherited, and resolve and a delete's context may be null",
   expect((await db.get("k", { resolve: null })).value).toBe(1);
   await db.delete("k", { context: null });
   expect(await db.has("k")).toBe(false);
+});
+
+test.each([1, 3])("expire keeps the timestamps of %i values in an lww bucket", async (count) => {
+  const db = client.bucket("latest").session();
+  const key = `timestamps-${count}`;
+  const times = async () => (await db.get(key)).written.map(({ time }) => time).sort();
+  await db.putSiblings(
+    key,
+    range(count).map((value) => ({ value })),
+  );
+  const before = await times();
+  await db.expire(key, hourMs);
+  expect(await times()).toEqual(before);
+  expect(await db.ttl(key)).toBeLessThan(Infinity);
+});
+
+test("nodes send no values for keys-only scans and clear", async () => {
+  const db = newBucket();
+  await db.set("k", 1);
+  const run = vi.spyOn(CallDispatcher.prototype, "run");
+  onTestFinished(() => run.mockRestore());
+  await collect(db.keys());
+  await collect(db.scan({ values: false }));
+  await db.clear();
+  const replies = await Promise.all(run.mock.results.map(({ value }) => value));
+  const entries = replies.flatMap(({ result }) => result.entries ?? []);
+  expect(entries.map(({ versions }) => versions.siblings)).toEqual([[], [], []]);
 });

@@ -12,7 +12,14 @@ import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { WireWriter } from "./writer.ts";
 
-const tags = { expiries: 1, clusterProtocol: 2, expiresAt: 4, olderSiblings: 6 } as const;
+const tags = {
+  expiries: 1,
+  clusterProtocol: 2,
+  keysOnly: 3,
+  expiresAt: 4,
+  writtenAt: 5,
+  olderSiblings: 6,
+} as const;
 
 /**
  * Returns the oldest protocol version that can carry the message without changing its meaning. A
@@ -38,8 +45,10 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
   }
   const protocol = ringStateOf(message)?.protocol;
   if (protocol !== undefined) writeNumbers(writer, tags.clusterProtocol, [protocol]);
+  if (scanCommandOf(message)?.keysOnly) writeNumbers(writer, tags.keysOnly, []);
   const put = putCommandOf(message);
   if (put?.expiresAt !== undefined) writeNumbers(writer, tags.expiresAt, [put.expiresAt]);
+  if (put?.writtenAt !== undefined) writeNumbers(writer, tags.writtenAt, [put.writtenAt]);
   if (put?.olderSiblings !== undefined) writeSiblings(writer, put.olderSiblings);
 }
 
@@ -63,12 +72,17 @@ export function readExtensions(reader: WireReader, message: Message): void {
 function readField(reader: WireReader, tag: number, message: Message): boolean {
   const ring = ringStateOf(message);
   const put = putCommandOf(message);
+  const scan = scanCommandOf(message);
   if (tag === tags.expiries && message.kind === "result" && message.result.kind === "found") {
     mutable(message.result).expiries = message.result.values.map(() => reader.varint());
   } else if (tag === tags.clusterProtocol && ring !== undefined) {
     mutable(ring).protocol = reader.varint();
+  } else if (tag === tags.keysOnly && scan !== undefined) {
+    mutable(scan).keysOnly = true;
   } else if (tag === tags.expiresAt && put !== undefined) {
     mutable(put).expiresAt = reader.varint();
+  } else if (tag === tags.writtenAt && put !== undefined) {
+    mutable(put).writtenAt = reader.varint();
   } else if (tag === tags.olderSiblings && put !== undefined) {
     mutable(put).olderSiblings = Array.from({ length: reader.count(2, siblingSetMax) }, () => ({
       expiresAt: reader.varint(),
@@ -106,6 +120,11 @@ function writeField(writer: WireWriter, tag: number, field: WireWriter): void {
 function putCommandOf(message: Message): PutCommand | undefined {
   const hasCommand = message.kind === "request" || message.kind === "forward";
   return hasCommand && message.command.kind === "put" ? message.command : undefined;
+}
+
+function scanCommandOf(message: Message): (Command & { kind: "scan" }) | undefined {
+  const hasCommand = message.kind === "request" || message.kind === "forward";
+  return hasCommand && message.command.kind === "scan" ? message.command : undefined;
 }
 
 function ringStateOf(message: Message): RingState | undefined {

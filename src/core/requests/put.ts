@@ -130,7 +130,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const replacesAll =
       isFirstBlindWrite && this.#defaults.resolver === "lww" && !olderSiblings?.length;
     const time = Math.floor(now);
-    const change = { operation, time, expiresAt, value, isOwnerDown, replacesAll };
+    const writtenAt = Math.min(this.command.writtenAt ?? time, time);
+    const change = { operation, time, writtenAt, expiresAt, value, isOwnerDown, replacesAll };
     const olderChanges = olderSiblings && olderSiblingChanges(change, olderSiblings);
     this.deps.effects.store(
       { kind: "write", key, context, change, olderChanges, targets, siblingsMax, siblingBytesMax },
@@ -233,7 +234,8 @@ function olderSiblingChanges(newest: Change, siblings: readonly ExpiringValue[])
   return siblings.map(({ value, expiresAt }, i) => {
     const age = siblings.length - i;
     const operation = { at, nonce: (nonce + age) >>> 0, retried };
-    return { ...newest, operation, time: newest.time - age, value, expiresAt };
+    const writtenAt = Math.max(0, (newest.writtenAt ?? newest.time) - age);
+    return { ...newest, operation, time: newest.time - age, writtenAt, value, expiresAt };
   });
 }
 

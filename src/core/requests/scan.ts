@@ -9,7 +9,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { Command, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
-import { type Entry, merge } from "../versions/versions.ts";
+import { type Entry, merge, noVersions } from "../versions/versions.ts";
 import { PendingCommand, requestDefaultsOf, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { readCandidatesOf } from "./placement.ts";
 import { type VisibilityOptions, withoutHidden } from "./visible.ts";
@@ -177,6 +177,7 @@ export interface MergePagesOptions extends VisibilityOptions {
   readonly bucket: string;
   readonly prefix: Uint8Array;
   readonly limit: number;
+  readonly keysOnly?: boolean | undefined;
   /** Returns a bucket's resolver. If set, the `bucket` and `resolver` options are ignored. */
   readonly resolverOf?: ((bucket: string) => VisibilityOptions["resolver"]) | undefined;
 }
@@ -209,7 +210,7 @@ export function mergePages(lists: readonly ReplicaPage[], options: MergePagesOpt
     const resolver = options.resolverOf?.(first.key.bucket) ?? options.resolver;
     const visible = withoutHidden(versions, { now: options.now, resolver });
     if (visible.siblings.length > 0 && matchesFilter(first.key, options)) {
-      merged.push({ key: first.key, versions: visible });
+      merged.push({ key: first.key, versions: options.keysOnly ? noVersions : visible });
     }
   }
   return { entries: merged, next: endKey };

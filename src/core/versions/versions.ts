@@ -63,6 +63,8 @@ export interface Versions extends CausalContext {
 export interface Change {
   readonly operation: Operation;
   readonly time: Millis;
+  /** The new sibling's last-write-wins timestamp. Default: `time`. */
+  readonly writtenAt?: Millis;
   readonly expiresAt: Millis;
   readonly value: Uint8Array | undefined;
   /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
@@ -152,7 +154,8 @@ export function applyWrite(
   }
   const { actor, counter } = dot;
   const vector = withEvent(joinVectors(current.vector, context.vector), { actor, counter, time });
-  if (value !== undefined) kept.push({ dot, operation, time, expiresAt, value });
+  if (value !== undefined)
+    kept.push({ dot, operation, time: change.writtenAt ?? time, expiresAt, value });
   const known = joinOperations(
     current.operations,
     superseded.length === 0 ? context.operations : [...superseded, ...context.operations],

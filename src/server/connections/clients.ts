@@ -347,6 +347,7 @@ function withContext(put: PutCommand, { context, fastest }: ContextPayload): Put
     ttlMs: put.ttlMs,
     expiresAt: put.expiresAt,
     olderSiblings: put.olderSiblings,
+    writtenAt: put.writtenAt,
     operation: put.operation,
     w: put.w,
     strict: put.strict,
