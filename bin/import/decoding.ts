@@ -1,5 +1,6 @@
 /** Converts import input to a UTF-8 stream: decompresses gzip and decodes other character sets. */
 
+import { isUtf8 } from "node:buffer";
 import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { messageOf } from "../../src/errors.ts";
@@ -125,6 +126,9 @@ function charsetOfBom(head: Buffer): string | undefined {
  */
 function detectUtf16(head: Buffer): string | undefined {
   if (!head.includes(0)) return undefined;
+  // Text with a few NULs, such as exported C strings, would decode as CJK characters.
+  const hasOtherControls = /[^\P{Cc}\0\t\r\n]/u.test(head.toString());
+  if (head.indexOf(0) > 1 && isUtf8(head) && !hasOtherControls) return undefined;
   const count = (text: string, pattern: RegExp) => text.match(pattern)?.length ?? 0;
   const narrowLineEnds = count(head.toString("latin1"), /[\r\n]/g);
   const candidates = ["utf-16le", "utf-16be"].flatMap((name) => {

@@ -1,7 +1,9 @@
 /** Detects the format and delimiter of import input from a sample of its first lines. */
 
 import { describesTable, type InputFormat, type InputOptions, selectsColumns } from "./options.ts";
-import { structureError } from "./records.ts";
+import { looksLikeHeader, structureError } from "./records.ts";
+
+const delimiters = ["\t", ";", ",", "|"];
 
 /** Excel's optional first line, which declares the delimiter. */
 export const separatorLine = /^"?sep=(.)"?[\t,; ]*$/i;
@@ -15,12 +17,16 @@ export function detectFormat(sample: string, path: string, options: InputOptions
   const lines = nonBlankLines(sample);
   const [first = "", second = "{"] = lines;
   if (/^\s*\[\s*([{[\]]|$)/.test(first)) return "json";
-  if (lines.slice(0, 20).some(isJsonObject)) return "ndjson";
+  const hasTableExtension = /\.[ct]sv(\.gz)?$/i.test(path);
+  if (lines.slice(0, hasTableExtension ? 1 : 20).some(isJsonObject)) return "ndjson";
   if (/^(```|<\?xml|<!doctype|<html|%PDF-)/i.test(first)) {
     const problem = first.startsWith("`") ? "a Markdown code fence" : "XML, HTML or PDF";
     throw structureError(1, `found ${problem}`, "save only the data, as CSV, TSV or JSON");
   }
-  if (/\.[ct]sv(\.gz)?$/i.test(path)) return "csv";
+  if (/^\|? ?:?-{3,}:? ?\|[-:| ]+$/.test(second)) {
+    throw structureError(1, "found a Markdown table", "save the table as CSV or TSV");
+  }
+  if (hasTableExtension) return "csv";
   if (/^\s*([{[]|\/[/*])/.test(first) && !/\S\t/.test(first)) {
     return /^\s*\{/.test(first) && second.startsWith("{") ? "ndjson" : "json";
   }
@@ -29,14 +35,24 @@ export function detectFormat(sample: string, path: string, options: InputOptions
 
 /**
  * Chooses the delimiter that occurs outside quotes on the most lines. A tie goes to the character
- * that is rarer in text, so that `a;1,5` has a decimal comma.
+ * that is rarer in text, so that `a;1,5` has a decimal comma. Throws if another
+ * candidate comes first on every line, as in `a,b;c`.
  */
-export function detectDelimiter(sample: string): string {
+export function detectDelimiter(sample: string, firstLine: number): string {
   const declared = separatorLine.exec(nonBlankLines(sample)[0] ?? "")?.[1];
   if (declared !== undefined) return declared;
   const lines = nonBlankLines(sample.replace(/(?<=^|[\t;,|] ?)("[^"]*")+/gm, "cell"));
   const score = (delimiter: string) => lines.filter((line) => line.includes(delimiter)).length;
-  return ["\t", ";", ",", "|"].reduce((best, next) => (score(next) > score(best) ? next : best));
+  const chosen = delimiters.reduce((best, next) => (score(next) > score(best) ? next : best));
+  const other = delimiters.find((next) =>
+    lines.every((line) => line.split(chosen)[0]!.includes(next)),
+  );
+  if (chosen === "\t" || other === undefined) return chosen;
+  throw structureError(
+    firstLine,
+    `the delimiter may be "${other}" or "${chosen}"`,
+    "name it with --delimiter",
+  );
 }
 
 /** True if `export --format tsv` could have written the sample: each line has a tab and an LF. */
@@ -55,8 +71,12 @@ function isSpreadsheetTsv(sample: string): boolean {
   if (!mayBeTsvExport(sample)) {
     const hasMultilineCell = /\t"[^"\t\r\n]*[\r\n][^\t]*"[\t\r\n]/.test(`${sample}\n`);
     const hasEscapedQuote = /\t"[^"\t\r\n]*""/.test(sample);
-    const hasHeader = /^key\tvalue\b/i.test(lines.find((line) => line.includes("\t")) ?? "");
-    return isQuoted || hasMultilineCell || hasEscapedQuote || hasHeader;
+    const hasQuotedComma = /(^|\t)"[^"\t\r\n]*,[^"\t\r\n]*"[\t\r]/m.test(sample);
+    const firstRow = lines.find((line) => line.includes("\t")) ?? "";
+    const hasHeader =
+      /^\t*key\tvalue\b/i.test(firstRow) ||
+      (sample.includes("\r") && looksLikeHeader(firstRow.split("\t")));
+    return isQuoted || hasMultilineCell || hasEscapedQuote || hasQuotedComma || hasHeader;
   }
   if (!isQuoted) return false;
   throw structureError(1, "every row is quoted, and the quotes may be data", quotesHint);

@@ -14,7 +14,7 @@ import {
 import { detectFormat } from "./detection.ts";
 import { readJsonDocument } from "./json-document.ts";
 import { jsonRecordParser } from "./json-record.ts";
-import type { InputRecord, ReadContext } from "./records.ts";
+import { type InputRecord, looksLikeHeader, type ReadContext } from "./records.ts";
 
 type ParseLine = (text: string, line: number) => InputRecord["entry"] | undefined;
 
@@ -104,7 +104,10 @@ function withSpreadsheetChecks(parse: ParseLine, { warnOnce, options }: ReadCont
     }
     if (text.indexOf("\t") !== text.lastIndexOf("\t")) kept("TABS_KEPT", "extra tabs or columns");
     if (/(^|\t)"/.test(text)) kept("QUOTES_KEPT", "quotes");
-    if (options.header === undefined && /^key\tvalue$/i.test(text)) {
+    if (/^ *\t/.test(text)) kept("EMPTY_KEY_KEPT", "a blank key");
+    if (text.includes("\0\t\0")) kept("NUL_KEPT", "text that may be UTF-16");
+    const mayBeHeader = line === 1 ? looksLikeHeader(text.split("\t")) : /^key\tvalue$/i.test(text);
+    if (options.header === undefined && mayBeHeader) {
       kept("HEADER_KEPT", "a possible header");
     }
     return parse(text, line);

@@ -52,3 +52,12 @@ export function findColumn(names: readonly string[], selector: string): number {
 export function listNames(names: readonly string[]): string {
   return names.slice(0, 20).map(quote).join(", ") + (names.length > 20 ? ", …" : "");
 }
+
+const commonColumnName =
+  /^(.*[ _-])?(key|value|id|sku|code|name|user|username|e-?mail|price|amount|count|quantity|qty|title|description|date|city|country|product|data)$/i;
+
+/** True if a row has at least two non-empty cells and all of them are common column names. */
+export function looksLikeHeader(cells: readonly string[]): boolean {
+  const names = cells.map((cell) => cell.trim()).filter((name) => name !== "");
+  return names.length > 1 && names.every((name) => commonColumnName.test(name));
+}

@@ -4,6 +4,7 @@ import {
   findName,
   isColumnNumber,
   listNames,
+  looksLikeHeader,
   type ReadContext,
   structureError,
 } from "./records.ts";
@@ -12,8 +13,6 @@ import { isFilled, type Row } from "./table-rows.ts";
 /** Number of rows at the top of a table that header detection examines. */
 export const headerSearchRows = 20;
 
-const commonColumnName =
-  /^(.*[ _-])?(key|value|id|sku|code|name|user|username|e-?mail|price|amount|count|quantity|qty|title|description|date|city|country|product|data)$/i;
 const numericCell = /^[-+$€£]?\d[\d.,\s]*$/;
 const headerHint = "use --header or --no-header, and --skip-lines N for lines above the table";
 
@@ -29,10 +28,7 @@ export function findHeader(rows: readonly Row[], { options, warnOnce }: ReadCont
   let index = rows.findIndex((row, at) => {
     if (!mayStartTable(rows, at)) return false;
     if (wanted.every((name) => findName(row.cells, name) !== -1)) return true;
-    const cells = filledCells(row);
-    return (
-      named.length === 0 && cells.length > 1 && cells.every((cell) => commonColumnName.test(cell))
-    );
+    return named.length === 0 && looksLikeHeader(row.cells);
   });
   if (index === -1 && isRequested) {
     index = Math.max(
@@ -47,7 +43,10 @@ export function findHeader(rows: readonly Row[], { options, warnOnce }: ReadCont
       const problem = `${listNames(first.cells)} may be data or a ${isTitle ? "title" : "header"}`;
       throw structureError(first.line, problem, headerHint);
     }
-    return -1;
+    const suspect = rows.find((_, at) => at > 0 && mayBeHeaderBelowTitle(rows, at));
+    if (suspect === undefined) return -1;
+    const problem = `${listNames(suspect.cells)} may be data or a header below a title`;
+    throw structureError(suspect.line, problem, headerHint);
   }
   const above = rows.slice(0, index);
   if (above.length > 0) {
@@ -76,6 +75,18 @@ function mayStartTable(rows: readonly Row[], index: number): boolean {
   if (isNarrower(above[0]!)) return true;
   if (findName(row.cells, "key") === -1 || findName(row.cells, "value") === -1) return false;
   throw structureError(row.line, "found a header below rows that may be data", headerHint);
+}
+
+/** True if a row resembles a header, although the rows above it could also be data. */
+function mayBeHeaderBelowTitle(rows: readonly Row[], index: number): boolean {
+  if (index === rows.length - 1) return false;
+  const { line, cells } = rows[index]!;
+  if (findName(cells, "key") !== -1 && findName(cells, "value") !== -1) return true;
+  const above = rows.slice(0, index);
+  const followsTitle =
+    line > above.at(-1)!.line + 1 || above.every((row) => filledCells(row).length === 1);
+  const labelsNumbers = labelsNumericColumn(rows.slice(index));
+  return looksLikeHeader(cells) ? followsTitle || labelsNumbers : followsTitle && labelsNumbers;
 }
 
 /** True if the first row has no numbers, but some column has only numbers below it. */

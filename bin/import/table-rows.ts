@@ -20,6 +20,11 @@ export interface Row {
 const quotingHint =
   'write a quote inside a quoted cell as ""; for a kvctl export, use --format tsv';
 
+const binaryRow: InvalidLine = {
+  problem: "found a NUL or Ctrl-Z character; the file may be damaged or mix encodings",
+  hint: "save the file as UTF-8; for a kvctl export, use --format tsv",
+};
+
 /** Yields the rows that are not empty. Line ends in `chunks` must be LF. */
 export async function* readRows(
   chunks: Chunks,
@@ -75,7 +80,7 @@ export function isFilled(cell: string): boolean {
 /** Creates a parser that returns undefined if the text ends inside a quoted cell. */
 function rowParser(sample: string, { options }: ReadContext) {
   const lines = sample.split(/\r\n?|\n/).slice(options.skipLines);
-  const delimiter = options.delimiter ?? detectDelimiter(lines.join("\n"));
+  const delimiter = options.delimiter ?? detectDelimiter(lines.join("\n"), options.skipLines + 1);
   const unquotedCells = lines
     .flatMap((line) =>
       line
@@ -106,6 +111,8 @@ function rowParser(sample: string, { options }: ReadContext) {
     }
   };
   return (text: string, line: number): Row | undefined => {
+    if (text.includes("\0") || text.endsWith("\x1a"))
+      return { line, cells: [], invalid: binaryRow };
     const pieces = text.split(delimiter);
     const cells = trim ? pieces.map((cell) => cell.trim()) : pieces;
     if (!cells.some((cell) => cell.startsWith('"'))) return { line, cells };
@@ -113,6 +120,13 @@ function rowParser(sample: string, { options }: ReadContext) {
     if (mayBeExport && /^[^"\t]*\t"[^"\t\n]*"$/.test(text)) {
       const invalid = { problem: "the quotes around the value may be data", hint: quotesHint };
       return { line, cells: [], invalid };
+    }
+    // Creating a parser costs more than storing the row, so unquote simple cells directly.
+    if (cells.every((cell) => /^("[^"]*"|[^"]*)$/.test(cell))) {
+      return {
+        line,
+        cells: cells.map((cell) => (cell.startsWith('"') ? cell.slice(1, -1) : cell)),
+      };
     }
     return parseQuoted(text, line, false);
   };

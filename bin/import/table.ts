@@ -9,6 +9,7 @@ import {
   type InputRecord,
   isColumnNumber,
   listNames,
+  looksLikeHeader,
   type ReadContext,
   structureError,
 } from "./records.ts";
@@ -55,7 +56,9 @@ function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
   const build = entryBuilder(options.encoding, limits);
   const { names, keyColumn, valueColumn } = chooseColumns(first, hasHeader, context);
   const cellsMin = options.rowJson ? names.length : Math.max(keyColumn, valueColumn) + 1;
-  if (!hasHeader && options.header === undefined && !first.cells.some((cell) => /\d/.test(cell))) {
+  const resemblesData =
+    isFilled(first.cells.at(valueColumn) ?? "") && first.cells.some((cell) => /\d/.test(cell));
+  if (!hasHeader && options.header === undefined && !resemblesData) {
     const message = `read ${listNames(first.cells)} as data; if it is a header, use --header`;
     warnOnce("HEADER_KEPT", first.line, message);
   }
@@ -69,14 +72,30 @@ function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
         ? Object.fromEntries(names.map((name, column) => [name, cells[column]]))
         : cells.slice(0, names.length),
     );
-  return ({ line, cells }: Row): InputRecord["entry"] => {
+  let previous = first;
+  return (row: Row): InputRecord["entry"] => {
+    const { line, cells } = row;
+    if (
+      hasEmptyRowBetween(previous, row) &&
+      (looksLikeHeader(cells) || cells.filter(isFilled).length === 1)
+    ) {
+      warnOnce(
+        "FOOTER_KEPT",
+        line,
+        `read ${listNames(cells)} as data, but it may be a footer or the start of another table`,
+      );
+    }
+    previous = row;
     if (cells.length < cellsMin || cells.slice(names.length).some(isFilled)) {
       return {
         problem: `expected ${names.length} columns, found ${cells.length}: ${listNames(cells)}`,
         hint: "quote cells that contain the delimiter; for a kvctl export, use --format tsv",
       };
     }
-    if (hasHeader && first.cells.every((cell, column) => cell === cells[column])) {
+    if (
+      hasHeader &&
+      first.cells.every((cell, column) => cell.toLowerCase() === cells[column]?.toLowerCase())
+    ) {
       return { problem: `repeats the header on line ${first.line}` };
     }
     const key = cells[keyColumn]!;
@@ -88,8 +107,27 @@ function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
     if (/^(grand )?totals?:?$/i.test(key)) {
       warnOnce("TOTAL_KEPT", line, `stored ${quote(key)} as a key, but it may be a totals row`);
     }
+    if (/^\d[.,]\d+E\+\d+$/.test(key)) {
+      warnOnce(
+        "ROUNDED_KEY",
+        line,
+        `the spreadsheet may have rounded the key ${quote(key)}; format its column as text`,
+      );
+    }
+    if (key.startsWith('="') || value.startsWith('="')) {
+      warnOnce(
+        "FORMULA_KEPT",
+        line,
+        'stored a formula (="…") as written; save the sheet with values only',
+      );
+    }
     return build({ key, value });
   };
+}
+
+function hasEmptyRowBetween(above: Row, below: Row): boolean {
+  const distance = below.line - above.line;
+  return distance > 1 && distance > above.cells.join("").split("\n").length;
 }
 
 /** Returns the column names and the selected indexes. `valueColumn` is -1 with --row-json. */

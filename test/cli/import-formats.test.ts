@@ -88,6 +88,11 @@ test.each<[string, Options, string[], string[]]>([
     ["1 HEADER_KEPT", "2 QUOTES_KEPT", "3 TABS_KEPT", "4 CARRIAGE_RETURN_KEPT"],
   ],
   ['\t\n"a"\t"b"\n', { format: "raw-tsv" }, ["=", '"a"="b"'], []],
+  ["ab\0\tcd\0\n", tsv, ["ab\0=cd\0"], []],
+  ["sku\tprice\r\na\t1\r\n", tsv, ["a=1"], ["1 HEADER_DETECTED"]],
+  ['a1\t"x, y"\r\n', tsv, ["a1=x, y"], []],
+  ["a,1\n,\nPage 1,\n", {}, ["a=1", "Page 1="], ["3 FOOTER_KEPT"]],
+  ['1.2E+15,="07"', {}, ['1.2E+15=="07"'], ["1 ROUNDED_KEY", "1 FORMULA_KEPT"]],
 ])("stores the exact text of %j", async (data, options, entries, warnings) => {
   expect(await read(inChunks(data), options)).toEqual({ entries, warnings });
 });
@@ -104,6 +109,11 @@ test.each<[string, Data, Options?]>([
   ["line 1: not JSON", '[{"key":"a","value":1 2}]'],
   ["gzip input is truncated", gzipSync(plain).subarray(0, -9)],
   ["xlsx", "PK\x03\x04"],
+  ["header below a title", "Stock 2024,\nfruit,kg\napple,1\n"],
+  ["header below a title", "Exported,2024-01-01\nkey,value\na,b\n"],
+  ["line 1: the delimiter may be", "u1,a;b\nu2,c;d\n"],
+  ["line 2: found a NUL", "a\t1\nb\0\t\x002\0\n\0"],
+  ["Markdown table", "| key | value |\n|---|---|\n| a | 1 |\n"],
 ])("reports: %s", async (message, data, options = {}) => {
   await expect(read(inChunks(data), options)).rejects.toThrow(message);
 });
