@@ -174,8 +174,8 @@ export type Pair<V = Uint8Array, K = Uint8Array> = [key: K, value: V] & {
 
 /**
  * Iterates in key order, and does not see writes made after the scan was created. Make one call at
- * a time. Close the scan if you stop before its end. Keys and values are views of shared 64 KiB
- * buffers, so copy them if you keep them.
+ * a time. Close the scan if you stop before its end. Keys and values are views of shared
+ * buffers, so copy them if you keep them. Values may be unaligned.
  */
 export interface Scan<T = Pair> extends AsyncIterable<T> {
   /**

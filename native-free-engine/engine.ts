@@ -19,7 +19,6 @@ import type {
   Range,
   ReadOptions,
   Scan,
-  ScanOptions,
   Snapshot,
   UpdateFunction,
   UpdateOptions,
@@ -39,14 +38,15 @@ import { type KeyBounds, overlaps } from "./manifest/version.ts";
 import {
   batchOptionNames,
   checkOptions,
+  type EncodedScanOptions,
   keysOptionNames,
   putOptionNames,
   rangeOptionNames,
   readOptionNames,
+  readScanOptions,
   rejectUnknownOptions,
   resolveKeyEncoding,
   resolveValueCodec,
-  scanOptionNames,
   writeOptionNames,
 } from "./options.ts";
 import { decodeEntries, decodeKeys } from "./read/decoded-scan.ts";
@@ -267,12 +267,12 @@ export class LsmEngine implements Engine {
     return this.#updater.expire(key, { ...this.#prepareUpdate(options, writeOptionNames), ttlMs });
   }
 
-  scan<T = Pair>(
-    options: ScanOptions & EncodingOptions & { keyEncoding?: KeyEncoding } = noOptions,
-  ): Scan<NoInfer<T>> {
-    const mark = this.#prepareRead(options, scanOptionNames);
+  scan<T = Pair>(givenOptions: EncodedScanOptions = noOptions): Scan<NoInfer<T>> {
+    this.#checkOpen();
+    const options = readScanOptions(givenOptions);
+    const mark = this.#resolveSnapshot(options);
     const keyEncoding = resolveKeyEncoding(options.keyEncoding);
-    const codec = this.#codecFor(options);
+    const codec = resolveValueCodec(options.valueEncoding, this.#valueCodec);
     const scan = openScan(this.#components, options, mark);
     return decodeEntries(
       scan,
@@ -434,7 +434,10 @@ export class LsmEngine implements Engine {
     this.#checkOpen();
     if (options === noOptions) return undefined;
     rejectUnknownOptions(options, names);
-    const { snapshot } = options;
+    return this.#resolveSnapshot(options);
+  }
+
+  #resolveSnapshot({ snapshot }: ReadOptions): SnapshotMark | undefined {
     return snapshot === undefined ? undefined : this.#components.snapshots.resolve(snapshot);
   }
 

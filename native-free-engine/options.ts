@@ -245,7 +245,7 @@ export const keysOptionNames: OptionNames<KeysOptions & { keyEncoding: KeyEncodi
   lowPriority: true,
   keyEncoding: true,
 };
-export const scanOptionNames: OptionNames<ScanOptions & EncodingOptions> = {
+const scanOptionNames: OptionNames<ScanOptions & EncodingOptions> = {
   ...keysOptionNames,
   valueEncoding: true,
   values: true,
@@ -279,4 +279,35 @@ export function checkOptions(options: object, allowedNames: Record<string, true>
     );
   }
   rejectUnknownOptions(options, allowedNames);
+}
+
+export interface EncodedScanOptions extends ScanOptions {
+  readonly keyEncoding?: KeyEncoding | undefined;
+  readonly valueEncoding?: EncodingOptions["valueEncoding"];
+}
+
+/**
+ * Checks the names of scan options and copies them to an object with a fixed shape. On Node 20, an
+ * object such as `{ ...range, limit }` has a new hidden class each time, so every ordinary property
+ * read is a slow inline cache miss. `Reflect.get` does not use inline caches.
+ */
+export function readScanOptions(options: EncodedScanOptions): EncodedScanOptions {
+  rejectUnknownOptions(options, scanOptionNames);
+  const source: EncodedScanOptions = Object(options);
+  return {
+    gt: Reflect.get(source, "gt"),
+    gte: Reflect.get(source, "gte"),
+    lt: Reflect.get(source, "lt"),
+    lte: Reflect.get(source, "lte"),
+    prefix: Reflect.get(source, "prefix"),
+    reverse: Reflect.get(source, "reverse"),
+    limit: Reflect.get(source, "limit"),
+    values: Reflect.get(source, "values"),
+    expiries: Reflect.get(source, "expiries"),
+    lowPriority: Reflect.get(source, "lowPriority"),
+    patient: Reflect.get(source, "patient"),
+    snapshot: Reflect.get(source, "snapshot"),
+    keyEncoding: Reflect.get(source, "keyEncoding"),
+    valueEncoding: Reflect.get(source, "valueEncoding"),
+  } satisfies Record<keyof EncodedScanOptions, unknown>;
 }

@@ -5,10 +5,13 @@
  * postMessage() would detach every value in the slab.
  */
 import { markAsUntransferable } from "node:worker_threads";
+import { argumentError } from "../errors.ts";
 
 const slabBytes = 64 << 10;
 /** Values of at least this size get their own buffer instead of a part of a shared slab. */
 const dedicatedBufferBytesMin = 4 << 10;
+/** Scans put larger values in slabs too, because they return many values at once. */
+const sharedScanValueBytesMax = 32 << 10;
 
 let slab = new ArrayBuffer(0);
 let slabView = new Uint8Array(slab);
@@ -29,7 +32,8 @@ export class ScanValueCopier {
       this.#sourceBuffer = bytes.buffer;
       this.#sourceOffset = bytes.byteOffset;
     }
-    const copy = allocateResultBytes(length);
+    const copy =
+      length <= sharedScanValueBytesMax ? allocateInSlab(length) : allocateResultBytes(length);
     copy.set(new Uint8Array(this.#sourceBuffer, this.#sourceOffset + at, length));
     return copy;
   }
@@ -51,6 +55,22 @@ export function copyForCaller(bytes: Uint8Array): Uint8Array {
 export function allocateResultBytes(length: number): Uint8Array {
   if (length >= dedicatedBufferBytesMin)
     return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
+  return allocateInSlab(length);
+}
+
+/**
+ * Throws if `bytes`, which held at least `length` bytes, has been detached. Scans return views of
+ * their blocks, and byte streams can detach even an untransferable buffer. A scan that continued
+ * would read wrong keys.
+ */
+export function checkAttached(bytes: Uint8Array, length: number): void {
+  if (bytes.length >= length) return;
+  throw argumentError(
+    "the buffer of a scanned value was detached; copy values with new Uint8Array(value) before transferring them",
+  );
+}
+
+function allocateInSlab(length: number): Uint8Array {
   // Replace the shared buffer if it is full or detached. A detached buffer has length 0.
   if (slabUsedBytes + length >= slabView.length) newSlab();
   const offset = slabUsedBytes;

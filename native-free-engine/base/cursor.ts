@@ -25,6 +25,11 @@ export interface CursorEntry {
   /** `atEnd`, `atEntry` or `blocked`. */
   state: number;
   bytes: Uint8Array;
+  /**
+   * The buffer of `bytes`, with the same offsets, if the application may keep and modify a view of
+   * the value. Undefined if the value must be copied, because the engine reuses or shares it.
+   */
+  viewableBuffer: ArrayBufferLike | undefined;
   prefixAt: number;
   prefixLength: number;
   suffixAt: number;

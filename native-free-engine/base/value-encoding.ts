@@ -2,6 +2,7 @@
 import { Buffer, isUtf8 } from "node:buffer";
 import { types } from "node:util";
 import { argumentError, errorMessage } from "../errors.ts";
+import { copyForCaller } from "./copy-out.ts";
 import { describeType, findLoneSurrogate } from "./text.ts";
 
 /** A user-defined value encoding. Both functions must be synchronous. */
@@ -99,7 +100,12 @@ export function findValueCodec(encoding: unknown, errorClass: ErrorClass): Value
   if (encoding === "utf8") return checkedCodec(utf8Encoding, 'valueEncoding "utf8"', errorClass);
   if (encoding === "json") return checkedCodec(jsonEncoding, 'valueEncoding "json"', errorClass);
   if (!isCustomEncoding(encoding)) return undefined;
-  return checkedCodec(encoding, "the custom valueEncoding", errorClass);
+  const { encode, decode } = checkedCodec(encoding, "the custom valueEncoding", errorClass);
+  // Scans return unaligned views, but a custom decoder may create a typed array over its input.
+  return {
+    encode,
+    decode: (bytes, key) => decode(bytes.byteOffset % 8 === 0 ? bytes : copyForCaller(bytes), key),
+  };
 }
 
 function isCustomEncoding(encoding: unknown): encoding is CustomEncoding<unknown> {

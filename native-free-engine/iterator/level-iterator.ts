@@ -43,6 +43,10 @@ export class LevelIterator implements Cursor {
     return this.#tableCursor.bytes;
   }
 
+  get viewableBuffer(): ArrayBufferLike | undefined {
+    return this.#tableCursor.viewableBuffer;
+  }
+
   /** Offset in `bytes` of the key's prefix. A key is stored as a shared prefix and a suffix. */
   get prefixAt(): number {
     return this.#tableCursor.prefixAt;

@@ -2,6 +2,7 @@
  * Merges memtable and table cursors, which must be ordered newest first. For each key, returns the
  * newest version that the reader's sequence number can see. Skips deleted and expired keys.
  */
+import { checkAttached } from "../base/copy-out.ts";
 import { atEnd, atEntry, blocked, type Cursor, type CursorEntry } from "../base/cursor.ts";
 import { seekCost, type TombstoneSkipper } from "./tombstone-skipper.ts";
 import { isDeletedOrExpired, type SnapshotMark } from "./visibility.ts";
@@ -24,6 +25,7 @@ export interface MergingIterator {
 
 /** After skipping this many entries (under 1 ms of work), an iterator yields to the event loop. */
 const skipsBeforeYield = 4096;
+const noBytes = new Uint8Array(0);
 
 export class ForwardMergingIterator implements MergingIterator {
   state = atEnd;
@@ -259,6 +261,7 @@ function clearEntry(source: ReverseSource): void {
 function copyEntry(from: Cursor, to: CursorEntry): void {
   to.state = atEntry;
   to.bytes = from.bytes;
+  to.viewableBuffer = from.viewableBuffer;
   to.prefixAt = from.prefixAt;
   to.prefixLength = from.prefixLength;
   to.suffixAt = from.suffixAt;
@@ -274,7 +277,8 @@ function copyEntry(from: Cursor, to: CursorEntry): void {
 export function emptyEntry(): CursorEntry {
   return {
     state: atEnd,
-    bytes: new Uint8Array(0),
+    bytes: noBytes,
+    viewableBuffer: undefined,
     prefixAt: 0,
     prefixLength: 0,
     suffixAt: 0,
@@ -294,6 +298,8 @@ export function compareEntryKeys(a: CursorEntry, b: CursorEntry): number {
   const bLength = b.prefixLength + b.suffixLength;
   const aBytes = a.bytes;
   const bBytes = b.bytes;
+  checkAttached(aBytes, aLength);
+  checkAttached(bBytes, bLength);
   // Byte i of key `a` is `aBytes[aShift + i]`, and likewise for `b`. A key's prefix and suffix are
   // stored separately, so the shift changes when i reaches the suffix.
   let aShift = a.prefixAt;

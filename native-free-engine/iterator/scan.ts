@@ -5,7 +5,7 @@
  */
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
 import { compare, compareBytes } from "../base/bytes.ts";
-import { allocateResultBytes, ScanValueCopier } from "../base/copy-out.ts";
+import { allocateResultBytes, checkAttached, ScanValueCopier } from "../base/copy-out.ts";
 import { atEnd, blocked, type CursorEntry, kindExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
@@ -49,8 +49,8 @@ export class EngineScan implements Scan {
   #iterator: MergingIterator | undefined;
   /** Target of a `seek` made before the iterator was created. */
   #pendingSeekKey: Uint8Array | undefined;
-  /** The value of every entry in a keys-only scan. */
-  readonly #emptyValue = allocateResultBytes(0);
+  /** The value of every entry in a keys-only scan. Undefined in other scans. */
+  readonly #emptyValue: Uint8Array | undefined;
   readonly #valueCopier = new ScanValueCopier();
   #remainingEntryCount: number;
   #isPositioned = false;
@@ -63,6 +63,7 @@ export class EngineScan implements Scan {
   constructor(options: EngineScanOptions) {
     this.#options = options;
     this.#remainingEntryCount = options.limit;
+    this.#emptyValue = options.values ? undefined : allocateResultBytes(0);
   }
 
   nextMany(count: number): Promise<Pair[]> {
@@ -192,7 +193,7 @@ export class EngineScan implements Scan {
         this.#hasReachedEnd = true;
         break;
       }
-      const pair = this.#copyEntry(iterator.current);
+      const pair = this.#toPair(iterator.current);
       if (this.#options.expiries && iterator.current.kind === kindExpiring) {
         pair.expiresAtMs = iterator.current.expiry;
       }
@@ -211,18 +212,25 @@ export class EngineScan implements Scan {
     return bounds.high !== undefined && compareEntryToKey(cursor, bounds.high) >= 0;
   }
 
-  #copyEntry(cursor: CursorEntry): Pair {
+  #toPair(cursor: CursorEntry): Pair {
     const { bytes, prefixAt, prefixLength, suffixAt, suffixLength } = cursor;
+    checkAttached(bytes, prefixLength + suffixLength);
     const key = allocateResultBytes(prefixLength + suffixLength);
     for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
     for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;
-    if (!this.#options.values) return [key, this.#emptyValue];
-    return [key, this.#valueCopier.copy(bytes, cursor.valueAt, cursor.valueLength)];
+    if (this.#emptyValue !== undefined) return [key, this.#emptyValue];
+    const { viewableBuffer, valueAt, valueLength } = cursor;
+    const value =
+      viewableBuffer === undefined
+        ? this.#valueCopier.copy(bytes, valueAt, valueLength)
+        : new Uint8Array(viewableBuffer, valueAt, valueLength);
+    return [key, value];
   }
 }
 
 function compareEntryToKey(cursor: CursorEntry, key: Uint8Array): number {
   const { bytes, prefixAt, prefixLength } = cursor;
+  checkAttached(bytes, prefixLength + cursor.suffixLength);
   const head = Math.min(prefixLength, key.length);
   const order = compareBytes(bytes, prefixAt, head, key, 0, head);
   if (order !== 0) return order;

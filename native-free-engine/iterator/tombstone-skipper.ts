@@ -2,7 +2,9 @@
  * Tracks the run of consecutive deleted or expired keys that a scan is passing. Tells the iterator
  * when it can seek past a known empty range, and reports long runs as new empty ranges.
  */
+
 import { compare } from "../base/bytes.ts";
+import { checkAttached } from "../base/copy-out.ts";
 import { type CursorEntry, kindExpiring } from "../base/cursor.ts";
 import { type EmptyRange, type EmptyRangeSet, successorKey } from "./empty-ranges.ts";
 
@@ -85,6 +87,7 @@ export class TombstoneSkipper {
 
 function copyEntryKey(entry: CursorEntry): Uint8Array {
   const { bytes, prefixAt, prefixLength, suffixAt, suffixLength } = entry;
+  checkAttached(bytes, prefixLength + suffixLength);
   const key = new Uint8Array(prefixLength + suffixLength);
   for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
   for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;

@@ -12,6 +12,7 @@ const noKeys: Int32Array = new Int32Array(0);
 export class MemtableCursor implements Cursor {
   state = atEnd;
   bytes: Uint8Array;
+  viewableBuffer = undefined;
   prefixAt = 0;
   prefixLength = 0;
   suffixAt = 0;

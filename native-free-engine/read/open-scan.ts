@@ -21,6 +21,7 @@ import type { TableHandle } from "../manifest/table-set.ts";
 import { overlapIndexRange, overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
+import { SeekArena } from "../sstable/seek-arena.ts";
 import type { EmptyRangeCache } from "./empty-range-cache.ts";
 import type { LsmTree, ReadView } from "./tree.ts";
 
@@ -50,10 +51,11 @@ export function openScan(
     endKey: reverse ? bounds.low : bounds.high,
     onEmptyRange: (range, cost) => deps.emptyRanges.add(range, readPoint, cost),
   });
+  const arena = new SeekArena();
   let cursors: readonly Cursor[] = [];
   const createIterator = (): MergingIterator | undefined => {
     if (!sortMemtablesOneStep(view.memtables, readPoint.sequence)) return undefined;
-    cursors = createCursors(deps, view, bounds, readPoint.sequence);
+    cursors = createCursors(deps, view, bounds, readPoint.sequence, arena);
     return reverse
       ? new ReverseMergingIterator(cursors, readPoint, skipper)
       : new ForwardMergingIterator(cursors, readPoint, skipper);
@@ -70,6 +72,7 @@ export function openScan(
     onClose: () => {
       skipper.endRun();
       for (const cursor of cursors) cursor.close();
+      arena.release();
       view.release();
       deps.scans.delete(scan);
     },
@@ -130,6 +133,7 @@ function createCursors(
   view: ReadView,
   bounds: ScanBounds,
   sequence: number,
+  arena: SeekArena,
 ): Cursor[] {
   const keyRange = { smallest: bounds.low, largest: bounds.high };
   const inRange = (handle: TableHandle) =>
@@ -149,14 +153,13 @@ function createCursors(
   for (const run of runs) keys.push(run[0]!.info.smallest, run.at(-1)!.info.largest);
   const skip = commonPrefixLength(keys);
   const allowsSyncRead = () => deps.readLatency.allowsSyncReads();
-  const levelCursor = (tables: readonly TableHandle[]) =>
-    new LevelIterator(tables, { commonPrefixLength: skip, allowsSyncRead });
-  return [
-    ...memtables.map(
-      (memtable) =>
-        new MemtableCursor(memtable, { limit: visibleEndOffset(memtable, sequence), skip }),
-    ),
-    ...level0.map((handle) => levelCursor([handle])),
-    ...runs.map(levelCursor),
-  ];
+  const options = { commonPrefixLength: skip, allowsSyncRead, arena };
+  const cursors: Cursor[] = [];
+  for (const memtable of memtables)
+    cursors.push(
+      new MemtableCursor(memtable, { limit: visibleEndOffset(memtable, sequence), skip }),
+    );
+  for (const handle of level0) cursors.push(new LevelIterator([handle], options));
+  for (const run of runs) cursors.push(new LevelIterator(run, options));
+  return cursors;
 }

@@ -1,8 +1,11 @@
 /**
  * Scan cursor over one table. After a seek it reads one block through the cache, then reads ahead
- * 2, 4, ... blocks, up to 128 KiB, bypassing the cache. Its buffers are never overwritten, so
- * callers may keep views of values.
+ * 2, 4, ... blocks, up to 128 KiB, bypassing the cache. It works on private copies of blocks, which
+ * stay valid until the scan closes. Copies outside the `SeekArena` are never reused, so the
+ * application may keep views of their values.
  */
+import { markAsUntransferable } from "node:worker_threads";
+import { checkAttached } from "../base/copy-out.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
 import type { EngineError } from "../errors.ts";
@@ -12,6 +15,7 @@ import { BlockColumns } from "./block-columns.ts";
 import type { BlockRange, BlockReader } from "./block-reader.ts";
 import type { KeyIndex } from "./key-index.ts";
 import { hasCompressedValues, unpackLookupResult } from "./packed-block.ts";
+import type { SeekArena } from "./seek-arena.ts";
 
 const readAheadBytes = 128 << 10;
 /**
@@ -35,11 +39,14 @@ export interface TableCursorOptions {
   readonly commonPrefixLength: number;
   /** Whether a read may block the event loop now. */
   readonly allowsSyncRead: () => boolean;
+  /** Holds the blocks that seeks copy from the cache. Without it, they use new memory. */
+  readonly arena?: SeekArena;
 }
 
 export class TableCursor implements Cursor {
   state = atEnd;
   bytes: Uint8Array = noBytes;
+  viewableBuffer: ArrayBufferLike | undefined;
   /** Offset in `bytes` of the key's prefix. A key is stored as a shared prefix and a suffix. */
   prefixAt = 0;
   prefixLength = 0;
@@ -56,6 +63,7 @@ export class TableCursor implements Cursor {
   readonly #index: KeyIndex;
   readonly #commonPrefixLength: number;
   readonly #allowsSyncRead: () => boolean;
+  readonly #arena: SeekArena | undefined;
   #decodedBlock = noDecodedBlock;
   #entryIndex = 0;
   /** Index of the current block within the table, or -1 if no block is loaded. */
@@ -77,6 +85,7 @@ export class TableCursor implements Cursor {
     this.#index = index;
     this.#commonPrefixLength = options.commonPrefixLength;
     this.#allowsSyncRead = options.allowsSyncRead;
+    this.#arena = options.arena;
     reader.retain();
   }
 
@@ -154,6 +163,9 @@ export class TableCursor implements Cursor {
 
   /** Jumps to `block` and resets read-ahead to one block. */
   #seekToBlock(block: number, target: SeekTarget): void {
+    // The application may have modified values that it received, so do not read them again.
+    if (this.viewableBuffer !== undefined) this.#blockIndex = -1;
+    this.#readAheadBuffer = undefined;
     this.#readAheadBlocks = 1;
     this.#moveTo(block, target);
   }
@@ -216,6 +228,7 @@ export class TableCursor implements Cursor {
     const reader = this.#reader;
     const range = this.#readAheadBuffer;
     if (range !== undefined && block >= range.first && block < range.end) {
+      checkAttached(range.bytes, 1);
       this.#decode(block, reader.decompressBlock(range, block));
       return true;
     }
@@ -250,9 +263,19 @@ export class TableCursor implements Cursor {
     if (problem !== undefined) throw this.#reader.corruptionError(block, problem);
     this.#blockIndex = block;
     this.#compressedBodyOffset = hasCompressedValues(body.bytes, body.at) ? body.at : -1;
+    if (body.bytes !== this.bytes) this.#setBytes(body.bytes);
+  }
+
+  #setBytes(bytes: Uint8Array): void {
+    this.bytes = bytes;
+    this.viewableBuffer = undefined;
+    if (this.#arena?.owns(bytes) || bytes.byteOffset !== 0) return;
+    this.viewableBuffer = bytes.buffer;
+    markAsUntransferable(this.viewableBuffer);
   }
 
   #decodeFrom(i: number): void {
+    checkAttached(this.bytes, 1);
     const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";
     const problem = this.#decodedBlock.decodeFrom(i, isSeek);
     if (problem !== undefined) throw this.#corruptionError(problem);
@@ -268,9 +291,10 @@ export class TableCursor implements Cursor {
   #copyFromCache(body: BlockBody, block: number): BlockBody {
     const { bytes, at, end } = body;
     const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";
-    return isSeek || !hasCompressedValues(bytes, at)
-      ? copyBody(bytes, at, end)
-      : this.#ensureDecompressed(body, block);
+    if (isSeek) return this.#arena?.copy(bytes, at, end) ?? copyBody(bytes, at, end);
+    return hasCompressedValues(bytes, at)
+      ? this.#reader.decompressValues(body, block)
+      : copyBody(bytes, at, end);
   }
 
   #decompressCurrentValue(i: number): void {
@@ -280,7 +304,10 @@ export class TableCursor implements Cursor {
     scratchValue.length = this.valueLength;
     if (!unpackLookupResult(scratchValue, bytes, this.#compressedBodyOffset))
       throw this.#corruptionError("cannot decompress value");
-    const at = appendToSlab(bytes, scratchValue.bytes, scratchValue.at, scratchValue.length);
+    const { bytes: value, at: from, length } = scratchValue;
+    const at = this.#arena?.owns(bytes)
+      ? (this.#arena.copy(value, from, from + length)?.at ?? -1)
+      : appendToSlab(bytes, value, from, length);
     if (at === -1) {
       this.#decompressCurrentBlock();
       this.#setCurrentEntry(i);
@@ -293,6 +320,7 @@ export class TableCursor implements Cursor {
 
   #decompressCurrentBlock(): void {
     const { bytes } = this.#decodedBlock;
+    checkAttached(bytes, 1);
     const at = this.#compressedBodyOffset;
     const block = this.#blockIndex;
     this.#decode(
@@ -346,7 +374,6 @@ export class TableCursor implements Cursor {
     const columns = this.#decodedBlock;
     if (i < columns.from || i >= columns.to) this.#decodeFrom(i);
     this.#entryIndex = i;
-    this.bytes = columns.bytes;
     this.prefixAt = columns.prefixAt;
     this.prefixLength = columns.prefixLength;
     this.suffixAt = columns.suffixAt[i]!;

@@ -20,6 +20,7 @@ export interface ArrayCursorOptions {
 export class ArrayCursor implements Cursor {
   state = atEnd;
   bytes = new Uint8Array(0);
+  viewableBuffer = undefined;
   prefixAt = 0;
   prefixLength = 0;
   suffixAt = 0;

@@ -45,11 +45,11 @@ async function writeThroughShortage(put, spare) {
   return acknowledged;
 }
 
-async function checkTransfers(read) {
+async function checkTransfers(read, { isAligned = true } = {}) {
   const results = await read();
   const expected = results.map((bytes) => [...bytes]);
   for (const [i, bytes] of results.entries()) {
-    assert.equal(bytes.byteOffset % 8, 0);
+    if (isAligned) assert.equal(bytes.byteOffset % 8, 0);
     assert.deepEqual([...bytes], expected[i]);
     try {
       structuredClone(bytes, { transfer: [bytes.buffer] });
@@ -121,12 +121,14 @@ const scenarios = {
     const read = async () => [
       ...keys.map((key) => db.getSync(key)),
       ...(await db.getMany(keys)),
-      ...(await collect(db.scan())).flat(),
       ...(await collect(db.scan({ values: false, reverse: true }))).flat(),
     ];
+    const scan = async () => (await collect(db.scan())).flat();
     await checkTransfers(read);
+    await checkTransfers(scan, { isAligned: false });
     await db.flush();
     await checkTransfers(read);
+    await checkTransfers(scan, { isAligned: false });
     await db.close();
     for (const encoding of ["view", "buffer"]) {
       const level = new EverwriteLevel("db", { keyEncoding: encoding, valueEncoding: encoding });
