@@ -61,7 +61,7 @@ import {
 } from "./abstract-level/resources.ts";
 import type { Engine } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
-import { isEngineError } from "./errors.ts";
+import { argumentError, isEngineError } from "./errors.ts";
 import { destroyEngine, openEngine, type SalvageReport, salvageEngine } from "./index.ts";
 
 export type { AbstractSnapshot as Snapshot } from "abstract-level";
@@ -187,7 +187,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
    */
   getProperty(property: string): string {
     if (typeof property !== "string") {
-      throw new TypeError("property must be a string, such as 'leveldb.stats'");
+      throw argumentError("property must be a string, such as 'leveldb.stats'");
     }
     if (this.status !== "open") throw notOpenError();
     return formatProperty(this.#requireEngine().stats(), property);

@@ -4,6 +4,7 @@
  */
 import type { AbstractSnapshot } from "abstract-level";
 import type { BytesInput, PutOptions, Range, ReadOptions, WriteOptions } from "../api.ts";
+import { argumentError } from "../errors.ts";
 import { type LevelData, type StorageFormat, toBytesInput } from "./formats.ts";
 import { unwrapSnapshot } from "./resources.ts";
 
@@ -46,13 +47,13 @@ export function toRange({ gt, gte, lt, lte }: LevelRangeRequest): Range {
 
 export function validateLocation(location: unknown): void {
   if (typeof location !== "string" || location === "") {
-    throw new TypeError("location must be the path of a directory, as a non-empty string");
+    throw argumentError("location must be the path of a directory, as a non-empty string");
   }
 }
 
 export function validateBounds(start: unknown, end: unknown): void {
   if (start === undefined || end === undefined) {
-    throw new TypeError("the start and end arguments are required");
+    throw argumentError("the start and end arguments are required");
   }
 }
 

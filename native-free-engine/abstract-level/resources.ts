@@ -9,6 +9,7 @@ import {
   AbstractSnapshot,
 } from "abstract-level";
 import type { BatchOperation, Engine, Snapshot, WriteOptions } from "../api.ts";
+import { argumentError } from "../errors.ts";
 import type { EntryReader, LevelEntry } from "./entry-reader.ts";
 import { throwLevelError } from "./errors.ts";
 import { copyInput, type LevelData } from "./formats.ts";
@@ -68,7 +69,7 @@ export function unwrapSnapshot(options: {
   const { snapshot } = options;
   if (snapshot === undefined || snapshot === null) return undefined;
   if (snapshot instanceof EverwriteSnapshot) return snapshot.engineSnapshot;
-  throw new TypeError("options.snapshot must come from snapshot() of this database");
+  throw argumentError("options.snapshot must come from snapshot() of this database");
 }
 
 /** Buffers operations until write(). Copies their bytes, because callers may reuse buffers. */

@@ -199,7 +199,9 @@ describe("getProperty", () => {
   test("takes a string", async () => {
     const db = await openLevel();
     expect(() => db.getProperty(undefined as unknown as string)).toThrow(TypeError);
-    expect(() => db.getProperty({} as string)).toThrow(TypeError);
+    expect(() => db.getProperty({} as string)).toThrow(
+      expect.objectContaining({ name: "TypeError", code: "INVALID_ARGUMENT" }),
+    );
   });
 
   test("returns an empty string for unknown properties", async () => {
