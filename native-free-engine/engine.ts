@@ -55,6 +55,7 @@ import type { TableInfo } from "./sstable/table-info.ts";
 import { ttlToExpiry } from "./write/batch.ts";
 import {
   checkClearOptions,
+  copyRange,
   deleteScannedKeys,
   encodeOperations,
   toDeleteOperations,
@@ -227,12 +228,12 @@ export class LsmEngine implements Engine {
   async clear(options: ClearOptions = noOptions): Promise<number> {
     this.#checkWritable();
     checkClearOptions(options);
-    const { prefix, gt, gte, lt, lte, sync } = options;
-    // Commit the pending group, so that the scan sees the writes made earlier in this tick.
-    this.#components.commit.flushGroup();
-    return deleteScannedKeys(this.keys({ prefix, gt, gte, lt, lte }), (operations) =>
-      this.batch(operations, { sync }),
-    );
+    const { sync } = options;
+    const range = copyRange(options);
+    // The scan must see earlier writes, even if the caller has not awaited them.
+    const { commit } = this.#components;
+    if (!commit.flushGroup() || commit.hasStalledWrites) await commit.waitForEarlierWrites();
+    return deleteScannedKeys(this.keys(range), (operations) => this.batch(operations, { sync }));
   }
 
   async update<T = Uint8Array>(

@@ -1,6 +1,7 @@
 /** Builds the batches for `putMany`, `deleteMany` and `clear`, and encodes batch values. */
 import { types } from "node:util";
-import type { BatchOperation, BytesInput, ClearOptions, PutEntry, Scan } from "../api.ts";
+import type { BatchOperation, BytesInput, ClearOptions, PutEntry, Range, Scan } from "../api.ts";
+import { copyKey } from "../base/key-buffer.ts";
 import { describeType } from "../base/text.ts";
 import { type ValueCodec, viewCodec } from "../base/value-encoding.ts";
 import { argumentError, EngineError, isEngineError } from "../errors.ts";
@@ -93,6 +94,12 @@ export function checkClearOptions(options: ClearOptions): void {
   throw argumentError(
     `option ${bounds[0]![0]} is undefined; to delete every key, call clear() without it`,
   );
+}
+
+/** Copies the bounds of a range, so that the caller can reuse its buffers. */
+export function copyRange({ prefix, gt, gte, lt, lte }: Range): Range {
+  const copy = (bound: BytesInput | undefined) => (bound === undefined ? bound : copyKey(bound));
+  return { prefix: copy(prefix), gt: copy(gt), gte: copy(gte), lt: copy(lt), lte: copy(lte) };
 }
 
 /** Deletes the keys of `scan` one batch at a time, closes it and returns their number. */

@@ -199,6 +199,17 @@ export class GroupCommit {
     }
   }
 
+  /**
+   * Resolves when the writes made before this call are visible or have failed. Later writes cannot
+   * delay it indefinitely, as they can `waitForWrites`. Never rejects.
+   */
+  async waitForEarlierWrites(): Promise<void> {
+    if (this.hasStalledWrites) return this.waitForStalledWrites();
+    // At most two records are unwritten: the one in flight and the one being built.
+    if (!this.flushGroup()) await this.#pendingWalWrite;
+    if (!this.flushGroup()) await this.#pendingWalWrite;
+  }
+
   /** Resolves when no log is being written or synced. Never rejects. */
   async waitUntilIdle(): Promise<void> {
     await this.waitForWrites();

@@ -216,8 +216,12 @@ export class Updater {
     { sync, usesReserve, ttlMs }: UpdateSettings,
   ): Promise<void> {
     const { commit, diskSpace } = this.#deps;
-    // A missing key needs no tombstone, but the delete that removed it may still be pending.
-    if (value === undefined && current === undefined && !sync) return commit.waitForWrites();
+    // A missing key needs no tombstone, but the delete that removed it may still fail.
+    if (value === undefined && current === undefined && !sync) {
+      return commit.waitForEarlierWrites().then(() => {
+        if (commit.failure !== undefined) throw commit.failure;
+      });
+    }
     diskSpace.checkWriteAllowed(usesReserve || value === undefined ? "reserved" : "normal");
     if (value === undefined) return commit.write(kindTombstone, key, "", 0, sync);
     const expiry = this.#newExpiry(ttlMs, current);

@@ -62,3 +62,16 @@ test("mistaken arguments delete nothing", async () => {
   await expect(db.putMany(["ab"] as never)).rejects.toMatchObject(invalid);
   expect(await db.get("a")).toBe(1);
 });
+
+test.each([
+  ["an asynchronous WAL write", 4 << 20, 60_000],
+  ["a write stall", 1 << 10, 500],
+])("clear deletes earlier puts that are in %s", async (_, memtableBytes, valueBytes) => {
+  const { db } = await openMemoryEngine<string>({ memtableBytes });
+  const writes = Array.from({ length: 20 }, (_, i) => db.put(`k${i}`, "x".repeat(valueBytes)));
+  const prefix = Buffer.from("k");
+  const cleared = db.clear({ prefix });
+  prefix.fill(0);
+  await Promise.all(writes);
+  expect(await cleared).toBe(20);
+});

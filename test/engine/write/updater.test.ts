@@ -63,6 +63,28 @@ test.each([
   expect(await db.get("k")).toBe(11);
 });
 
+test("a put acknowledged during an update stays visible, also after a power failure", async () => {
+  const { db, disk } = await openMemoryEngine({ durability: "sync" });
+  await db.put("k", 1);
+  const { result, resume } = await pauseUpdate(db, "k");
+  expect(await db.get("k")).toBe(1);
+  await db.put("k", 100, { sync: false });
+  expect(await db.get("k")).toBe(100);
+  resume();
+  expect([await result, await db.get("k")]).toEqual([2, 100]);
+  const recovered = await openMemoryEngine({}, disk.crash({ survival: 0, random: () => 0.5 }));
+  expect(await recovered.db.get("k")).toBe(100);
+});
+
+test("an update fails if the pending delete that it read fails", async () => {
+  const { db, disk } = await openMemoryEngine();
+  await db.put("k", 1);
+  disk.failAt(disk.operations + 1, "EIO");
+  const outcomes = await Promise.allSettled([db.delete("k"), db.update("k", () => undefined)]);
+  expect(outcomes).toMatchObject([{ status: "rejected" }, { reason: { code: "LOG_FAILED" } }]);
+  expect(await db.get("k")).toBe(1);
+});
+
 test("a failing function writes nothing and releases the key", async () => {
   const { db } = await openMemoryEngine();
   const reason = new Error("rejected by the application");
