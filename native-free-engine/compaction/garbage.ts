@@ -8,7 +8,7 @@ import { kindTombstone, kindValue } from "../base/cursor.ts";
 import { type EntrySample, sampleCount } from "../base/entry-sample.ts";
 import { hash32 } from "../base/hash.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
-import { EngineError } from "../errors.ts";
+import { EngineError, isResourceShortage } from "../errors.ts";
 import type { VersionRetention } from "../iterator/visibility.ts";
 import { overlappingTables, overlaps, type Version } from "../manifest/version.ts";
 import { sampleMemtable } from "../memtable/sample.ts";
@@ -35,10 +35,20 @@ export class GarbageEstimator {
   readonly #hashSeed: number;
   readonly #samplesByTable = new WeakMap<TableInfo, readonly EntrySample[]>();
   readonly #corruptTables = new WeakSet<TableInfo>();
+  /** Tables that had an I/O error. They are skipped until `retryFailedReads`. */
+  readonly #unreadableTables = new Set<TableInfo>();
 
   constructor(tree: LsmTree, hashSeed: number) {
     this.#tree = tree;
     this.#hashSeed = hashSeed;
+  }
+
+  get hasFailedReads(): boolean {
+    return this.#unreadableTables.size > 0;
+  }
+
+  retryFailedReads(): void {
+    this.#unreadableTables.clear();
   }
 
   estimateMemtable(retention: VersionRetention): GarbageEstimate {
@@ -61,9 +71,10 @@ export class GarbageEstimator {
     searchesNewerData: boolean,
   ): Promise<GarbageEstimate> {
     const samples =
-      this.#samplesByTable.get(table) ?? (await this.#read(table, (open) => open.sample())) ?? [];
-    this.#samplesByTable.set(table, samples);
+      this.#samplesByTable.get(table) ?? (await this.#read(table, (open) => open.sample()));
     const estimate = emptyEstimate(table, level, table.bytes);
+    if (samples === undefined) return estimate;
+    this.#samplesByTable.set(table, samples);
     for (const sample of samples) {
       const { version } = this.#tree.tableSet;
       const mayExistDeeper =
@@ -117,11 +128,11 @@ export class GarbageEstimator {
   }
 
   /**
-   * Returns undefined if the table has been removed or is corrupt. Corruption is reported by the
-   * read or compaction that needs the table; it must not stop the estimates of other tables.
+   * Returns undefined if the table has been removed or cannot be read. The error is reported by the
+   * read or compaction that needs the table; it must not stop writes or other tables' estimates.
    */
   async #read<T>(table: TableInfo, read: (open: Table) => T | Promise<T>): Promise<T | undefined> {
-    if (this.#corruptTables.has(table)) return undefined;
+    if (this.#corruptTables.has(table) || this.#unreadableTables.has(table)) return undefined;
     const tableSet = this.#tree.tableSet.retain();
     try {
       const handle = tableSet.handle(table.number);
@@ -129,8 +140,9 @@ export class GarbageEstimator {
       if (!handle.isOpen) await handle.tableAsync();
       return await read(handle.table());
     } catch (error) {
-      if (!(error instanceof EngineError && error.code === "CORRUPTION")) throw error;
-      this.#corruptTables.add(table);
+      if (!(error instanceof EngineError) || isResourceShortage(error)) throw error;
+      if (error.code === "CORRUPTION") this.#corruptTables.add(table);
+      else this.#unreadableTables.add(table);
       return undefined;
     } finally {
       tableSet.release();

@@ -27,6 +27,12 @@ const fullCheckIntervalMs = 10_000;
 const busyFullCheckIntervalMs = 40_000;
 /** Writes are heavy if they fill this fraction of a memtable between two checks. */
 const busyMemtableFraction = 1 / 4;
+/**
+ * The cost of a full check grows with the number of tables. The next one waits this many times as
+ * long as the estimates took, up to `fullCheckPauseMsMax`, which limits them to 5% of the time.
+ */
+const fullCheckPauseFactor = 20;
+const fullCheckPauseMsMax = 600_000;
 const retryDelayMs = 30_000;
 /** Garbage fraction at which a table is compacted: one half, less a margin for sampling error. */
 const garbageFractionMin = 0.4;
@@ -50,6 +56,7 @@ export class SpaceReclaimer {
   #isStopped = false;
   #didLastCheckFail = false;
   #lastFullCheckMs = 0;
+  #fullChecksPausedUntilMs = 0;
   #lastCheckSequence = 0;
   /** The last full check that found no work. Checks are skipped while its result still holds. */
   #cleanCheck: { version: Version; readState: string; nextExpiry: number } | undefined;
@@ -88,12 +95,22 @@ export class SpaceReclaimer {
 
   /** As in other background jobs, corruption or a repeated I/O error makes the engine read-only. */
   #handleError(error: unknown): void {
+    const { scheduler } = this.#deps;
+    // Without a manifest, each retry would leave its output tables on the disk.
+    if (this.#isActive && scheduler.hasManifestFailed) scheduler.fail(error);
     if (this.#isActive && !isDiskFullError(error) && !isResourceShortage(error)) {
       const isCorruption = error instanceof EngineError && error.code === "CORRUPTION";
-      if (isCorruption || this.#didLastCheckFail) this.#deps.scheduler.fail(error);
+      if (isCorruption || this.#didLastCheckFail) scheduler.fail(error);
       this.#didLastCheckFail = true;
     }
+    // Resume with expiry checks. They need no flush, so they can free space on a full disk.
+    this.#pauseFullChecks(retryDelayMs + fullCheckIntervalMs);
     this.#scheduleCheck(retryDelayMs);
+  }
+
+  #pauseFullChecks(ms: number): void {
+    const untilMs = this.#deps.clock.elapsed() + Math.min(ms, fullCheckPauseMsMax);
+    this.#fullChecksPausedUntilMs = Math.max(this.#fullChecksPausedUntilMs, untilMs);
   }
 
   async #check(): Promise<void> {
@@ -110,12 +127,15 @@ export class SpaceReclaimer {
     if (clean?.version === version && clean.readState === readState && now < clean.nextExpiry)
       return;
 
+    if (isFull) this.#estimator.retryFailedReads();
     const estimates = await this.#estimate(version, snapshots, now, isFull);
+    if (isFull)
+      this.#pauseFullChecks(fullCheckPauseFactor * (clock.elapsed() - this.#lastFullCheckMs));
     const targets = selectTargets(estimates, version, settings.memtableBytes);
     if (targets.length > 0) {
       // Heavy writes flush the memtable anyway, and waiting for an empty flush queue could starve.
       await this.#reclaim(isBusy ? targets.filter(({ needsFlush }) => !needsFlush) : targets);
-    } else if (isFull) {
+    } else if (isFull && !this.#estimator.hasFailedReads) {
       this.#cleanCheck = { version, readState, nextExpiry: nextExpiryAfter(now, estimates) };
     }
     if (isFull) this.#didLastCheckFail = false;
@@ -125,6 +145,7 @@ export class SpaceReclaimer {
     const { clock } = this.#deps;
     const intervalMs = isBusy ? busyFullCheckIntervalMs : fullCheckIntervalMs;
     const elapsedMs = clock.elapsed();
+    if (elapsedMs < this.#fullChecksPausedUntilMs) return false;
     if (elapsedMs - this.#lastFullCheckMs < intervalMs) return false;
     this.#lastFullCheckMs = elapsedMs;
     return true;

@@ -131,6 +131,11 @@ export class JobScheduler {
     return this.#failure;
   }
 
+  /** Whether a manifest write has failed, after which no job can install its result. */
+  get hasManifestFailed(): boolean {
+    return this.#deps.manifest?.failure !== undefined;
+  }
+
   /** Number of pending or running flushes, plus 1 if a compaction is running. */
   get pendingJobCount(): number {
     return this.#deps.tree.sealedSegments.length + (this.#runningCompaction === undefined ? 0 : 1);

@@ -1,6 +1,8 @@
 /** Tests that the engine frees deleted, overwritten and expired data without further writes. */
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { GarbageEstimator } from "../../../native-free-engine/compaction/garbage.ts";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
+import { DiskSpaceMonitor } from "../../../native-free-engine/env/disk-space.ts";
 import { EngineError } from "../../../native-free-engine/errors.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
@@ -220,4 +222,54 @@ test("close() stops reclamation after the running compaction", async () => {
   hooks.beforeJob = () => void closes.push(db.close());
   await wait(60);
   expect(await Promise.all(closes)).toHaveLength(1);
+});
+
+test("read errors during sampling do not stop writes, and the reads are retried", async () => {
+  const { db, disk, wait, usedBytes } = await openExpiring();
+  disk.failReadAt(disk.reads + 1, "EIO-sticky");
+  await wait(120);
+  expect(db.stats().backgroundError).toBeUndefined();
+  disk.heal();
+  await wait(60);
+  expect(usedBytes()).toBeLessThan(value.length);
+});
+
+test("expired tables are deleted while the disk is too full for a flush", async () => {
+  const { db, wait, usedBytes } = await open();
+  for (let i = 0; i < 100; i++) await db.put(ascendingKey(i), value, { ttlMs: 20_000 });
+  await db.flush();
+  for (let i = 0; i < 20; i++) await db.put("hot", value);
+  const spy = vi.spyOn(DiskSpaceMonitor.prototype, "checkWriteAllowed").mockImplementation(() => {
+    throw new EngineError("DISK_FULL", "injected");
+  });
+  onTestFinished(() => spy.mockRestore());
+  await wait(60);
+  expect(usedBytes()).toBeLessThan(21 * value.length);
+});
+
+test("a manifest write that fails for lack of space is reported", async () => {
+  const { db, disk, wait } = await open();
+  for (let i = 0; i < 20; i++) await db.put(ascendingKey(i), value, { ttlMs: 5000 });
+  await db.flush();
+  await wait(3);
+  disk.failAt(disk.operations + 1, "ENOSPC-sticky");
+  await wait(5);
+  disk.heal();
+  expect(db.stats().backgroundError).toBeDefined();
+});
+
+test("slow full checks run less often", async () => {
+  const { db, clock, wait } = await open();
+  const { estimateMemtable } = GarbageEstimator.prototype;
+  const spy = vi.spyOn(GarbageEstimator.prototype, "estimateMemtable");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockImplementation(function (this: GarbageEstimator, retention) {
+    clock.advance(3000);
+    return estimateMemtable.call(this, retention);
+  });
+  for (let second = 0; second < 100; second++) {
+    await db.put("k", "x");
+    await wait(1);
+  }
+  expect(spy).toHaveBeenCalledTimes(2);
 });
