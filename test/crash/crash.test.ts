@@ -9,7 +9,13 @@ import {
   checkRecovery,
   checkRecoveryWithCheckpoint,
 } from "../support/crash-checker.ts";
-import { diskFor, generateScript, runScript, type Script } from "../support/crash-scripts.ts";
+import {
+  diskFor,
+  generateReclaimScript,
+  generateScript,
+  runScript,
+  type Script,
+} from "../support/crash-scripts.ts";
 import {
   CrashPointRecorder,
   crashStatesAt,
@@ -21,13 +27,16 @@ import {
   statesChecked,
 } from "../support/crash-states.ts";
 import type { WriteCounts } from "../support/history.ts";
-import { ScriptDriver } from "../support/script-driver.ts";
+import { openEngine, ScriptDriver } from "../support/script-driver.ts";
 import { sized } from "../support/test-size.ts";
 
 /** A power cut is simulated at every `stride`th disk operation. */
 const stride = sized({ short: 7, long: 1 });
 const windowOperations = 80 * stride;
 const scripts = Array.from({ length: 4 * scale }, (_, i) => generateScript(firstSeed + i, 60));
+const reclaimScripts = Array.from({ length: 2 * scale }, (_, i) =>
+  generateReclaimScript(firstSeed + i),
+);
 
 interface Progress {
   readonly mark: WriteCounts;
@@ -73,9 +82,16 @@ async function checkWindow(script: Script, from: number): Promise<boolean> {
 }
 
 describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs }, () => {
-  test.each(scripts)("$name", async (script) => {
+  test.each([...scripts, ...reclaimScripts])("$name", async (script) => {
     let from = 1;
     while (await checkWindow(script, from)) from += windowOperations;
+  });
+
+  test.each(reclaimScripts)("$name frees all but its one live value", async (script) => {
+    const { disk } = await runScript(script, diskFor(script));
+    const engine = await openEngine(disk, script.setup);
+    expect(engine.stats().levels.reduce((sum, { entries }) => sum + entries, 0)).toBe(1);
+    await engine.close();
   });
 
   test("the scripts cover WAL, table, manifest and checkpoint operations", async () => {

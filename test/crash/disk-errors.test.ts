@@ -5,7 +5,13 @@
  */
 import { afterAll, describe, expect, test } from "vitest";
 import { afterKill, afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
-import { diskFor, generateScript, runScript, type Script } from "../support/crash-scripts.ts";
+import {
+  diskFor,
+  generateReclaimScript,
+  generateScript,
+  runScript,
+  type Script,
+} from "../support/crash-scripts.ts";
 import {
   countState,
   crashTestTimeoutMs,
@@ -27,6 +33,7 @@ const faults = ["EIO", "EIO-sticky", "ENOSPC", "ENOSPC-sticky", "short"] as cons
 const regressionSeeds = [3201];
 const generatedSeeds = Array.from({ length: scale }, (_, i) => firstSeed + 200 + i);
 const scripts = [...regressionSeeds, ...generatedSeeds].map((seed) => generateScript(seed, 12));
+const writeFaultScripts = [...scripts, ...generatedSeeds.map(generateReclaimScript)];
 /** Number of disk operations after which a persistent fault clears. */
 const healAfter = 40;
 /** A fault is injected at every `stride`th disk operation. */
@@ -66,7 +73,7 @@ async function checkRecoveryAfterFault(driver: ScriptDriver, seed: number): Prom
   await checkRecovery(disk.clone(), setup, history, afterKill(history.counts), { writes: true });
 }
 
-describe.each(scripts)("$name", { timeout: crashTestTimeoutMs }, (script) => {
+describe.each(writeFaultScripts)("$name", { timeout: crashTestTimeoutMs }, (script) => {
   test.each(faults)("acknowledged writes survive %s at any disk operation", async (fault) => {
     const { operations, journal } = (await runScript(script, diskFor(script))).disk;
     for (let operation = 1; operation <= operations; operation++) {

@@ -5,6 +5,7 @@
  */
 import type { Durability } from "../../native-free-engine/api.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
+import { ModelClock } from "./model-clock.ts";
 import { pick, randomFrom } from "./random.ts";
 import { ScriptDriver, type Setup } from "./script-driver.ts";
 
@@ -70,6 +71,42 @@ export function generateScript(seed: number, steps: number): Script {
   const { options } = setup;
   const name = `script ${seed} (${options.durability}, memtable ${options.memtableBytes})`;
   return { name, seed, setup, slowCalls: seed % 3 === 0, run };
+}
+
+/**
+ * Generates a script in which the space reclaimer frees expired tables, expired values that shadow
+ * older ones, and deleted values. It has no size-triggered compactions.
+ */
+export function generateReclaimScript(seed: number): Script {
+  const { options, tuning } = generateSetup(seed);
+  const limits = { ...tinyLimits, l0Trigger: 6, baseBytes: 1 << 20 };
+  const setup = {
+    options: { ...options, memtableBytes: 8192 },
+    tuning: { ...tuning, limits, idleMs: 20 },
+  };
+  const run = async (driver: ScriptDriver): Promise<void> => {
+    // Run an hour before the time of recovery, which must then find every TTL expired.
+    const clock = new ModelClock();
+    clock.advanceWall(-3_600_000);
+    await driver.open(clock);
+    if (!driver.hasEngine) return;
+    const reclaim = async (): Promise<void> => {
+      await driver.awaitWrites();
+      await clock.runFor(12);
+      await driver.checkReads();
+    };
+    for (let i = 0; i < 12; i++) driver.put(`key-${i}`, 200);
+    await driver.compact();
+    for (const prefix of ["session", "key"]) {
+      for (let i = 0; i < 4; i++) driver.putExpiring(`${prefix}-${i}`, 400, 500);
+      await driver.flush();
+      await reclaim();
+    }
+    for (let i = 4; i < 11; i++) driver.delete(`key-${i}`);
+    await reclaim();
+    await driver.close();
+  };
+  return { name: `reclaim script ${seed}`, seed, setup, slowCalls: seed % 3 === 0, run };
 }
 
 /** Creates the in-memory disk for a script. `watch` is called before each disk operation. */

@@ -48,7 +48,7 @@ export class ModelClock implements AdvanceableClock {
     });
   }
 
-  /** Background timers fire only in `runFor`. */
+  /** Background timers fire only in `runFor` and `runDueTimers`. */
   setBackgroundTimer(ms: number, task: () => Promise<void>): () => void {
     const timer = { until: this.#elapsed + ms, task };
     this.#backgroundTimers.add(timer);
@@ -60,11 +60,14 @@ export class ModelClock implements AdvanceableClock {
     for (let second = 0; second < seconds; second++) {
       this.advance(1000);
       this.advanceWall(1000);
-      for (const timer of [...this.#backgroundTimers]) {
-        if (timer.until <= this.#elapsed && this.#backgroundTimers.delete(timer))
-          await timer.task();
-      }
+      await this.runDueTimers();
       await this.sleep(0);
+    }
+  }
+
+  async runDueTimers(): Promise<void> {
+    for (const timer of [...this.#backgroundTimers]) {
+      if (timer.until <= this.#elapsed && this.#backgroundTimers.delete(timer)) await timer.task();
     }
   }
 

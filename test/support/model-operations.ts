@@ -43,6 +43,7 @@ export const defaultWeights: Readonly<Record<string, number>> = {
   flush: 3,
   compact: 2,
   compactBeside: 2,
+  reclaim: 8,
   idle: 2,
   checkpoint: 1,
   openReader: 1,
@@ -85,6 +86,14 @@ export const operations: Readonly<Record<string, Operation>> = {
     const compacting = driver.engine.compact(reads.rangeOf(reads.randomBounds(driver, random)));
     compacting.catch(() => {});
     driver.backgroundTasks.push(compacting);
+  },
+  /** Starts an expiry check or a full check. Half of the checks overlap the following steps. */
+  async reclaim(driver, random) {
+    driver.clock.advance(pick(random, 3) === 0 ? 1000 : 60_000);
+    const check = driver.clock.runDueTimers();
+    if (pick(random, 2) === 0) await check;
+    const { backgroundError } = driver.engine.stats();
+    if (backgroundError !== undefined) throw backgroundError;
   },
   idle: (driver, random) => driver.clock.sleep(1 + pick(random, 200)),
   checkpoint: checkpointAndCompare,

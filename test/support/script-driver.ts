@@ -5,6 +5,7 @@
 import type { EngineOptions, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
+import type { Clock } from "../../native-free-engine/env/clock.ts";
 import { EngineError } from "../../native-free-engine/errors.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { EngineTuning } from "../../native-free-engine/options.ts";
@@ -21,8 +22,12 @@ export interface Setup {
   readonly tuning: Partial<EngineTuning>;
 }
 
-export function openEngine(disk: MemoryDisk, setup: Setup, at = directory): Promise<LsmEngine> {
-  const clock = new ScriptClock();
+export function openEngine(
+  disk: MemoryDisk,
+  setup: Setup,
+  at = directory,
+  clock: Clock = new ScriptClock(),
+): Promise<LsmEngine> {
   // Let subcompactions overlap, as they do on worker threads.
   const workers = { ...inlineWorkers(disk, clock), isParallel: true };
   const env = { disk, clock, workers };
@@ -94,9 +99,9 @@ export class ScriptDriver {
     return this.#engine !== undefined;
   }
 
-  async open(): Promise<void> {
+  async open(clock?: Clock): Promise<void> {
     await this.#attempt(async () => {
-      this.#engine = await openEngine(this.disk, this.setup);
+      this.#engine = await openEngine(this.disk, this.setup, directory, clock);
       if (this.errors.length > 0) await this.#reconcileHistory(this.#engine);
     });
   }
@@ -115,6 +120,13 @@ export class ScriptDriver {
   put(key: string, length: number, options: { sync?: boolean; ttlMs?: number } = {}): void {
     const change = { key: Buffer.from(key), value: this.nextValue(length) };
     this.#issue([change], options.sync, () => this.engine.put(change.key, change.value, options));
+  }
+
+  /** Puts a value that must expire before the next read. The history records it as a delete. */
+  putExpiring(key: string, length: number, ttlMs: number): void {
+    const value = this.nextValue(length);
+    const change = { key: Buffer.from(key), value: undefined };
+    this.#issue([change], undefined, () => this.engine.put(key, value, { ttlMs }));
   }
 
   delete(key: string, options: { sync?: boolean } = {}): void {
