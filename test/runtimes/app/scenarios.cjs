@@ -6,8 +6,10 @@ const assert = require("node:assert/strict");
 const { once } = require("node:events");
 const { mkdtempSync, rmSync } = require("node:fs");
 const { createServer } = require("node:net");
+const { get } = require("node:http");
 const { tmpdir } = require("node:os");
 const { join } = require("node:path");
+const { text: readText } = require("node:stream/consumers");
 const { runInNewContext } = require("node:vm");
 
 const text = (bytes) => Buffer.from(bytes).toString();
@@ -60,6 +62,8 @@ async function cluster({ main: { startNode, connect } }, directory) {
     await client.update("key", () => foreignBytes(value));
     assert.equal(text((await client.get("key")).value), value);
   }
+  const metrics = await httpGet(`http://${second.address}/metrics`);
+  assert.match(metrics, /^everwrite_ready 1$/m);
   await client.close();
   await Promise.all([first.close(), second.close()]);
 }
@@ -88,6 +92,13 @@ async function expiry({ main }, directory, fakeTimers) {
   assert.equal(await db.get("key"), undefined);
   assert.equal(text((await client.get("key")).value), "value");
   for (const resource of [db, client, node]) await resource.close();
+}
+
+/** Returns a response body. Unlike `fetch`, node:http does not depend on the global timers. */
+function httpGet(url) {
+  return new Promise((resolve, reject) => {
+    get(url, { agent: false }, (response) => resolve(readText(response))).on("error", reject);
+  });
 }
 
 async function inTemporaryDirectory(run) {
