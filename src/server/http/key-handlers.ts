@@ -73,7 +73,7 @@ export async function writeKey(
   const body = await request.readBody();
   const remainingMs = deadlineAfter(query.timeoutMs ?? deadlineMsDefault);
   if (context === undefined && !query.blind)
-    context = (await execute(backend, caller, getCommand(key, query))).context;
+    context = (await execute(backend, caller, getCommand(key, query)).catch(rethrowFailedRead)).context;
   const put = putCommand(key, isDelete ? undefined : body, query, Math.round(remainingMs()));
   const stored = await execute(backend, caller, put, context);
   const headers = {
@@ -81,6 +81,13 @@ export async function writeKey(
     "Everwrite-Acks": `${stored.result.acks}`,
   };
   return { status: 204, headers };
+}
+
+/** Says that a write failed in its read, because lowering `w` alone would not help. */
+function rethrowFailedRead(error: ClusterError): never {
+  if (error.code !== "QUORUM_UNAVAILABLE" && error.code !== "READ_TIMEOUT") throw error;
+  const problem = `the read before the write failed: ${error.message}`;
+  throw new ClusterError(error.code, `${problem}; retry, lower r, or send Everwrite-Context`);
 }
 
 function getCommand(key: Key, { r, strict = false, timeoutMs = deadlineMsDefault }: Query) {
@@ -117,6 +124,12 @@ function refuseUnsupportedHeaders(headers: IncomingHttpHeaders): HttpResponse | 
   }
   if (headers["content-range"] !== undefined)
     return problemResponse(invalidArgument("Content-Range is not supported; send the whole value"));
+  // Node decodes only the chunked framing, so `gzip, chunked` would store the compressed bytes.
+  const framing = headers["transfer-encoding"];
+  if (framing && framing.toLowerCase() !== "chunked") {
+    const message = `Transfer-Encoding ${quote(framing)} is not supported; use only chunked`;
+    return problemResponse(invalidArgument(message));
+  }
   const encoding = headers["content-encoding"];
   if (!encoding || encoding.toLowerCase() === "identity") return undefined;
   const problem = `Content-Encoding ${quote(encoding)} is not supported`;
