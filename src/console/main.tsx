@@ -85,7 +85,11 @@ function PollNotice({ polled: { updatedAt, error, isStale } }: { polled: Polled<
 function Root() {
   const [error] = useErrorBoundary();
   if (!error) return <App />;
-  return <main><Notice tone="danger">The console failed: {String(error)}. Reload the page.</Notice></main>;
+  return (
+    <main>
+      <Notice tone="danger">The console failed: {String(error)}. Reload the page.</Notice>
+    </main>
+  );
 }
 
 render(<Root />, document.getElementById("app")!);

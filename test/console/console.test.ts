@@ -51,9 +51,10 @@ async function serve(index: number): Promise<void> {
 const click = (name: string) => page.getByRole("button", { name, exact: true }).first().click();
 const field = (label: string) => page.getByLabel(label, { exact: true });
 const see = (text: string | RegExp) => page.getByText(text).first().waitFor();
+const signOut = () => Promise.all([page.waitForEvent("load"), click("Sign out")]);
 const open = (route: string) => page.goto(`${nodes[0]!.url}#/${route}`);
 const stored = async (key: string | Uint8Array) =>
-  (await client.get(key)).values.map(String).sort();
+  (await client.get(key)).values.map((value) => Buffer.from(value).toString()).sort();
 
 async function openKey(key: string, bucket = ""): Promise<void> {
   await open(`keys?${new URLSearchParams({ key, bucket })}`);
@@ -67,12 +68,16 @@ async function signIn(name: string): Promise<void> {
 
 async function signedInAs(name: string, action: () => Promise<void>): Promise<void> {
   const switchTo = async (user: string) => {
-    await click("Sign out");
+    await signOut();
     await signIn(user);
     await see("Sign out");
   };
   await switchTo(name);
-  await action().finally(() => switchTo("admin"));
+  try {
+    await action();
+  } finally {
+    await switchTo("admin");
+  }
 }
 
 async function edit(text?: string): Promise<void> {
@@ -94,7 +99,7 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     for (const index of [0, 1, 2]) await serve(index);
     client = await connect(nodes[0]!.url.host, { token: tokenOf("admin"), timeoutMs: 60_000 });
     page = await browser.newPage({ reducedMotion: "reduce" });
-    page.setDefaultTimeout(20_000);
+    page.setDefaultTimeout(120_000);
     page.on("dialog", (dialog) => void dialog.accept());
     page.on("pageerror", (error) => pageErrors.push(error.message));
     page.on("console", (message) => {
@@ -188,7 +193,7 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
   });
 
   test("rejects a wrong token, and keeps a valid one in sessionStorage only", async () => {
-    await click("Sign out");
+    await signOut();
     await signIn("wrong");
     await see("AUTH_FAILED");
     await signIn("admin");

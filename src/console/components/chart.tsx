@@ -31,7 +31,7 @@ export function Chart({ title, caption, unit = "", tone = "info", points }: Char
     previous = { time, x, y };
   }
   return (
-    <section class={`card chart ${tone}`} aria-label={title}>
+    <section class={`card chart ${peak === 0 ? "neutral" : tone}`} aria-label={title}>
       <header class="row spread">
         <div>
           <h2>{title}</h2>

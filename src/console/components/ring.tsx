@@ -61,7 +61,7 @@ export function Ring(props: RingProps) {
         </path>
       ))}
       <path class="mark warning" d={marksPath(underReplicated, outerRadius + 3)} />
-      <path class="mark info" d={marksPath(moving, innerRadius - 2)} />
+      <path class="mark neutral" d={marksPath(moving, innerRadius - 2)} />
       {selected !== undefined && (
         <g class="pointer" transform={`rotate(${(360 * (selected + 0.5)) / count})`}>
           <path d={`M0 ${-outerRadius - 6}l-4 -7h8Z`} />

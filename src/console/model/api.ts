@@ -1,5 +1,8 @@
 /** The console's HTTP API client. It also stores the bearer token. */
-import type { NodeStatus as FullNodeStatus, Status as FullStatus } from "../../core/admin/status.ts";
+import type {
+  NodeStatus as FullNodeStatus,
+  Status as FullStatus,
+} from "../../core/admin/status.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { type Bytes, formatKey, parseKey, percentEncode } from "./bytes.ts";
 

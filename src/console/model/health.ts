@@ -1,6 +1,7 @@
 /** Derives cluster and partition health from the status and the ring. */
-import type { Status } from "./api.ts";
+
 import type { RingState } from "../../core/ring/ring-state.ts";
+import type { Status } from "./api.ts";
 import { plural } from "./format.ts";
 
 export interface Cluster {

@@ -30,7 +30,8 @@ export function Overview({
       {status.membershipLock && <Notice tone="warning">{status.membershipLock}</Notice>}
       {ring.staged.length > 0 && (
         <Notice tone="info">
-          {plural(ring.staged.length, "membership change")} staged. Review with <code>kvctl plan</code>.
+          {plural(ring.staged.length, "membership change")} staged. Review with{" "}
+          <code>kvctl plan</code>.
         </Notice>
       )}
       <div class="overview">
@@ -42,7 +43,7 @@ export function Overview({
           <Ring cluster={cluster} selected={selected} />
           <p class="row legend muted">
             <span class="dot warning">Under-replicated</span>
-            <span class="dot info">Moving</span>
+            <span class="dot neutral">Moving</span>
             <span class="dot down">Owner down</span>
           </p>
           <div class="row">
@@ -83,7 +84,7 @@ export function Overview({
 }
 
 function NodeTable({ cluster: { status, ring } }: { cluster: ClusterHistory }) {
-const ownedBy = (id: number) => ring.owners.filter((owners) => owners.includes(id)).length;
+  const ownedBy = (id: number) => ring.owners.filter((owners) => owners.includes(id)).length;
   return (
     <section class="card">
       <h2>Nodes</h2>

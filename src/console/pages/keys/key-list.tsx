@@ -67,7 +67,7 @@ export function KeyList({ route }: { route: Route }) {
         {next !== null && ", in ring order"}
         {next !== null && (
           <Button disabled={isBusy} onClick={() => run(loadMore)}>
-            Load more
+            {isBusy ? "Loading…" : "Load more"}
           </Button>
         )}
       </footer>
