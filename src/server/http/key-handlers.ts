@@ -73,7 +73,8 @@ export async function writeKey(
   const body = await request.readBody();
   const remainingMs = deadlineAfter(query.timeoutMs ?? deadlineMsDefault);
   if (context === undefined && !query.blind)
-    context = (await execute(backend, caller, getCommand(key, query)).catch(rethrowFailedRead)).context;
+    context = (await execute(backend, caller, getCommand(key, query)).catch(rethrowFailedRead))
+      .context;
   const put = putCommand(key, isDelete ? undefined : body, query, Math.round(remainingMs()));
   const stored = await execute(backend, caller, put, context);
   const headers = {
