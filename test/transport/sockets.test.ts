@@ -178,21 +178,9 @@ test("a small frame is one write, and only the client adds a zero mask", async (
   expect(chunks.map((chunk) => chunk.toString("hex"))).toEqual(["828300000000010203", "820104"]);
 });
 
-test("a plain HTTP GET returns the banner", async () => {
-  const node = await startServer();
-  const answer = await fetch(`http://${node.address}/`);
-  expect([answer.status, await answer.text()]).toEqual([
-    200,
-    expect.stringContaining("Everwrite cluster"),
-  ]);
-  expect((await fetch(`http://${node.address}/`, { method: "POST", body: "x" })).status).toBe(405);
-  await expectStillServing(node);
-});
-
-test("requests with an Origin header are refused", async () => {
+test("upgrades with an Origin header are refused", async () => {
   const node = await startServer();
   const origin = { origin: "http://example.com" };
-  expect((await fetch(`http://${node.address}/`, { headers: origin })).status).toBe(403);
   const refused = await dialClient(node.address, origin).closed;
   expect(refused.code).toBe("ORIGIN_REFUSED");
   await expectStillServing(node);
@@ -244,7 +232,7 @@ test("partial, malformed and oversized handshakes do not affect other clients", 
   for (const bytes of [
     "GET / HTTP/1.1\r\n",
     "\0\xff\x01garbage\r\n\r\n",
-    `GET /${"a".repeat(9000)}`,
+    `GET /${"a".repeat(33 << 10)}`,
   ]) {
     const socket = connectTcp(port, "127.0.0.1");
     closers.push(() => socket.destroy());

@@ -23,16 +23,20 @@ export type HttpHandler = (
   connection: HttpConnection,
 ) => void;
 
+function offersWebSocket({ headers }: IncomingMessage): boolean {
+  return headers.upgrade?.toLowerCase() === "websocket";
+}
+
 /**
  * Ignores offers to upgrade to anything but WebSocket, such as the `Upgrade: h2c` of Java and curl.
- * Node.js emits an ordinary request if `upgrade` is false. Version 20 has no option for this.
+ * Node.js emits an ordinary request if `upgrade` is false. Version 20 lacks `shouldUpgradeCallback`.
  */
 class WebSocketOnlyMessage extends IncomingMessage {
   /** Not a private field, because the base constructor already sets `upgrade`. */
   declare offersUpgrade: boolean;
 
   get upgrade(): boolean {
-    return this.offersUpgrade && this.headers.upgrade?.toLowerCase() === "websocket";
+    return this.offersUpgrade && offersWebSocket(this);
   }
 
   set upgrade(value: boolean) {
@@ -42,6 +46,7 @@ class WebSocketOnlyMessage extends IncomingMessage {
 
 export const httpOptions = {
   IncomingMessage: WebSocketOnlyMessage as typeof IncomingMessage,
+  shouldUpgradeCallback: offersWebSocket,
   maxHeaderSize: 32 << 10,
   headersTimeout: handshakeMsMax,
   requestTimeout: 60_000,

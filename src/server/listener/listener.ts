@@ -188,7 +188,7 @@ function newHttpConnection(
     if (state === "authenticated") return;
     if (state === "new") limiter.refund();
     state = next;
-    if (next === "authenticated") pending.delete(id);
+    if (next === "authenticated") pending.deleteAndRaiseCap(id);
     else pending.extend(id, httpOptions.keepAliveTimeout);
   };
   return {

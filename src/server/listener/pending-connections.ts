@@ -4,6 +4,8 @@
  */
 
 const pendingPerAddressMax = 256;
+/** The cap once an address has authenticated over HTTP. Pools open hundreds of connections at once. */
+const pendingPerKnownAddressMax = 1_024;
 const pendingTotalMax = 2_048;
 /** Minimum age before a connection can be evicted, so that handshakes can finish during a flood. */
 const evictionAgeMsMin = 500;
@@ -22,12 +24,16 @@ type ConnectionsById = Map<string, PendingConnection>;
 export class PendingConnections {
   readonly #byId: ConnectionsById = new Map();
   readonly #byAddress = new Map<string, ConnectionsById>();
+  readonly #knownAddressGroups = new WeakSet<ConnectionsById>();
 
   /** Tracks a new connection. Returns false at the limit; the caller must then close the socket. */
   add(id: string, address: string, socket: PendingConnection["socket"]): boolean {
     if (this.#byId.has(id)) return false;
     const group: ConnectionsById = this.#byAddress.get(address) ?? new Map();
-    if (group.size >= pendingPerAddressMax && !this.#evictOldest(group)) return false;
+    const groupMax = this.#knownAddressGroups.has(group)
+      ? pendingPerKnownAddressMax
+      : pendingPerAddressMax;
+    if (group.size >= groupMax && !this.#evictOldest(group)) return false;
     if (this.#byId.size >= pendingTotalMax && !this.#evictOldest(this.#byId)) return false;
     const timer = setTimeout(() => this.#evict(id), authTimeoutMs).unref();
     const pending = { address, socket, evictableAt: performance.now() + evictionAgeMsMin, timer };
@@ -43,6 +49,14 @@ export class PendingConnections {
     clearTimeout(pending.timer);
     pending.timer = setTimeout(() => this.#evict(id), timeoutMs).unref();
     pending.evictableAt = 0;
+  }
+
+  /** Like `delete`, and raises the cap of the connection's address until it has none pending. */
+  deleteAndRaiseCap(id: string): void {
+    const pending = this.#byId.get(id);
+    const group = pending && this.#byAddress.get(pending.address);
+    if (group !== undefined) this.#knownAddressGroups.add(group);
+    this.delete(id);
   }
 
   /** Stops tracking a connection that has authenticated or closed. */

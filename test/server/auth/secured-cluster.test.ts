@@ -84,7 +84,7 @@ describe("TLS", () => {
     first.on("session", (given: Buffer) => {
       session = given;
     });
-    first.write("GET / HTTP/1.1\r\nHost: x\r\n\r\n");
+    first.write("GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     await new Promise((resolve) => first.once("close", resolve).resume());
     const second = await handshake({ port, ca, session });
     if (second instanceof Error) throw second;

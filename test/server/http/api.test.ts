@@ -1,0 +1,174 @@
+/** The HTTP API's routes, on a three-node cluster. */
+import { randomBytes } from "node:crypto";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import type { Client, RunningNode } from "../../../src/index.ts";
+import { NodeFixture } from "../node-fixture.ts";
+import { send } from "./http-client.ts";
+
+const fixture = new NodeFixture();
+let a: RunningNode;
+let b: RunningNode;
+let client: Client;
+
+beforeAll(async () => {
+  a = await fixture.start("a");
+  b = await fixture.start("b", { join: [a.address] });
+  await b.joined;
+  await (await fixture.start("c", { join: [a.address] })).joined;
+  client = await fixture.connect(a);
+});
+afterAll(() => fixture.close());
+
+test.each([0, 100, 1 << 20])(
+  "a value of %i bytes is overwritten, read and deleted",
+  async (size) => {
+    const path = `/v1/kv/size${size}`;
+    const body = randomBytes(size);
+    await send(b, `PUT ${path}`, { body: "old" });
+    const put = await send(a, `PUT ${path}?w=3`, {
+      body,
+      headers: { "transfer-encoding": "chunked" },
+    });
+    expect([put.status, put.headers["everwrite-acks"]]).toEqual([204, "3"]);
+    expect((await send(b, `GET ${path}`)).bytes.equals(body)).toBe(true);
+    expect((await send(b, `HEAD ${path}`)).headers).toMatchObject({
+      "content-length": `${size}`,
+      "content-type": "application/octet-stream",
+      "x-content-type-options": "nosniff",
+      "cache-control": "no-store",
+      "content-security-policy": "sandbox",
+      "cross-origin-resource-policy": "same-origin",
+    });
+    expect((await send(b, `DELETE ${path}`)).status).toBe(204);
+    expect((await send(a, `GET ${path}`)).outcome).toBe("404 NOT_FOUND");
+  },
+);
+
+test.each([
+  ["a//b", "a//b"],
+  ["a/../b", "a/../b"],
+  ["a/", "a/"],
+  ["a+b", "a+b"],
+  ["%FF%00", "\xff\0"],
+  ["x%2fy", "x/y"],
+  ["%252F", "%2F"],
+])("the path %s is decoded once and not normalized", async (path, key) => {
+  await send(a, `PUT /v1/kv/${path}`, { body: path });
+  expect((await client.get(Buffer.from(key, "latin1"), { valueEncoding: "utf8" })).value).toBe(
+    path,
+  );
+});
+
+test("writes with one context become siblings, and their context resolves them", async () => {
+  const { context: headers } = await send(a, "GET /v1/kv/cart");
+  expect(headers).toEqual({ "everwrite-context": "0" });
+  await send(a, "PUT /v1/kv/cart", { body: "milk", headers });
+  await send(b, "PUT /v1/kv/cart", { body: "eggs", headers });
+  expect((await send(b, "DELETE /v1/kv/cart", { headers })).status).toBe(204);
+  const read = await send(a, "GET /v1/kv/cart");
+  expect([read.status, read.json.values.map(atob).sort()]).toEqual([300, ["eggs", "milk"]]);
+  const resolved = { body: "both", headers: read.context };
+  expect((await send(b, "PUT /v1/kv/other", resolved)).outcome).toBe("400 CONTEXT_WRONG_KEY");
+  await send(b, "PUT /v1/kv/cart", resolved);
+  expect((await send(a, "GET /v1/kv/cart")).text).toBe("both");
+});
+
+test("blind writes stop at the sibling limit", async () => {
+  const put = (body: string) => send(a, "PUT /v1/kv/many?blind=true&w=3", { body });
+  for (let i = 0; i < 64; i++) await put(`${i}`);
+  expect((await put("last")).outcome).toBe("409 TOO_MANY_SIBLINGS");
+});
+
+test("a bucket's resolver and TTL apply, and ttlMs overrides the TTL", async () => {
+  await client.createBucket("sets", { resolver: "union", ttlMs: 1e6 });
+  expect((await send(b, "GET /v1/buckets")).json).toEqual({ buckets: await client.buckets() });
+  for (const body of ["[1]", "[2]"]) await send(a, "PUT /v1/kv/s?bucket=sets&blind=true", { body });
+  expect(await send(b, "GET /v1/kv/s?bucket=sets")).toMatchObject({ status: 200, text: "[1,2]" });
+  const ttl = () => client.bucket("sets").ttl("s");
+  expect(await ttl()).toBeLessThan(2e6);
+  await send(a, "PUT /v1/kv/s?bucket=sets&ttlMs=9000000");
+  expect(await ttl()).toBeCloseTo(9e6, -6);
+  await send(a, "PUT /v1/kv/s?bucket=sets&ttlMs=Infinity");
+  expect(await ttl()).toBe(Number.POSITIVE_INFINITY);
+});
+
+test("a listing that alternates between nodes gives each key once, in ring order", async () => {
+  await client.setMany(Array.from({ length: 50 }, (_, i) => [`list é/+${i}`, ""] as const));
+  const expected: string[] = [];
+  for await (const key of client.keys({ prefix: "list ", keyEncoding: "utf8" }))
+    expected.push(encodeURIComponent(key));
+  const line = "GET /v1/kv?prefix=list+%C3&limit=7";
+  let page = (await send(a, line)).json;
+  expect((await send(a, `GET /v1/kv?cursor=${page.next}`)).outcome).toBe("400 INVALID_ARGUMENT");
+  const keys = [...page.keys];
+  for (let i = 0; page.next !== null; i++) {
+    expect(page.keys.length).toBeLessThanOrEqual(7);
+    page = (await send(i % 2 ? a : b, `${line}&cursor=${page.next}`)).json;
+    keys.push(...page.keys);
+  }
+  expect([keys.length, keys]).toEqual([50, expected]);
+});
+
+const invalid = "400 INVALID_ARGUMENT";
+test.each<[string, string, Record<string, string>?]>([
+  ["PUT /v1/kv/", "400 KEY_EMPTY"],
+  [`PUT /v1/kv/${"k".repeat(1025)}`, "400 KEY_TOO_LARGE"],
+  ["PUT /v1/kv/bad%4", invalid],
+  ["PUT /v1/kv/bad?ttl=5", invalid],
+  ["PUT /v1/kv/bad?w=1&w=2", invalid],
+  ["PUT /v1/kv/bad?strict=yes", invalid],
+  ["PUT /v1/kv/bad?bucket=%FF", invalid],
+  ["PUT /v1/kv/bad?bucket=", invalid],
+  ["PUT /v1/kv/bad?w=4", "400 QUORUM_INVALID"],
+  ["PUT /v1/kv/bad?r=0x1", "400 QUORUM_INVALID"],
+  ["PUT /v1/kv/bad?ttlMs=0", "400 TTL_INVALID"],
+  ["PUT /v1/kv/bad?timeoutMs=1", "400 DEADLINE_INVALID"],
+  ["PUT /v1/kv/bad", invalid, { "if-none-match": "*" }],
+  ["DELETE /v1/kv/bad", invalid, { "if-match": '"1"' }],
+  ["PUT /v1/kv/bad?blind=true", invalid, { "everwrite-context": "0" }],
+  ["PUT /v1/kv/bad", "400 CONTEXT_INVALID", { "everwrite-context": "" }],
+  ["PUT /v1/kv/bad", "400 CONTEXT_INVALID", { "everwrite-context": "AAAA" }],
+  ["PUT /v1/kv/bad", "400 CONTEXT_TOO_LARGE", { "everwrite-context": "A".repeat(12_000) }],
+  ["PUT /v1/kv/bad", "415 INVALID_ARGUMENT", { "content-encoding": "gzip" }],
+  ["PUT /v1/kv/bad", "403 ORIGIN_REFUSED", { host: "localhost:1", origin: "http://localhost:2" }],
+  ["OPTIONS /v1/kv/bad", "403 ORIGIN_REFUSED", { origin: "null" }],
+  ["GET /v1/status", "403 ORIGIN_REFUSED", { "sec-fetch-site": "cross-site" }],
+  ["PUT /v1/kv/bad", "421 HOST_REFUSED", { host: "127.0.0.1.example.com" }],
+  ["POST /v1/kv/bad", "405 INVALID_ARGUMENT"],
+  ["GET /v1/kv?limit=1001", "400 RANGE_INVALID"],
+  ["GET /v1/kv?cursor=abc", invalid],
+  ["GET /v2/kv", "404 ROUTE_UNKNOWN"],
+])("invalid request %# is refused and writes nothing", async (line, outcome, headers) => {
+  expect(await send(a, line, { headers }), line).toMatchObject({
+    outcome,
+    json: { applied: "no" },
+    headers: { "content-type": "application/problem+json" },
+  });
+  expect(await client.has("bad")).toBe(false);
+});
+
+test.each(["localhost:80", "[::1]:7400"])("a same-origin request to %s is served", async (host) => {
+  const headers = { host, origin: new URL(`http://${host}`).origin };
+  expect((await send(a, "GET /v1/status", { headers })).json.nodes).toHaveLength(3);
+});
+
+test("a failed quorum is a 503, not a 404", async () => {
+  const first = await fixture.start("first", { n: 2 });
+  const second = await fixture.start("second", { join: [first.address] });
+  await second.joined;
+  await second.close();
+  const read = () => send(first, "GET /v1/kv/absent?r=2&strict=true&timeoutMs=200");
+  let response = await read();
+  while (response.status === 504) response = await read();
+  expect(response).toMatchObject({
+    outcome: "503 QUORUM_UNAVAILABLE",
+    headers: { "retry-after": "1" },
+  });
+});
+
+test("the OpenAPI document lists the methods that a key allows", async () => {
+  const { paths } = (await send(a, "GET /v1/openapi.json")).json;
+  const { allow } = (await send(a, "PATCH /v1/kv/k")).headers;
+  expect(allow).toBe("GET, HEAD, PUT, DELETE");
+  expect(Object.keys(paths["/v1/kv/{key}"]).join(", ").toUpperCase()).toBe(allow);
+});

@@ -1,0 +1,124 @@
+/** Tokens, certificates and key prefixes over HTTPS. */
+import { once } from "node:events";
+import { Agent } from "node:https";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { createAuthority, validFor } from "../../../bin/lib/certificates/authority.ts";
+import type { RunningNode } from "../../../src/index.ts";
+import { ClientConnection } from "../../../src/server/connections/client-connection.ts";
+import { AuthFixture } from "../auth-fixture.ts";
+import { send } from "./http-client.ts";
+
+const fixture = new AuthFixture();
+const ca = fixture.authority.certificate;
+const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+const writer = fixture.token("writer", "write");
+const reader = fixture.token("reader", "read");
+const carts = fixture.token("carts", "write", { prefixes: [":cart/"] });
+const withToken = (token: string) => ({ ca, agent, headers: { authorization: `Bearer ${token}` } });
+let node: RunningNode;
+
+beforeAll(async () => {
+  node = await fixture.start("node", {
+    n: 1,
+    ...fixture.tls(),
+    tlsCa: fixture.tlsCa,
+    tokenFile: fixture.writeTokens(),
+  });
+});
+afterAll(() => fixture.close());
+
+test("each request on a shared connection has its own permissions", async () => {
+  expect((await send(node, "PUT /v1/kv/a", withToken(writer))).status).toBe(204);
+  expect(await send(node, "GET /v1/kv/a", { ca, agent })).toMatchObject({
+    outcome: "401 AUTH_REQUIRED",
+    headers: { "www-authenticate": "Bearer" },
+    isReused: true,
+  });
+  for (const [token, line, outcome] of [
+    ["wrong", "GET /v1/kv/a", "401 AUTH_FAILED"],
+    ["wrong", "GET /v1/openapi.json", "200"],
+    [reader, "GET /v1/kv/a", "200"],
+    [reader, "GET /v1/ring", "200"],
+    [reader, "PUT /v1/kv/a", "403 FORBIDDEN"],
+    [reader, "DELETE /v1/kv/a", "403 FORBIDDEN"],
+    [carts, "DELETE /v1/kv/cart%2Fabsent", "204"],
+    [carts, "GET /v1/kv/cart/../a", "404 NOT_FOUND"],
+    [carts, "GET /v1/kv/a", "403 FORBIDDEN"],
+    [carts, "PUT /v1/kv/cart/1?bucket=other", "403 FORBIDDEN"],
+    [carts, "GET /v1/kv?prefix=car", "403 FORBIDDEN"],
+  ] as const)
+    expect(await send(node, line, withToken(token)), line).toMatchObject({
+      outcome,
+      isReused: true,
+    });
+});
+
+test("a revoked token fails on its open connection", async () => {
+  const options = withToken(fixture.token("temporary", "read"));
+  node.reload();
+  expect((await send(node, "GET /v1/buckets", options)).status).toBe(200);
+  fixture.revoke("temporary");
+  node.reload();
+  expect((await send(node, "GET /v1/buckets", options)).outcome).toBe("401 AUTH_FAILED");
+});
+
+test("only a valid client certificate grants its role", async () => {
+  const authority = createAuthority(validFor(1));
+  for (const [tls, outcome] of [
+    [fixture.clientTls("shop", "write"), "204"],
+    [fixture.clientTls("report", "read"), "403 FORBIDDEN"],
+    [fixture.clientTls("expired", "write", { days: 0 }), "401 AUTH_FAILED"],
+    [fixture.clientTls("foreign", "write", { authority }), "401 AUTH_FAILED"],
+    [fixture.nodeTls("peer"), "401 AUTH_FAILED"],
+  ] as const)
+    expect((await send(node, "PUT /v1/kv/b", tls)).outcome).toBe(outcome);
+});
+
+test("replacing the CA disconnects clients with its certificates", async () => {
+  const rotating = await fixture.start("rotating", {
+    n: 1,
+    ...fixture.tls("rotating"),
+    tlsCa: fixture.write("rotating-ca.crt", ca),
+  });
+  const options = { ...fixture.clientTls("shop", "read"), agent: new Agent({ keepAlive: true }) };
+  const freed = once(options.agent, "free");
+  expect((await send(rotating, "GET /v1/buckets", options)).status).toBe(200);
+  const [socket] = await freed;
+  const authority = createAuthority(validFor(30));
+  fixture.tls("rotating", authority);
+  fixture.write("rotating-ca.crt", authority.certificate);
+  rotating.reload();
+  await once(socket, "close");
+  expect(
+    (await send(rotating, "GET /v1/buckets", { ...options, ca: authority.certificate })).outcome,
+  ).toBe("401 AUTH_FAILED");
+});
+
+test("scan positions reveal no key outside a token's prefix", async () => {
+  const client = await fixture.connect(node, { token: writer, tls: { ca } });
+  // Large values make the replica's pages end at keys outside the prefix.
+  for (let i = 0; i < 100; i++) await client.put(`secret/${i}`, Buffer.alloc(70_000));
+  for (let i = 0; i < 20; i++) await client.put(`cart/${i}`, "");
+  const listed: string[] = [];
+  for (let cursor = ""; ; ) {
+    const { keys, next } = (
+      await send(node, `GET /v1/kv?prefix=cart/&limit=1${cursor}`, withToken(carts))
+    ).json;
+    listed.push(...keys.map(decodeURIComponent));
+    if (next === null) break;
+    expect(Buffer.from(next, "base64url").toString()).not.toMatch(/secret\/|cart\//);
+    cursor = `&cursor=${next}`;
+  }
+  expect(listed).toHaveLength(20);
+
+  const respond = vi.spyOn(ClientConnection.prototype, "respond");
+  const scoped = await fixture.connect(node, { token: carts, tls: { ca } });
+  const scanned: string[] = [];
+  for await (const key of scoped.keys({ prefix: "cart/", keyEncoding: "utf8" })) scanned.push(key);
+  const positions = respond.mock.calls.flatMap(([, { result }]) =>
+    result.kind === "page" && result.next ? [Buffer.from(result.next.bytes).toString()] : [],
+  );
+  respond.mockRestore();
+  expect(scanned).toEqual(listed);
+  expect(new Set(positions.map((key) => key.split("/")[0]))).toEqual(new Set(["cart"]));
+});

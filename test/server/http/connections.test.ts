@@ -1,0 +1,102 @@
+/** HTTP framing, connection limits and shutdown, on a real node. */
+import { Agent } from "node:http";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import type { RunningNode } from "../../../src/index.ts";
+import { NodeFixture } from "../node-fixture.ts";
+import { requestHead, send, sendRaw } from "./http-client.ts";
+
+const fixture = new NodeFixture();
+const chunked = "Transfer-Encoding: chunked";
+const expectContinue = "Expect: 100-continue";
+const putBad = (...headers: string[]) => requestHead("PUT /v1/kv/bad", ...headers);
+let node: RunningNode;
+/** Opened first, so that its timeout elapses while the other tests run. */
+let stalled: ReturnType<typeof sendRaw>;
+
+beforeAll(async () => {
+  node = await fixture.start("node", { n: 1 });
+  stalled = sendRaw(await fixture.start("stalled", { n: 1 }), "GET /v1/kv/a HTTP/1.1\r\nHo");
+});
+afterAll(() => fixture.close());
+
+test.each([
+  ["no request line", 400, "hello\r\n\r\n"],
+  ["no Host", 400, "PUT /v1/kv/bad HTTP/1.1\r\n\r\n"],
+  ["a truncated body", 400, `${putBad("Content-Length: 9")}abc`],
+  ["no final chunk", 400, `${putBad(chunked)}3\r\nabc\r\n`],
+  ["a malformed chunk", 400, `${putBad(chunked)}3\r\nabc\r\nzz\r\n`],
+  ["two lengths", 400, `${putBad(chunked, "Content-Length: 5")}0\r\n\r\n`],
+  ["oversized headers", 431, putBad(`Padding: ${"x".repeat(33 << 10)}`)],
+  ["an oversized length", 413, putBad("Content-Length: 1048577", expectContinue)],
+  ["an oversized chunk", 413, `${putBad(chunked)}100001\r\n${"x".repeat(0x100001)}\r\n0\r\n\r\n`],
+])("a request with %s gets %i and writes nothing", async (_name, status, text) => {
+  const raw = sendRaw(node, text);
+  raw.socket.end();
+  expect(await raw.closed).toMatch(new RegExp(`^HTTP/1.1 ${status} .*"applied":"no"}\n$`, "s"));
+  expect((await send(node, "GET /v1/kv/bad")).status).toBe(404);
+});
+
+test("a client that uploads an oversized value receives the error", async () => {
+  const { outcome } = await send(node, "PUT /v1/kv/bad", { body: Buffer.alloc(8 << 20) });
+  expect(outcome).toBe("413 VALUE_TOO_LARGE");
+});
+
+test("an h2c upgrade offer is ignored, and the connection stays usable", async () => {
+  const h2c = ["Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABk"];
+  const raw = sendRaw(node, `${requestHead("PUT /v1/kv/h2c", ...h2c, "Content-Length: 5")}hello`);
+  await raw.waitFor("204 No Content");
+  raw.socket.end(requestHead("GET /v1/kv/h2c", ...h2c));
+  expect(await raw.closed).toMatch(/200 OK.*hello$/s);
+});
+
+test("pipelined requests run in order", async () => {
+  const put = requestHead("PUT /v1/kv/pipe", "Content-Length: 1");
+  const raw = sendRaw(node, `${put}1${put}2${requestHead("GET /v1/kv/pipe", "Connection: close")}`);
+  expect(await raw.closed).toMatch(/204 No.*204 No.*200 OK.*\n2$/s);
+});
+
+test("400 keep-alive connections from one address stay open", async () => {
+  const agents = Array.from({ length: 400 }, () => new Agent({ keepAlive: true }));
+  const round = (method: string) =>
+    Promise.all(
+      agents.map((agent, i) => send(node, `${method} /v1/kv/k${i}?timeoutMs=60000`, { agent })),
+    );
+  await round("PUT");
+  const reads = await round("GET");
+  expect(reads.filter(({ status, isReused }) => status === 200 && isReused)).toHaveLength(400);
+  for (const agent of agents) agent.destroy();
+});
+
+test("stalled uploads are shed at the memory limit, and other writes succeed", async () => {
+  const part = Buffer.alloc(600_000);
+  const uploads = Array.from({ length: 90 }, () =>
+    sendRaw(node, putBad("Content-Length: 1048576")),
+  );
+  for (const { socket } of uploads) socket.write(part);
+  expect(await Promise.any(uploads.map((raw) => raw.waitFor("OVERLOADED")))).toContain(" 503 ");
+  expect((await send(node, "PUT /v1/kv/good", { body: part })).status).toBe(204);
+  for (const { socket } of uploads) socket.destroy();
+});
+
+test("shutdown closes idle connections and completes an upload in progress", async () => {
+  const stopping = await fixture.start("stopping", { n: 1 });
+  const idle = sendRaw(stopping, requestHead("GET /v1/kv/last"));
+  await idle.waitFor("NOT_FOUND");
+  const upload = sendRaw(
+    stopping,
+    requestHead("PUT /v1/kv/last", "Content-Length: 4", expectContinue),
+  );
+  await upload.waitFor("100 Continue");
+  const stopped = stopping.close();
+  await idle.closed;
+  upload.socket.write("kept");
+  expect(await upload.closed).toMatch(/204 No Content.*Connection: close/s);
+  await stopped;
+  expect((await send(await fixture.start("stopping", { n: 1 }), "GET /v1/kv/last")).text).toBe(
+    "kept",
+  );
+});
+
+test("incomplete headers time out with a 408", async () => {
+  expect(await stalled.closed).toMatch(/^HTTP\/1.1 408 .*too slowly/s);
+});
