@@ -1,7 +1,6 @@
 /** status: node states and replication health. */
 
 import { setTimeout } from "node:timers/promises";
-import { statusJson } from "../../src/client/status-json.ts";
 import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 import { isConverged, isHealthy, nextPollArgs } from "../lib/cluster-health.ts";
@@ -42,6 +41,7 @@ async function status(invocation: Invocation): Promise<number> {
     await setTimeout(pollIntervalMs);
     cluster = await fetchStatus(invocation, deadline, nextPollArgs(cluster));
   }
+  const { statusJson } = await import("../../src/client/status-json.ts");
   await invocation.output.result(statusJson(cluster), statusText(cluster));
   return (waits ? isConverged(cluster) : isHealthy(cluster)) ? exitCodes.ok : exitCodes.partial;
 }

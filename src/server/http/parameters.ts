@@ -74,7 +74,8 @@ const parameters = {
       .string()
       .min(1)
       .max(bucketBytesMax)
-      .refine((name) => validateBucketName(name) === undefined),
+      .refine((name) => validateBucketName(name) === undefined)
+      .meta({ pattern: "^[^\\x00-\\x1f\\x7f-\\x9f]+$" }),
     rule: `1 to ${bucketBytesMax} bytes of UTF-8 without control characters`,
     code: "INVALID_ARGUMENT",
   },

@@ -79,10 +79,10 @@ const connectionsMax = 10_000;
 const handshakeIntervalMs = { plaintext: 2, tls: 10 };
 
 /**
- * The length of the TCP accept queue. Node.js accepts the whole queue in one event-loop turn, at
- * 0.1 ms per connection, so a long queue would stall requests. If the queue is full, TCP retries.
+ * The length of the TCP accept queue. It must hold the burst from an HTTP connection pool, because
+ * TCP retries a dropped connection only after a second or more.
  */
-const backlog = 64;
+const backlog = 1_024;
 
 export function listen(options: ListenOptions): Promise<Listener> {
   let tls = options.tls;
