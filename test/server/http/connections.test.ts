@@ -68,17 +68,18 @@ test("400 keep-alive connections from one address stay open", async () => {
 });
 
 test("stalled uploads are shed at the memory limit, and other writes succeed", async () => {
-  const part = Buffer.alloc(600_000);
-  const uploads = Array.from({ length: 90 }, () =>
-    sendRaw(node, putBad("Content-Length: 1048576")),
+  const part = Buffer.alloc((1 << 20) - 1);
+  const uploads = Array.from({ length: 66 }, () =>
+    sendRaw(node, putBad("Content-Length: 1048576", expectContinue)),
   );
+  await Promise.all(uploads.map((raw) => raw.waitFor("100 Continue")));
   for (const { socket } of uploads) socket.write(part);
   expect(await Promise.any(uploads.map((raw) => raw.waitFor("OVERLOADED")))).toContain(" 503 ");
   expect((await send(node, "PUT /v1/kv/good", { body: part })).status).toBe(204);
   for (const { socket } of uploads) socket.destroy();
 });
 
-test("shutdown closes idle connections and completes an upload in progress", async () => {
+test("shutdown refuses new requests and completes an upload in progress", async () => {
   const stopping = await fixture.start("stopping", { n: 1 });
   const idle = sendRaw(stopping, requestHead("GET /v1/kv/last"));
   await idle.waitFor("NOT_FOUND");
@@ -88,7 +89,8 @@ test("shutdown closes idle connections and completes an upload in progress", asy
   );
   await upload.waitFor("100 Continue");
   const stopped = stopping.close();
-  await idle.closed;
+  idle.socket.write(requestHead("DELETE /v1/kv/last"));
+  expect(await idle.closed).toMatch(/503 Service.*NOT_READY/s);
   upload.socket.write("kept");
   expect(await upload.closed).toMatch(/204 No Content.*Connection: close/s);
   await stopped;
