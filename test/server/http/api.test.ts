@@ -130,6 +130,7 @@ test.each<[string, string, Record<string, string>?]>([
   ["PUT /v1/kv/bad", "400 CONTEXT_INVALID", { "everwrite-context": "AAAA" }],
   ["PUT /v1/kv/bad", "400 CONTEXT_TOO_LARGE", { "everwrite-context": "A".repeat(12_000) }],
   ["PUT /v1/kv/bad", "415 INVALID_ARGUMENT", { "content-encoding": "gzip" }],
+  ["PUT /v1/kv/bad", invalid, { "transfer-encoding": "gzip, chunked" }],
   ["PUT /v1/kv/bad", "403 ORIGIN_REFUSED", { host: "localhost:1", origin: "http://localhost:2" }],
   ["OPTIONS /v1/kv/bad", "403 ORIGIN_REFUSED", { origin: "null" }],
   ["GET /v1/status", "403 ORIGIN_REFUSED", { "sec-fetch-site": "cross-site" }],
@@ -164,6 +165,8 @@ test("a failed quorum is a 503, not a 404", async () => {
     outcome: "503 QUORUM_UNAVAILABLE",
     headers: { "retry-after": "1" },
   });
+  const write = await send(first, "PUT /v1/kv/absent?r=2&w=1&strict=true&timeoutMs=200");
+  expect(write.json).toMatchObject({ applied: "no", detail: expect.stringContaining("lower r") });
 });
 
 test("the OpenAPI document lists the methods that a key allows", async () => {
