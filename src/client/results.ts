@@ -5,6 +5,7 @@ import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts
 import type { Result } from "../core/commands.ts";
 import { findBucket } from "../core/ring/buckets.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
+import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { BytesInput, Found, Stored } from "./api.ts";
@@ -64,6 +65,17 @@ export function writtenValues({
     const { time, actor } = written[i] ?? { time: 0, actor: "" };
     return { value, time, actor };
   });
+}
+
+/** Returns the latest expiry time of all siblings. With `isLww`, only the newest sibling counts. */
+export function expiryOf(
+  found: Pick<Found, "values" | "written" | "expiries">,
+  isLww: boolean,
+): number {
+  const values = writtenValues(found);
+  const isRelevant = (i: number): boolean =>
+    !isLww || !values.some((one) => isLaterWrite(one, values[i]!));
+  return Math.max(...(found.expiries ?? []).filter((_, i) => isRelevant(i)));
 }
 
 /** Returns the resolved value alone if there is one, and otherwise all siblings. */

@@ -13,7 +13,7 @@ import { pnCounter } from "./crdt/pn-counter.ts";
 import { checkedSignal, checkedTimeout, checkedValue, deadlineAfter } from "./input.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
-import { findBucketResolver, mergedValues, writtenValues } from "./results.ts";
+import { expiryOf, findBucketResolver, mergedValues, writtenValues } from "./results.ts";
 import { type ClientDeps, scanForKey } from "./scan.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
@@ -283,14 +283,6 @@ export class Update {
 function isContentionError(error: unknown): boolean {
   if (!isClusterError(error) || error.applied !== "no") return false;
   return error.code === "TOO_MANY_SIBLINGS" || error.code === "CONFLICT";
-}
-
-/** Returns the latest expiry time of all siblings. With `isLww`, only the newest sibling counts. */
-function expiryOf(found: Found, isLww: boolean): number {
-  const values = writtenValues(found);
-  const isRelevant = (i: number): boolean =>
-    !isLww || !values.some((one) => isLaterWrite(one, values[i]!));
-  return Math.max(...(found.expiries ?? []).filter((_, i) => isRelevant(i)));
 }
 
 /** Keeps the newest of identical values, so the last-write-wins winner comes last. */

@@ -83,7 +83,6 @@ async function signedInAs(name: string, action: () => Promise<void>): Promise<vo
 async function edit(text?: string): Promise<void> {
   await click("Edit");
   if (text !== undefined) await field("New value").fill(text);
-  await page.locator("select").selectOption("custom");
   await click("Save");
 }
 
@@ -139,6 +138,7 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
   });
 
   test.each([
+    ["..", ".."],
     ["a/../b +?#é", "a/../b +?#é"],
     ["%FF", Uint8Array.of(0xff)],
   ])("creates, lists and deletes the key %s", async (typed, key) => {
@@ -169,11 +169,7 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await edit("ours");
     await see("2 siblings");
     expect(await stored("cart")).toEqual(["ours", "theirs"]);
-    await page.locator("article", { hasText: "theirs" }).getByText("Edit").click();
-    await click("Save");
-    await see("did not report this key's expiry");
-    await page.locator("select").selectOption("custom");
-    await click("Save");
+    await page.locator("article", { hasText: "theirs" }).getByText("Keep this value").click();
     await field("Value").waitFor();
     expect(await stored("cart")).toEqual(["theirs"]);
     expect(await client.ttl("cart")).toBeLessThan(4_000_000);
@@ -190,6 +186,17 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await see("Saved.");
     const [download] = await Promise.all([page.waitForEvent("download"), click("Download")]);
     expect(readFileSync(await download.path()).equals(value)).toBe(true);
+  });
+
+  test.each([Infinity, 3_600_000])("keeps a TTL of %d instead of the bucket's", async (ttlMs) => {
+    const name = `ttl-${ttlMs}`;
+    await client.createBucket(name, { ttlMs: 60_000 });
+    await client.bucket(name).put(name, "a", { ttlMs });
+    await openKey(name, name);
+    await edit("b");
+    await see("Saved.");
+    const hours = (await client.bucket(name).ttl(name))! / 3_600_000;
+    expect(Math.round(hours)).toBe(ttlMs / 3_600_000);
   });
 
   test("rejects a wrong token, and keeps a valid one in sessionStorage only", async () => {

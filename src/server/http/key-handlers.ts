@@ -3,10 +3,11 @@ import type { IncomingHttpHeaders } from "node:http";
 import { Context } from "../../client/context.ts";
 import { checkedKey, deadlineAfter, toWireTtl } from "../../client/input.ts";
 import { newOperation } from "../../client/key-requests.ts";
-import { findBucketResolver, writtenValues } from "../../client/results.ts";
+import { expiryOf, findBucketResolver, writtenValues } from "../../client/results.ts";
 import type { Key } from "../../core/base/key.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
 import type { PutCommand } from "../../core/commands.ts";
+import { findBucket } from "../../core/ring/buckets.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Backend, execute, toError } from "./backend.ts";
 import type { Query } from "./parameters.ts";
@@ -23,10 +24,11 @@ const noBytes = new Uint8Array(0);
 
 export async function readKey(
   backend: Backend,
-  { rest, caller }: AuthenticatedRequest,
+  request: AuthenticatedRequest,
   query: Query,
 ): Promise<HttpResponse> {
-  const key = checkedKey(query.bucket ?? "", percentDecode(rest));
+  const { caller } = request;
+  const key = checkedKey(query.bucket ?? "", percentDecode(encodedKey(request)));
   const { result, context } = await execute(backend, caller, getCommand(key, query));
   const { values } = result;
   const headers = contentHeaders("application/octet-stream");
@@ -36,9 +38,15 @@ export async function readKey(
   if (result.degraded) headers["Everwrite-Degraded"] = "true";
   if (values.length === 0)
     return problemResponse(
-      { code: "NOT_FOUND", message: `key ${quote(rest)} was not found` },
+      { code: "NOT_FOUND", message: `key ${quote(encodedKey(request))} was not found` },
       { headers },
     );
+  if (result.expiries !== undefined) {
+    const expiries = result.expiries.map((time) => time || Number.POSITIVE_INFINITY);
+    const isLww = findBucket(backend.ring(), key.bucket)?.resolver === "lww";
+    const expiresAt = expiryOf({ values, written: result.written, expiries }, isLww);
+    headers["Everwrite-Ttl-Ms"] = `${Math.max(1, expiresAt - Date.now())}`;
+  }
   const value =
     values.length === 1
       ? values[0]
@@ -55,8 +63,8 @@ export async function writeKey(
   request: AuthenticatedRequest,
   query: Query,
 ): Promise<HttpResponse> {
-  const { rest, caller, message } = request;
-  const key = checkedKey(query.bucket ?? "", percentDecode(rest));
+  const { caller, message } = request;
+  const key = checkedKey(query.bucket ?? "", percentDecode(encodedKey(request)));
   const isDelete = message.method === "DELETE";
   // Authorize now, so that a forbidden write neither buffers its body nor reads the key.
   const refusal = backend.clients.authorize(
@@ -89,6 +97,15 @@ function rethrowFailedRead(error: ClusterError): never {
   if (error.code !== "QUORUM_UNAVAILABLE" && error.code !== "READ_TIMEOUT") throw error;
   const problem = `the read before the write failed: ${error.message}`;
   throw new ClusterError(error.code, `${problem}; retry, lower r, or send Everwrite-Context`);
+}
+
+/** The key may come in a header, because browsers cannot send "." or ".." as a path segment. */
+function encodedKey({ rest, message }: AuthenticatedRequest): string {
+  const header = message.headers["everwrite-key"];
+  if (header === undefined) return rest;
+  if (rest !== "") throw invalidArgument("pass the key in the path or in Everwrite-Key, not both");
+  if (header === "." || header === "..") return header;
+  throw invalidArgument('Everwrite-Key must be "." or ".."; pass other keys in the path');
 }
 
 function getCommand(key: Key, { r, strict = false, timeoutMs = deadlineMsDefault }: Query) {

@@ -40,6 +40,10 @@ const contextHeader = {
 };
 const readHeaders = {
   "Everwrite-Context": contextHeader,
+  "Everwrite-Ttl-Ms": {
+    description: "Milliseconds until the key expires, or Infinity.",
+    schema: string,
+  },
   "Everwrite-Degraded": {
     description: "Set if too few up-to-date replicas replied.",
     schema: boolean,
@@ -125,7 +129,9 @@ const keyParameter = {
   name: "key",
   in: "path",
   required: true,
-  description: `1 to ${keyBytesMax} bytes, percent-encoded. May contain slashes.`,
+  description:
+    `1 to ${keyBytesMax} bytes, percent-encoded. May contain slashes. ` +
+    'For "." and "..", you can leave it empty and send the header Everwrite-Key.',
   schema: { type: "string", minLength: 1, maxLength: keyBytesMax },
 };
 const contextParameter = {
