@@ -45,6 +45,12 @@ export interface EngineOptions<V = Uint8Array> {
   readonly readOnly?: boolean;
   /** When writes are acknowledged. Default `os`. */
   readonly durability?: Durability;
+  /**
+   * Which writes share one WAL record and one fdatasync. `tick` groups the writes of one callback,
+   * which gives the lowest latency. `turn` groups those of a whole event-loop turn, which gives a
+   * server with many connections more throughput. Default `tick`.
+   */
+  readonly groupCommit?: "tick" | "turn";
   /** Size of one memtable and its WAL file, from 1 KiB to 128 MiB. Default 16 MiB. */
   readonly memtableBytes?: number;
   /** Block cache capacity, up to 1 GiB. Default: one eighth of memory, at most 104 MiB. */

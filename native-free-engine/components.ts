@@ -202,7 +202,12 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
     onSealed: () => void diskSpace.refresh(),
     ...state,
   });
-  const commit: GroupCommit = new GroupCommit({ host: segments, clock, budget });
+  const commit: GroupCommit = new GroupCommit({
+    host: segments,
+    clock,
+    budget,
+    groupsByTurn: state.settings.groupCommit === "turn",
+  });
   const scheduler: JobScheduler = new JobScheduler({
     hashSeed,
     getGroupCommit: () => commit,

@@ -66,6 +66,7 @@ const engineOptionNames: Readonly<Record<keyof EngineOptions, true>> = {
   errorIfExists: true,
   readOnly: true,
   durability: true,
+  groupCommit: true,
   memtableBytes: true,
   cacheBytes: true,
   maxOpenFiles: true,
@@ -128,6 +129,7 @@ export function resolveEngineSettings(
     errorIfExists: booleanOption("errorIfExists", options.errorIfExists, false),
     readOnly,
     durability: enumOption("durability", options.durability ?? "os", ["os", "interval", "sync"]),
+    groupCommit: enumOption("groupCommit", options.groupCommit ?? "tick", ["tick", "turn"]),
     memtableBytes,
     cacheBytes,
     maxOpenFiles:

@@ -68,10 +68,19 @@ interface WriteGroup {
   syncAck: Deferred | undefined;
 }
 
+interface GroupCommitDeps {
+  readonly host: GroupCommitHost;
+  readonly clock: Clock;
+  readonly budget: EventLoopBudget;
+  /** Commits at the end of the event-loop turn, instead of in a microtask. */
+  readonly groupsByTurn: boolean;
+}
+
 export class GroupCommit {
   readonly #host: GroupCommitHost;
   readonly #clock: Clock;
   readonly #eventLoopBudget: EventLoopBudget;
+  readonly #groupsByTurn: boolean;
   readonly #syncer: WalSyncer;
   readonly #retries: ShortageRetries;
   #walCreationRetry: Promise<void> | undefined;
@@ -89,7 +98,8 @@ export class GroupCommit {
   /** Encoded size of all operations accepted since opening. */
   #userBytes = 0;
 
-  constructor(deps: { host: GroupCommitHost; clock: Clock; budget: EventLoopBudget }) {
+  constructor(deps: GroupCommitDeps) {
+    this.#groupsByTurn = deps.groupsByTurn;
     this.#host = deps.host;
     this.#clock = deps.clock;
     this.#eventLoopBudget = deps.budget;
@@ -339,7 +349,8 @@ export class GroupCommit {
     }
     if (!this.#isCommitScheduled && this.#pendingWalWrite === undefined) {
       this.#isCommitScheduled = true;
-      queueMicrotask(this.#runScheduledCommit);
+      if (this.#groupsByTurn) this.#eventLoopBudget.onNextTurn(this.#runScheduledCommit);
+      else queueMicrotask(this.#runScheduledCommit);
     }
     return this.#currentGroup;
   }

@@ -19,8 +19,16 @@ interface WalSyncerDeps {
   readonly clock: Clock;
   readonly budget: EventLoopBudget;
   readonly syncLatency: SyncLatencyMonitor;
+  /** Delays each sync by `syncDelayTurns` event-loop turns. */
+  readonly groupsByTurn: boolean;
   readonly onFailure: (error: EngineError) => void;
 }
+
+/**
+ * Event-loop turns to wait before a delayed sync. During the wait, the process sends its queued
+ * messages and reads more requests, whose writes then share the sync.
+ */
+const syncDelayTurns = 2;
 
 export class WalSyncer {
   readonly #deps: WalSyncerDeps;
@@ -88,14 +96,27 @@ export class WalSyncer {
 
   #startSync(): void {
     if (this.#runningSync !== undefined || this.#failure !== undefined) return;
-    if (this.#deps.syncLatency.isFast() && this.#unsyncedSegments.length === 1) {
+    const { groupsByTurn } = this.#deps;
+    if (!groupsByTurn && this.#maySyncBlocking()) {
       this.#syncBlocking(this.#unsyncedSegments[0]!);
       return;
     }
-    this.#runningSync = this.#syncInThreadPool().finally(() => {
+    const sync = groupsByTurn ? this.#syncAfterDelay() : this.#syncInThreadPool();
+    this.#runningSync = sync.finally(() => {
       this.#runningSync = undefined;
       if (this.#waiters.length > 0) this.#startSync();
     });
+  }
+
+  #maySyncBlocking(): boolean {
+    return this.#deps.syncLatency.isFast() && this.#unsyncedSegments.length === 1;
+  }
+
+  async #syncAfterDelay(): Promise<void> {
+    for (let turn = 0; turn < syncDelayTurns; turn += 1) await this.#deps.clock.sleep(0);
+    if (this.#failure !== undefined) return;
+    if (this.#maySyncBlocking()) this.#syncBlocking(this.#unsyncedSegments[0]!);
+    else await this.#syncInThreadPool();
   }
 
   #syncBlocking(segment: Segment): void {

@@ -27,6 +27,7 @@ export async function openNodeEngine(settings: Settings): Promise<Engine> {
   try {
     return await openEngine(settings.data, {
       durability,
+      groupCommit: "turn",
       ...(memtableBytes === undefined ? {} : { memtableBytes }),
       ...(cacheBytes === undefined ? {} : { cacheBytes }),
     });

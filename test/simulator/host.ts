@@ -121,7 +121,7 @@ export function openDatabase(
   return openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     databaseDirectory,
-    { durability: "sync", memtableBytes, cacheBytes: 1 << 20 },
+    { durability: "sync", groupCommit: "turn", memtableBytes, cacheBytes: 1 << 20 },
     { memoryBytes: 1 << 30, newIdentity },
   );
 }

@@ -48,7 +48,7 @@ export function openEngineOn(disk: MemoryDisk, durability: Durability = "sync"):
   return openWithEnv(
     env,
     "/db",
-    { durability, memtableBytes: 256 << 10, cacheBytes: 1 << 20 },
+    { durability, groupCommit: "turn", memtableBytes: 256 << 10, cacheBytes: 1 << 20 },
     { memoryBytes: 1 << 26, newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }) },
   );
 }

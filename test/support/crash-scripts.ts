@@ -39,6 +39,7 @@ function generateSetup(seed: number): Setup {
       memtableBytes: 1024 << pick(random, 3),
       cacheBytes: pick(random, 2) === 0 ? 0 : 1 << 20,
       durability,
+      groupCommit: seed % 3 === 1 ? "turn" : "tick",
       compression: (["none", "none", "values", "deflate"] as const)[pick(random, 4)] ?? "none",
     },
     tuning: {
