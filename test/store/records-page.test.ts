@@ -95,7 +95,9 @@ test("every metadata record is documented", () => {
   const text = textOfPage(path);
   const sources = readSources(["src"]);
   const names = sources.flatMap(({ text: code }) =>
-    [...code.matchAll(/(?:[a-z]Name = |"save-meta", name: )"([a-z-]+)"/g)].map(([, name]) => name),
+    [...code.matchAll(/(?:const \w+Name = |"save-meta", name: )"([a-z-]+)"/g)].map(
+      ([, name]) => name,
+    ),
   );
   expect(names.length).toBeGreaterThan(6);
   expect(names.filter((name) => !text.includes(`| \`${name}\``))).toEqual([]);

@@ -194,7 +194,7 @@ describe("a table that was just built", () => {
     expect(described.info).toEqual(info);
     expect(metadata.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
     const { index, ...rest } = readMetadata(disk.openSync(path, "read"), number);
-    expect(metadata).toEqual({ ...rest, index: index.data });
+    expect(metadata).toEqual({ ...rest, index: index.data, fullyExpiredAt: Infinity });
     table.release();
   });
 
