@@ -35,6 +35,8 @@ type EventBody =
   | { readonly kind: "stored"; readonly ticket: Ticket; readonly outcome: StoreOutcome }
   /** The store found unreadable data in the partition. */
   | { readonly kind: "damage"; readonly partition: Partition }
+  /** The advertised addresses of this node and of the peers that it is connected to. */
+  | { readonly kind: "addresses"; readonly addresses: ReadonlyMap<NodeId, string> }
   /** The connection to a peer was established, or was reset, refused or closed. */
   | { readonly kind: "link"; readonly peer: NodeId; readonly up: boolean };
 

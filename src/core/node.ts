@@ -13,6 +13,7 @@ import type { Millis, NodeId, Partition, Ticket } from "./base/ids.ts";
 import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
 import type { Result } from "./commands.ts";
+import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
 import type { Effect, EffectSink, Event, Notice, StoreOutcome, StoreWork } from "./events.ts";
@@ -60,6 +61,7 @@ export class Node implements EffectSink {
   readonly #incarnations: Incarnations;
   /** Agrees on ring changes with Paxos. */
   readonly #epochs: Epochs;
+  readonly #addressUpdater: AddressUpdater;
   readonly #rebalancer: Rebalancer;
   readonly #replicaState: ReplicaState;
   readonly #handoff: HintedHandoff;
@@ -118,6 +120,7 @@ export class Node implements EffectSink {
       onDecided: (state, now) => this.#installRing(state, now),
       ...context,
     });
+    this.#addressUpdater = new AddressUpdater(context, propose);
     this.#rebalancer = new Rebalancer({
       propose,
       handOver: (pair, done) => this.#antiEntropy.handOver(pair, done),
@@ -197,6 +200,9 @@ export class Node implements EffectSink {
       case "damage":
         this.#replicaState.markLost(now, event.partition);
         this.#renewActor(event.partition);
+        break;
+      case "addresses":
+        this.#addressUpdater.setAddresses(event.addresses);
         break;
       case "link":
         this.#liveness.linkChanged(event.peer, event.up, now);
@@ -313,6 +319,7 @@ export class Node implements EffectSink {
     this.#gossip.tick(now);
     this.#incarnations.tick(now);
     this.#epochs.tick(now);
+    this.#addressUpdater.tick(now);
     this.#replicaState.tick(now);
     this.#publishLocalRebuildStatus();
     this.#rebalancer.tick(now);

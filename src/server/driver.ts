@@ -89,6 +89,10 @@ export class Driver {
     this.#dispatch({ kind: "link", now: this.#now(), peer, up });
   }
 
+  onAddresses(addresses: ReadonlyMap<NodeId, string>): void {
+    this.#dispatch({ kind: "addresses", now: this.#now(), addresses });
+  }
+
   #tick(everyMs: Millis): void {
     this.#deps.clock.syncToWallClock();
     this.#isTimeCached = false;

@@ -37,6 +37,8 @@ import {
 import { createContextKeys } from "./membership/identity.ts";
 import { JoinHandler } from "./membership/join-handler.ts";
 import { MembershipStatus } from "./membership/membership-status.ts";
+import { PeerDiscovery } from "./membership/peer-discovery.ts";
+import { alreadyRunningError } from "./membership/restart-checks.ts";
 import type { Membership } from "./membership/startup.ts";
 import type { NodePhase } from "./metrics/health.ts";
 import type { NodeMonitor } from "./metrics/node-monitor.ts";
@@ -72,6 +74,7 @@ export class NodeServer implements RunningNode {
   readonly #diskMonitor: DiskMonitor;
   readonly #store: Store;
   readonly #peers: Peers;
+  readonly #discovery: PeerDiscovery;
   readonly #clients: Clients;
   readonly #driver: Driver;
   readonly #contextKeys: ContextKeys;
@@ -136,7 +139,11 @@ export class NodeServer implements RunningNode {
     const counters = new NodeCounters();
     const localNode = { id: this.id, engine, counters, contextKeys: this.#contextKeys, log };
     const joinHandler = new JoinHandler({
-      ring: () => this.#ring,
+      ringReport: () => ({
+        ring: this.#ring,
+        node: identity,
+        peers: this.#peers.connectedAddresses(),
+      }),
       contextKeys: () => this.#contextKeys.keys,
       now,
       request: (command, answer) => this.#clients.request(command, "a node", answer),
@@ -158,6 +165,7 @@ export class NodeServer implements RunningNode {
     this.#peers = new Peers({
       ...shared,
       self: identity.id,
+      address: identity.address,
       started: identity.started,
       now,
       deliver: (from, message, epoch) => this.#driver.onMessage(from, message, epoch),
@@ -168,7 +176,18 @@ export class NodeServer implements RunningNode {
         const { keys } = this.#contextKeys;
         if (up) this.#peers.send(peer, { kind: "context-keys", keys });
       },
+      onAddressesChanged: () => this.#driver.onAddresses(this.#peers.confirmedAddresses()),
       onContextKeys: (keys) => this.#contextKeys.merge(keys),
+    });
+    this.#discovery = new PeerDiscovery({
+      identity,
+      seeds: settings.join,
+      auth,
+      log,
+      peers: this.#peers,
+      ring: () => this.#ring,
+      onNewerRing: (state) => this.#driver.onMessage(this.id, { kind: "ring", state }),
+      onDuplicate: (address) => this.#abort(alreadyRunningError(settings, identity, address)),
     });
     const { r = majority, w = majority } = settings;
     const { id: self, started } = identity;
@@ -242,6 +261,8 @@ export class NodeServer implements RunningNode {
   #serve(): void {
     const { listener, log, auth } = this.#deps;
     this.#driver.start();
+    this.#driver.onAddresses(this.#peers.confirmedAddresses());
+    this.#discovery.start(this.#deps.membership.reports ?? []);
     listener.setAdmit((incoming) => this.#admit(incoming));
     auth.onFilesChecked((changed) => {
       if (changed.has("authority") || changed.has("secrets")) this.#peers.revalidate();
@@ -288,6 +309,7 @@ export class NodeServer implements RunningNode {
   async #shutDown(): Promise<void> {
     const { listener, engine, log, auth } = this.#deps;
     auth.close();
+    this.#discovery.stop();
     this.#contextKeys.close();
     listener.refuseUpgrades();
     await Promise.all([this.#clients.drain(drainMsMax), this.#deps.router.drain(drainMsMax)]);

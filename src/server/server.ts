@@ -17,6 +17,7 @@ import { Router } from "./http/router.ts";
 import { listen } from "./listener/listener.ts";
 import { openLog } from "./logging/log.ts";
 import type { Identity } from "./membership/identity.ts";
+import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
 import { bootstrapCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
 import { NodeServer } from "./running-node.ts";
@@ -67,6 +68,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const initialize = settings.join.length === 0 ? bootstrapCluster : joinAsNewNode;
     const membership =
       identity === undefined ? await initialize(deps) : await resumeMembership(deps, identity);
+    if (identity !== undefined) warnAboutIgnoredSettings(config, membership, log);
     node = await NodeServer.start({
       engine,
       listener,

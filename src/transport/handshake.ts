@@ -24,7 +24,7 @@ export interface Hello {
   readonly clock: number;
 }
 
-/** The header for the sender's address. It is not authenticated, so use it only in error text. */
+/** The header for the sender's advertised address. The peer secret proof does not cover it. */
 export const addressHeader = "everwrite-address";
 
 /** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */

@@ -5,6 +5,7 @@ import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { releaseVersion } from "../../src/core/base/protocol-version.ts";
 import { connect } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
+import { freePorts } from "./ports.mjs";
 import { buildReleased } from "./released.mjs";
 
 const released = await import(pathToFileURL(join(buildReleased(), "dist/src/index.js")).href);
@@ -52,4 +53,24 @@ test("a cluster switches to protocol 2 when its last released node is upgraded",
   await expect(startReleased("n3", { join: [old.address] })).rejects.toMatchObject(unsupported);
   await upgraded.close();
   await expect(startReleased("n1")).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
+});
+
+test("data of the released version moves to new addresses once no released node runs", async () => {
+  const [a, b] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+  const first = await startReleased("m1", { partitions: 4 });
+  const oldClient = await owned(released.connect(first.address, { timeoutMs: 30_000 }));
+  await oldClient.put("key", "value");
+  const second = await startReleased("m2", { join: [first.address] });
+  await second.close();
+  await expect(world.start("m2", { listen: b, partitions: 4 })).rejects.toMatchObject({
+    code: "IDENTITY_MISMATCH",
+    message: expect.stringContaining("upgrade every member first"),
+  });
+
+  await first.close();
+  await Promise.all([a, b].map((listen, i) => world.start(`m${i + 1}`, { listen, join: [a, b] })));
+  const client = await owned(connect(b, { timeoutMs: 30_000 }));
+  const expected = { protocol: 2, members: [{ address: a }, { address: b }] };
+  await vi.waitFor(async () => expect(await client.admin("ring")).toMatchObject(expected), 60_000);
+  expect(Buffer.from((await client.get("key")).value).toString()).toBe("value");
 });

@@ -73,6 +73,7 @@ export function startPeer(
   const keepAlive = new KeepAlive();
   const peers = new Peers({
     self,
+    address: ring.members.find(({ id }) => id === self)?.address ?? "",
     started: options.started ?? 1000 + self,
     ring,
     flusher: new OutboxFlusher(),
@@ -85,6 +86,7 @@ export function startPeer(
       epochs.push(epoch);
     },
     onLinkChanged: (peer, up) => links.push(`${peer} ${up ? "up" : "down"}`),
+    onAddressesChanged: () => undefined,
     onContextKeys: () => undefined,
     onRefusedAsUnknown: (by) => refusedBy.push(by),
     onForeignClusterPeer: (claim) => claims.push(claim),

@@ -257,15 +257,6 @@ describe("startup fails with a specific error", () => {
     await start("a");
   });
 
-  test("if the advertised address has changed", async () => {
-    const first = await start("a");
-    await first.close();
-    expect(await startupError({ data: "a", advertise: unreachable })).toMatchObject({
-      code: "IDENTITY_MISMATCH",
-      message: expect.stringContaining(first.address),
-    });
-  });
-
   test("if a seed belongs to another cluster", async () => {
     const first = await start("a");
     await first.close();

@@ -256,6 +256,13 @@ export class SimCluster {
     return id;
   }
 
+  /** Tells a running node the addresses of members, as its transport does after a handshake. */
+  reportAddresses(id: NodeId, addresses: ReadonlyMap<NodeId, string>): void {
+    const host = this.#host(id);
+    if (host.incarnation !== undefined)
+      this.#driver.step(host, host.incarnation, { kind: "addresses", addresses });
+  }
+
   /** Permanently removes the machine and its disk, without changing the ring. */
   destroy(id: NodeId): void {
     this.crash(id);

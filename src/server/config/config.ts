@@ -22,7 +22,7 @@ export interface NodeConfig {
   readonly listen?: string | undefined;
   /**
    * `HOST:PORT` that clients and peers connect to. Required if `listen` is a wildcard address. It
-   * cannot change once the node is a member. Default: the listen address.
+   * may change between restarts. Default: the listen address.
    */
   readonly advertise?: string | undefined;
   /**

@@ -2,6 +2,8 @@
  * Transport between nodes. A node opens three connections (control, data, bulk) to every member of
  * the current ring and only sends on them; it receives on connections that peers open. Delivery is
  * best effort: messages that cannot be sent are dropped and counted.
+ *
+ * A peer is dialled at its address in the ring, until its handshake or peer discovery gives another.
  */
 
 import type { NodeId } from "../../core/base/ids.ts";
@@ -9,6 +11,7 @@ import type { Lane, Message } from "../../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import type { MacKey } from "../../core/protocol/context-token.ts";
 import { laneOf } from "../../core/protocol/kinds.ts";
+import type { MemberAddresses } from "../../core/ring/address-changes.ts";
 import { clusterProtocolOf, type RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
 import {
@@ -37,6 +40,8 @@ export type PeerAuthenticator = OutboundAuth &
 
 export interface PeersDeps {
   readonly self: NodeId;
+  /** This node's advertised address. After an address change, the ring still has the old one. */
+  readonly address: string;
   /** The start time of this node's process, in Unix milliseconds. */
   readonly started: number;
   readonly ring: RingState;
@@ -53,6 +58,8 @@ export interface PeersDeps {
   onForeignClusterPeer(peer: ForeignClusterPeer): void;
   /** Reports a change in connectivity. `up` is true if all three connections to `peer` are open. */
   onLinkChanged(peer: NodeId, up: boolean): void;
+  /** Called when the result of `confirmedAddresses` may have changed. */
+  onAddressesChanged(): void;
   /** Called when a peer sends its keys for signing causal contexts. */
   onContextKeys(keys: readonly MacKey[]): void;
 }
@@ -64,6 +71,8 @@ interface Peer {
   readonly links: Readonly<Record<Lane, PeerConnection>>;
   /** The value last passed to `onLinkChanged` for this peer. Undefined before the first call. */
   isUp: boolean | undefined;
+  /** True if the peer itself announced `address` in a handshake. */
+  isAnnounced: boolean;
 }
 
 export class Peers {
@@ -96,11 +105,35 @@ export class Peers {
     return droppedCount;
   }
 
+  /** Returns the address of each peer to which all three connections are open. */
+  connectedAddresses(): MemberAddresses {
+    return this.#addressesWhere(({ isUp }) => isUp === true);
+  }
+
+  /**
+   * Returns the addresses that belong in the ring: this node's own, and each address that a peer
+   * has announced and is reachable at.
+   */
+  confirmedAddresses(): MemberAddresses {
+    const addresses = this.#addressesWhere(({ isUp, isAnnounced }) => isUp === true && isAnnounced);
+    return addresses.set(this.#deps.self, this.#deps.address);
+  }
+
+  /** Connects to member `id` at `address` from now on. */
+  redirect(id: NodeId, address: string): void {
+    const peer = this.#peers.get(id);
+    if (peer === undefined || peer.address === address) return;
+    this.#deps.log.info("peer.address-changed", { node: id, from: peer.address, to: address });
+    this.#disconnect(id, peer);
+    this.#dial(id, address);
+  }
+
   /** Connects to new members and changed addresses, and disconnects from former members. */
   setRing(ring: RingState): void {
     // Flush partly filled frames first, because their headers carry the old ring epoch. Strict
     // quorums rely on each reply carrying the epoch in which it was produced.
     this.flush();
+    const previous = new Map(this.#ring.members.map(({ id, address }) => [id, address]));
     this.#ring = ring;
     this.#clusterTag = clusterTagOf(ring);
     const toDial = new Map(
@@ -109,7 +142,12 @@ export class Peers {
         .map(({ id, address }) => [id, address]),
     );
     for (const [id, peer] of this.#peers) {
-      if (toDial.get(id) === peer.address) toDial.delete(id);
+      const listed = toDial.get(id);
+      // The ring can lag behind a redirect. Keep the redirect if it works, or if this ring brings
+      // no new address for the peer.
+      const hasWorkingRedirect = peer.isUp === true && peer.address !== previous.get(id);
+      const keep = listed === peer.address || listed === previous.get(id) || hasWorkingRedirect;
+      if (listed !== undefined && keep) toDial.delete(id);
       else this.#disconnect(id, peer);
     }
     // Skip an invalid address, because dialling it would throw and crash the process.
@@ -164,6 +202,7 @@ export class Peers {
         this.#credentialsBySocket.set(socket, authResult?.credential);
         if (authResult?.name !== undefined)
           this.#certificateNames.set(admitted.node, authResult.name);
+        this.#onAddressAnnounced(admitted.node, parseAddressHeader(headers));
         for (const lane of lanes) this.#peers.get(admitted.node)?.links[lane].reconnectNow();
         return {
           onMessage: (bytes) => {
@@ -201,6 +240,20 @@ export class Peers {
     this.#isClosed = true;
     for (const [id, peer] of this.#peers) this.#disconnect(id, peer);
     this.#inboundPeers.close();
+  }
+
+  #addressesWhere(matches: (peer: Peer) => boolean): Map<NodeId, string> {
+    const peers = [...this.#peers].filter(([, peer]) => matches(peer));
+    return new Map(peers.map(([id, { address }]) => [id, address]));
+  }
+
+  #onAddressAnnounced(id: NodeId, address: string | undefined): void {
+    if (address === undefined) return;
+    this.redirect(id, address);
+    const peer = this.#peers.get(id);
+    if (peer === undefined || peer.isAnnounced) return;
+    peer.isAnnounced = true;
+    this.#deps.onAddressesChanged();
   }
 
   /** Delivers a frame's messages. Returns an error text if the frame violates the protocol. */
@@ -247,7 +300,7 @@ export class Peers {
     const link = (lane: Lane): PeerConnection =>
       new PeerConnection({
         address,
-        ownAddress: this.#ring.members.find((one) => one.id === this.#deps.self)?.address ?? "",
+        ownAddress: this.#deps.address,
         flusher,
         keepAlive,
         bytesMax: bufferBytesMaxByLane[lane],
@@ -272,7 +325,7 @@ export class Peers {
         },
       });
     const links = { control: link("control"), data: link("data"), bulk: link("bulk") };
-    this.#peers.set(id, { address, links, isUp: undefined });
+    this.#peers.set(id, { address, links, isUp: undefined, isAnnounced: false });
   }
 
   #updateLinkState(id: NodeId): void {
@@ -284,12 +337,15 @@ export class Peers {
     if (isUp === peer.isUp || (!isUp && peer.isUp === undefined && up > 0)) return;
     peer.isUp = isUp;
     this.#deps.onLinkChanged(id, isUp);
+    this.#deps.onAddressesChanged();
   }
 
   #disconnect(id: NodeId, { links, isUp }: Peer): void {
     this.#peers.delete(id);
     for (const lane of lanes) links[lane].close();
-    if (isUp === true && !this.#isClosed) this.#deps.onLinkChanged(id, false);
+    if (isUp !== true || this.#isClosed) return;
+    this.#deps.onLinkChanged(id, false);
+    this.#deps.onAddressesChanged();
   }
 
   #helloHeaders(to: NodeId, lane: Lane) {

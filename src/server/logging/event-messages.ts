@@ -12,6 +12,9 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "disk.has-room": "the disk has free space again, and the node accepts writes",
   "disk.not-merged": "compaction failed on a full disk; remove other files to free space",
   "join.tried": "no seed node has accepted the join request yet",
+  "node.address-pending":
+    "the ring still lists this node's old address; check that --join names a running member, that " +
+    "a majority is upgraded and can reach the new address, and that no stopped member had it",
   "node.cleaned": "a tombstone GC round completed",
   "node.damage": "found corrupt or unreadable data; check the disk",
   "node.epoch": "the ring changed to a new epoch",
@@ -22,6 +25,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "node.moves-stuck": 'partition moves are not progressing; check "kvctl transfers"',
   "node.rival":
     "stopping: this node created a new cluster, but another cluster lists it as a member",
+  "node.setting-ignored": "ignored a changed setting that applies only at the first start",
   "node.standing": "the replica state of a partition changed",
   "node.streamed": "an inbound partition transfer completed",
   "peer.dropped": "dropped messages to peers: a send buffer was full or a message was too large",

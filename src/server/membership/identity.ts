@@ -15,7 +15,7 @@ import type { Log } from "../logging/log.ts";
 export interface Identity {
   readonly clusterId: string;
   readonly id: NodeId;
-  /** The advertised address, as recorded in the ring. */
+  /** The advertised address at the node's latest start. */
   readonly address: string;
   /** The time of the node's latest start. Always increases, even if the clock is set back. */
   readonly started: Millis;

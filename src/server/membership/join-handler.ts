@@ -10,12 +10,13 @@ import { parseAddress } from "../../transport/address.ts";
 import { skewMsMax } from "../../transport/handshake.ts";
 import type { MacKeys } from "../auth/context-keys.ts";
 import { encodeMacKeys } from "./identity.ts";
+import { encodeRingReport, type RingReport } from "./ring-report.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
 type ReplyCallback = (result: Result) => void;
 
 export interface JoinHandlerDeps {
-  ring(): RingState;
+  ringReport(): RingReport;
   contextKeys(): MacKeys;
   now(): number;
   /** Submits a command to the node's state machine, which changes the ring. */
@@ -49,10 +50,8 @@ export class JoinHandler {
     return true;
   }
 
-  /** Replies with the encoded ring. A node requests it to check whether it is still a member. */
   #replyWithRing(reply: ReplyCallback): void {
-    const ring = Buffer.from(encodeRing(this.#deps.ring())).toString("base64");
-    reply({ kind: "answer", json: JSON.stringify({ ring }) });
+    reply({ kind: "answer", json: encodeRingReport(this.#deps.ringReport()) });
   }
 
   #validate({ address, clock, attempt }: Record<string, unknown>): Failed | undefined {

@@ -3,10 +3,9 @@
  * its connections. The node then fetches the ring from a peer and learns that it was removed.
  */
 import type { NodeId } from "../../core/base/ids.ts";
-import { decodeRing } from "../../core/protocol/ring.ts";
 import type { Member, RingState } from "../../core/ring/ring-state.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
-import { sendSeedRequest } from "./seed-request.ts";
+import { fetchRingReport } from "./ring-report.ts";
 
 export interface MembershipStatusDeps {
   readonly self: NodeId;
@@ -74,11 +73,8 @@ export class MembershipStatus {
     );
     if (membersAtAddress.length > 1) return;
     this.#nextRingFetchAt = now() + fetchIntervalMsMin;
-    const command = { name: "ring-record", arguments: {}, timeoutMs: fetchTimeoutMs };
-    const answer = await sendSeedRequest(address, command, auth);
-    const record = answer.kind === "answer" ? (answer.json as { ring?: unknown } | null) : null;
-    if (typeof record?.ring !== "string") return;
-    const state = decodeRing(new Uint8Array(Buffer.from(record.ring, "base64")));
-    if (state !== undefined) this.#deps.onRing(by, state);
+    const report = await fetchRingReport(address, auth, fetchTimeoutMs);
+    // Another member may have moved to this address. Its reply must not mark `by` as live.
+    if (report !== undefined) this.#deps.onRing(report.node?.id ?? by, report.ring);
   }
 }

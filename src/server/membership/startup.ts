@@ -27,13 +27,16 @@ import {
   newMacKey,
 } from "./identity.ts";
 import { type FixedRingSettings, type JoinResult, joinCluster } from "./join.ts";
-import { sendSeedRequest } from "./seed-request.ts";
+import { checkRestart } from "./restart-checks.ts";
+import type { RingReport } from "./ring-report.ts";
 
 export interface Membership {
   readonly identity: Identity;
   readonly ring: RingState;
   /** True if this node created the cluster during this startup. */
   readonly isFounder?: boolean;
+  /** The replies of the members that were reachable during a restart. */
+  readonly reports?: readonly RingReport[];
 }
 
 export interface StartupDeps {
@@ -49,8 +52,6 @@ export interface StartupDeps {
 /** Name of the metadata record that stores the ring. Later ring changes overwrite this record. */
 const ringRecordName = "ring";
 const firstNodeId = 1;
-/** Timeout for checking a seed's cluster ID. It is short, because a dead seed delays startup. */
-const seedCheckTimeoutMs = 500;
 
 export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {
   const { settings, log } = deps;
@@ -76,7 +77,7 @@ export async function joinAsNewNode(deps: StartupDeps): Promise<Membership> {
   return saveMembership(deps, joined);
 }
 
-/** Throws IDENTITY_MISMATCH if the saved identity conflicts with the ring, address or seeds. */
+/** Throws IDENTITY_MISMATCH if the saved identity conflicts with the ring or a running node. */
 export async function resumeMembership(deps: StartupDeps, saved: Identity): Promise<Membership> {
   const { engine, settings, address, now } = deps;
   const duplicateRecord = await engine.get(metaKey(duplicateClusterRecordName));
@@ -104,20 +105,15 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
     const message = `${errorPrefix}, which has left; rejoin with an empty data directory`;
     throw new ClusterError("IDENTITY_MISMATCH", message);
   }
-  if (address !== member.address) {
-    throw new ClusterError(
-      "IDENTITY_MISMATCH",
-      `${errorPrefix} at ${member.address}, and its address cannot change to ${address}; ` +
-        `set listen or advertise to ${member.address}`,
-    );
-  }
   checkFixedSettings(settings, { n: ring.n, partitions: ring.owners.length });
-  await checkSeeds(deps, clusterId, errorPrefix);
-  const identity = { ...saved, started: Math.max(Math.floor(now()), saved.started + 1) };
+  const reports = await checkRestart(deps, saved, ring);
+  if (address !== saved.address)
+    deps.log.info("node.address-changed", { id, from: saved.address, to: address });
+  const identity = { ...saved, address, started: Math.max(Math.floor(now()), saved.started + 1) };
   // Use reserved space, so that the node can start on a full disk and serve reads and deletes.
   const options = { sync: true, useReservedSpace: true };
   await engine.put(metaKey(identityRecordName), encodeIdentity(identity), options);
-  return { identity, ring };
+  return { identity, ring, reports };
 }
 
 async function saveMembership(deps: StartupDeps, joined: JoinResult): Promise<Membership> {
@@ -165,18 +161,4 @@ function checkFixedSettings(settings: Settings, ring: FixedRingSettings): void {
     problems.push(`${field} must be from 1 to n, got ${configured} with n ${ring.n}`);
   }
   if (problems.length > 0) throw invalidConfig(problems);
-}
-
-/** Throws IDENTITY_MISMATCH if a reachable seed belongs to another cluster. */
-async function checkSeeds({ settings, auth }: StartupDeps, clusterId: string, errorPrefix: string) {
-  const seeds = settings.join;
-  const command = { name: "ring", arguments: {}, timeoutMs: seedCheckTimeoutMs };
-  const answers = await Promise.all(seeds.map((seed) => sendSeedRequest(seed, command, auth)));
-  for (const [i, answer] of answers.entries()) {
-    if (answer.kind !== "answer") continue;
-    const other = (answer.json as { clusterId?: unknown } | null)?.clusterId;
-    if (typeof other !== "string" || other === clusterId) continue;
-    const message = `${errorPrefix}, but seed ${seeds[i]} belongs to cluster ${other}`;
-    throw new ClusterError("IDENTITY_MISMATCH", message);
-  }
 }

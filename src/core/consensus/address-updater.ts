@@ -1,0 +1,56 @@
+/**
+ * Proposes an epoch when members run at other addresses than the ring lists. The transport already
+ * uses the new addresses, so requests do not wait for that epoch. Clients learn them from the ring.
+ */
+import type { Millis } from "../base/ids.ts";
+import type { NodeContext, Propose } from "../node-context.ts";
+import { type MemberAddresses, withAddresses } from "../ring/address-changes.ts";
+import type { RingState } from "../ring/ring-state.ts";
+import { votersOf } from "./proposer.ts";
+
+/** A voter waits this long for each live voter with a lower ID, so that proposals rarely compete. */
+const staggerMs = 250;
+const proposalTimeoutMs = 2_000;
+const retryDelayMs = 1_000;
+
+export class AddressUpdater {
+  readonly #context: NodeContext;
+  readonly #propose: Propose;
+  #addresses: MemberAddresses = new Map();
+  /** The last ring that needed no change. Saves comparing all addresses on every tick. */
+  #upToDateRing: RingState | undefined;
+  #proposeAt: Millis | undefined;
+  #isProposing = false;
+
+  constructor(context: NodeContext, propose: Propose) {
+    this.#context = context;
+    this.#propose = propose;
+  }
+
+  setAddresses(addresses: MemberAddresses): void {
+    this.#addresses = addresses;
+    this.#upToDateRing = undefined;
+  }
+
+  tick(now: Millis): void {
+    const { self, ring, liveness } = this.#context;
+    const { state } = ring();
+    if (this.#isProposing || state === this.#upToDateRing) return;
+    const change = (current: RingState): RingState => withAddresses(current, this.#addresses);
+    const voters = votersOf(state);
+    if (change(state) === state || !voters.includes(self)) {
+      this.#upToDateRing = state;
+      this.#proposeAt = undefined;
+      return;
+    }
+    const rank = voters.filter((id) => id < self && liveness.isLive(id)).length;
+    this.#proposeAt ??= now + rank * staggerMs;
+    if (now < this.#proposeAt) return;
+    this.#proposeAt = now + retryDelayMs;
+    this.#isProposing = true;
+    const done = (): void => {
+      this.#isProposing = false;
+    };
+    this.#propose(now, change, done, proposalTimeoutMs);
+  }
+}

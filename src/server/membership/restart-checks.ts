@@ -1,0 +1,115 @@
+/**
+ * Checks that a node with data may resume at its configured address. The checks run before the
+ * node connects as a member, so a refused copy of a data directory cannot affect the cluster.
+ */
+import type { Member, RingState } from "../../core/ring/ring-state.ts";
+import { ClusterError } from "../../errors.ts";
+import type { OutboundAuth } from "../auth/authenticator.ts";
+import type { NodeConfig, Settings } from "../config/config.ts";
+import type { Log } from "../logging/log.ts";
+import type { Identity } from "./identity.ts";
+import { fetchRingReport, type RingReport } from "./ring-report.ts";
+
+interface RestartDeps {
+  readonly settings: Settings;
+  /** The address that the node is about to advertise. */
+  readonly address: string;
+  readonly auth: OutboundAuth;
+}
+
+/** An unresponsive host delays startup by this timeout, so it is short for an ordinary restart. */
+const queryTimeoutMs = { sameAddress: 500, newAddress: 3_000 };
+const queriedMembersMax = 16;
+/** How long to wait for peers to drop their connections to a host that lost power or network. */
+const disconnectWaitMsMax = 30_000;
+const retryDelayMs = 250;
+
+/**
+ * Queries the seeds, the members and the node's previous address, and returns their reports. Throws
+ * IDENTITY_MISMATCH if the node is running elsewhere, if a seed belongs to another cluster, or if
+ * a 0.1.0 member could not follow the address change. No other node has to be up.
+ */
+export async function checkRestart(
+  deps: RestartDeps,
+  saved: Identity,
+  ring: RingState,
+): Promise<readonly RingReport[]> {
+  const { settings, address } = deps;
+  const ringAddress = memberOf(ring, saved)?.address ?? saved.address;
+  const hasMoved = address !== ringAddress || address !== saved.address;
+  const timeoutMs = hasMoved ? queryTimeoutMs.newAddress : queryTimeoutMs.sameAddress;
+  const members = ring.members.filter(({ state }) => state !== "left").slice(0, queriedMembersMax);
+  // The targets may include this process, which refuses connections until it has started.
+  const targets = new Set([...settings.join, saved.address, ringAddress]);
+  for (const member of members) targets.add(member.address);
+  const deadline = performance.now() + disconnectWaitMsMax;
+  for (;;) {
+    const queries = [...targets].map((target) => checkTarget(deps, saved, target, timeoutMs));
+    const reports = (await Promise.all(queries)).filter((report) => report !== undefined);
+    const otherAddress = reports
+      .map(({ peers }) => peers.get(saved.id))
+      .find((reported) => reported !== undefined && reported !== address);
+    if (otherAddress === undefined) return reports;
+    if (performance.now() > deadline) throw alreadyRunningError(settings, saved, otherAddress);
+    targets.add(otherAddress);
+    await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
+  }
+}
+
+/** Returns the report of the node at `target`, or undefined if no member answers there. */
+async function checkTarget(
+  { settings, address, auth }: RestartDeps,
+  saved: Identity,
+  target: string,
+  timeoutMs: number,
+): Promise<RingReport | undefined> {
+  const report = await fetchRingReport(target, auth, timeoutMs);
+  if (report === undefined) return undefined;
+  const { ring, node } = report;
+  if (ring.clusterId !== saved.clusterId) {
+    // Another cluster may have reused a member's former address. Only a seed is an error.
+    if (!settings.join.includes(target)) return undefined;
+    throw mismatchError(settings, saved, `seed ${target} belongs to cluster ${ring.clusterId}`);
+  }
+  if (node?.id === saved.id) throw alreadyRunningError(settings, saved, node.address);
+  // A 0.1.0 node sends only to the addresses in its ring, so its votes would not reach this node.
+  const listed = memberOf(ring, saved)?.address ?? address;
+  if (node !== undefined || address === listed || address === saved.address) return report;
+  if (target === listed) throw alreadyRunningError(settings, saved, target);
+  const problem = `its address cannot change to ${address} while ${target} runs Everwrite 0.1.0`;
+  const remedy = `upgrade every member first, or set listen or advertise to ${listed}`;
+  throw mismatchError(settings, saved, `${problem}; ${remedy}`);
+}
+
+export function alreadyRunningError(settings: Settings, identity: Identity, address: string) {
+  const remedy = "stop it first to move it, or use an empty data directory to add a node";
+  const problem = `that node is already running at ${address}, so this directory is a copy`;
+  return mismatchError(settings, identity, `${problem}; ${remedy}`);
+}
+
+/** Warns about each explicit setting that differs from the ring and applies only to a new node. */
+export function warnAboutIgnoredSettings(
+  config: NodeConfig,
+  { ring, identity }: { readonly ring: RingState; readonly identity: Identity },
+  log: Log,
+): void {
+  for (const setting of ["dc", "rack", "weight"] as const) {
+    const configured = config[setting];
+    const actual = memberOf(ring, identity)?.[setting];
+    if (configured === undefined || configured === actual) continue;
+    const remedy =
+      setting === "weight"
+        ? `run "kvctl weight ${identity.id} ${configured}"`
+        : `run "kvctl leave ${identity.id}", then join with an empty data directory`;
+    log.warn("node.setting-ignored", { setting, configured, actual, remedy });
+  }
+}
+
+function memberOf({ members }: RingState, { id }: Identity): Member | undefined {
+  return members.find((member) => member.id === id);
+}
+
+function mismatchError({ data }: Settings, { id, clusterId }: Identity, problem: string) {
+  const message = `${data} belongs to node ${id} of cluster ${clusterId}, but ${problem}`;
+  return new ClusterError("IDENTITY_MISMATCH", message);
+}

@@ -1,0 +1,31 @@
+/** Tests `kvctl serve` processes that restart at new addresses. */
+import { expect, onTestFinished, test, vi } from "vitest";
+import { freePorts } from "../compat/ports.mjs";
+import { kvctlInProcess } from "./run-kvctl.ts";
+import { serve, startCluster } from "./serve-process.ts";
+
+test("killed nodes all restart at new addresses, and warn about a changed rack", async () => {
+  const cluster = await startCluster(3, "--dc", "east");
+  onTestFinished(() => cluster.close());
+  expect((await cluster.run("put", "key", "value")).code).toBe(0);
+  await Promise.all(cluster.nodes.map((node) => node.end("SIGKILL")));
+
+  const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+  const flags = ["--join", addresses.join(), "--rack", "other", "--weight", "1"];
+  const nodes = await Promise.all(
+    cluster.directories.map(async (data, i) => {
+      const node = await serve(["--data", data, "--listen", addresses[i], ...flags]);
+      onTestFinished(() => node.end("SIGKILL"));
+      return node;
+    }),
+  );
+  const run = async (...args) => (await kvctlInProcess(["-e", addresses[0], ...args])).stdout;
+  const expected = { nodes: addresses.map((address, i) => ({ id: i + 1, address })) };
+  await vi.waitFor(
+    async () => expect(JSON.parse(await run("status", "--json"))).toMatchObject(expected),
+    60_000,
+  );
+  expect(await run("get", "key")).toContain("value");
+  const warnings = nodes[0].stderr().match(/.*node\.setting-ignored.*/g);
+  expect(warnings).toEqual([expect.stringContaining('"setting":"rack"')]);
+});
