@@ -27,6 +27,10 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   zod: ["src/server/config/config.ts", "src/server/http/parameters.ts"],
   "abstract-level": ["native-free-engine/level.ts", "native-free-engine/abstract-level/"],
   "prom-client": ["src/server/metrics/registry.ts"],
+  "@peculiar/x509": ["bin/lib/certificates/certificate.ts"],
+  "reflect-metadata": ["bin/lib/certificates/certificate.ts"],
+  "ipaddr.js": ["bin/lib/certificates/certificate.ts", "src/transport/rate-limit-key.ts"],
+  "write-file-atomic": ["bin/lib/files.ts"],
   "crc-32": ["bin/lib/leveldb/format.ts"],
   snappyjs: ["bin/lib/leveldb/format.ts"],
   "node:fs": [

@@ -23,7 +23,7 @@ export const certCommand: CommandSpec = {
     ["--dir <dir>", "certificate directory, created by create-ca (default certs)"],
     ["--days <n>", "validity in days (default 3650 for the CA, otherwise 825)"],
     ["--role <role>", "client role: read (default), write or admin"],
-    ["--name <name>", "base name of the node's certificate and key files (default node)"],
+    ["--name <name>", "the node's name in the certificate and in file names (default node)"],
   ],
   examples: [
     "kvctl cert create-ca --dir certs",
@@ -58,7 +58,7 @@ async function createCa(invocation: Invocation): Promise<void> {
   const files = certificatePaths(directory, "ca");
   rejectExistingFiles(files);
   const { createAuthority, validFor } = await import("../lib/certificates/authority.ts");
-  const pair = createAuthority(validFor(days));
+  const pair = await createAuthority(validFor(days));
   await writeKeyAndCertificate(files, pair);
   return printCreated(invocation, { files, pair }, [
     `Keep ${files.key} offline: it can issue node and client certificates for this cluster.`,
@@ -127,7 +127,7 @@ async function issueAndWrite(invocation: Invocation, stem: string, identity: Cer
   const { issueCertificate, validFor } = await import("../lib/certificates/authority.ts");
   const certificate = await readText(authority.certificate, decodePem);
   const key = await readText(authority.key, decodePem);
-  const pair = issueCertificate({ certificate, key }, identity, validFor(days));
+  const pair = await issueCertificate({ certificate, key }, identity, validFor(days));
   await writeKeyAndCertificate(files, pair);
   return { files, pair };
 }

@@ -1,7 +1,7 @@
 /** File helpers for kvctl. Database files are accessed through the engine instead. */
 
 import { existsSync, fstatSync, mkdtempSync, rmSync, statSync } from "node:fs";
-import { chmod, chown, open, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
+import { chown, open, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { messageOf } from "../../src/errors.ts";
@@ -118,21 +118,24 @@ export async function writeNewFile(path: string, content: string, mode: number):
   }
 }
 
-/** Replaces the file atomically. */
+/** Replaces the file atomically, after syncing the new content. Follows symbolic links. */
 export async function writeSecret(path: string, content: string): Promise<void> {
-  const tempPath = `${path}.${process.pid}.new`;
-  await writeNewFile(tempPath, content, 0o600);
+  const { default: writeFileAtomic } = await import("write-file-atomic");
   try {
     // Preserve the group and its read permission. Otherwise a node that runs as another user could
     // fail to reload a token file, and would keep accepting revoked tokens.
     const old = statSync(path, { throwIfNoEntry: false });
-    if (old !== undefined && (old.mode & 0o040) !== 0) {
-      await chown(tempPath, -1, old.gid);
-      await chmod(tempPath, 0o640);
-    }
-    await rename(tempPath, path);
+    const isGroupReadable = old !== undefined && (old.mode & 0o040) !== 0;
+    await writeFileAtomic(path, content, {
+      mode: isGroupReadable ? 0o640 : 0o600,
+      // The library ignores a denied chown and a short write on a full disk. Do both steps here
+      // first, so that either failure leaves the old file in place.
+      tmpfileCreated: async (tempPath) => {
+        if (isGroupReadable) await chown(tempPath, -1, old.gid);
+        await writeFile(tempPath, content);
+      },
+    });
   } catch (cause) {
-    await removeFile(tempPath);
     throw writeError(path, cause);
   }
 }

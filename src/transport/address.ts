@@ -45,23 +45,3 @@ export function isLoopback(host: string): boolean {
 export function isWildcard(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }
-
-/**
- * Returns the key for per-address limits. IPv6 addresses are grouped by /64 prefix, because one
- * host usually controls a whole /64. An IPv4-mapped address counts as its IPv4 address.
- */
-export function rateLimitKey(address: string): string {
-  const mapped = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1];
-  if (mapped !== undefined) return mapped;
-  if (!address.includes(":")) return address;
-  const [withoutZone = ""] = address.split("%");
-  const [head = "", tail] = withoutZone.split("::");
-  const before = head === "" ? [] : head.split(":");
-  const after = tail === undefined || tail === "" ? [] : tail.split(":");
-  const gap = tail === undefined ? 0 : Math.max(0, 8 - before.length - after.length);
-  const groups = [...before, ...Array.from({ length: gap }, () => "0"), ...after];
-  return groups
-    .slice(0, 4)
-    .map((group) => Number.parseInt(group, 16).toString(16))
-    .join(":");
-}

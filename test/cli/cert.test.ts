@@ -2,6 +2,7 @@
  * Checks that node:crypto can parse the generated certificates, and that they work in real TLS
  * handshakes.
  */
+import { execFileSync, spawnSync } from "node:child_process";
 import { createPublicKey, X509Certificate } from "node:crypto";
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
@@ -20,13 +21,16 @@ import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 
 const dayMs = 86_400_000;
 const decade = validFor(3650);
-const authority = createAuthority(decade);
+const authority = await createAuthority(decade);
 
-function node(hosts: readonly string[], from: CertificatePair = authority): CertificatePair {
+function node(
+  hosts: readonly string[],
+  from: CertificatePair = authority,
+): Promise<CertificatePair> {
   return issueCertificate(from, { kind: "node", name: "n1", hosts }, validFor(30));
 }
 
-function client(from: CertificatePair = authority): CertificatePair {
+function client(from: CertificatePair = authority): Promise<CertificatePair> {
   return issueCertificate(from, { kind: "client", name: "ada", role: "write" }, validFor(30));
 }
 
@@ -105,9 +109,9 @@ function checkHost(host: string, raw: Uint8Array): Error | undefined {
 }
 
 describe("certificates", () => {
-  test("a node certificate has its URI, hosts, and server and client key usages", () => {
+  test("a node certificate has its URI, hosts, and server and client key usages", async () => {
     const parsed = new X509Certificate(
-      node(["localhost", "127.0.0.1", "2001:db8::1:2"]).certificate,
+      (await node(["localhost", "127.0.0.1", "2001:db8::1:2"])).certificate,
     );
     expect(parsed.subjectAltName?.split(", ")).toEqual([
       "URI:everwrite://node/n1",
@@ -126,8 +130,8 @@ describe("certificates", () => {
     expect(parsed.checkIP("127.0.0.2")).toBeUndefined();
   });
 
-  test("a client certificate has its name, role and only the client key usage", () => {
-    const parsed = new X509Certificate(client().certificate);
+  test("a client certificate has its name, role and only the client key usage", async () => {
+    const parsed = new X509Certificate((await client()).certificate);
     expect([parsed.subjectAltName, parsed.subject, parsed.ca, parsed.keyUsage]).toEqual([
       "URI:everwrite://client/ada",
       "O=write\nCN=ada",
@@ -136,8 +140,8 @@ describe("certificates", () => {
     ]);
   });
 
-  test("a certificate verifies only against its self-signed CA", () => {
-    const [parsed, ca, other] = [node(["a"]), authority, createAuthority(decade)].map(
+  test("a certificate verifies only against its self-signed CA", async () => {
+    const [parsed, ca, other] = [await node(["a"]), authority, await createAuthority(decade)].map(
       ({ certificate }) => new X509Certificate(certificate),
     ) as [X509Certificate, X509Certificate, X509Certificate];
     expect([ca.ca, ca.verify(ca.publicKey), ca.checkIssued(ca)]).toEqual([true, true, true]);
@@ -146,38 +150,43 @@ describe("certificates", () => {
     expect(other.subject).not.toBe(ca.subject);
   });
 
-  test("a certificate matches its private key and has a unique serial number", () => {
-    const [one, two] = [node(["a"]), node(["a"])];
+  test("a certificate matches its private key and has a unique serial number", async () => {
+    const [one, two] = [await node(["a"]), await node(["a"])];
     const parsed = new X509Certificate(one.certificate);
     expect(parsed.publicKey.equals(createPublicKey(one.key))).toBe(true);
     expect(parsed.publicKey.equals(createPublicKey(two.key))).toBe(false);
-    expect(parsed.serialNumber).toMatch(/^[4-7][0-9A-F]{31}$/);
+    expect(parsed.serialNumber).toMatch(/^[0-9A-F]{24,40}$/);
     expect(parsed.serialNumber).not.toBe(new X509Certificate(two.certificate).serialNumber);
   });
 
-  test("expiry is as requested, including after 2050, and capped by the CA's expiry", () => {
+  test("expiry is as requested, including after 2050, and capped by the CA's expiry", async () => {
     const end = (pair: CertificatePair): number =>
       Date.parse(new X509Certificate(pair.certificate).validTo);
     const now = Date.now();
-    expect(Math.abs(end(node(["a"])) - (now + 30 * dayMs))).toBeLessThan(60_000);
-    const old = createAuthority(validFor(36_500, now));
+    expect(Math.abs(end(await node(["a"])) - (now + 30 * dayMs))).toBeLessThan(60_000);
+    const old = await createAuthority(validFor(36_500, now));
     expect(Math.abs(end(old) - (now + 36_500 * dayMs))).toBeLessThan(60_000);
-    const long = issueCertificate(
+    const long = await issueCertificate(
       authority,
       { kind: "node", name: "n", hosts: ["a"] },
       validFor(36_500),
     );
     expect(end(long)).toBe(end(authority));
-    const ended = createAuthority(validFor(1, now - 10 * dayMs));
-    expect(() => node(["a"], ended)).toThrow(/the CA certificate expired/);
+    const ended = await createAuthority(validFor(1, now - 10 * dayMs));
+    await expect(node(["a"], ended)).rejects.toThrow(/the CA certificate expired/);
   });
 
-  test("issuing fails without a matching CA certificate and key", () => {
+  test("issuing fails without a matching CA certificate and key", async () => {
     const identity: CertificateIdentity = { kind: "client", name: "eve", role: "admin" };
-    const mixed = { certificate: authority.certificate, key: createAuthority(decade).key };
-    for (const wrong of [client(), node(["a"]), mixed, { certificate: "x", key: "y" }]) {
-      expect(() => issueCertificate(wrong, identity, validFor(1))).toThrow(
-        /not a matching P-256 CA certificate and key/,
+    const mixed = { certificate: authority.certificate, key: (await createAuthority(decade)).key };
+    for (const wrong of [
+      await client(),
+      await node(["a"]),
+      mixed,
+      { certificate: "x", key: "y" },
+    ]) {
+      await expect(issueCertificate(wrong, identity, validFor(1))).rejects.toThrow(
+        /not a matching CA certificate/,
       );
     }
   });
@@ -185,13 +194,13 @@ describe("certificates", () => {
 
 describe("TLS handshake", () => {
   test("both sides authenticate with TLS 1.3", async () => {
-    const server = node(["127.0.0.1", "localhost"]);
-    expect(await handshake({ server, client: client() })).toEqual({
+    const server = await node(["127.0.0.1", "localhost"]);
+    expect(await handshake({ server, client: await client() })).toEqual({
       clientError: undefined,
       protocol: "TLSv1.3",
       clientAuth: { isAuthorized: true, authError: undefined },
     });
-    const peer = await handshake({ server, client: node(["b"]), host: "localhost" });
+    const peer = await handshake({ server, client: await node(["b"]), host: "localhost" });
     expect(peer.clientAuth).toMatchObject({ isAuthorized: true });
   });
 
@@ -201,11 +210,11 @@ describe("TLS handshake", () => {
     const past = { from: new Date(now - 20 * dayMs), until: new Date(now - 10 * dayMs) };
     const future = { from: new Date(now + 10 * dayMs), until: new Date(now + 20 * dayMs) };
     const wrong: readonly (readonly [CertificatePair, RegExp])[] = [
-      [node(["127.0.0.1"], createAuthority(decade)), /^UNABLE_TO_/],
-      [issueCertificate(authority, identity, past), /^CERT_HAS_EXPIRED$/],
-      [issueCertificate(authority, identity, future), /^CERT_NOT_YET_VALID$/],
-      [node(["127.0.0.2", "localhost"]), /^WRONG_HOST$/],
-      [client(), /^INVALID_PURPOSE$/],
+      [await node(["127.0.0.1"], await createAuthority(decade)), /^UNABLE_TO_/],
+      [await issueCertificate(authority, identity, past), /^CERT_HAS_EXPIRED$/],
+      [await issueCertificate(authority, identity, future), /^CERT_NOT_YET_VALID$/],
+      [await node(["127.0.0.2", "localhost"]), /^WRONG_HOST$/],
+      [await client(), /^INVALID_PURPOSE$/],
     ];
     for (const [server, code] of wrong) {
       expect((await handshake({ server })).clientError).toMatch(code);
@@ -213,16 +222,18 @@ describe("TLS handshake", () => {
   });
 
   test("rejects an untrusted, expired or missing client certificate", async () => {
-    const server = node(["127.0.0.1"]);
+    const server = await node(["127.0.0.1"]);
     const now = Date.now();
     const past = { from: new Date(now - 20 * dayMs), until: new Date(now - 10 * dayMs) };
     const identity: CertificateIdentity = { kind: "client", name: "ada", role: "admin" };
     const authError = async (clientPair?: CertificatePair): Promise<string | undefined> =>
       (await handshake(clientPair === undefined ? { server } : { server, client: clientPair }))
         .clientAuth?.authError;
-    expect(await authError(client())).toBeUndefined();
-    expect(await authError(client(createAuthority(decade)))).toMatch(/^UNABLE_TO_/);
-    expect(await authError(issueCertificate(authority, identity, past))).toBe("CERT_HAS_EXPIRED");
+    expect(await authError(await client())).toBeUndefined();
+    expect(await authError(await client(await createAuthority(decade)))).toMatch(/^UNABLE_TO_/);
+    expect(await authError(await issueCertificate(authority, identity, past))).toBe(
+      "CERT_HAS_EXPIRED",
+    );
     expect(await authError()).toMatch(/^UNABLE_TO_/);
   });
 });
@@ -236,9 +247,48 @@ test("parseHosts accepts only host names and IP addresses", () => {
     "*.example.com",
   ]);
   const wrong = ["", "a,", "a:7400", "10.0.0", "256.1.1.1", "-a", "a-", "a..b", "a b", "é", "a\0b"];
-  for (const host of [...wrong, `${"a".repeat(64)}`, "*.*.a", "a.*", "everwrite://node/x"]) {
+  for (const host of [
+    ...wrong,
+    `${"a".repeat(64)}`,
+    "fe80::1%eth0",
+    "*.*.a",
+    "a.*",
+    "everwrite://node/x",
+  ]) {
     expect(() => parseHosts(host), host).toThrow(/expected a host name or IP address/);
   }
+});
+
+const hasOpenssl = spawnSync("openssl", ["version"]).stdout?.includes("OpenSSL 3") === true;
+
+test
+  .runIf(hasOpenssl)
+  .each([
+    "kvctl",
+    "rsa:2048",
+    "ed25519",
+    ...["P-256", "P-384", "P-521"].map((curve) => `ec -pkeyopt ec_paramgen_curve:${curve}`),
+  ])("certificates pass strict OpenSSL verification with the CA: %s", async (caType) => {
+  const cwd = scratch();
+  const openssl = (line: string) =>
+    execFileSync("openssl", line.split(" "), { cwd, encoding: "utf8", stdio: "pipe" });
+  const cert = async (...args: string[]) =>
+    expect(await kvctlInProcess(["cert", ...args, "--dir", cwd])).toMatchObject({ code: 0 });
+  if (caType === "kvctl") await cert("create-ca");
+  else {
+    openssl(
+      `req -x509 -newkey ${caType} -nodes -keyout ca.key -out ca.crt -utf8 ` +
+        "-subj /C=DE/DC=example/O=Büro,1/CN=CA -addext keyUsage=critical,keyCertSign",
+    );
+  }
+  const addresses = ["::1", "2001:db8::", "::ffff:192.0.2.1", "192.0.2.2"];
+  await cert("create-node", addresses.join());
+  await cert("create-client", "shop");
+  expect(openssl("verify -x509_strict -CAfile ca.crt node.crt client.shop.crt")).toBe(
+    "node.crt: OK\nclient.shop.crt: OK\n",
+  );
+  const parsed = new X509Certificate(readFileSync(join(cwd, "node.crt")));
+  expect(addresses.map((address) => parsed.checkIP(address))).toEqual(addresses);
 });
 
 describe("kvctl cert", () => {

@@ -73,7 +73,7 @@ describe("over TLS", () => {
 
   test("servername overrides the host name that the certificate must match", async () => {
     const node = await openNode();
-    const proxy = await openProxy(node.address, issueNodeCertificate(["db.example.com"]));
+    const proxy = await openProxy(node.address, await issueNodeCertificate(["db.example.com"]));
     node.ring = ringOf([proxy.address]);
     const client = await open(proxy.address, { tls: { ca, servername: "db.example.com" } });
     expect(text((await client.get("key")).value)).toBe("value");
@@ -102,7 +102,7 @@ describe("over TLS", () => {
     for (const [certOptions, settings, pattern] of cases) {
       const proxy = await openProxy(
         node.address,
-        issueNodeCertificate(undefined, certOptions),
+        await issueNodeCertificate(undefined, certOptions),
         settings,
       );
       const error = await connectError(proxy.address, { tls: { ca } });
@@ -117,7 +117,7 @@ describe("over TLS", () => {
   test("both CAs of a bundle are trusted, which allows CA rotation", async () => {
     const node = await openNode();
     for (const from of [authority, untrustedAuthority]) {
-      const proxy = await openProxy(node.address, issueNodeCertificate(undefined, { from }));
+      const proxy = await openProxy(node.address, await issueNodeCertificate(undefined, { from }));
       node.ring = ringOf([proxy.address]);
       const client = await open(proxy.address, {
         tls: { ca: `${ca}${untrustedAuthority.certificate}` },
@@ -129,14 +129,14 @@ describe("over TLS", () => {
   test("a missing client certificate fails with TLS_FAILED if the node requires one", async () => {
     const node = await openNode();
     const settings = { requestCert: true, rejectUnauthorized: true, ca };
-    const proxy = await openProxy(node.address, issueNodeCertificate(), settings);
+    const proxy = await openProxy(node.address, await issueNodeCertificate(), settings);
     node.ring = ringOf([proxy.address]);
     const { code, message } = await connectError(proxy.address, { tls: { ca } });
     expect([code, message]).toEqual([
       "TLS_FAILED",
       expect.stringMatching(/rejected the client cert/),
     ]);
-    const clientPair = issueNodeCertificate();
+    const clientPair = await issueNodeCertificate();
     const client = await open(proxy.address, {
       tls: { ca: Buffer.from(ca), cert: clientPair.certificate, key: Buffer.from(clientPair.key) },
     });
@@ -213,8 +213,8 @@ describe("authentication failure", () => {
 });
 
 test("TLS options are validated before connecting", async () => {
-  const { certificate: cert, key } = issueNodeCertificate();
-  const other = issueNodeCertificate().key;
+  const { certificate: cert, key } = await issueNodeCertificate();
+  const other = (await issueNodeCertificate()).key;
   const wrong: readonly (readonly [unknown, RegExp])[] = [
     [{ ca: "" }, /tls\.ca contains no PEM certificate/],
     [{ ca: key }, /tls\.ca contains no PEM certificate/],

@@ -1,22 +1,19 @@
 /** Fuzz targets for a node's configuration and for input that arrives before authentication. */
 
 import { Readable } from "node:stream";
-import { readSubject } from "../../bin/lib/certificates/certificate.ts";
-import { childElements } from "../../bin/lib/certificates/der.ts";
 import { Trace } from "../../src/core/requests/trace.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseSecrets } from "../../src/server/auth/peer-proof.ts";
 import { parseScope, parseTokens } from "../../src/server/auth/tokens.ts";
 import { checkConfig, mergeConfigSources } from "../../src/server/config/config.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
-import { parseAddress, rateLimitKey } from "../../src/transport/address.ts";
+import { parseAddress } from "../../src/transport/address.ts";
 import { decodeHello, encodeHello, type Hello } from "../../src/transport/handshake.ts";
+import { rateLimitKey } from "../../src/transport/rate-limit-key.ts";
 import { readRefusal } from "../../src/transport/refusal.ts";
-import { mutateSample } from "./bytes-mutator.ts";
 import { isAccepted, textCase } from "./context-decoders.ts";
 import type { CaseGenerator, FuzzTarget } from "./fuzzer.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
-import { bytesCase } from "./wire-decoders.ts";
 
 export const nodeDecoders: readonly FuzzTarget[] = [
   { name: "settings", weight: 2_000, prepare: settingsCases },
@@ -26,7 +23,6 @@ export const nodeDecoders: readonly FuzzTarget[] = [
   { name: "refusals", weight: 5_000, prepare: rejectionCases },
   { name: "traces", weight: 10_000, prepare: traceCases },
   { name: "addresses", weight: 20_000, prepare: addressCases },
-  { name: "certificates", weight: 10_000, prepare: certificateCases },
 ];
 
 const environmentValues = ["127.0.0.1:7400", "true", "3", "0.5", "sync", "a:1,b:2"];
@@ -185,30 +181,3 @@ function addressCases(): CaseGenerator {
     });
   };
 }
-
-function certificateCases(): CaseGenerator {
-  const bytes = new Uint8Array(Buffer.from(certificate.join(""), "base64"));
-  const offsets = Array.from({ length: 40 }, (_, i) => 1 + Math.floor((i * bytes.length) / 41));
-  const fields = offsets.map((at) => ({ at, end: at + 1, form: "varint" as const }));
-  return (random) => {
-    const mutated = mutateSample(random, [{ bytes, fields }]);
-    return bytesCase(mutated, () => {
-      const parts = childElements(mutated);
-      const length = parts.reduce((sum, part) => sum + part.length, 0);
-      if (length > mutated.length) throw new Error("DER elements are longer than the input");
-      return readSubject(mutated) !== undefined;
-    });
-  };
-}
-
-/** A client certificate for "ada" from `kvctl cert`. Its private key was discarded. */
-const certificate = [
-  "MIIB1DCCAXugAwIBAgIQY6V1xGDd4yvNjcLA0ab8NDAKBggqhkjOPQQDAjAgMR4wHAYDVQQDDBVFdmVyd3JpdGUgQ0",
-  "EgMDRkMDJlYTQwHhcNMjYxMTIxMTkzNDAyWhcNMzYxMTE4MTkzOTAyWjAdMQ0wCwYDVQQKDARyZWFkMQwwCgYDVQQD",
-  "DANhZGEwWTATBgcqhkjOPQIBBggqhkjOPQMBBwNCAAQ9s35xNaJkGxJNwtrmK8S45E5uRIImjMqO7QwV/DwFu9dkVa",
-  "LIgjvm/Z323hslD/09Wt5IslRvGcQqO8PcXT8wo4GZMIGWMAwGA1UdEwEB/wQCMAAwDgYDVR0PAQH/BAQDAgeAMBMG",
-  "A1UdJQQMMAoGCCsGAQUFBwMCMCEGA1UdEQQaMBiGFmV2ZXJ3cml0ZTovL2NsaWVudC9hZGEwHQYDVR0OBBYEFD1HKw",
-  "Z1FqNOYyIN6K2xbDVJrnKKMB8GA1UdIwQYMBaAFIzEaLQ/EqU9eThVcoWUCF9PWdJKMAoGCCqGSM49BAMCA0cAMEQC",
-  "IB0cQgHaPtycbg3p9xmw22uH7i3UdX4irFy2M9gWLt6PAiBHZ4pI/xsJhDnWyd52a/2544sDxoaEm1niGDxDOtdphg",
-  "==",
-];

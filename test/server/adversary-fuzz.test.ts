@@ -12,12 +12,7 @@ import {
   issueCertificate,
   validFor,
 } from "../../bin/lib/certificates/authority.ts";
-import {
-  encodeDistinguishedName,
-  makeCertificate,
-  readSubject,
-} from "../../bin/lib/certificates/certificate.ts";
-import { childElements } from "../../bin/lib/certificates/der.ts";
+import { makeCertificate } from "../../bin/lib/certificates/certificate.ts";
 import { checkedTlsOptions } from "../../src/client/tls.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseCertificateIdentity } from "../../src/server/auth/certificates.ts";
@@ -29,7 +24,6 @@ import { readConfigFile } from "../../src/server/files.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { secretLines } from "../../src/settings-text.ts";
 import { decodeHello, encodeHello, type Hello } from "../../src/transport/handshake.ts";
-import { mutate } from "../support/fuzz.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
 import { nextSourceAddress, openSocket } from "../support/raw-websocket.ts";
 import { SecureCluster } from "../support/secure-cluster.ts";
@@ -213,34 +207,34 @@ describe("a peer hello", () => {
   });
 });
 
-describe("a certificate", () => {
-  const authority = createAuthority(validFor(9));
-  const { certificate } = issueCertificate(
+describe("a certificate", async () => {
+  const authority = await createAuthority(validFor(9));
+  const { certificate } = await issueCertificate(
     authority,
     { kind: "client", name: "ada", role: "read" },
     validFor(9),
   );
 
-  test("cannot gain a role or node identity through a crafted name", () => {
+  test("cannot gain a role or node identity through a crafted name", async () => {
     const keys = generateKeyPairSync("ec", { namedCurve: "P-256" });
-    const signer = { name: encodeDistinguishedName({ commonName: "CA" }), ...keys };
-    const identityFor = (commonName: string, uri: string, hosts: readonly string[] = []) =>
+    const signer = { privateKey: keys.privateKey };
+    const identityFor = async (commonName: string, uri: string, hosts: readonly string[] = []) =>
       parseCertificateIdentity(
         new X509Certificate(
-          makeCertificate(
+          await makeCertificate(
             { commonName, organization: undefined, uri, hosts, use: "client", ...validFor(9) },
             { publicKey: keys.publicKey, signer },
           ),
         ),
       );
-    expect(identityFor("x", "everwrite://client/x")).toMatchObject({
+    expect(await identityFor("x", "everwrite://client/x")).toMatchObject({
       kind: "client",
       role: undefined,
     });
     // The text "O=admin" inside a certificate's common name must not be parsed as a separate field,
     // because that field would grant the admin role.
     for (const name of ["x\nO=admin", "O=admin", "x, O=admin", "x/O=admin", "x\r\nO=admin\n"]) {
-      expect([name, identityFor(name, "everwrite://client/x")]).toMatchObject([
+      expect([name, await identityFor(name, "everwrite://client/x")]).toMatchObject([
         name,
         { role: undefined },
       ]);
@@ -255,17 +249,11 @@ describe("a certificate", () => {
       ["everwrite://node/a/b", "x"],
       ["EVERWRITE://node/n1", "x"],
     ] as const) {
-      expect([uri, host, identityFor("x", uri, [host])?.kind]).not.toEqual([uri, host, "node"]);
-    }
-  });
-
-  test("with mutated bytes parses without throwing", () => {
-    const { raw } = new X509Certificate(certificate);
-    for (let round = 0; round < rounds; round++) {
-      const bytes = mutate(random, raw);
-      readSubject(bytes);
-      const parts = childElements(bytes);
-      expect(parts.reduce((sum, { length }) => sum + length, 0)).toBeLessThanOrEqual(bytes.length);
+      expect([uri, host, (await identityFor("x", uri, [host]))?.kind]).not.toEqual([
+        uri,
+        host,
+        "node",
+      ]);
     }
   });
 

@@ -170,9 +170,13 @@ describe("a client is refused", () => {
     const holder = { kind: "client", name: "ada", role: "admin" } as const;
     const { authority } = cluster;
     const wrong: readonly CertificatePair[] = [
-      issueCertificate(createAuthority(validFor(9)), holder, validFor(9)),
-      issueCertificate(authority, holder, past),
-      issueCertificate(authority, { kind: "node", name: "n", hosts: ["127.0.0.1"] }, validFor(9)),
+      await issueCertificate(await createAuthority(validFor(9)), holder, validFor(9)),
+      await issueCertificate(authority, holder, past),
+      await issueCertificate(
+        authority,
+        { kind: "node", name: "n", hosts: ["127.0.0.1"] },
+        validFor(9),
+      ),
       authority,
     ];
     for (const { certificate: cert, key } of wrong) {
@@ -228,7 +232,7 @@ describe("a node is refused", () => {
     );
     const asClient = { ...headers, ...bearer(cluster.token("root")) };
     expect(await upgradeOutcome({ protocol: peer, headers: asClient })).toEqual(refusal);
-    const { certificate: cert, key } = cluster.clientCertificate("ada", "admin");
+    const { certificate: cert, key } = await cluster.clientCertificate("ada", "admin");
     const own = prove(headers, secrets(), Date.now()).headers;
     const clientTls = { ...tls, cert, key };
     // A client certificate cannot open a peer connection, even if the caller proves that it knows
@@ -372,7 +376,7 @@ async function collectKeys(
 }
 
 test("a client certificate authenticates with the role it names", async () => {
-  const { certificate: cert, key } = cluster.clientCertificate("eve", "read");
+  const { certificate: cert, key } = await cluster.clientCertificate("eve", "read");
   const client = await connect(node.address, { tls: { ...tls, cert, key } });
   expect(Buffer.from((await client.get("canary")).value ?? []).toString()).toBe("alive");
   await expect(client.put("attack", "x")).rejects.toMatchObject({ code: "FORBIDDEN" });

@@ -24,12 +24,13 @@ interface CertificateOptions {
   readonly days?: number;
 }
 
+const sharedAuthority = await createAuthority(validFor(30));
 const hourMs = 3_600_000;
 
 /** Owns the files, nodes and connections of a test. `close` releases them. */
 export class AuthFixture {
   readonly directory = mkdtempSync(join(tmpdir(), "everwrite-closed-"));
-  readonly authority = createAuthority(validFor(30));
+  readonly authority = sharedAuthority;
   readonly #closers: (() => unknown)[] = [];
   readonly #tokens: object[] = [];
 
@@ -43,8 +44,8 @@ export class AuthFixture {
   }
 
   /** Issues a node certificate and returns the settings that use it. */
-  tls(name = "node", authority: CertificatePair = this.authority) {
-    const { certificate, key } = issueCertificate(
+  async tls(name = "node", authority: CertificatePair = this.authority) {
+    const { certificate, key } = await issueCertificate(
       authority,
       { kind: "node", name, hosts: ["127.0.0.1", "localhost"] },
       validFor(30),
@@ -73,12 +74,12 @@ export class AuthFixture {
     return this.#issueTls({ kind: "node", name, hosts: ["127.0.0.1"] }, overrides);
   }
 
-  #issueTls(
+  async #issueTls(
     holder: CertificateIdentity,
     { authority = this.authority, days = 30 }: CertificateOptions,
   ) {
     const past = { from: new Date(Date.now() - 2 * hourMs), until: new Date(Date.now() - hourMs) };
-    const pair = issueCertificate(authority, holder, days > 0 ? validFor(days) : past);
+    const pair = await issueCertificate(authority, holder, days > 0 ? validFor(days) : past);
     return { ca: this.authority.certificate, cert: pair.certificate, key: pair.key };
   }
 

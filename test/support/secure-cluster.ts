@@ -35,9 +35,16 @@ export interface SecureClusterOptions {
   readonly hasTokens?: boolean;
 }
 
+const authority = await createAuthority(validFor(30));
+const nodePair = await issueCertificate(
+  authority,
+  { kind: "node", name: "n", hosts: ["127.0.0.1", "localhost"] },
+  validFor(10),
+);
+
 export class SecureCluster {
   readonly base = mkdtempSync(join(tmpdir(), "everwrite-closed-"));
-  readonly authority: CertificatePair = createAuthority(validFor(30));
+  readonly authority: CertificatePair = authority;
   readonly secret = randomBytes(32).toString("base64url");
   readonly tokens: readonly TestToken[] = [
     { name: "root", token: newToken(), role: "admin" },
@@ -51,14 +58,9 @@ export class SecureCluster {
 
   constructor(options: SecureClusterOptions = {}) {
     this.#options = options;
-    const node = issueCertificate(
-      this.authority,
-      { kind: "node", name: "n", hosts: ["127.0.0.1", "localhost"] },
-      validFor(10),
-    );
     this.#write("ca.crt", this.authority.certificate);
-    this.#write("node.crt", node.certificate);
-    this.#write("node.key", node.key);
+    this.#write("node.crt", nodePair.certificate);
+    this.#write("node.key", nodePair.key);
     this.#write("secret", `${this.secret}\n`);
     const entries = this.tokens.map(({ token, ...entry }) => ({ ...entry, sha256: hashOf(token) }));
     this.#write("tokens.json", JSON.stringify({ tokens: entries }));
@@ -99,7 +101,7 @@ export class SecureCluster {
     return this.tokens.find((entry) => entry.name === name)?.token ?? "";
   }
 
-  clientCertificate(name: string, role: CertificateRole): CertificatePair {
+  clientCertificate(name: string, role: CertificateRole): Promise<CertificatePair> {
     return issueCertificate(this.authority, { kind: "client", name, role }, validFor(10));
   }
 

@@ -9,8 +9,8 @@ import {
 } from "../../bin/lib/certificates/authority.ts";
 import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
 
-export const authority = createAuthority(validFor(30));
-export const untrustedAuthority = createAuthority(validFor(30));
+export const authority = await createAuthority(validFor(30));
+export const untrustedAuthority = await createAuthority(validFor(30));
 
 const dayMs = 86_400_000;
 export const expiredValidity: Validity = {
@@ -21,10 +21,12 @@ export const expiredValidity: Validity = {
 export function issueNodeCertificate(
   hosts: readonly string[] = ["127.0.0.1", "localhost"],
   overrides: { readonly from?: CertificatePair; readonly validity?: Validity } = {},
-): CertificatePair {
+): Promise<CertificatePair> {
   const holder = { kind: "node", name: "n1", hosts } as const;
   return issueCertificate(overrides.from ?? authority, holder, overrides.validity ?? validFor(10));
 }
+
+const defaultPair = await issueNodeCertificate();
 
 export interface TlsProxy {
   readonly address: string;
@@ -36,7 +38,7 @@ export interface TlsProxy {
 
 export async function openTlsProxy(
   address: string,
-  pair: CertificatePair = issueNodeCertificate(),
+  pair: CertificatePair = defaultPair,
   overrides: TlsOptions = {},
 ): Promise<TlsProxy> {
   const [host = "", port = ""] = address.split(":");

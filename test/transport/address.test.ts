@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { parseEndpoints } from "../../src/client/endpoints.ts";
 import { restoreNode } from "../../src/index.ts";
 import { checkConfig } from "../../src/server/config/config.ts";
-import { rateLimitKey } from "../../src/transport/address.ts";
+import { rateLimitKey } from "../../src/transport/rate-limit-key.ts";
 
 test.each([
   ["10.1.2.3", "10.1.2.3"],

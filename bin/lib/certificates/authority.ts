@@ -6,7 +6,6 @@
  */
 import {
   createPrivateKey,
-  createPublicKey,
   generateKeyPairSync,
   type KeyObject,
   randomBytes,
@@ -14,13 +13,7 @@ import {
 } from "node:crypto";
 import { isIP } from "node:net";
 import { usageError } from "../exit.ts";
-import {
-  type CertificatePair,
-  type CertificateTemplate,
-  encodeDistinguishedName,
-  makeCertificate,
-  readSubject,
-} from "./certificate.ts";
+import { type CertificatePair, type CertificateTemplate, makeCertificate } from "./certificate.ts";
 
 export type CertificateRole = "admin" | "write" | "read";
 
@@ -43,25 +36,28 @@ export function validFor(days: number, now = Date.now()): Validity {
   return { from: new Date(now - backdateMs), until: new Date(now + days * dayMs) };
 }
 
-export function createAuthority(validity: Validity): CertificatePair {
+export async function createAuthority(validity: Validity): Promise<CertificatePair> {
   // A unique name lets the old and new CA coexist during rotation.
   const commonName = `Everwrite CA ${randomBytes(4).toString("hex")}`;
   const { publicKey, privateKey } = newKeyPair();
-  const signer = { name: encodeDistinguishedName({ commonName }), publicKey, privateKey };
+  const signer = { privateKey };
   const template: CertificateTemplate = { commonName, use: "authority", ...validity };
-  return { certificate: makeCertificate(template, { publicKey, signer }), key: toPem(privateKey) };
+  return {
+    certificate: await makeCertificate(template, { publicKey, signer }),
+    key: toPem(privateKey),
+  };
 }
 
 /** Issues a certificate that expires no later than the CA certificate. */
-export function issueCertificate(
+export async function issueCertificate(
   authority: CertificatePair,
   identity: CertificateIdentity,
   validity: Validity,
-): CertificatePair {
+): Promise<CertificatePair> {
   const signer = tryParseAuthority(authority);
   if (signer === undefined) {
     throw usageError(
-      "ca.crt and ca.key are not a matching P-256 CA certificate and key",
+      "ca.crt and ca.key are not a matching CA certificate and unencrypted key",
       'create both with "kvctl cert create-ca" in an empty directory',
     );
   }
@@ -79,7 +75,10 @@ export function issueCertificate(
     from: validity.from,
     until: end < validity.until ? end : validity.until,
   };
-  return { certificate: makeCertificate(template, { publicKey, signer }), key: toPem(privateKey) };
+  return {
+    certificate: await makeCertificate(template, { publicKey, signer }),
+    key: toPem(privateKey),
+  };
 }
 
 export function validateCertificateName(name: string): string {
@@ -96,7 +95,8 @@ export function parseHosts(list: string): readonly string[] {
   const label = "[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?";
   const name = new RegExp(`^(\\*\\.)?${label}(\\.${label})*$`);
   for (const host of hosts) {
-    if (isIP(host) !== 0) continue;
+    // A certificate cannot store an IPv6 zone, such as %eth0.
+    if (isIP(host) !== 0 && !host.includes("%")) continue;
     const isName = name.test(host) && host.length <= 253 && !/^[\d.]+$/.test(host);
     if (!isName) {
       throw usageError(
@@ -116,17 +116,13 @@ function toPem(privateKey: KeyObject): string {
   return privateKey.export({ type: "pkcs8", format: "pem" }).toString();
 }
 
-/** Returns undefined unless the pair is a P-256 CA certificate and its private key. */
+/** Returns undefined unless the pair is a CA certificate and its private key. */
 function tryParseAuthority({ certificate, key }: CertificatePair) {
   try {
     const parsed = new X509Certificate(certificate);
     const privateKey = createPrivateKey(key);
-    const name = readSubject(parsed.raw);
-    const isP256 = privateKey.asymmetricKeyDetails?.namedCurve === "prime256v1";
-    if (!parsed.ca || !isP256 || !parsed.checkPrivateKey(privateKey)) return undefined;
-    if (name === undefined) return undefined;
-    const publicKey = createPublicKey(privateKey);
-    return { name, publicKey, privateKey, end: new Date(parsed.validTo) };
+    if (!parsed.ca || !parsed.checkPrivateKey(privateKey)) return undefined;
+    return { certificate: parsed.raw, privateKey, end: new Date(parsed.validTo) };
   } catch {
     return undefined;
   }

@@ -1,11 +1,15 @@
 /**
- * Builds X.509 certificates (RFC 5280) signed with ECDSA P-256, which every TLS 1.3 implementation
- * supports. A URI in the subject alternative names identifies the node or client. The common name
- * cannot serve that purpose, because certificates for unrelated servers also have a common name.
+ * Builds X.509 certificates with @peculiar/x509. A URI in the subject alternative names identifies
+ * the node or client. The common name cannot serve that purpose, because certificates for unrelated
+ * servers also have a common name.
  */
-import { createHash, type KeyObject, randomBytes, sign } from "node:crypto";
-import { isIPv4, isIPv6 } from "node:net";
-import * as der from "./der.ts";
+// @peculiar/x509 needs this polyfill to be loaded first.
+import "reflect-metadata";
+import { type KeyObject, webcrypto } from "node:crypto";
+import { isIP } from "node:net";
+import * as x509 from "@peculiar/x509";
+import ipaddr from "ipaddr.js";
+import { usageError } from "../exit.ts";
 
 /** A certificate and its private key, as PEM text or file paths. */
 export interface CertificatePair {
@@ -29,127 +33,96 @@ export interface CertificateTemplate extends DistinguishedName {
 }
 
 export interface Signer {
-  /** The DER-encoded subject of the signer's certificate. */
-  readonly name: Uint8Array;
-  readonly publicKey: KeyObject;
+  /** The issuer's DER-encoded certificate. Omit it to create a self-signed certificate. */
+  readonly certificate?: Uint8Array;
   readonly privateKey: KeyObject;
 }
 
-const oids = {
-  ecdsaWithSha256: "1.2.840.10045.4.3.2",
-  commonName: "2.5.4.3",
-  organization: "2.5.4.10",
-  subjectKey: "2.5.29.14",
-  keyUsage: "2.5.29.15",
-  alternativeNames: "2.5.29.17",
-  basicConstraints: "2.5.29.19",
-  authorityKey: "2.5.29.35",
-  extendedKeyUsage: "2.5.29.37",
-  serverAuth: "1.3.6.1.5.5.7.3.1",
-  clientAuth: "1.3.6.1.5.5.7.3.2",
-} as const;
+/** Web Crypto signature algorithms, by the curve or type of the signing key. */
+const signingAlgorithms = new Map([
+  ["prime256v1", { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" }],
+  ["secp384r1", { name: "ECDSA", namedCurve: "P-384", hash: "SHA-384" }],
+  ["secp521r1", { name: "ECDSA", namedCurve: "P-521", hash: "SHA-512" }],
+  ["rsa", { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" }],
+  ["ed25519", { name: "Ed25519" }],
+]);
 
 /** Returns the signed certificate in PEM format. */
-export function makeCertificate(
+export async function makeCertificate(
   template: CertificateTemplate,
   { publicKey, signer }: { readonly publicKey: KeyObject; readonly signer: Signer },
-): string {
-  const algorithm = der.sequence(der.objectIdentifier(oids.ecdsaWithSha256));
-  const extensions = encodeExtensions(template, publicKey, signer.publicKey);
-  const content = der.sequence(
-    der.contextTag(0, der.integer(Uint8Array.of(2)), "explicit"),
-    der.integer(randomSerialNumber()),
-    algorithm,
-    signer.name,
-    der.sequence(der.time(template.from), der.time(template.until)),
-    encodeDistinguishedName(template),
-    publicKey.export({ type: "spki", format: "der" }),
-    der.contextTag(3, der.sequence(...extensions), "explicit"),
-  );
-  const signature = sign("sha256", content, signer.privateKey);
-  const signed = der.sequence(content, algorithm, der.bitString(signature));
-  const base64 = Buffer.from(signed).toString("base64");
-  const lines = base64.match(/.{1,64}/g) ?? [];
-  return `-----BEGIN CERTIFICATE-----\n${lines.join("\n")}\n-----END CERTIFICATE-----\n`;
+): Promise<string> {
+  const issuer = signer.certificate && new x509.X509Certificate(new Uint8Array(signer.certificate));
+  const spki = new Uint8Array(publicKey.export({ type: "spki", format: "der" }));
+  const subject = toName(template);
+  const certificate = await x509.X509CertificateGenerator.create({
+    subject,
+    issuer: issuer?.subjectName ?? subject,
+    notBefore: template.from,
+    notAfter: template.until,
+    publicKey: spki,
+    ...(await importSigningKey(signer.privateKey)),
+    extensions: [
+      ...usageExtensions(template),
+      await x509.SubjectKeyIdentifierExtension.create(spki),
+      ...(issuer === undefined ? [] : [await authorityKeyIdentifier(issuer)]),
+    ],
+  });
+  return `${certificate.toString("pem").trimEnd()}\n`;
 }
 
-export function encodeDistinguishedName(name: DistinguishedName): Uint8Array {
-  const { commonName, organization } = name;
-  const field = (id: string, value: string) =>
-    der.set(der.sequence(der.objectIdentifier(id), der.utf8String(value)));
-  return der.sequence(
-    ...(organization === undefined ? [] : [field(oids.organization, organization)]),
-    field(oids.commonName, commonName),
-  );
+async function importSigningKey(key: KeyObject) {
+  const type = key.asymmetricKeyDetails?.namedCurve ?? key.asymmetricKeyType ?? "unknown";
+  const algorithm = signingAlgorithms.get(type);
+  if (algorithm === undefined) {
+    throw usageError(
+      `cannot sign with a CA key of type ${type}`,
+      "use a CA with an RSA, P-256, P-384, P-521 or Ed25519 key",
+    );
+  }
+  const pkcs8 = key.export({ type: "pkcs8", format: "der" });
+  const signingKey = await webcrypto.subtle.importKey("pkcs8", pkcs8, algorithm, false, ["sign"]);
+  return { signingKey, signingAlgorithm: algorithm };
 }
 
-/** Returns the DER-encoded subject, which is the sixth field of TBSCertificate. */
-export function readSubject(certificate: Uint8Array): Uint8Array | undefined {
-  const [content] = der.childElements(certificate);
-  return content === undefined ? undefined : der.childElements(content)[5];
+function toName({ commonName, organization }: DistinguishedName): x509.Name {
+  return new x509.Name([
+    ...(organization === undefined ? [] : [{ O: [{ utf8String: organization }] }]),
+    { CN: [{ utf8String: commonName }] },
+  ]);
 }
 
-/** Returns a positive 16-byte serial number with 126 random bits. */
-function randomSerialNumber(): Uint8Array {
-  const bytes = randomBytes(16);
-  bytes[0] = ((bytes[0] ?? 0) & 0x7f) | 0x40;
-  return bytes;
+/** Copies the issuer's subject key identifier, as RFC 5280 section 4.2.1.2 requires. */
+async function authorityKeyIdentifier(issuer: x509.X509Certificate): Promise<x509.Extension> {
+  const { keyId } =
+    issuer.getExtension(x509.SubjectKeyIdentifierExtension) ??
+    (await x509.SubjectKeyIdentifierExtension.create(issuer.publicKey));
+  return new x509.AuthorityKeyIdentifierExtension(keyId);
 }
 
-function encodeExtensions(
-  { use, uri, hosts = [] }: CertificateTemplate,
-  publicKey: KeyObject,
-  signerKey: KeyObject,
-): readonly Uint8Array[] {
-  const isAuthority = use === "authority";
-  const uses = [...(use === "node" ? [oids.serverAuth] : []), oids.clientAuth].map(
-    der.objectIdentifier,
-  );
-  const names = hosts.map(encodeHostAltName);
-  if (uri !== undefined) names.unshift(der.contextTag(6, Buffer.from(uri, "ascii"), "implicit"));
-  // Path length 0 forbids intermediate CAs.
-  const constraints = isAuthority ? [der.booleanTrue(), der.integer(Uint8Array.of(0))] : [];
-  // keyUsage flags: 0x06 is keyCertSign and cRLSign, and 0x80 is digitalSignature.
-  const [usageBits, unusedBits] = isAuthority ? [0x06, 1] : [0x80, 7];
-  const signerId = der.contextTag(0, keyIdentifier(signerKey), "implicit");
+function usageExtensions({ use, uri, hosts = [] }: CertificateTemplate): x509.Extension[] {
+  const isCritical = true;
+  const { keyCertSign, cRLSign, digitalSignature } = x509.KeyUsageFlags;
+  if (use === "authority") {
+    return [
+      // Path length 0 forbids intermediate CAs.
+      new x509.BasicConstraintsExtension(true, 0, isCritical),
+      new x509.KeyUsagesExtension(keyCertSign | cRLSign, isCritical),
+    ];
+  }
+  const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
+  const names = hosts.map(toAlternativeName);
+  if (uri !== undefined) names.unshift({ type: "url", value: uri });
   return [
-    extension(oids.basicConstraints, der.sequence(...constraints), "critical"),
-    extension(oids.keyUsage, der.bitString(Uint8Array.of(usageBits), unusedBits), "critical"),
-    ...(isAuthority ? [] : [extension(oids.extendedKeyUsage, der.sequence(...uses))]),
-    ...(names.length > 0 ? [extension(oids.alternativeNames, der.sequence(...names))] : []),
-    extension(oids.subjectKey, der.octetString(keyIdentifier(publicKey))),
-    extension(oids.authorityKey, der.sequence(signerId)),
+    new x509.BasicConstraintsExtension(false, undefined, isCritical),
+    new x509.KeyUsagesExtension(digitalSignature, isCritical),
+    new x509.ExtendedKeyUsageExtension(use === "node" ? [serverAuth, clientAuth] : [clientAuth]),
+    new x509.SubjectAlternativeNameExtension(names),
   ];
 }
 
-function extension(id: string, value: Uint8Array, criticality?: "critical"): Uint8Array {
-  const critical = criticality === undefined ? [] : [der.booleanTrue()];
-  return der.sequence(der.objectIdentifier(id), ...critical, der.octetString(value));
-}
-
-/** Derives a key identifier: the first 20 bytes of the key's SHA-256. RFC 5280 allows any hash. */
-function keyIdentifier(key: KeyObject): Uint8Array {
-  const bytes = key.export({ type: "spki", format: "der" });
-  return createHash("sha256").update(bytes).digest().subarray(0, 20);
-}
-
-function encodeHostAltName(host: string): Uint8Array {
-  const address = addressBytes(host);
-  return address === undefined
-    ? der.contextTag(2, Buffer.from(host, "ascii"), "implicit")
-    : der.contextTag(7, address, "implicit");
-}
-
-/** Encodes an IP address as 4 or 16 bytes. Returns undefined if `host` is not an IP address. */
-function addressBytes(host: string): Uint8Array | undefined {
-  if (isIPv4(host)) return Uint8Array.from(host.split(".").map(Number));
-  if (!isIPv6(host)) return undefined;
-  // URL parsing normalizes the address to hexadecimal groups with at most one "::".
-  const normalized = new URL(`http://[${host}]/`).hostname.slice(1, -1);
-  const [head = "", tail] = normalized.split("::");
-  const groups = (side: string): string[] => (side === "" ? [] : side.split(":"));
-  const [before, after] = [groups(head), groups(tail ?? "")];
-  const gap = Array.from({ length: 8 - before.length - after.length }, () => "0");
-  const all = [...before, ...gap, ...after].map((group) => Number.parseInt(group, 16));
-  return Uint8Array.from(all.flatMap((group) => [group >> 8, group & 0xff]));
+function toAlternativeName(host: string): x509.JsonGeneralName {
+  if (isIP(host) === 0) return { type: "dns", value: host };
+  // Expand "::" and any embedded IPv4 address, so that the encoder sees only one IPv6 notation.
+  return { type: "ip", value: ipaddr.parse(host).toNormalizedString() };
 }

@@ -8,7 +8,7 @@
  * config/bind-policy.ts then restricts the node to loopback by default.
  */
 import type { ClusterCode } from "../../errors.ts";
-import { rateLimitKey } from "../../transport/address.ts";
+import { rateLimitKey } from "../../transport/rate-limit-key.ts";
 import type { Refused } from "../../transport/refusal.ts";
 import type { DialTls, Headers } from "../../transport/sockets.ts";
 import { type Log, throttleLog } from "../logging/log.ts";

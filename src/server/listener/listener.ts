@@ -10,7 +10,8 @@ import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket, type TlsOptions } from "node:tls";
 import { ClusterError } from "../../errors.ts";
-import { type Address, formatAddress, rateLimitKey } from "../../transport/address.ts";
+import { type Address, formatAddress } from "../../transport/address.ts";
+import { rateLimitKey } from "../../transport/rate-limit-key.ts";
 import { type Refusal, type Refused, sendRefusal } from "../../transport/refusal.ts";
 import {
   type AdmittedConnection,

@@ -8,11 +8,11 @@ import {
 } from "../../../bin/lib/certificates/authority.ts";
 import { parseCertificateIdentity } from "../../../src/server/auth/certificates.ts";
 
-const authority = createAuthority(validFor(1));
+const authority = await createAuthority(validFor(1));
 
-function issueAndParse(holder: Parameters<typeof issueCertificate>[1]) {
+async function issueAndParse(holder: Parameters<typeof issueCertificate>[1]) {
   return parseCertificateIdentity(
-    new X509Certificate(issueCertificate(authority, holder, validFor(1)).certificate),
+    new X509Certificate((await issueCertificate(authority, holder, validFor(1))).certificate),
   );
 }
 
@@ -21,13 +21,13 @@ function stubCertificate(overrides: Partial<X509Certificate>): X509Certificate {
   return { subject: "CN=x", validTo: "Jan 1 2040 GMT", ...overrides } as X509Certificate;
 }
 
-test("the URI gives the kind and name, and the organization gives a client's role", () => {
-  expect(issueAndParse({ kind: "node", name: "n1", hosts: ["a.example"] })).toMatchObject({
+test("the URI gives the kind and name, and the organization gives a client's role", async () => {
+  expect(await issueAndParse({ kind: "node", name: "n1", hosts: ["a.example"] })).toMatchObject({
     kind: "node",
     name: "n1",
   });
   for (const role of ["read", "write", "admin"] as const) {
-    expect(issueAndParse({ kind: "client", name: "ada", role })).toMatchObject({
+    expect(await issueAndParse({ kind: "client", name: "ada", role })).toMatchObject({
       kind: "client",
       name: "ada",
       role,

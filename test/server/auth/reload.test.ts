@@ -97,13 +97,13 @@ test("an invalid token file is ignored until it is fixed", async () => {
 });
 
 test("a new certificate is served without a restart, and an invalid one is ignored", async () => {
-  const node = await cluster.start("a", cluster.tls());
+  const node = await cluster.start("a", await cluster.tls());
   const before = await serverFingerprint(node);
   cluster.write("node.crt", "no certificate at all");
   touch(cluster.path("node.crt"));
   node.reload();
   expect(await serverFingerprint(node)).toBe(before);
-  const paths = cluster.tls();
+  const paths = await cluster.tls();
   touch(paths.tlsCert, paths.tlsKey);
   node.reload();
   const after = await serverFingerprint(node);
@@ -111,7 +111,7 @@ test("a new certificate is served without a restart, and an invalid one is ignor
   // Install a certificate that does not match the private key. The node must keep its previous
   // certificate.
   const [cert] = [cluster.path("node.crt")];
-  cluster.write("node.crt", cluster.clientTls("x", "read").cert);
+  cluster.write("node.crt", (await cluster.clientTls("x", "read")).cert);
   touch(cert);
   node.reload();
   expect(await serverFingerprint(node)).toBe(after);
@@ -119,12 +119,12 @@ test("a new certificate is served without a restart, and an invalid one is ignor
 
 test("replacing the CA closes and refuses connections with old certificates", async () => {
   const { tlsCa } = cluster;
-  const node = await cluster.start("a", { n: 1, ...cluster.tls(), tlsCa });
-  const tls = cluster.clientTls("ada", "write");
+  const node = await cluster.start("a", { n: 1, ...(await cluster.tls()), tlsCa });
+  const tls = await cluster.clientTls("ada", "write");
   const upgrade = await cluster.tryUpgrade(node, { tls });
   expect(upgrade.status).toBe(101);
   const ended = new Promise((resolve) => upgrade.socket.on("close", resolve));
-  cluster.write("ca.crt", createAuthority(validFor(1)).certificate);
+  cluster.write("ca.crt", (await createAuthority(validFor(1))).certificate);
   touch(tlsCa);
   node.reload();
   expect(await ended).toBe(1008);

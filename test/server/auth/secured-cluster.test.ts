@@ -47,7 +47,7 @@ describe("a cluster over TLS", () => {
       const ada = cluster.token("ada", "admin");
       const { tlsCa } = cluster;
       const settings = {
-        ...cluster.tls(),
+        ...(await cluster.tls()),
         tlsCa,
         ...authSettings(cluster),
         tokenFile: cluster.writeTokens(),
@@ -74,7 +74,7 @@ describe("TLS", () => {
     });
 
   test("requires version 1.3 and does not resume sessions", async () => {
-    const node = await cluster.start("a", cluster.tls());
+    const node = await cluster.start("a", await cluster.tls());
     const port = Number(node.address.split(":")[1]);
     const ca = cluster.authority.certificate;
     expect(await handshake({ port, ca, maxVersion: "TLSv1.2" })).toBeInstanceOf(Error);
@@ -143,16 +143,16 @@ describe("peer authentication", () => {
 
   test("fails with a missing, client, untrusted or expired certificate", async () => {
     const { tlsCa } = cluster;
-    const first = await cluster.start("a", { ...cluster.tls(), tlsCa });
+    const first = await cluster.start("a", { ...(await cluster.tls()), tlsCa });
     const hello = encodeHello(joiningHello(Date.now()));
     const ca = cluster.authority.certificate;
     const upgrade = (tls: object) =>
       cluster.tryUpgrade(first, { protocol: "everwrite.peer.2", headers: hello, tls });
     const wrong = {
       none: { ca },
-      clients: cluster.clientTls("bob", "admin"),
-      foreign: cluster.nodeTls("eve", { authority: createAuthority(validFor(1)) }),
-      expired: cluster.nodeTls("old", { days: 0 }),
+      clients: await cluster.clientTls("bob", "admin"),
+      foreign: await cluster.nodeTls("eve", { authority: await createAuthority(validFor(1)) }),
+      expired: await cluster.nodeTls("old", { days: 0 }),
     };
     for (const [which, tls] of Object.entries(wrong)) {
       expect({ which, ...(await upgrade(tls)) }).toMatchObject({
@@ -161,7 +161,7 @@ describe("peer authentication", () => {
         code: "PEER_AUTH_FAILED",
       });
     }
-    expect(await upgrade(cluster.nodeTls("n2"))).toMatchObject({ status: 101 });
+    expect(await upgrade(await cluster.nodeTls("n2"))).toMatchObject({ status: 101 });
   });
 
   test("is required for join, even from an admin client", async () => {
@@ -202,10 +202,10 @@ describe("client authentication", () => {
     const { tlsCa } = cluster;
     cluster.token("ada", "admin");
     const expired = cluster.token("late", "admin", { expires: "2020-01-01" });
-    const settings = { ...cluster.tls(), tlsCa, tokenFile: cluster.writeTokens() };
+    const settings = { ...(await cluster.tls()), tlsCa, tokenFile: cluster.writeTokens() };
     const node = await cluster.start("a", settings);
     const ca = cluster.authority.certificate;
-    const other = createAuthority(validFor(1));
+    const other = await createAuthority(validFor(1));
     const bearer = (token: string) => ({ headers: { authorization: `Bearer ${token}` } });
     const cases = [
       ["nothing", { tls: { ca } }, 401, "AUTH_REQUIRED"],
@@ -219,12 +219,12 @@ describe("client authentication", () => {
       ],
       [
         "a certificate from an untrusted CA",
-        { tls: { ...cluster.clientTls("eve", "admin", { authority: other }), ca } },
+        { tls: { ...(await cluster.clientTls("eve", "admin", { authority: other })), ca } },
         ...([403, "AUTH_FAILED"] as const),
       ],
       [
         "an expired certificate",
-        { tls: cluster.clientTls("old", "admin", { days: 0 }) },
+        { tls: await cluster.clientTls("old", "admin", { days: 0 }) },
         ...([403, "AUTH_FAILED"] as const),
       ],
       [
@@ -256,19 +256,19 @@ test("the token file overrides the role in a client certificate", async () => {
   cluster.addTokenEntry({ name: "eves", certificate: "eve", role: "admin", expires: "2020-01-01" });
   const node = await cluster.start("a", {
     n: 1,
-    ...cluster.tls(),
+    ...(await cluster.tls()),
     tlsCa,
     tokenFile: cluster.writeTokens(),
   });
   const forbidden = { code: "FORBIDDEN", applied: "no" };
-  const ada = await cluster.connect(node, { tls: cluster.clientTls("ada", "admin") });
+  const ada = await cluster.connect(node, { tls: await cluster.clientTls("ada", "admin") });
   await ada.get("a/1");
   await expect(ada.get("b/1")).rejects.toMatchObject(forbidden);
   await expect(ada.put("a/1", "x")).rejects.toMatchObject(forbidden);
   // The token file has no entry for "bob", so this client gets the role in its certificate.
-  const bob = await cluster.connect(node, { tls: cluster.clientTls("bob", "write") });
+  const bob = await cluster.connect(node, { tls: await cluster.clientTls("bob", "write") });
   await bob.put("b/1", "x");
   await expect(bob.admin("repair")).rejects.toMatchObject(forbidden);
-  const eve = await cluster.tryUpgrade(node, { tls: cluster.clientTls("eve", "admin") });
+  const eve = await cluster.tryUpgrade(node, { tls: await cluster.clientTls("eve", "admin") });
   expect(eve).toMatchObject({ status: 403, code: "AUTH_FAILED" });
 });

@@ -20,7 +20,7 @@ let node: RunningNode;
 beforeAll(async () => {
   node = await fixture.start("node", {
     n: 1,
-    ...fixture.tls(),
+    ...(await fixture.tls()),
     tlsCa: fixture.tlsCa,
     tokenFile: fixture.writeTokens(),
   });
@@ -63,13 +63,13 @@ test("a revoked token fails on its open connection", async () => {
 });
 
 test("only a valid client certificate grants its role", async () => {
-  const authority = createAuthority(validFor(1));
+  const authority = await createAuthority(validFor(1));
   for (const [tls, outcome] of [
-    [fixture.clientTls("shop", "write"), "204"],
-    [fixture.clientTls("report", "read"), "403 FORBIDDEN"],
-    [fixture.clientTls("expired", "write", { days: 0 }), "401 AUTH_FAILED"],
-    [fixture.clientTls("foreign", "write", { authority }), "401 AUTH_FAILED"],
-    [fixture.nodeTls("peer"), "401 AUTH_FAILED"],
+    [await fixture.clientTls("shop", "write"), "204"],
+    [await fixture.clientTls("report", "read"), "403 FORBIDDEN"],
+    [await fixture.clientTls("expired", "write", { days: 0 }), "401 AUTH_FAILED"],
+    [await fixture.clientTls("foreign", "write", { authority }), "401 AUTH_FAILED"],
+    [await fixture.nodeTls("peer"), "401 AUTH_FAILED"],
   ] as const)
     expect((await send(node, "PUT /v1/kv/b", tls)).outcome).toBe(outcome);
 });
@@ -77,15 +77,18 @@ test("only a valid client certificate grants its role", async () => {
 test("replacing the CA disconnects clients with its certificates", async () => {
   const rotating = await fixture.start("rotating", {
     n: 1,
-    ...fixture.tls("rotating"),
+    ...(await fixture.tls("rotating")),
     tlsCa: fixture.write("rotating-ca.crt", ca),
   });
-  const options = { ...fixture.clientTls("shop", "read"), agent: new Agent({ keepAlive: true }) };
+  const options = {
+    ...(await fixture.clientTls("shop", "read")),
+    agent: new Agent({ keepAlive: true }),
+  };
   const freed = once(options.agent, "free");
   expect((await send(rotating, "GET /v1/buckets", options)).status).toBe(200);
   const [socket] = await freed;
-  const authority = createAuthority(validFor(30));
-  fixture.tls("rotating", authority);
+  const authority = await createAuthority(validFor(30));
+  await fixture.tls("rotating", authority);
   fixture.write("rotating-ca.crt", authority.certificate);
   rotating.reload();
   await once(socket, "close");

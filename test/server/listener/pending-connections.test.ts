@@ -100,7 +100,7 @@ describe("a node with unauthenticated connections", () => {
       cluster = new AuthFixture();
       const token = cluster.token("ada", "write");
       const tls = transport === "over TLS" ? { ca: cluster.authority.certificate } : undefined;
-      const closed = { tokenFile: cluster.writeTokens(), ...(tls && cluster.tls()) };
+      const closed = { tokenFile: cluster.writeTokens(), ...(tls && (await cluster.tls())) };
       const node = await cluster.start("a", { n: 1, ...closed });
       const early = await cluster.connect(node, { token, tls });
       const headers = { authorization: `Bearer ${token}` };
