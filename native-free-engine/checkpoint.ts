@@ -1,6 +1,6 @@
 /**
  * Creates a checkpoint: a consistent copy of the database, made while writes continue. It seals the
- * active memtable, hard-links the SSTables, and saves the sealed memtables as WAL files.
+ * active memtable, links or copies the SSTables, and saves the sealed memtables as WAL files.
  */
 
 import {
@@ -66,7 +66,7 @@ async function writeCheckpointFiles(
   const oldestMemtable = sealed[0] ?? tree.activeSegment.memtable;
   for (const table of version.levels.flat()) {
     const name = tableName(table.number);
-    disk.linkSync(pathIn(components.directory, name), reservePath(name));
+    await disk.link(pathIn(components.directory, name), reservePath(name));
   }
   for (const { logNumber, arena, end } of sealed) {
     await writeLog(components, reservePath(logName(logNumber)), arena, end);

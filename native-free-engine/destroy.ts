@@ -28,7 +28,9 @@ export async function destroyDatabase(disk: Disk, directory: string): Promise<vo
   try {
     disk.removeDirectorySync(directory);
   } catch (error) {
-    // Keep a directory that contains unrelated files.
-    if (!hasCode(error, "ENOTEMPTY", "EEXIST")) throw error;
+    // Keep a directory that contains unrelated files, is a mount point or a symbolic link, or whose
+    // parent is not writable.
+    if (!hasCode(error, "ENOTEMPTY", "EEXIST", "EBUSY", "ENOTDIR", "EACCES", "EPERM", "EROFS"))
+      throw error;
   }
 }

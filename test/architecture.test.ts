@@ -37,12 +37,16 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "bin/lib/leveldb/source.ts",
     "bin/lib/files.ts",
     "native-free-engine/base/make-directory.ts",
+    "native-free-engine/base/volume-entries.ts",
     "native-free-engine/env/node-disk.ts",
     "native-free-engine/env/node-lock.ts",
     "src/server/files.ts",
     "src/server/logging/log-sink.ts",
     "src/server/metrics/process-metrics.ts",
     "src/server/operations/checkpoint-files.ts",
+    "src/server/private-directory.ts",
+    "src/server/restore-staging.ts",
+    "src/volumes.ts",
   ],
   "csv-parse": ["bin/import/table-rows.ts"],
   "node:zlib": ["bin/import/decoding.ts", "native-free-engine/sstable/compression.ts"],
@@ -51,7 +55,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/client/|^src/(index|server/serve|errors|settings-text|core/base/limits|server/auth/tokens)\\.ts",
+    "^bin/|^src/client/|^src/(index|server/serve|errors|settings-text|volumes|core/base/limits|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete)\\.ts",
     "^native-free-engine/(index|inspect|base/make-directory)\\.ts",
   ].join("|"),
@@ -72,6 +76,11 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
     files: /^src\/store\//,
     mayImport:
       /^(src\/((store|core)\/|errors\.ts)|native-free-engine\/((index|errors)\.ts|base\/))/,
+  },
+  // Checkpoints and restores reuse the engine's directory lock and its portable sync and rename.
+  {
+    files: /^src\/server\/(restore-staging|operations\/checkpoint-files)\.ts$/,
+    mayImport: /^(src\/|native-free-engine\/((errors|env\/node-disk)\.ts|base\/))/,
   },
   { files: /^src\//, mayImport: /^(src\/|native-free-engine\/((index|errors)\.ts|base\/))/ },
   { files: /^bin\/commands\/bench\.ts$/, mayImport: /^(bin\/|bench\/run\.ts)/ },
@@ -145,6 +154,7 @@ describe("imports", () => {
       "src/core/base/limits.ts",
       "src/errors.ts",
       "src/settings-text.ts",
+      "src/volumes.ts",
     ]);
   });
 

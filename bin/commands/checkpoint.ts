@@ -12,10 +12,7 @@ export const checkpointCommand: CommandSpec = {
   name: "checkpoint",
   summary: "create a consistent backup of a database, or of each node, using hard links",
   arguments: [
-    [
-      "<directory-or-name>",
-      "with --db: a new directory on the same file system; with -e: a checkpoint name",
-    ],
+    ["<directory-or-name>", "with --db: a new or empty directory; with -e: a checkpoint name"],
   ],
   options: [["--node <id>", "cluster only: the ID of a single node to checkpoint"], flags.timeout],
   examples: [
@@ -42,7 +39,12 @@ async function checkpoint(invocation: Invocation): Promise<number> {
   const directory = args[0] ?? "";
   if (directory === "")
     throw usageError("missing checkpoint directory", "use a path that does not exist");
-  await withDatabase(invocation, "write", (engine) => engine.checkpoint(directory));
+  await withDatabase(invocation, "write", async (engine) => {
+    const { isNodeDirectory } = await import("../../src/store/store-format.ts");
+    // A node's database contains cluster secrets.
+    if (await isNodeDirectory(engine)) process.umask(0o077);
+    await engine.checkpoint(directory);
+  });
   await output.result({ checkpoint: directory }, `created checkpoint ${directory}\n`);
   return exitCodes.ok;
 }

@@ -24,7 +24,10 @@ export const serveCommand: CommandSpec = {
     ["--tls-ca <file>", "CA certificate for verifying peers and clients"],
     ["--peer-secret-file <file>", "shared secret that authenticates peers"],
     ["--token-file <file>", 'accepted client tokens; see "kvctl token"'],
-    ["--backups <dir>", "checkpoint directory (default DATA-checkpoints)"],
+    [
+      "--backups <dir>",
+      "checkpoint directory (default DATA-checkpoints, or DATA/checkpoints on a mount point)",
+    ],
     ["--insecure", "allow listening on a non-loopback address without TLS and authentication"],
     ["--config <file>", "JSON settings file; flags take precedence"],
     ["--log-level <level>", "silent, error, warn, info or debug"],

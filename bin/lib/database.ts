@@ -5,6 +5,7 @@
 
 import type { Engine, EngineStats } from "../../native-free-engine/index.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
+import { findDatabaseDirectory } from "../../src/volumes.ts";
 import type { Invocation } from "./command.ts";
 import { CommandError, usageError } from "./exit.ts";
 
@@ -76,7 +77,7 @@ export async function withDatabase<T>(
 }
 
 export function requireDatabasePath({ db, endpoints }: Invocation): string {
-  if (db) return db;
+  if (db) return findDatabaseDirectory(db);
   if (endpoints) {
     throw usageError("this command requires a database directory, not a cluster", "use --db DIR");
   }

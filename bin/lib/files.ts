@@ -5,6 +5,7 @@ import { chown, open, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { messageOf } from "../../src/errors.ts";
+import { hasInsecureMode } from "../../src/volumes.ts";
 import { CommandError } from "./exit.ts";
 
 const chunkBytes = 1 << 20;
@@ -72,15 +73,15 @@ export async function readText(path: string | URL, decode: Decoder = String): Pr
   }
 }
 
-/** Reads a secret file. Throws if it is group-writable, world-writable or world-readable. */
+/** Reads a secret file. Throws if it is world-readable, or if other users can change it. */
 export async function readSecret(path: string, decode: Decoder): Promise<string> {
   const file = await open(path).catch((error: unknown) => {
     throw readError(path, error);
   });
   try {
-    const { mode, size } = await file.stat();
+    const { mode, gid, size } = await file.stat();
     if (size > secretBytesMax) throw new Error(`file is larger than ${secretBytesMax} bytes`);
-    if (process.platform !== "win32" && (mode & 0o026) !== 0) {
+    if (hasInsecureMode(path, { mode, gid }, 0o026)) {
       const message = `secret file ${path} has insecure mode 0${(mode & 0o777).toString(8)}`;
       throw new CommandError("INSECURE_PERMISSIONS", `${message}; run chmod 600 ${path}`);
     }

@@ -41,7 +41,7 @@ export interface Disk {
   openSync(path: string, mode: OpenMode): DiskFile;
   /** Returns sorted file names, without subdirectories. Throws ENOENT for a missing directory. */
   listSync(directory: string): string[];
-  /** True if the directory has neither files nor subdirectories. */
+  /** True if the directory has no entries other than system ones such as lost+found. */
   isEmptySync(directory: string): boolean;
   existsSync(path: string): boolean;
   /** Durably creates the directory and its missing parents. */
@@ -50,6 +50,8 @@ export interface Disk {
   renameSync(from: string, to: string): void;
   /** Creates a hard link, or a copy if the file system cannot link. */
   linkSync(from: string, to: string): void;
+  /** Like `linkSync`, but copies asynchronously. `to` exists as soon as the call returns. */
+  link(from: string, to: string): Promise<void>;
   removeSync(path: string): void;
   remove(path: string): Promise<void>;
   /** Removes an empty directory. */
@@ -71,6 +73,7 @@ export function forwardingDisk(disk: Disk): Disk {
     existsSync: (path) => disk.existsSync(path),
     renameSync: (from, to) => disk.renameSync(from, to),
     linkSync: (from, to) => disk.linkSync(from, to),
+    link: (from, to) => disk.link(from, to),
     removeSync: (path) => disk.removeSync(path),
     remove: (path) => disk.remove(path),
     removeDirectorySync: (directory) => disk.removeDirectorySync(directory),

@@ -8,6 +8,7 @@ import fs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { makeDirectory } from "../base/make-directory.ts";
+import { listUserEntries } from "../base/volume-entries.ts";
 import { hasCode, isResourceShortage } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { lockDirectory } from "./node-lock.ts";
@@ -36,11 +37,12 @@ export function nodeDisk(): Disk {
   return {
     openSync: (path, mode) => new NodeFile(path, fs.openSync(path, flags[mode], fileMode)),
     listSync: listFiles,
-    isEmptySync: (directory) => fs.readdirSync(directory).length === 0,
+    isEmptySync: (directory) => listUserEntries(directory).length === 0,
     existsSync: (path) => fs.existsSync(path),
     makeDirectorySync: makeSyncedDirectory,
     renameSync: rename,
-    linkSync: link,
+    linkSync,
+    link,
     removeSync: (path) => fs.unlinkSync(path),
     remove: (path) => asyncUnlink(path),
     removeDirectorySync: (directory) => fs.rmdirSync(directory),
@@ -194,11 +196,11 @@ function makeSyncedDirectory(directory: string): void {
   const first = makeDirectory(path);
   if (first === undefined) {
     // The directory exists, but its creator may have crashed before syncing the parent directory.
-    // Ignore permission errors: they mean that another user created the directory.
+    // Ignore permission errors: they mean that another user created or mounted the directory.
     try {
       syncDirectorySync(dirname(path));
     } catch (error) {
-      if (!hasCode(error, "EACCES", "EPERM")) throw error;
+      if (!hasCode(error, "EACCES", "EPERM", "EROFS")) throw error;
     }
     return;
   }
@@ -223,16 +225,34 @@ function rename(from: string, to: string): void {
 
 const linkUnsupportedCodes = ["EXDEV", "EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];
 
-function link(from: string, to: string): void {
+/** Returns false if the file must be copied instead. */
+function tryHardLink(from: string, to: string): boolean {
   try {
     fs.linkSync(from, to);
+    return true;
   } catch (error) {
     if (!hasCode(error, ...linkUnsupportedCodes)) throw error;
-    copyDurably(from, to);
+    return false;
   }
 }
 
-function copyDurably(from: string, to: string): void {
+async function link(from: string, to: string): Promise<void> {
+  if (tryHardLink(from, to)) return;
+  // Create the file before the first await. `copyFile` gives it the mode of the source.
+  fs.closeSync(fs.openSync(to, "wx", 0o600));
+  try {
+    await fs.promises.copyFile(from, to, fs.constants.COPYFILE_FICLONE);
+    // Windows can only sync a file that is open for writing.
+    const descriptor = await asyncOpen(to, isWindows ? "r+" : "r");
+    await asyncSync(descriptor).finally(() => fs.closeSync(descriptor));
+  } catch (error) {
+    await fs.promises.rm(to, { force: true });
+    throw error;
+  }
+}
+
+function linkSync(from: string, to: string): void {
+  if (tryHardLink(from, to)) return;
   fs.copyFileSync(from, to, fs.constants.COPYFILE_EXCL);
   try {
     const descriptor = fs.openSync(to, "r+");

@@ -4,8 +4,10 @@ import { type ClusterCode, ClusterError } from "../errors.ts";
 import { metaKey } from "../store/keyspace.ts";
 import { ensureStoreFormat } from "../store/store-format.ts";
 import type { Settings } from "./config/config.ts";
-import { checkOpenFileLimit, prepareDirectory } from "./files.ts";
+import { checkOpenFileLimit } from "./files.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "./membership/identity.ts";
+import { prepareDirectory } from "./private-directory.ts";
+import { hasUnfinishedRestore } from "./restore-staging.ts";
 
 const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   LOCKED: "DATA_DIR_LOCKED",
@@ -22,10 +24,14 @@ const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
 
 export async function openNodeEngine(settings: Settings): Promise<Engine> {
   checkOpenFileLimit();
-  prepareDirectory(settings.data);
+  const directory = prepareDirectory(settings.data);
+  if (hasUnfinishedRestore(directory)) {
+    const message = `a restore into ${settings.data} has not finished; run "kvctl restore" again`;
+    throw new ClusterError("DATA_DIR_INVALID", message);
+  }
   const { memtableBytes, cacheBytes, durability } = settings;
   try {
-    return await openEngine(settings.data, {
+    return await openEngine(directory, {
       durability,
       groupCommit: "turn",
       ...(memtableBytes === undefined ? {} : { memtableBytes }),

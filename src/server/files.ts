@@ -1,9 +1,9 @@
-/** The server's file access: the data directory, settings, console files and open-file limit. */
+/** The server's file access: settings, console files and the open-file limit. */
 
-import { chmodSync, readdirSync, readFileSync, statSync } from "node:fs";
-import { makeDirectory } from "../../native-free-engine/base/make-directory.ts";
+import { readFileSync, statSync } from "node:fs";
 import { ClusterError, messageOf } from "../errors.ts";
 import { decodeSettings } from "../settings-text.ts";
+import { hasInsecureMode } from "../volumes.ts";
 import { invalidConfig, parseSettingsJson } from "./config/config.ts";
 
 /** The lowest open-file limit accepted: enough for the SSTables and a few hundred connections. */
@@ -11,21 +11,7 @@ const openFilesMin = 1024;
 /** Secret files must not be world-readable. Group read is allowed for Kubernetes (mode 0440). */
 const worldRead = 0o004;
 const groupAndWorldWrite = 0o022;
-const groupAndWorldAccess = 0o077;
 const settingFileBytesMax = 4 << 20;
-
-/** Creates the data directory if needed. It holds secrets, so only its owner may have access. */
-export function prepareDirectory(path: string): void {
-  try {
-    makeDirectory(path, 0o700);
-    // Do not change the mode of a non-empty directory: other users may need the files in it.
-    if (readdirSync(path).length === 0) chmodSync(path, 0o700);
-  } catch (cause) {
-    const message = `cannot use ${path} as a data directory: ${messageOf(cause)}`;
-    throw new ClusterError("DATA_DIR_INVALID", message, { cause });
-  }
-  checkPermissions(path, groupAndWorldAccess, "contains cluster secrets", "700");
-}
 
 export function readConfigFile(path: string): Readonly<Record<string, unknown>> {
   const value = parseSettingsJson(readSettingFile(path), path);
@@ -71,11 +57,11 @@ export function fingerprintFile(path: string): string {
   }
 }
 
-function checkPermissions(path: string, forbiddenBits: number, reason: string, safeMode = "600") {
-  const mode = statSync(path).mode & 0o777;
-  if (process.platform === "win32" || (mode & forbiddenBits) === 0) return;
-  const octal = mode.toString(8).padStart(4, "0");
-  const message = `${path} is mode ${octal}, but ${reason}; run "chmod ${safeMode} ${path}"`;
+function checkPermissions(path: string, forbiddenBits: number, reason: string): void {
+  const stats = statSync(path);
+  if (!hasInsecureMode(path, stats, forbiddenBits)) return;
+  const octal = (stats.mode & 0o777).toString(8).padStart(4, "0");
+  const message = `${path} is mode ${octal}, but ${reason}; run "chmod 600 ${path}"`;
   throw new ClusterError("INSECURE_PERMISSIONS", message);
 }
 

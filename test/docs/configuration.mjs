@@ -31,7 +31,7 @@ export const defaults = {
   cacheBytes: "1/8 of memory, at most 104 MiB",
   vectorEntriesMax: "unlimited",
   joinMsMax: "`60000`",
-  backups: "`DATA-checkpoints`",
+  backups: "`DATA-checkpoints` or `DATA/checkpoints`",
   logLevel: "`info`; `silent` with `startNode()`",
   tuning: "`{}`",
 };

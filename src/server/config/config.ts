@@ -112,8 +112,8 @@ export interface NodeConfig {
   /** How long a new node retries joining, in ms, from 0 to 3,600,000. Default: 60,000. */
   readonly joinMsMax?: number | undefined;
   /**
-   * Directory for checkpoints. It must be on the same file system as `data`, because tables are
-   * hard-linked. Default: the `data` path with `-checkpoints` appended.
+   * Directory for checkpoints. Tables are hard-linked, or copied if it is on another file system.
+   * Default: `DATA-checkpoints`, or `DATA/checkpoints` if `data` is a mount point.
    */
   readonly backups?: string | undefined;
   /**

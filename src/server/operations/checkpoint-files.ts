@@ -1,7 +1,51 @@
-/** File system helpers for creating checkpoint directories atomically and durably. */
+/** File system helpers that locate, create and copy checkpoint directories. */
 import fs from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
+import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
+import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
+import {
+  checkpointsDirectoryName,
+  findDatabaseDirectory,
+  hasFsGroupMode,
+  isVolumeRoot,
+} from "../../volumes.ts";
+import { tryMakePrivate } from "../private-directory.ts";
+
+const disk = nodeDisk();
+
+/**
+ * Returns DATA-checkpoints, or DATA/checkpoints if the former would be outside the data volume or
+ * cannot be created. An existing DATA-checkpoints stays in use, because backup jobs may read it.
+ */
+export function defaultBackupsDirectory(data: string): string {
+  const path = resolve(data);
+  const adjacent = `${path}-checkpoints`;
+  if (isWritable(adjacent)) return adjacent;
+  const isVolume = isVolumeRoot(path) || findDatabaseDirectory(path) !== path;
+  return isVolume || !isWritable(dirname(path)) ? join(path, checkpointsDirectoryName) : adjacent;
+}
+
+function isWritable(path: string): boolean {
+  try {
+    fs.accessSync(path, fs.constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Removes the group access that Kubernetes' `fsGroup` adds to a node's checkpoints on a mount. */
+export function makeCheckpointsPrivate(backups: string, nodeName: string): void {
+  try {
+    for (const { name } of listUserEntries(backups)) {
+      const path = join(backups, name, nodeName);
+      if (fs.existsSync(path) && hasFsGroupMode(path)) tryMakePrivate(path);
+    }
+  } catch {
+    // A missing or unreadable checkpoint directory must not prevent the node from starting.
+  }
+}
 
 /** The kind of entry at a path. `other` includes regular files and all symbolic links. */
 export type PathKind = "missing" | "empty directory" | "directory" | "other";
@@ -15,34 +59,38 @@ export function pathKind(path: string): PathKind {
     if (code === "ENOENT" || code === "ENOTDIR") return "missing";
     throw error;
   }
-  return fs.readdirSync(path).length === 0 ? "empty directory" : "directory";
+  return disk.isEmptySync(path) ? "empty directory" : "directory";
 }
 
-/** Creates the directory and any missing parents with mode 0700. */
-export function makeCheckpointDirectory(path: string): void {
-  makeDirectory(path, 0o700);
-  syncPath(dirname(path));
+/** Durably creates the absolute `path` and any missing parents with mode 0700. */
+export async function makeCheckpointDirectory(path: string): Promise<void> {
+  const topmost = makeDirectory(path, 0o700) ?? path;
+  for (let created = path; ; created = dirname(created)) {
+    await disk.syncDirectory(dirname(created));
+    if (created === topmost) return;
+  }
 }
 
-/** Renames `from` and syncs the parent directory. Replaces `to` if it is an empty directory. */
-export function renameDurably(from: string, to: string): void {
-  if (pathKind(to) === "empty directory") fs.rmdirSync(to);
-  fs.renameSync(from, to);
-  syncPath(dirname(to));
+/** Renames `from` and syncs the parent directory. */
+export async function renameDurably(from: string, to: string): Promise<void> {
+  disk.renameSync(from, to);
+  await disk.syncDirectory(dirname(to));
 }
 
 /** Removes a temporary directory recursively. Ignores errors, because a leftover is harmless. */
-export function removeDirectory(path: string): void {
+export async function removeDirectory(path: string): Promise<void> {
   try {
-    fs.rmSync(path, { recursive: true, force: true });
+    await fs.promises.rm(path, { recursive: true, force: true });
   } catch {
     // Ignore the error. With ENOTDIR, for example, there is nothing to remove.
   }
 }
 
-/** Lists a directory. Omits the LOCK- socket file that a crashed process may have left behind. */
+/** Lists a directory. Omits nested checkpoints, and the LOCK- socket of a crashed process. */
 function dataEntries(directory: string): fs.Dirent[] {
-  const entries = fs.readdirSync(directory, { withFileTypes: true });
+  const entries = listUserEntries(directory).filter(
+    ({ name }) => name !== checkpointsDirectoryName,
+  );
   return entries.filter((entry) => !(entry.isSocket() && entry.name.startsWith("LOCK-")));
 }
 
@@ -59,25 +107,19 @@ export function findNonRegularFile(directory: string): string | undefined {
 }
 
 /** Copies rather than hard-links, so that changes to the copy cannot affect the checkpoint. */
-export function copyFiles(from: string, to: string): void {
-  makeCheckpointDirectory(to);
+export async function copyFiles(from: string, to: string): Promise<void> {
   for (const { name } of dataEntries(from)) {
-    fs.copyFileSync(join(from, name), join(to, name), fs.constants.COPYFILE_FICLONE);
-    syncPath(join(to, name));
+    const path = join(to, name);
+    await fs.promises.copyFile(join(from, name), path, fs.constants.COPYFILE_FICLONE);
+    // The source may be read-only, and Windows can only sync a file that is open for writing.
+    await fs.promises.chmod(path, 0o600);
+    const file = disk.openSync(path, "reuse");
+    await file.sync().finally(() => file.closeSync());
   }
-  syncPath(to);
+  await disk.syncDirectory(to);
 }
 
 export function totalFileBytes(directory: string): number {
   const sizes = fs.readdirSync(directory).map((name) => fs.statSync(join(directory, name)).size);
   return sizes.reduce((sum, size) => sum + size, 0);
-}
-
-function syncPath(path: string): void {
-  const handle = fs.openSync(path, "r");
-  try {
-    fs.fsyncSync(handle);
-  } finally {
-    fs.closeSync(handle);
-  }
 }

@@ -1,6 +1,6 @@
 /**
- * Restores a data directory from a checkpoint: verifies the checkpoint, copies it to a temporary
- * directory, updates its metadata, and renames it into place once durable.
+ * Restores a data directory from a checkpoint: verifies the checkpoint, copies it to a staging
+ * directory, updates its metadata, and moves it into place once durable.
  *
  * A single restored node returns to its cluster. It lacks the writes and Paxos votes since the
  * checkpoint, so it is marked as rolled back and recovers both from its peers.
@@ -28,22 +28,20 @@ import { metaKey } from "../../store/keyspace.ts";
 import { markIncomplete } from "../../store/mark-incomplete.ts";
 import { parseAddress } from "../../transport/address.ts";
 import { readIdentity } from "../data-directory.ts";
-import { prepareDirectory } from "../files.ts";
 import { encodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import type { Membership } from "../membership/startup.ts";
+import { installDatabase, requireEmptyTarget } from "../restore-staging.ts";
 import {
   copyFiles,
   findNodeCheckpoints,
   findNonRegularFile,
   pathKind,
-  removeDirectory,
-  renameDurably,
 } from "./checkpoint-files.ts";
 
 export interface RestoreOptions {
   /** Path of the checkpoint's `node-ID` directory. */
   readonly checkpoint: string;
-  /** The data directory to create. It must be missing or empty. */
+  /** The data directory to create. It must be missing or empty, and may be a mount point. */
   readonly data: string;
   /**
    * A label for restoring the whole cluster under a new cluster ID. Use the same label on every
@@ -74,27 +72,14 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
     throw new ClusterError("INVALID_ARGUMENT", message);
   }
   const data = resolve(options.data);
-  requireEmpty(data);
+  requireEmptyTarget(data);
   await verifyCheckpoint(options.checkpoint);
-  const tempDirectory = `${data}.restoring`;
-  requireEmpty(tempDirectory);
-  try {
-    prepareDirectory(tempDirectory);
-    copyFiles(options.checkpoint, tempDirectory);
-    const saved = await updateMetadata(tempDirectory, options);
-    renameDurably(tempDirectory, data);
-    const { id, clusterId, address } = saved.identity;
-    return { id, clusterId, address, epoch: saved.ring.epoch, data };
-  } catch (error) {
-    removeDirectory(tempDirectory);
-    throw error;
-  }
-}
-
-function requireEmpty(path: string): void {
-  if (["missing", "empty directory"].includes(pathKind(path))) return;
-  const message = `${path} already exists and is not an empty directory`;
-  throw new ClusterError("DATA_DIR_NOT_EMPTY", message);
+  const saved = await installDatabase(data, async (staging) => {
+    await copyFiles(options.checkpoint, staging);
+    return updateMetadata(staging, options);
+  });
+  const { id, clusterId, address } = saved.identity;
+  return { id, clusterId, address, epoch: saved.ring.epoch, data };
 }
 
 const pathProblems = {

@@ -4,7 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { checkConfig, mergeConfigSources } from "../../../src/server/config/config.ts";
-import { prepareDirectory, readConfigFile, readSecretFile } from "../../../src/server/files.ts";
+import { readConfigFile, readSecretFile } from "../../../src/server/files.ts";
+import { prepareDirectory } from "../../../src/server/private-directory.ts";
 
 const base = mkdtempSync(join(tmpdir(), "everwrite-config-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
@@ -194,6 +195,18 @@ describe("files", () => {
     writeFileSync(join(path, "CURRENT"), "");
     chmodSync(path, 0o755);
     expect(() => prepareDirectory(path)).toThrow(/mode 0755.*chmod 700/);
+  });
+
+  test("a secret may have mode 0660, but not 0664, on an fsGroup volume", () => {
+    const volume = join(base, "volume");
+    mkdirSync(volume);
+    chmodSync(volume, 0o2770);
+    const path = join(volume, "secret");
+    writeFileSync(path, "text");
+    chmodSync(path, 0o660);
+    expect(readSecretFile(path)).toBe("text");
+    chmodSync(path, 0o664);
+    expect(() => readSecretFile(path)).toThrow(/chmod 600/);
   });
 
   test.each([0o660, 0o604, 0o620, 0o602, 0o777])("a secret of mode %o is refused", (mode) => {

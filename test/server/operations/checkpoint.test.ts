@@ -281,6 +281,24 @@ test("a cluster restores at new addresses and rejects old nodes and contexts", a
   });
 });
 
+test("an interrupted restore prevents startup until it is repeated", async () => {
+  const first = await start("n1");
+  await withClient(first, (client) => client.put("key", "value"));
+  const path = checkpointPathOf(await checkpoint(first, "a"), 1);
+  await stop("n1");
+  const data = join(base, "new");
+  for (const name of ["restore.partial", "lost+found"])
+    mkdirSync(join(data, name), { recursive: true });
+  writeFileSync(join(data, "000099.sst"), "moved before the crash");
+  await expect(start("new")).rejects.toThrow(/run "kvctl restore" again/);
+  const restore = () => restoreNode({ checkpoint: path, data, whole: "again" });
+  const results = await Promise.allSettled([restore(), restore()]);
+  expect(results.map(({ status }) => status).sort()).toEqual(["fulfilled", "rejected"]);
+  expect(readdirSync(data)).not.toContain("000099.sst");
+  const { value } = await withClient(await start("new"), (client) => client.get("key"));
+  expect(Buffer.from(value ?? []).toString()).toBe("value");
+});
+
 describe("a restore is refused", () => {
   async function checkpointOfOne(): Promise<string> {
     const first = await start("n1");
@@ -292,7 +310,8 @@ describe("a restore is refused", () => {
 
   async function restoreError(checkpointPath: string, data = join(base, "new")): Promise<unknown> {
     const error = await restoreNode({ checkpoint: checkpointPath, data }).catch((e: unknown) => e);
-    expect(existsSync(`${data}.restoring`)).toBe(false);
+    expect(existsSync(join(data, "restore.partial"))).toBe(false);
+    expect(existsSync(join(base, "new"))).toBe(false);
     return error;
   }
 

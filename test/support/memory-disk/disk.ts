@@ -240,6 +240,10 @@ export class MemoryDisk implements Disk {
     directory.change([[name, inode]]);
   }
 
+  async link(from: string, to: string): Promise<void> {
+    this.linkSync(from, to);
+  }
+
   removeSync(path: string): void {
     this.#faults.assertNotCrashed();
     this.#inode(path, "unlink");

@@ -1,0 +1,57 @@
+/** Detects mounted volumes and the permissions that Kubernetes sets on them. Changes nothing. */
+import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { dirname, join } from "node:path";
+
+/** The subdirectory for a node's database when the data directory cannot be made private. */
+export const privateDirectoryName = "everwrite-node";
+/** The subdirectory for checkpoints when the data directory is the root of a volume. */
+export const checkpointsDirectoryName = "checkpoints";
+
+const setgid = 0o2000;
+const groupWrite = 0o020;
+
+/** Returns the directory that holds the database files of the data directory `data`. */
+export function findDatabaseDirectory(data: string): string {
+  const nested = join(data, privateDirectoryName);
+  return existsSync(nested) ? nested : data;
+}
+
+export function isVolumeRoot(directory: string): boolean {
+  const path = realpathSync(directory);
+  if (path === dirname(path) || existsSync(join(path, "lost+found"))) return true;
+  // A bind mount can have the same device number as its parent.
+  return statSync(path).dev !== statSync(dirname(path)).dev || linuxMountPoints().includes(path);
+}
+
+function linuxMountPoints(): string[] {
+  const decodeOctal = (_: string, code: string) => String.fromCharCode(Number.parseInt(code, 8));
+  try {
+    const lines = readFileSync("/proc/self/mounts", "utf8").split("\n");
+    return lines.map((line) => (line.split(" ")[1] ?? "").replace(/\\([0-7]{3})/g, decodeOctal));
+  } catch {
+    return [];
+  }
+}
+
+/**
+ * True if the directory is setgid and group-writable. On each mount, Kubernetes' `fsGroup` adds
+ * mode 2770 to every directory of a writable volume, and 0660 to every file.
+ */
+export function hasFsGroupMode(directory: string): boolean {
+  return (statSync(directory).mode & (setgid | groupWrite)) === (setgid | groupWrite);
+}
+
+/**
+ * True if the file has any of the `forbidden` permission bits. Allows the group write access that
+ * `fsGroup` grants to this process's group. Always false on Windows, which uses ACLs instead.
+ */
+export function hasInsecureMode(
+  path: string,
+  { mode, gid }: { readonly mode: number; readonly gid: number },
+  forbidden: number,
+): boolean {
+  const excess = mode & forbidden;
+  if (process.platform === "win32" || excess === 0) return false;
+  const isOwnGroup = process.getgroups?.().includes(gid);
+  return !(excess === groupWrite && isOwnGroup && hasFsGroupMode(dirname(path)));
+}

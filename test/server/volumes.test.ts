@@ -1,0 +1,102 @@
+/** Runs nodes and the engine as a non-root user on tmpfs volumes in a private mount namespace. */
+import { execFile, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { chmodSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { describe, expect, onTestFinished, test } from "vitest";
+
+const user = 1234;
+const canMount =
+  process.geteuid?.() === 0 &&
+  spawnSync("unshare", ["-m", "mount", "-t", "tmpfs", "none", tmpdir()]).status === 0;
+
+/** Mounts a volume `data` with `options`, and a world-writable volume `spare`. */
+async function mountVolumes(options: string) {
+  const base = mkdtempSync(join(tmpdir(), "everwrite-volumes-"));
+  chmodSync(base, 0o777);
+  const namespace = spawn("unshare", ["-m", "sh", "-c", "echo ready; exec cat"], { cwd: base });
+  onTestFinished(async () => {
+    namespace.stdin.end();
+    await once(namespace, "exit");
+    // The mounts exist only in the namespace, so this removes empty directories.
+    rmSync(base, { recursive: true });
+  });
+  await once(namespace.stdout, "data");
+  const run = async (...command: string[]) => {
+    const args = ["-t", String(namespace.pid), "-m", "-w", ...command];
+    return (await promisify(execFile)("nsenter", args)).stdout.trim();
+  };
+  const asRoot = (script: string) => run("sh", "-ec", script);
+  await asRoot(`mkdir data spare checkout node; mount -t tmpfs -o ${options} none data
+    mount -t tmpfs none spare; mkdir -m 700 data/lost+found spare/lost+found`);
+  // The user may have no access to the parent directories of the checkout and the Node binary.
+  await run("mount", "--bind", fileURLToPath(new URL("../..", import.meta.url)), "checkout");
+  await run("mount", "--bind", dirname(process.execPath), "node");
+  const runNode = (...args: string[]) => run(`-S${user}`, `-G${user}`, "node/node", ...args);
+  const runScript = (script: string) => runNode("--input-type=module", "-e", prelude + script);
+  return { asRoot, runNode, runScript };
+}
+
+const prelude = `
+  import { connect, restoreNode, startNode } from "./checkout/dist/src/index.js";
+  import { destroyEngine, openEngine } from "./checkout/dist/native-free-engine/index.js";
+  async function withNode(use) {
+    const node = await startNode({ data: "data", listen: "127.0.0.1:0", n: 1, partitions: 16 });
+    const client = await connect(node.address);
+    await use(client);
+    await client.close();
+    await node.close();
+  }
+  const printValue = async (client) => console.log(String(Buffer.from((await client.get("k")).value)));
+`;
+
+describe.skipIf(!canMount)("on a mounted volume", () => {
+  test.each([
+    [`mode=0755,uid=${user}`, "data"],
+    ["mode=0777", "data/everwrite-node"],
+    [`mode=2770,gid=${user}`, "data/everwrite-node"],
+  ])("with %s, a node checkpoints, survives fsGroup and is restored", async (options, database) => {
+    const { asRoot, runNode, runScript } = await mountVolumes(options);
+    const checkpoint = "data/checkpoints/a/node-1";
+    const exposedPaths = () => asRoot(`find ${database} ${checkpoint} -maxdepth 0 -perm /077`);
+    await runScript(`await withNode(async (client) => {
+      await client.put("k", "v");
+      await client.admin("checkpoint", { name: "a" });
+    });`);
+    expect(await exposedPaths()).toBe("");
+
+    await asRoot(`chgrp -R ${user} data; chmod -R g+rw data; find data -type d | xargs chmod g+xs`);
+    expect(await runScript("await withNode(printValue)")).toBe("v");
+    expect(await exposedPaths()).toBe("");
+
+    await asRoot(`install -m 444 ${checkpoint}/* spare; mount -o remount,ro spare
+      find ${database} -maxdepth 1 -type f -delete`);
+    await runScript(`await restoreNode({ checkpoint: "spare", data: "data", whole: "x" })`);
+    expect(await runNode("checkout/dist/bin/kvctl.js", "--db", "data", "get", "k")).toBe("v");
+    expect(await exposedPaths()).toBe("");
+  });
+
+  test("without write access, the error names the remedy", async () => {
+    const { runScript } = await mountVolumes("mode=0755");
+    await expect(runScript("await withNode(printValue)")).rejects.toThrow(/chown or .* fsGroup/);
+  });
+
+  test("the engine checkpoints to another volume and destroys its database", async () => {
+    const { asRoot, runScript } = await mountVolumes("mode=0777");
+    const value = await runScript(`
+      const db = await openEngine("data");
+      await db.put("k", "v");
+      await db.flush();
+      await db.checkpoint("spare");
+      await db.close();
+      await destroyEngine("data");
+      const copy = await openEngine("spare");
+      console.log(String(Buffer.from(await copy.get("k"))));
+      await copy.close();`);
+    expect(value).toBe("v");
+    expect(await asRoot("ls -A data")).toBe("lost+found");
+  });
+});
