@@ -7,6 +7,7 @@ import { createRequire } from "node:module";
 import type * as Commander from "commander";
 import { clusterCodes } from "../src/errors.ts";
 import { abortCommand } from "./commands/abort.ts";
+import { backupCommand } from "./commands/backup.ts";
 import { benchCommand } from "./commands/bench.ts";
 import { bucketCommand } from "./commands/bucket.ts";
 import { certCommand } from "./commands/cert.ts";
@@ -90,6 +91,7 @@ export const commands: readonly CommandSpec[] = [
   transfersCommand,
   ringCommand,
   bucketCommand,
+  backupCommand,
   restoreCommand,
   certCommand,
   tokenCommand,
@@ -235,9 +237,6 @@ async function codeRegistryFor(error: unknown): Promise<Record<string, { exit: n
 /** Converts commander's parse errors to USAGE errors. */
 function convertCommanderError(error: unknown): unknown {
   if (!(error instanceof CommanderError)) return error;
-  if (error.message.includes("unknown command 'backup'")) {
-    return usageError("unknown command 'backup'", 'create a backup with "kvctl checkpoint"');
-  }
   const message = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");
   const hint = '"kvctl COMMAND --help" shows examples';
   const mayBeData = /unknownOption|missingArgument/i.test(error.code);

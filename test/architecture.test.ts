@@ -24,7 +24,11 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   commander: ["bin/program.ts"],
   ws: ["src/transport/sockets.ts"],
   pino: ["src/server/logging/log.ts"],
-  zod: ["src/server/config/config.ts", "src/server/http/parameters.ts"],
+  zod: [
+    "bin/backup/file-reader.ts",
+    "src/server/config/config.ts",
+    "src/server/http/parameters.ts",
+  ],
   "abstract-level": ["native-free-engine/level.ts", "native-free-engine/abstract-level/"],
   "prom-client": ["src/server/metrics/registry.ts"],
   "@peculiar/x509": ["bin/lib/certificates/certificate.ts"],
@@ -34,6 +38,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   "crc-32": ["bin/lib/leveldb/format.ts"],
   snappyjs: ["bin/lib/leveldb/format.ts"],
   "node:fs": [
+    "bin/backup/",
     "bin/lib/leveldb/source.ts",
     "bin/lib/files.ts",
     "native-free-engine/base/make-directory.ts",
@@ -49,7 +54,11 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/volumes.ts",
   ],
   "csv-parse": ["bin/import/table-rows.ts"],
-  "node:zlib": ["bin/import/decoding.ts", "native-free-engine/sstable/compression.ts"],
+  "node:zlib": [
+    "bin/backup/",
+    "bin/import/decoding.ts",
+    "native-free-engine/sstable/compression.ts",
+  ],
 };
 
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */

@@ -5,6 +5,7 @@ import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib
 import { timeoutOption, withClient } from "../lib/connection.ts";
 import { withDatabase } from "../lib/database.ts";
 import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { warn } from "../lib/output.ts";
 import { formatTable } from "../lib/table.ts";
 import { count, plural, size } from "../lib/units.ts";
 
@@ -34,6 +35,7 @@ interface CheckpointReply {
 }
 
 async function checkpoint(invocation: Invocation): Promise<number> {
+  warnIfNameIsVerb(invocation);
   if (targetsCluster(invocation)) return checkpointCluster(invocation);
   const { args, output } = invocation;
   const directory = args[0] ?? "";
@@ -47,6 +49,16 @@ async function checkpoint(invocation: Invocation): Promise<number> {
   });
   await output.result({ checkpoint: directory }, `created checkpoint ${directory}\n`);
   return exitCodes.ok;
+}
+
+/** `checkpoint list` looks like a subcommand, but scripts may rely on "list" being a valid name. */
+function warnIfNameIsVerb({ args: [name = ""], output }: Invocation): void {
+  if (!/^(list|ls|show|status|create|delete|remove|rm|drop|restore|verify|help)$/.test(name))
+    return;
+  const message =
+    `checkpoint has no subcommands, so this creates a checkpoint named "${name}"; ` +
+    "checkpoints are directories (on a node, in DATA-checkpoints), so use ls and rm to manage them";
+  warn(output, { code: "CHECKPOINT_NAME", message });
 }
 
 async function checkpointCluster(invocation: Invocation): Promise<number> {

@@ -71,6 +71,11 @@ export const advice: Readonly<Record<string, string>> = {
   TTL_INVALID: "use a positive duration of at most ten years, such as 500ms, 1h or 7d",
   WRITE_TIMEOUT: "read the key before retrying the write",
   PACKAGE_MISSING: 'run "npm install classic-level" in the working directory',
+  BACKUP_INVALID: "copy the file again, or use another backup",
+  CLUSTER_DEGRADED:
+    "start or remove the nodes that are down, or wait longer with --wait 10m; " +
+    "to back up the reachable data, use --allow-degraded",
+  INTERRUPTED: "run the same command again",
   SOURCE_LOCKED: "stop the application that has the database open, then import again",
   SOURCE_DAMAGED:
     "restore a backup; or copy the directory, delete the damaged file from the copy, " +

@@ -48,6 +48,13 @@ export const commandCodes = {
   },
   SOURCE_LOCKED: { exit: 1, applied: "no", meaning: "the LevelDB database to import is in use" },
   SOURCE_DAMAGED: { exit: 1, applied: "no", meaning: "the LevelDB database to import is corrupt" },
+  BACKUP_INVALID: { exit: 1, applied: "no", meaning: "the file is damaged or is not a backup" },
+  CLUSTER_DEGRADED: {
+    exit: 6,
+    applied: "no",
+    meaning: "a backup or restore found a node down, or hints, transfers or rebuilds pending",
+  },
+  INTERRUPTED: { exit: 130, applied: "maybe", meaning: "a signal stopped a backup command" },
   DEMO_NODE: { exit: 1, applied: "no", meaning: "a demo node failed to start" },
 } as const;
 

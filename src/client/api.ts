@@ -264,6 +264,11 @@ export interface ExportOptions extends ScanOptions {
   readonly bucket?: string | undefined;
   /** Reads all buckets, including those used without `createBucket`. Not allowed with `bucket`. */
   readonly allBuckets?: boolean | undefined;
+  /**
+   * With `allBuckets`: reads every owner in every data centre instead of a read quorum. Fails with
+   * QUORUM_UNAVAILABLE if an owner is down or rebuilding. Default: false.
+   */
+  readonly allOwners?: boolean | undefined;
 }
 
 export interface ExportedEntry {

@@ -102,7 +102,7 @@ const optionNamesByMethod = {
   increment: { ...getOptionNames, ...putOptionNames },
   scan: { ...keysOptionNames, values: true, valueEncoding: true },
   keys: keysOptionNames,
-  exportEntries: { ...scanOptionNames, bucket: true, allBuckets: true },
+  exportEntries: { ...scanOptionNames, bucket: true, allBuckets: true, allOwners: true },
   bucketsWithData: scanOptionNames,
   admin: callOptionNames,
 } as const;

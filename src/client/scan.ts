@@ -52,6 +52,8 @@ interface ScanSpec {
   readonly bucket: string | undefined;
   /** If true, each page lists one entry per bucket and no values. Only for scans of all buckets. */
   readonly namesOnly?: boolean;
+  /** If true, each page is read from every owner. Only for scans of all buckets. */
+  readonly allOwners?: boolean | undefined;
   /** Asks the node to omit values. A protocol 1 node sends them anyway. */
   readonly keysOnly?: boolean;
   /** How many times a page that timed out is requested again. Default 0. */
@@ -100,12 +102,13 @@ export function exportEntries(
   options: ExportOptions,
 ): AsyncGenerator<ExportedEntry> {
   checkOptions("exportEntries", options);
-  const { bucket, allBuckets } = options;
+  const { bucket, allBuckets, allOwners } = options;
+  if (allOwners && !allBuckets) throw invalidArgument("allOwners requires allBuckets");
   if (bucket !== undefined) checkBucket(bucket);
   if (bucket !== undefined && allBuckets)
     throw invalidArgument("set bucket or allBuckets, not both");
   const scan = toScanSpec(deps, allBuckets ? undefined : (bucket ?? ""), options);
-  return scanEntries(deps, { ...scan, retries: exportRetries }, ({ key, versions }) => ({
+  return scanEntries(deps, { ...scan, allOwners, retries: exportRetries }, ({ key, versions }) => ({
     bucket: key.bucket,
     key: copyForCaller(key.bytes),
     siblings: oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
@@ -136,13 +139,13 @@ function toScanSpec(deps: ClientDeps, bucket: string | undefined, options: ScanO
 }
 
 function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: Key): Command {
-  const { bucket, prefix, namesOnly, keysOnly } = scan;
+  const { bucket, prefix, namesOnly, keysOnly, allOwners } = scan;
   if (bucket !== undefined) {
     return { kind: "scan", partition, after, limit, bucket, prefix, keysOnly, deadlineMs: 0 };
   }
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
   const cursor = after && { bucket: after.bucket, key: hex(after.bytes) };
-  const args = { partition, after: cursor, limit, prefix: hex(prefix), namesOnly };
+  const args = { partition, after: cursor, limit, prefix: hex(prefix), namesOnly, allOwners };
   return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };
 }
 

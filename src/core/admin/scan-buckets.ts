@@ -32,6 +32,7 @@ export function scanBuckets(
   const command: ScanCommand = {
     kind: "scan",
     allBuckets: true,
+    allOwners: args["allOwners"] === true,
     bucket: "",
     partition,
     after: after === undefined ? undefined : keyFromHex(after.bucket, after.key),

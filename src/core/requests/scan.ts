@@ -18,6 +18,8 @@ export type ScanCommand = Command & {
   readonly kind: "scan";
   /** If set, the scan ignores `bucket` and covers all buckets. Never sent over the network. */
   readonly allBuckets?: true;
+  /** If true, the scan needs every owner in every data centre. Never sent over the network. */
+  readonly allOwners?: boolean;
 };
 type ListReply = MessageOf<"list-reply">;
 
@@ -44,8 +46,14 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     const { partition, deadlineMs } = this.command;
     const ring = this.deps.ring();
     this.startedAt = now;
-    this.#owners = readCandidatesOf({ ring, partition, liveness, strict: true }).nodes;
-    this.#quorumSize = Math.min(this.#readQuorum(), ring.localOwners(partition).length);
+    if (this.command.allOwners) {
+      const owners = ring.owners(partition);
+      this.#owners = owners.filter((node) => liveness.isLive(node));
+      this.#quorumSize = owners.length;
+    } else {
+      this.#owners = readCandidatesOf({ ring, partition, liveness, strict: true }).nodes;
+      this.#quorumSize = Math.min(this.#readQuorum(), ring.localOwners(partition).length);
+    }
     if (this.#owners.length < this.#quorumSize)
       this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached");
     while (!this.isDone && this.#nextOwnerIndex < this.#quorumSize) this.#queryNext(now);

@@ -85,7 +85,8 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
 const pathProblems = {
   missing: "the path does not exist",
   "empty directory": "the directory is empty",
-  other: "the path is a file or symbolic link, not a directory",
+  other:
+    "the path is a file or symbolic link, not a directory (for a backup file, use kvctl backup restore)",
 };
 const pathAdvice = "pass one node's checkpoint directory, such as DATA-checkpoints/NAME/node-ID";
 

@@ -1,0 +1,181 @@
+/**
+ * Verifies and reads a backup file in constant memory. All passes use one file descriptor, so a
+ * newer backup that replaces the file cannot be read in place of the verified one.
+ */
+
+import { createHash } from "node:crypto";
+import { type FileHandle, open, stat } from "node:fs/promises";
+import { pipeline, Readable } from "node:stream";
+import { createGunzip } from "node:zlib";
+import { z } from "zod";
+import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
+import { messageOf } from "../../src/errors.ts";
+import { escapeControls } from "../lib/bytes.ts";
+import { type EntryLine, lineParser } from "../lib/entry-lines.ts";
+import { CommandError } from "../lib/exit.ts";
+import { readLineBatches } from "../lib/line-reader.ts";
+import {
+  checksumAlgorithm,
+  checksumBytes,
+  formatVersion,
+  type Manifest,
+  magic,
+  manifestPrefix,
+  signature,
+} from "./format.ts";
+import type { BackupJob } from "./job.ts";
+
+const chunkBytes = 64 << 10;
+/** JSON may escape one byte as six. The extra 1 MiB is for field names and expiry times. */
+const lineBytesMax = 6 * (keyBytesMax + siblingSetBytesMax) + (1 << 20);
+
+const parseEntry = lineParser(
+  { format: "ndjson", encoding: "text" },
+  { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax },
+);
+const unsigned = z.int().nonnegative();
+const manifestSchema = z.object({
+  clusterId: z.hex(),
+  n: unsigned,
+  startedAt: z.iso.datetime(),
+  degraded: z.boolean(),
+  keys: unsigned,
+  buckets: z.array(
+    z.object({
+      name: z.string(),
+      r: unsigned,
+      w: unsigned,
+      resolver: z.enum(["siblings", "lww", "union", "counter"]),
+      ttlMs: unsigned,
+    }),
+  ),
+});
+
+export class BackupReader {
+  readonly bytes: number;
+  readonly #job: BackupJob;
+  readonly #file: FileHandle;
+  #manifest: Manifest | undefined;
+
+  private constructor(job: BackupJob, file: FileHandle, bytes: number) {
+    this.#job = job;
+    this.#file = file;
+    this.bytes = bytes;
+  }
+
+  static async open(job: BackupJob): Promise<BackupReader> {
+    try {
+      // Check before opening, because opening a named pipe would block.
+      if (!(await stat(job.path)).isFile()) throw new Error("it is not a regular file");
+      const file = await open(job.path);
+      return new BackupReader(job, file, (await file.stat()).size);
+    } catch (cause) {
+      throw new CommandError("FILE", `cannot read ${job.path}: ${messageOf(cause)}`, { cause });
+    }
+  }
+
+  close(): Promise<void> {
+    return this.#file.close();
+  }
+
+  /** Checks the signature, the checksum and every entry. Throws BACKUP_INVALID. */
+  async verify(): Promise<Manifest> {
+    await this.#verifySignature();
+    await this.#verifyChecksum();
+    let keys = 0;
+    for await (const entries of this.entryBatches()) {
+      keys += entries.length;
+      this.#job.reportProgress("verified", keys, "keys");
+    }
+    if (this.#manifest === undefined) throw this.#invalid("the manifest is missing");
+    if (this.#manifest.keys === keys) return this.#manifest;
+    throw this.#invalid(`it has ${keys} keys, but its manifest lists ${this.#manifest.keys}`);
+  }
+
+  async *entryBatches(): AsyncGenerator<EntryLine[]> {
+    const compressed = Readable.from(this.#compressedChunks(), { objectMode: false });
+    // The callback can ignore errors, because reading `text` throws them.
+    const text = pipeline(compressed, createGunzip(), () => {});
+    try {
+      for await (const lines of readLineBatches(text, lineBytesMax)) {
+        this.#job.signal.throwIfAborted();
+        const entries: EntryLine[] = [];
+        for (const line of lines) {
+          if (typeof line !== "string") throw this.#invalid(line.problem);
+          if (line.startsWith(manifestPrefix)) this.#manifest = this.#parseManifest(line);
+          else entries.push(this.#parseEntry(line));
+        }
+        yield entries;
+      }
+    } catch (error) {
+      if (error instanceof CommandError || this.#job.signal.aborted) throw error;
+      throw this.#invalid(messageOf(error));
+    }
+  }
+
+  #parseEntry(line: string): EntryLine {
+    const entry = parseEntry(line);
+    if (entry !== undefined && "key" in entry) return entry;
+    throw this.#invalid(entry && "problem" in entry ? entry.problem : "a line has no key");
+  }
+
+  #parseManifest(line: string): Manifest {
+    const parsed = manifestSchema.safeParse(JSON.parse(line).manifest);
+    if (parsed.success) return parsed.data;
+    throw this.#invalid(`manifest field "${parsed.error.issues[0]?.path.join(".")}" is invalid`);
+  }
+
+  async #verifySignature(): Promise<void> {
+    const start = (await this.#read(0, Buffer.alloc(2 * signature.length))).toString("latin1");
+    if (start.startsWith(signature)) return;
+    if (signature.startsWith(start)) throw this.#invalid("the file is empty or truncated");
+    const version = new RegExp(`^${magic}(\\d+)\n`).exec(start)?.[1];
+    if (version !== undefined) {
+      const problem = `it has format ${version}, but this kvctl reads format ${formatVersion}`;
+      throw this.#invalid(problem, "use the kvctl release that created the file, or a newer one");
+    }
+    const hint = 'pass a file from "kvctl backup create"; load an export with "kvctl import"';
+    throw this.#invalid("the backup signature is missing or damaged", hint);
+  }
+
+  async #verifyChecksum(): Promise<void> {
+    const hash = createHash(checksumAlgorithm).update(signature);
+    let done = 0;
+    for await (const chunk of this.#compressedChunks(Buffer.alloc(chunkBytes))) {
+      hash.update(chunk);
+      done += chunk.length;
+      this.#job.reportProgress("checksummed", done, "bytes", this.bytes);
+    }
+    const stored = await this.#read(signature.length + done, Buffer.alloc(checksumBytes));
+    if (hash.digest().equals(stored)) return;
+    throw this.#invalid("checksum mismatch; the file is truncated or damaged");
+  }
+
+  /** Yields the gzip stream. If `reused` is given, each chunk overwrites the previous one. */
+  async *#compressedChunks(reused?: Buffer): AsyncGenerator<Buffer> {
+    const end = this.bytes - checksumBytes;
+    for (let position = signature.length; position < end; ) {
+      this.#job.signal.throwIfAborted();
+      const buffer = reused ?? Buffer.allocUnsafe(chunkBytes);
+      const chunk = await this.#read(position, buffer.subarray(0, end - position));
+      if (chunk.length === 0) throw this.#invalid("the file was truncated while it was read");
+      position += chunk.length;
+      yield chunk;
+    }
+  }
+
+  async #read(position: number, buffer: Buffer): Promise<Buffer> {
+    try {
+      const { bytesRead } = await this.#file.read(buffer, 0, buffer.length, position);
+      return buffer.subarray(0, bytesRead);
+    } catch (cause) {
+      const message = `cannot read ${this.#job.path}: ${messageOf(cause)}`;
+      throw new CommandError("FILE", message, { cause });
+    }
+  }
+
+  #invalid(problem: string, hint?: string): CommandError {
+    const message = `${this.#job.path} is not a valid backup: ${escapeControls(problem)}`;
+    return new CommandError("BACKUP_INVALID", message, { hint });
+  }
+}

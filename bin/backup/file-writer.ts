@@ -1,0 +1,63 @@
+/** Writes a backup file under a temporary name, and renames it once it is complete and durable. */
+
+import { createHash, randomBytes } from "node:crypto";
+import { open, realpath, rename, rm, stat } from "node:fs/promises";
+import { dirname } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { createGzip } from "node:zlib";
+import { CommandError } from "../lib/exit.ts";
+import { checksumAlgorithm, signature } from "./format.ts";
+
+/** Compresses `text` into the file and returns the file's size. A failure keeps the old file. */
+export async function writeBackupFile(
+  path: string,
+  text: AsyncIterable<string>,
+  signal: AbortSignal,
+): Promise<number> {
+  // Replace the target of a symbolic link, not the link.
+  const destination = await realpath(path).catch(() => path);
+  const existing = await stat(destination).catch(() => undefined);
+  if (existing?.isFile() === false) {
+    throw new CommandError("FILE", `cannot write ${path}: it is not a regular file`);
+  }
+  const temporary = `${destination}.${randomBytes(4).toString("hex")}.partial`;
+  try {
+    const bytes = await writeContents(temporary, text, signal);
+    signal.throwIfAborted();
+    await rename(temporary, destination);
+    await syncDirectory(dirname(destination));
+    return bytes;
+  } catch (cause) {
+    // Report the original error even if the cleanup fails too.
+    await rm(temporary, { force: true }).catch(() => undefined);
+    if (!(cause instanceof Error && "syscall" in cause)) throw cause;
+    throw new CommandError("FILE", `cannot write ${path}: ${cause.message}`, { cause });
+  }
+}
+
+async function writeContents(path: string, text: AsyncIterable<string>, signal: AbortSignal) {
+  const file = await open(path, "ax", 0o600);
+  try {
+    const hash = createHash(checksumAlgorithm).update(signature);
+    await file.appendFile(signature);
+    const append = async (chunks: AsyncIterable<Buffer>): Promise<void> => {
+      for await (const chunk of chunks) {
+        hash.update(chunk);
+        await file.appendFile(chunk);
+      }
+    };
+    await pipeline(text, createGzip(), append, { signal });
+    await file.appendFile(hash.digest());
+    await file.sync();
+    return (await file.stat()).size;
+  } finally {
+    await file.close();
+  }
+}
+
+async function syncDirectory(path: string): Promise<void> {
+  // Windows cannot fsync a directory.
+  if (process.platform === "win32") return;
+  const directory = await open(path);
+  await directory.sync().finally(() => directory.close());
+}

@@ -1,0 +1,25 @@
+/** Constants and types of the backup file, which docs/formats/backup.md describes. */
+
+import type { BucketRecord } from "../../src/index.ts";
+
+export const magic = "everwrite-backup ";
+export const formatVersion = 1;
+/** The uncompressed first line of a backup file. */
+export const signature = `${magic}${formatVersion}\n`;
+export const checksumAlgorithm = "sha256";
+export const checksumBytes = 32;
+/** Distinguishes the manifest from the entry lines before it. */
+export const manifestPrefix = '{"manifest":';
+
+export interface Manifest {
+  readonly clusterId: string;
+  /** The replication factor of the source cluster. */
+  readonly n: number;
+  /** When the backup started, in ISO 8601 format. */
+  readonly startedAt: string;
+  /** True if only a read quorum was queried, so that acknowledged writes may be missing. */
+  readonly degraded: boolean;
+  readonly keys: number;
+  /** The settings of every created bucket, including empty ones. */
+  readonly buckets: readonly BucketRecord[];
+}

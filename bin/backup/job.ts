@@ -1,0 +1,45 @@
+/** The state of one backup command: its file, its cancellation signal and its progress line. */
+
+import type { Invocation } from "../lib/command.ts";
+import { warn } from "../lib/output.ts";
+import { createProgress, progressBar } from "../lib/progress.ts";
+import { count, parseTimeout } from "../lib/units.ts";
+
+export class BackupJob {
+  readonly invocation: Invocation;
+  readonly path: string;
+  readonly signal: AbortSignal;
+  /** The value of --wait, if given. */
+  readonly waitMs: number | undefined;
+  readonly #progress: ReturnType<typeof createProgress>;
+
+  constructor(invocation: Invocation, path: string, signal: AbortSignal) {
+    const { wait } = invocation.options;
+    this.invocation = invocation;
+    this.path = path;
+    this.signal = signal;
+    this.waitMs = typeof wait === "string" ? parseTimeout(wait) : undefined;
+    this.#progress = createProgress(invocation.output);
+  }
+
+  reportProgress(verb: string, done: number, unit: "keys" | "bytes", total?: number): void {
+    this.showProgress(() => {
+      if (!total) return `${verb} ${count(done)} ${unit}`;
+      return `${progressBar(done / total, 24)} ${verb} ${count(done)} of ${count(total)} ${unit}`;
+    });
+  }
+
+  /** Does nothing with --json, where stderr must contain only JSON. */
+  showProgress(render: () => string): void {
+    if (!this.invocation.output.json) this.#progress.update(render);
+  }
+
+  clearProgress(): void {
+    if (!this.invocation.output.json) this.#progress.finish();
+  }
+
+  warn(code: string, message: string): void {
+    this.clearProgress();
+    warn(this.invocation.output, { code, message });
+  }
+}

@@ -1,0 +1,45 @@
+/**
+ * Waits until reading every owner finds every acknowledged write. A sloppy quorum can acknowledge a
+ * write that exists only as hints, and any member can store hints, so all must report having none.
+ * Replicas need not be identical: under load they may never be.
+ */
+
+import { setTimeout } from "node:timers/promises";
+import type { Client } from "../../src/client/api.ts";
+import type { Status } from "../../src/index.ts";
+import { sendAdminRequest } from "../lib/connection.ts";
+import { plural } from "../lib/units.ts";
+import type { BackupJob } from "./job.ts";
+
+const pollIntervalMs = 250;
+const defaultWaitMs = 60_000;
+
+/** Returns the last status and, if the cluster did not become ready in time, the reason. */
+export async function waitUntilReady(job: BackupJob, client: Client) {
+  const deadline = performance.now() + (job.waitMs ?? defaultWaitMs);
+  for (;;) {
+    const status = await sendAdminRequest<Status>(job.invocation, client, "status");
+    const problem = findProblem(status);
+    // A node may stay down indefinitely, so wait for it only if the user passed --wait.
+    const failsFast = job.waitMs === undefined && membersOf(status).some(({ live }) => !live);
+    if (problem === undefined || failsFast || performance.now() >= deadline) {
+      return { status, problem };
+    }
+    job.showProgress(() => `waiting for the cluster: ${problem}`);
+    await setTimeout(pollIntervalMs, undefined, { signal: job.signal });
+  }
+}
+
+function findProblem(status: Status): string | undefined {
+  const { hintsPending, rebuilding, transfers } = status;
+  const silent = membersOf(status).find(({ live, version }) => !live || version === null);
+  if (silent !== undefined) return `node ${silent.id} (${silent.address}) is not responding`;
+  if (hintsPending > 0) return `${plural(hintsPending, "hint")} pending delivery`;
+  if (transfers > 0) return `${plural(transfers, "partition")} moving to new owners`;
+  if (rebuilding > 0) return `${plural(rebuilding, "replica")} rebuilding`;
+  return undefined;
+}
+
+function membersOf({ nodes }: Status): Status["nodes"] {
+  return nodes.filter(({ state }) => state !== "joining");
+}

@@ -1,0 +1,102 @@
+/** Restores a backup. The file and the target cluster are checked before the first write. */
+
+import type { Client } from "../../src/client/api.ts";
+import { isClusterError } from "../../src/errors.ts";
+import type { BucketRecord } from "../../src/index.ts";
+import { quote } from "../lib/bytes.ts";
+import { ClusterWriter } from "../lib/cluster-writer.ts";
+import { withClient } from "../lib/connection.ts";
+import { CommandError, exitCodes } from "../lib/exit.ts";
+import type { BackupReader } from "./file-reader.ts";
+import type { BackupJob } from "./job.ts";
+import { waitUntilReady } from "./readiness.ts";
+
+export async function restoreBackup(job: BackupJob, reader: BackupReader) {
+  const manifest = await reader.verify();
+  const restore = async (client: Client) => {
+    const { status, problem } = await waitUntilReady(job, client);
+    if (problem !== undefined) {
+      const hint = "start or remove the nodes that are down, or wait longer with --wait 10m";
+      throw new CommandError("CLUSTER_DEGRADED", `cannot restore: ${problem}`, { hint });
+    }
+    const buckets = planBuckets(job, manifest.buckets, await client.buckets(), status.n);
+    await warnIfNotEmpty(job, client);
+    for (const { name, ...settings } of buckets) {
+      job.signal.throwIfAborted();
+      await client.createBucket(name, settings);
+    }
+    return { ...manifest, ...(await writeEntries(job, reader, client, status.n, manifest.keys)) };
+  };
+  return withClient(job.invocation, restore, "aware");
+}
+
+/** Returns the buckets to create. Existing buckets keep their settings, as their keys need them. */
+function planBuckets(
+  job: BackupJob,
+  saved: readonly BucketRecord[],
+  existing: readonly BucketRecord[],
+  n: number,
+): BucketRecord[] {
+  const missing: BucketRecord[] = [];
+  for (const bucket of saved) {
+    const subject = `bucket ${quote(bucket.name)}`;
+    const wanted = { ...bucket, r: Math.min(bucket.r, n), w: Math.min(bucket.w, n) };
+    const current = existing.find(({ name }) => name === bucket.name);
+    if (current === undefined) {
+      missing.push(wanted);
+      if (bucket.r <= n && bucket.w <= n) continue;
+      const change = `from r=${bucket.r} w=${bucket.w} to r=${wanted.r} w=${wanted.w}`;
+      job.warn("QUORUM_LOWERED", `${subject}: lowering quorums ${change}, because n=${n}`);
+    } else if (current.resolver !== bucket.resolver) {
+      const message = `${subject} has resolver ${current.resolver}, but ${bucket.resolver} in the backup`;
+      const hint = `run "kvctl bucket set NAME --resolver ${bucket.resolver}", then restore again`;
+      throw new CommandError("BUCKET_EXISTS", message, { exit: exitCodes.conflict, hint });
+    } else if (formatSettings(current) !== formatSettings(wanted)) {
+      const difference = `${formatSettings(current)}; the backup has ${formatSettings(bucket)}`;
+      job.warn("SETTINGS_KEPT", `${subject} already exists and keeps ${difference}`);
+    }
+  }
+  return missing;
+}
+
+function formatSettings({ r, w, ttlMs }: BucketRecord): string {
+  return `r=${r} w=${w} ttlMs=${ttlMs}`;
+}
+
+async function warnIfNotEmpty(job: BackupJob, client: Client): Promise<void> {
+  for await (const _ of client.exportEntries({ allBuckets: true, limit: 1, signal: job.signal })) {
+    const effect = "keys in the backup are overwritten, and other keys are kept";
+    job.warn("TARGET_NOT_EMPTY", `the cluster already has data; ${effect}`);
+  }
+}
+
+async function writeEntries(
+  job: BackupJob,
+  reader: BackupReader,
+  client: Client,
+  n: number,
+  totalKeys: number,
+) {
+  const counts = { imported: 0, expired: 0 };
+  // Read all n replicas before each write. An interrupted restore may have reached only one, and a
+  // value missing from the causal context would survive as a duplicate sibling. Write to all n, so
+  // that a read with any r finds the key once the restore ends.
+  const options = { onlyBucket: undefined, isBlind: false, r: n, w: n, strict: true };
+  const writer = new ClusterWriter(client, counts, options);
+  const addAll = async (): Promise<void> => {
+    for await (const entries of reader.entryBatches()) {
+      for (const entry of entries) {
+        if (writer.add(entry)) await writer.waitForCapacity();
+      }
+      job.reportProgress("restored", counts.imported, "keys", totalKeys);
+    }
+  };
+  try {
+    await addAll().finally(() => writer.finish());
+  } catch (error) {
+    if (!isClusterError(error)) throw error;
+    const hint = `restored ${counts.imported} of ${totalKeys} keys; fix the cause and restore again`;
+    throw Object.assign(error, { hint });
+  }
+  return { restored: counts.imported - counts.expired, expired: counts.expired };
+}

@@ -1,0 +1,113 @@
+/** backup create, verify and restore: all data of a cluster in one file on the client. */
+
+import type { Manifest } from "../backup/format.ts";
+import { BackupJob } from "../backup/job.ts";
+import { quote } from "../lib/bytes.ts";
+import { type CommandSpec, type Invocation, targetsCluster } from "../lib/command.ts";
+import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { count, duration, plural, size } from "../lib/units.ts";
+
+const defaultTimeout = "30s";
+
+export const backupCommand: CommandSpec = {
+  name: "backup",
+  summary: "back up a cluster to one local file: create FILE, verify FILE, restore FILE",
+  arguments: [
+    ["<verb>", "create, verify or restore (overwrites the keys that are in the backup)"],
+    ["<file>", "path of the backup file"],
+  ],
+  options: [
+    [
+      "--wait <time>",
+      "wait this long for nodes, hints and transfers (default 1m, or no wait if a node is down)",
+    ],
+    [
+      "--allow-degraded",
+      "create only: if the wait fails, read a quorum and exit 9; may miss acknowledged writes",
+    ],
+    ["--timeout <time>", `timeout of each request (default ${defaultTimeout})`],
+  ],
+  examples: [
+    "kvctl -e localhost:7400 backup create monday.backup",
+    "kvctl backup verify monday.backup",
+    "kvctl -e localhost:7400 backup restore monday.backup",
+  ],
+  run: backup,
+};
+
+const actions = {
+  create: { pastTense: "created", ifInterrupted: "no file was created or replaced" },
+  verify: { pastTense: "verified", ifInterrupted: "the file was not verified" },
+  restore: { pastTense: "restored", ifInterrupted: "some keys may have been restored" },
+};
+
+type Verb = keyof typeof actions;
+type Summary = Manifest & { readonly bytes: number; readonly expired?: number };
+
+async function backup(invocation: Invocation): Promise<number> {
+  const { verb, path } = parseArguments(invocation);
+  const options = { timeout: defaultTimeout, ...invocation.options };
+  const controller = new AbortController();
+  const job = new BackupJob({ ...invocation, options }, path, controller.signal);
+  const abort = (): void => controller.abort();
+  invocation.onInterrupt(abort);
+  process.once("SIGTERM", abort);
+  const started = performance.now();
+  try {
+    const summary = await runAction(verb, job).finally(() => job.clearProgress());
+    await printSummary(verb, job, summary, Math.round(performance.now() - started));
+    return verb === "create" && summary.degraded ? exitCodes.partial : exitCodes.ok;
+  } catch (error) {
+    if (!job.signal.aborted) throw error;
+    throw new CommandError("INTERRUPTED", `interrupted; ${actions[verb].ifInterrupted}`);
+  } finally {
+    process.off("SIGTERM", abort);
+  }
+}
+
+function parseArguments(invocation: Invocation): { verb: Verb; path: string } {
+  const [verb = "", path = ""] = invocation.args;
+  if (verb !== "create" && verb !== "verify" && verb !== "restore") {
+    throw usageError(`unknown backup action ${quote(verb)}; use create, verify or restore`);
+  }
+  if (path === "" || path === "-") {
+    throw usageError(
+      "backup needs a file path",
+      'for pipes, use "kvctl export" and "kvctl import"',
+    );
+  }
+  if (verb !== "create" && invocation.options["allowDegraded"] === true) {
+    throw usageError('--allow-degraded applies only to "backup create"');
+  }
+  if (verb !== "verify" && !targetsCluster(invocation)) {
+    const hint = 'use -e HOST:PORT; back up an embedded database with "kvctl checkpoint"';
+    throw usageError(`"backup ${verb}" requires a cluster`, hint);
+  }
+  return { verb, path };
+}
+
+async function runAction(verb: Verb, job: BackupJob): Promise<Summary> {
+  if (verb === "create") return (await import("../backup/create.ts")).createBackup(job);
+  const { BackupReader } = await import("../backup/file-reader.ts");
+  const reader = await BackupReader.open(job);
+  try {
+    if (verb === "verify") return { ...(await reader.verify()), bytes: reader.bytes };
+    const { restoreBackup } = await import("../backup/restore.ts");
+    return { ...(await restoreBackup(job, reader)), bytes: reader.bytes };
+  } finally {
+    await reader.close();
+  }
+}
+
+function printSummary(verb: Verb, job: BackupJob, summary: Summary, ms: number): Promise<void> {
+  const { keys, expired, buckets, bytes, clusterId, n, startedAt, degraded } = summary;
+  if (degraded) {
+    job.warn("BACKUP_DEGRADED", "this backup of a degraded cluster may lack acknowledged writes");
+  }
+  const expiries = expired ? ` (${count(expired)} already expired)` : "";
+  const text =
+    `${actions[verb].pastTense} ${job.path} in ${duration(ms)}: ${plural(keys, "key")}${expiries}, ` +
+    `settings of ${plural(buckets.length, "bucket")}, ${size(bytes)}\n` +
+    `source: cluster ${clusterId.slice(0, 8)}, n=${n}, at ${startedAt}\n`;
+  return job.invocation.output.result({ file: job.path, ...summary, ms }, text);
+}

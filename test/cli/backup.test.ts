@@ -1,0 +1,222 @@
+/** Tests `kvctl backup`. The source cluster has three real node processes. */
+import { createHash } from "node:crypto";
+import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { gzipSync } from "node:zlib";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import type { Client } from "../../src/client/api.ts";
+import { ClusterBucket } from "../../src/client/bucket.ts";
+import { ClusterError } from "../../src/errors.ts";
+import { connect, type Status } from "../../src/index.ts";
+import { AuthFixture } from "../server/auth-fixture.ts";
+import { type KvctlResult, kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
+import { type ServeProcess, serve, startCluster, type TestCluster } from "./serve-process.ts";
+
+let source: TestCluster;
+let client: Client;
+let restarted: ServeProcess | undefined;
+
+beforeAll(async () => {
+  source = await startCluster(3);
+  client = await connect(source.nodes[0]?.address ?? "", { timeoutMs: 60_000 });
+  await client.createBucket("empty", { r: 3, w: 3, ttlMs: 1000, resolver: "lww" });
+  await client.createBucket("hits", { resolver: "counter" });
+  await client.bucket("hits").increment("home", 5);
+  await client.bucket("never created").put(Uint8Array.of(255, 0), Uint8Array.of(254, 10));
+  await client.put("plain", "\ufeffline\r\n");
+  const expiresAt = Date.now() + 86_400_000;
+  await client.putSiblings("cart", [{ value: "milk", expiresAt }, { value: "tea" }]);
+});
+
+afterAll(async () => {
+  await client.close();
+  await restarted?.end("SIGKILL");
+  await source.close();
+});
+
+async function newTarget(n = 1) {
+  const fixture = new AuthFixture();
+  onTestFinished(() => fixture.close());
+  const node = await fixture.start("node", { n });
+  return {
+    client: await fixture.connect(node, { timeoutMs: 60_000 }),
+    restore: (file: string) =>
+      kvctlInProcess(["-e", node.address, "backup", "restore", file, "--json"]),
+  };
+}
+
+async function createBackup(): Promise<string> {
+  const file = join(scratch(), "backup");
+  const result = await source.run("backup", "create", file, "--wait", "1m", "--json");
+  expect(result).toMatchObject({ code: 0, stderr: "" });
+  return file;
+}
+
+/** Builds a file as docs/formats/backup.md specifies, without kvctl's writer. */
+function buildBackup(entries: readonly object[], keys = entries.length): string {
+  const startedAt = "2020-01-01T00:00:00.000Z";
+  const manifest = { clusterId: "ab", n: 3, startedAt, degraded: false, keys, buckets: [] };
+  const lines = [...entries, { manifest }].map((line) => `${JSON.stringify(line)}\n`);
+  const body = Buffer.concat([Buffer.from("everwrite-backup 1\n"), gzipSync(lines.join(""))]);
+  const file = join(scratch(), "backup");
+  writeFileSync(file, Buffer.concat([body, createHash("sha256").update(body).digest()]));
+  return file;
+}
+
+async function contents(from: Client) {
+  const found: Record<string, unknown> = {};
+  const text = (bytes: Uint8Array) => Buffer.from(bytes).toString("latin1");
+  for await (const { bucket, key, siblings } of from.exportEntries({ allBuckets: true })) {
+    found[`${bucket}/${text(key)}`] = siblings.map((one) => [text(one.value), one.expiresAt]);
+  }
+  return found;
+}
+
+/** Returns the exit code, then the code of each warning and error. */
+function outcome({ code, stderr }: KvctlResult): unknown[] {
+  const lines = stderr
+    .split("\n")
+    .filter(Boolean)
+    .map((line) => JSON.parse(line));
+  return [code, ...lines.map(({ error, warning }) => (error ?? warning).code)];
+}
+
+/** Spies on a method of all clients, including the one that kvctl creates. */
+function spyOnClients(name: keyof Client) {
+  onTestFinished(() => void vi.restoreAllMocks());
+  return vi.spyOn(Object.getPrototypeOf(client), name);
+}
+
+test.each([1, 5])("restores data and empty buckets into one node with n=%i", async (n) => {
+  const [file, target] = [await createBackup(), await newTarget(n)];
+  expect(statSync(file).mode & 0o077).toBe(0);
+  expect(outcome(await target.restore(file))).toEqual(n < 3 ? [0, "QUORUM_LOWERED"] : [0]);
+  expect(await contents(target.client)).toEqual(await contents(client));
+  expect(await target.client.buckets()).toEqual([
+    { name: "empty", r: Math.min(n, 3), w: Math.min(n, 3), ttlMs: 1000, resolver: "lww" },
+    { name: "hits", r: 0, w: 0, ttlMs: 0, resolver: "counter" },
+  ]);
+});
+
+test("rerunning a failed restore adds no siblings and does not double counters", async () => {
+  const [file, target] = [await createBackup(), await newTarget()];
+  const failure = new ClusterError("WRITE_TIMEOUT", "injected");
+  const put = vi.spyOn(ClusterBucket.prototype, "put").mockRejectedValueOnce(failure);
+  onTestFinished(() => put.mockRestore());
+  expect(outcome(await target.restore(file))).toEqual([7, "QUORUM_LOWERED", "WRITE_TIMEOUT"]);
+  for (let run = 0; run < 2; run++) {
+    expect(outcome(await target.restore(file))).toEqual([0, "TARGET_NOT_EMPTY"]);
+    expect(await contents(target.client)).toEqual(await contents(client));
+  }
+  expect(await target.client.bucket("hits").increment("home", 1)).toBe(6);
+});
+
+test("restore overwrites its keys, keeps other keys and omits expired values", async () => {
+  const target = await newTarget();
+  for (const key of ["other", "mixed"]) await target.client.put(key, "current");
+  const result = await target.restore(
+    buildBackup([
+      { key: "expired", value: "old", expiresAt: 1 },
+      { key: "mixed", values: ["old", "live"], expiresAt: [1, null] },
+    ]),
+  );
+  expect(JSON.parse(result.stdout)).toMatchObject({ keys: 2, restored: 1, expired: 1 });
+  expect(await contents(target.client)).toEqual({
+    "/other": [["current", undefined]],
+    "/mixed": [["live", undefined]],
+  });
+});
+
+test("a bucket with another resolver stops the restore before any write", async () => {
+  const [file, target] = [await createBackup(), await newTarget(3)];
+  await target.client.createBucket("hits", { resolver: "lww", w: 1 });
+  expect(outcome(await target.restore(file))).toEqual([4, "BUCKET_EXISTS"]);
+  expect(await target.client.buckets()).toHaveLength(1);
+  expect(await contents(target.client)).toEqual({});
+  await target.client.setBucket("hits", { resolver: "counter" });
+  expect(outcome(await target.restore(file))).toEqual([0, "SETTINGS_KEPT"]);
+});
+
+test("a damaged, truncated or extended file is refused before any write", async () => {
+  const [file, target] = [await createBackup(), await newTarget()];
+  const verify = (path: string) => kvctlInProcess(["backup", "verify", path, "--json"]);
+  const expectRefusal = async (path: string) => {
+    for (const run of [verify, target.restore]) {
+      expect(outcome(await run(path))).toEqual([1, "BACKUP_INVALID"]);
+    }
+  };
+  expect(JSON.parse((await verify(file)).stdout)).toMatchObject({ keys: 4, n: 3 });
+  const good = readFileSync(file);
+  // Offsets in the signature, version, gzip timestamp, compressed data and checksum.
+  const damaged = [0, 17, 24, 100, good.length - 1].flatMap((at) => [
+    good.subarray(0, at),
+    good.map((byte, index) => (index === at ? byte ^ 2 : byte)),
+  ]);
+  for (const bytes of [...damaged, Buffer.concat([good, Buffer.of(0)])]) {
+    writeFileSync(file, bytes);
+    await expectRefusal(file);
+  }
+  await expectRefusal(buildBackup([{ key: "a", value: "1" }], 2));
+  await expectRefusal(buildBackup([{ key: "a", value: "1" }, { key: "no value" }]));
+  expect(await contents(target.client)).toEqual({});
+  expect(await target.client.buckets()).toEqual([]);
+});
+
+test.each(["READ_TIMEOUT", "INTERRUPTED"])("create keeps the old file after %s", async (code) => {
+  const file = await createBackup();
+  const before = readFileSync(file);
+  spyOnClients("exportEntries").mockImplementation(async function* () {
+    yield { bucket: "", key: Buffer.from("a"), siblings: [{ value: Buffer.alloc(1 << 16) }] };
+    if (code === "READ_TIMEOUT") throw new ClusterError(code, "injected");
+    process.listeners("SIGINT").at(-1)?.("SIGINT");
+  });
+  expect(outcome(await source.run("backup", "create", file, "--json"))[1]).toBe(code);
+  expect(readFileSync(file)).toEqual(before);
+  expect(readdirSync(dirname(file))).toEqual(["backup"]);
+});
+
+test.each(["hintsPending", "transfers", "rebuilding"])("create needs %s to be 0", async (field) => {
+  const status = (await client.admin("status")) as Status;
+  spyOnClients("admin").mockResolvedValue({ ...status, [field]: 1 });
+  const file = join(scratch(), "backup");
+  const result = await source.run("backup", "create", file, "--wait", "1ms", "--json");
+  expect(outcome(result)).toEqual([6, "CLUSTER_DEGRADED"]);
+});
+
+test("with a node down, create fails unless a degraded backup is allowed", async () => {
+  const file = join(scratch(), "backup");
+  const run = async (...args: string[]) => outcome(await source.run("backup", ...args, "--json"));
+  await source.nodes[2]?.end("SIGTERM");
+  try {
+    expect(await run("create", file)).toEqual([6, "CLUSTER_DEGRADED"]);
+    expect(readdirSync(dirname(file))).toEqual([]);
+    expect(await run("create", file, "--allow-degraded")).toEqual([6, "QUORUM_UNAVAILABLE"]);
+    await client.setBucket("empty", { r: 2 });
+    expect(await run("create", file, "--allow-degraded")).toEqual([9, "BACKUP_DEGRADED"]);
+    expect(await run("verify", file)).toEqual([0, "BACKUP_DEGRADED"]);
+    expect(await run("restore", file)).toEqual([6, "CLUSTER_DEGRADED"]);
+  } finally {
+    restarted = await serve(["--data", source.directories[2] ?? ""]);
+    await client.setBucket("empty", { r: 3 });
+  }
+  expect(await run("create", file, "--wait", "1m")).toEqual([0]);
+});
+
+test("checkpoint warns that a name such as list is not a subcommand", async () => {
+  const result = await source.run("checkpoint", "list", "--json");
+  expect(outcome(result)).toEqual([0, "CHECKPOINT_NAME"]);
+});
+
+test("invalid arguments and paths exit 2", async () => {
+  const missing = join(scratch(), "missing", "backup");
+  for (const verb of ["create", "verify", "restore"]) {
+    for (const path of [missing, scratch()]) {
+      expect(outcome(await source.run("backup", verb, path, "--json"))).toEqual([2, "FILE"]);
+    }
+    expect(outcome(await source.run("backup", verb, "-", "--json"))).toEqual([2, "USAGE"]);
+  }
+  expect(outcome(await newDatabase().run("backup", "create", missing, "--json"))).toEqual([
+    2,
+    "USAGE",
+  ]);
+});
