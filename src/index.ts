@@ -46,6 +46,7 @@ export type {
   Client,
   ConnectOptions,
   DeleteOptions,
+  DroppedBucket,
   EncodingFor,
   EncodingOption,
   Endpoint,

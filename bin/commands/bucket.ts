@@ -1,18 +1,20 @@
-/** bucket create, list and set: named key spaces and their properties. */
+/** bucket create, set, list and drop: named key spaces and their properties. */
 
-import type { BucketProperties, Client } from "../../src/client/api.ts";
+import type { BucketProperties } from "../../src/client/api.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { timeoutOption, withClient } from "../lib/connection.ts";
-import { CommandError, usageError } from "../lib/exit.ts";
+import { sendAdminRequest, timeoutOption, withClient } from "../lib/connection.ts";
+import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { confirm } from "../lib/membership.ts";
+import { warn } from "../lib/output.ts";
 import { formatTable } from "../lib/table.ts";
-import { parseDuration } from "../lib/units.ts";
+import { parseDuration, plural } from "../lib/units.ts";
 
 export const bucketCommand: CommandSpec = {
   name: "bucket",
-  summary: "manage buckets (named key spaces): create NAME, set NAME, list",
+  summary: "manage buckets (named key spaces): create NAME, set NAME, list, drop NAME",
   arguments: [
-    ["<verb>", "create, set or list"],
+    ["<verb>", "create, set, list or drop"],
     ["[name]", "bucket name"],
   ],
   options: [
@@ -20,12 +22,14 @@ export const bucketCommand: CommandSpec = {
     ["--w <n>", "write quorum (0: cluster default)"],
     ["--resolver <name>", "how to merge siblings: siblings (keep all), lww, union, counter"],
     ["--ttl <time>", "default TTL of values, such as 30s, 7d or never"],
+    ["--yes", "drop without confirmation (required if stdin is not a terminal)"],
     flags.timeout,
   ],
   examples: [
     "kvctl -e localhost:7400 bucket create sessions --ttl 7d --resolver lww",
     "kvctl -e localhost:7400 bucket set sessions --w 1",
     "kvctl -e localhost:7400 bucket list",
+    "kvctl -e localhost:7400 bucket drop drafts --yes",
     "kvctl -e localhost:7400 put user:42 open --bucket sessions",
   ],
   run: bucket,
@@ -33,14 +37,19 @@ export const bucketCommand: CommandSpec = {
 
 const resolvers: readonly BucketRecord["resolver"][] = ["siblings", "lww", "union", "counter"];
 
-async function bucket(invocation: Invocation): Promise<void> {
+async function bucket(invocation: Invocation): Promise<number> {
   const [verb = "", name] = invocation.args;
   if (verb === "list") return listBuckets(invocation);
-  if (verb !== "create" && verb !== "set") {
-    throw usageError(`unknown bucket action "${verb}"; use create, set or list`);
+  if (verb !== "create" && verb !== "set" && verb !== "drop") {
+    throw usageError(`unknown bucket action "${verb}"; use create, set, list or drop`);
   }
   if (name === undefined) throw usageError(`missing bucket name; use "kvctl bucket ${verb} NAME"`);
   const properties = parseProperties(invocation);
+  if (verb === "drop") {
+    if (Object.values(properties).some((value) => value !== undefined))
+      throw usageError('"bucket drop" does not take --r, --w, --resolver or --ttl');
+    return dropBucket(invocation, name);
+  }
   if (verb === "set" && Object.values(properties).every((value) => value === undefined)) {
     throw usageError('"bucket set" requires --r, --w, --resolver or --ttl');
   }
@@ -51,13 +60,53 @@ async function bucket(invocation: Invocation): Promise<void> {
     return (await client.buckets(options)).filter((one) => one.name === name);
   });
   await invocation.output.result(records[0], bucketTable(records));
+  return exitCodes.ok;
 }
 
-async function listBuckets(invocation: Invocation): Promise<void> {
+async function listBuckets(invocation: Invocation): Promise<number> {
   if (invocation.args[1] !== undefined) throw usageError('"bucket list" takes no name');
-  const timeoutMs = timeoutOption(invocation);
-  const buckets = await withClient(invocation, (client: Client) => client.buckets({ timeoutMs }));
-  await invocation.output.result({ buckets }, bucketTable(buckets));
+  const { output } = invocation;
+  // Release 0.1.0 lists only the created buckets, and omits `complete`.
+  const { buckets, complete = false } = await withClient(invocation, (client) =>
+    sendAdminRequest<{ buckets: BucketRecord[]; complete?: boolean }>(
+      invocation,
+      client,
+      "bucket-list",
+      { withData: true },
+    ),
+  );
+  await output.result({ buckets, complete }, bucketTable(buckets));
+  if (!complete && !output.json) {
+    const cause = "a node is down, starting or not upgraded, or there are too many buckets";
+    output.note(`warning: buckets that were never created may be missing: ${cause}`);
+  }
+  return exitCodes.ok;
+}
+
+async function dropBucket(invocation: Invocation, name: string): Promise<number> {
+  const { options, output } = invocation;
+  const label = `bucket ${JSON.stringify(name)}`;
+  if (options["yes"] !== true) {
+    if (process.stdin.isTTY !== true || output.json)
+      throw usageError(`dropping ${label} permanently deletes its keys`, "add --yes to confirm");
+    const answer = await confirm(invocation, `permanently delete ${label} and all its keys?`);
+    if (answer === "interrupted") return exitCodes.interrupted;
+    if (answer === "no") {
+      output.note("nothing was changed");
+      return exitCodes.ok;
+    }
+  }
+  const dropped = await withClient(invocation, (client) => client.dropBucket(name), "aware");
+  const text = dropped.existed
+    ? `dropped ${label}: ${plural(dropped.deleted, "key")} deleted\n`
+    : `${label} has no settings or keys; nothing was changed\n`;
+  await output.result({ name, ...dropped }, text);
+  if (!dropped.complete) {
+    const message =
+      "a node is down or starting; if it holds unreplicated writes, drop the bucket again when it is up";
+    warn(output, { code: "NOT_READY", message });
+  }
+  return exitCodes.ok;
 }
 
 function parseProperties({ options }: Invocation): BucketProperties {

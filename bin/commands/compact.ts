@@ -1,19 +1,45 @@
-/** compact: manual compaction of a key range. */
+/** compact: manual compaction of a database or of running nodes. */
 
+import { setTimeout } from "node:timers/promises";
+import type { Client } from "../../src/client/api.ts";
 import { parseRange } from "../lib/arguments.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
+import { withClient } from "../lib/connection.ts";
 import { diskBytes, withDatabase } from "../lib/database.ts";
+import { exitCodes, usageError } from "../lib/exit.ts";
+import {
+  type MissingNode,
+  missingNodesText,
+  nodeFlag,
+  rejectNodeFlag,
+  requestStorage,
+} from "../lib/node-storage.ts";
+import { createProgress } from "../lib/progress.ts";
 import { size } from "../lib/units.ts";
 
 export const compactCommand: CommandSpec = {
   name: "compact",
   summary: "compact SSTables to reclaim the space of deleted entries",
-  options: [...flags.range, ...flags.encodings],
-  examples: ["kvctl --db data compact", "kvctl --db data compact --prefix log:"],
+  options: [...flags.range, ...flags.encodings, nodeFlag, flags.timeout],
+  examples: [
+    "kvctl --db data compact",
+    "kvctl --db data compact --prefix log:",
+    "kvctl -e localhost:7400 compact",
+  ],
   run: compact,
 };
 
-async function compact(invocation: Invocation): Promise<void> {
+const pollIntervalMs = 200;
+
+interface CompactedNode {
+  readonly node: number;
+  readonly bytesBefore: number;
+  readonly bytesAfter: number;
+}
+
+async function compact(invocation: Invocation): Promise<number> {
+  if (invocation.endpoints) return compactCluster(invocation);
+  rejectNodeFlag(invocation);
   const { options, output } = invocation;
   const { gte, lt } = parseRange(options);
   const [before, after] = await withDatabase(invocation, "write", async (engine) => {
@@ -23,4 +49,57 @@ async function compact(invocation: Invocation): Promise<void> {
   });
   const text = `compacted: ${size(before)} before, ${size(after)} after\n`;
   await output.result({ bytesBefore: before, bytesAfter: after }, text);
+  return exitCodes.ok;
+}
+
+/** Compacts one node at a time, so that at most one replica of a key is slowed down. */
+async function compactCluster(invocation: Invocation): Promise<number> {
+  const { options, output } = invocation;
+  const rangeFlag = ["prefix", "gte", "lt"].find((name) => options[name] !== undefined);
+  if (rangeFlag !== undefined) {
+    throw usageError(
+      `--${rangeFlag} requires --db, because nodes store keys in hash order`,
+      "omit it to compact whole nodes",
+    );
+  }
+  return withClient(invocation, async (client) => {
+    const targets = await requestStorage(invocation, client, "storage");
+    const nodes: CompactedNode[] = [];
+    const missing = [...targets.missing];
+    for (const { node, engine } of targets.nodes) {
+      const result = await compactNode(invocation, client, node, diskBytes(engine));
+      if ("message" in result) missing.push(result);
+      else {
+        nodes.push(result);
+        const sizes = `${size(result.bytesBefore)} before, ${size(result.bytesAfter)} after`;
+        if (!output.json) await output.write(`compacted node ${node}: ${sizes}\n`);
+      }
+    }
+    await output.result({ nodes, missing }, missingNodesText(missing));
+    return missing.length === 0 ? exitCodes.ok : exitCodes.partial;
+  });
+}
+
+async function compactNode(
+  invocation: Invocation,
+  client: Client,
+  node: number,
+  bytesBefore: number,
+): Promise<CompactedNode | MissingNode> {
+  const progress = createProgress(invocation.output);
+  let [report] = (await requestStorage(invocation, client, "compact", node)).nodes;
+  try {
+    while (report?.compaction === "running") {
+      const bytes = diskBytes(report.engine);
+      if (!invocation.output.json)
+        progress.update(() => `compacting node ${node}: ${size(bytes)} on disk`);
+      await setTimeout(pollIntervalMs);
+      [report] = (await requestStorage(invocation, client, "storage", node)).nodes;
+    }
+  } finally {
+    progress.finish();
+  }
+  if (report?.compaction === "done")
+    return { node, bytesBefore, bytesAfter: diskBytes(report.engine) };
+  return { node, message: report?.compactionError ?? "the node restarted or stopped answering" };
 }

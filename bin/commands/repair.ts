@@ -1,7 +1,10 @@
 /** repair: runs anti-entropy on all partitions. */
 
-import { type CommandSpec, flags } from "../lib/command.ts";
-import { printAdminReply } from "../lib/connection.ts";
+import type { Client } from "../../src/client/api.ts";
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
+import { sendAdminRequest, withClient } from "../lib/connection.ts";
+import { warn } from "../lib/output.ts";
+import { createProgress, progressBar } from "../lib/progress.ts";
 import { formatTable } from "../lib/table.ts";
 import { count } from "../lib/units.ts";
 
@@ -10,15 +13,62 @@ export const repairCommand: CommandSpec = {
   summary: "run anti-entropy now: compare all replicas and update stale ones",
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 repair"],
-  run: (invocation) => {
-    // Default to the largest allowed timeout, because a repair compares all partitions.
-    const options = { timeout: "60s", ...invocation.options };
-    return printAdminReply({ ...invocation, options }, "repair", repairText);
+  run: (given) => {
+    // Default to the largest allowed timeout, because a batch may have many keys to sync.
+    const invocation = { ...given, options: { timeout: "60s", ...given.options } };
+    return withClient(invocation, (client) => repair(invocation, client));
   },
 };
 
+/** Each batch is one request, so the timeout does not limit the whole repair. */
+const partitionsPerBatch = 16;
+const counters = ["partitions", "sent", "received", "failed"] as const;
+
+type NodeTotals = Record<"node" | (typeof counters)[number], number>;
+
 interface RepairReply {
-  readonly nodes: readonly { node: number; partitions: number; sent: number; received: number }[];
+  readonly nodes: readonly NodeTotals[];
+  /** Absent if the cluster uses protocol 1, which repairs all partitions in one request. */
+  readonly partitions?: readonly number[];
+}
+
+async function repair(invocation: Invocation, client: Client): Promise<void> {
+  const { output } = invocation;
+  const ring = await sendAdminRequest<{ owners: number[][] }>(invocation, client, "ring");
+  const all = [...ring.owners.keys()];
+  const totals = new Map<number, NodeTotals>();
+  const unfinished = new Set<number>();
+  const progress = createProgress(output);
+  try {
+    for (let done = 0; done < all.length; ) {
+      const partitions = all.slice(done, done + partitionsPerBatch);
+      const reply = await sendAdminRequest<RepairReply>(invocation, client, "repair", {
+        partitions,
+      });
+      for (const report of reply.nodes) addReport(totals, report);
+      for (const owner of partitions.flatMap((partition) => ring.owners[partition] ?? [])) {
+        if (!reply.nodes.some(({ node }) => node === owner)) unfinished.add(owner);
+      }
+      done += (reply.partitions ?? all).length;
+      const bar = progressBar(done / all.length, 20);
+      if (!output.json)
+        progress.update(() => `${bar} ${done} of ${all.length} partitions compared`);
+    }
+  } finally {
+    progress.finish();
+  }
+  const nodes = [...totals.values()].sort((a, b) => a.node - b.node);
+  await output.result({ nodes }, repairText({ nodes }));
+  for (const node of unfinished) {
+    const message = `node ${node} is down or did not finish in time; run the repair again later`;
+    warn(output, { code: "NOT_READY", message });
+  }
+}
+
+function addReport(totals: Map<number, NodeTotals>, report: NodeTotals): void {
+  const total = totals.get(report.node);
+  if (total === undefined) totals.set(report.node, report);
+  else for (const name of counters) total[name] += report[name];
 }
 
 function repairText(reply: RepairReply): string {

@@ -1,26 +1,54 @@
-/** stats: levels, sizes and counters of a database. */
+/** stats: levels, sizes and counters of a database or of running nodes. */
 
-import type { EngineStats } from "../../native-free-engine/index.ts";
-import type { CommandSpec, Invocation } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
+import { withClient } from "../lib/connection.ts";
 import { diskBytes, withDatabase } from "../lib/database.ts";
+import { exitCodes } from "../lib/exit.ts";
+import {
+  type EngineStatsJson,
+  missingNodesText,
+  nodeFlag,
+  rejectNodeFlag,
+  requestStorage,
+} from "../lib/node-storage.ts";
 import { formatTable } from "../lib/table.ts";
 import { count, plural, size } from "../lib/units.ts";
 
 export const statsCommand: CommandSpec = {
   name: "stats",
   summary: "show level sizes, memtable, write amplification and cache statistics",
-  examples: ["kvctl --db data stats", "kvctl --db data stats --json"],
+  options: [nodeFlag, flags.timeout],
+  examples: [
+    "kvctl --db data stats",
+    "kvctl --db data stats --json",
+    "kvctl -e localhost:7400 stats",
+  ],
   run: stats,
 };
 
-async function stats(invocation: Invocation): Promise<void> {
+async function stats(invocation: Invocation): Promise<number> {
+  if (invocation.endpoints) return clusterStats(invocation);
+  rejectNodeFlag(invocation);
   const { output } = invocation;
   const engineStats = await withDatabase(invocation, "read", async (engine) => engine.stats());
-  const problem = engineStats.backgroundError?.message;
-  await output.result({ ...engineStats, backgroundError: problem }, statsText(engineStats));
+  const json = { ...engineStats, backgroundError: engineStats.backgroundError?.message };
+  await output.result(json, statsText(json));
+  return exitCodes.ok;
 }
 
-function statsText(stats: EngineStats): string {
+async function clusterStats(invocation: Invocation): Promise<number> {
+  const reply = await withClient(invocation, (client) =>
+    requestStorage(invocation, client, "storage"),
+  );
+  const sections = reply.nodes.map(({ node, address, engine }) => {
+    const problem = engine.backgroundError === undefined ? "" : `! ${engine.backgroundError}\n`;
+    return `node ${node} (${address})\n${statsText(engine)}${problem}`;
+  });
+  await invocation.output.result(reply, sections.join("\n") + missingNodesText(reply.missing));
+  return reply.missing.length === 0 ? exitCodes.ok : exitCodes.partial;
+}
+
+function statsText(stats: EngineStatsJson): string {
   const levels = stats.levels.filter(({ tables }) => tables > 0);
   const table = formatTable(levels, {
     level: (row) => row.level,

@@ -1,16 +1,22 @@
 /** transfers: progress of partition transfers. */
 
-import { type CommandSpec, flags } from "../lib/command.ts";
-import { printAdminReply } from "../lib/connection.ts";
+import { setTimeout } from "node:timers/promises";
+import type { Client } from "../../src/client/api.ts";
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
+import { printAdminReply, sendAdminRequest, withClient } from "../lib/connection.ts";
+import { createProgress, progressBar } from "../lib/progress.ts";
 import { formatTable } from "../lib/table.ts";
 import { count, duration, plural, size } from "../lib/units.ts";
 
 export const transfersCommand: CommandSpec = {
   name: "transfers",
   summary: "show the progress and remaining time of partition transfers",
-  options: [flags.timeout],
+  options: [["--watch", "show progress until all transfers have finished"], flags.timeout],
   examples: ["kvctl -e localhost:7400 transfers"],
-  run: (invocation) => printAdminReply(invocation, "transfers", transfersText),
+  run: (invocation) =>
+    invocation.options["watch"] === true
+      ? withClient(invocation, (client) => watchTransfers(invocation, client))
+      : printAdminReply(invocation, "transfers", transfersText),
 };
 
 interface Transfer {
@@ -32,6 +38,33 @@ interface TransfersReply {
 }
 
 const displayedTransfersMax = 20;
+const pollIntervalMs = 500;
+
+/** Polls until nothing is left to transfer. With --json, prints one line per poll. */
+async function watchTransfers(invocation: Invocation, client: Client): Promise<void> {
+  const { output } = invocation;
+  const progress = createProgress(output);
+  let total = 0;
+  try {
+    while (!output.isClosed) {
+      const reply = await sendAdminRequest<TransfersReply>(invocation, client, "transfers");
+      // Rebuilding a replica is a transfer but not a move.
+      const left = Math.max(reply.moves, new Set(reply.transfers.map((one) => one.partition)).size);
+      if (left === 0) progress.finish();
+      if (output.json || total === 0 || left === 0)
+        await output.result(reply, transfersText(reply));
+      if (left === 0) return;
+      total = Math.max(total, left);
+      const bar = progressBar(1 - left / total, 20);
+      const eta = reply.timeLeftMs ? `, about ${duration(reply.timeLeftMs)} left` : "";
+      if (!output.json)
+        progress.update(() => `${bar} ${total - left} of ${total} partitions transferred${eta}`);
+      await setTimeout(pollIntervalMs);
+    }
+  } finally {
+    progress.finish();
+  }
+}
 
 function transfersText({ moves, timeLeftMs, transfers: all }: TransfersReply): string {
   if (all.length === 0 && moves === 0) return "no transfers in progress\n";

@@ -87,6 +87,6 @@ export function requireDatabasePath({ db, endpoints }: Invocation): string {
   );
 }
 
-export function diskBytes({ levels, logBytes }: EngineStats): number {
+export function diskBytes({ levels, logBytes }: Pick<EngineStats, "levels" | "logBytes">): number {
   return levels.reduce((sum, { bytes }) => sum + bytes, logBytes);
 }

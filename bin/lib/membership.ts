@@ -68,7 +68,10 @@ export function runMembershipChange(invocation: Invocation, command: MembershipC
 }
 
 /** Asks for confirmation. Assumes "yes" with --yes or --json, or if stdin is not a terminal. */
-async function confirm({ options, output }: Invocation, question: string): Promise<Confirmation> {
+export async function confirm(
+  { options, output }: Invocation,
+  question: string,
+): Promise<Confirmation> {
   const { stdin, stderr } = process;
   if (options["yes"] === true || output.json || stdin.isTTY !== true) return "yes";
   return promptYesNo(question, { input: stdin, output: stderr });

@@ -157,6 +157,16 @@ export type SetOptions = ReadOptions & Omit<PutOptions, "context">;
 /** Options of `expire` and `deleteMany`, which read each key and then write it. */
 export type ReadWriteOptions = ReadOptions & Pick<PutOptions, "w">;
 
+/** The result of `dropBucket`. */
+export interface DroppedBucket {
+  /** Number of keys that this call deleted. */
+  readonly deleted: number;
+  /** False if the bucket had neither settings nor keys. */
+  readonly existed: boolean;
+  /** False if a node was down or starting. Writes that only that node holds were not deleted. */
+  readonly complete: boolean;
+}
+
 export interface ClearOptions extends ReadWriteOptions {
   /** Deletes only keys that start with these bytes. Default: all keys of the bucket. */
   readonly prefix?: BytesInput | undefined;
@@ -487,6 +497,11 @@ export interface Client<V = Uint8Array> extends Bucket<V>, AsyncDisposable {
    * created the bucket.
    */
   setBucket(name: string, properties: BucketProperties, options?: CallOptions): Promise<void>;
+  /**
+   * Deletes all keys of a bucket, then its settings. Requires the admin role. Not atomic: concurrent
+   * writes may survive, and a failed call should be repeated. `timeoutMs` applies to each request.
+   */
+  dropBucket(name: string, options?: CallOptions): Promise<DroppedBucket>;
   /** Lists the created buckets and their properties, sorted by name. */
   buckets(options?: CallOptions): Promise<readonly BucketRecord[]>;
   /**

@@ -13,6 +13,7 @@ import type {
   CallOptions,
   Client,
   ConnectOptions,
+  DroppedBucket,
   EncodingOption,
   Endpoint,
   ExportedEntry,
@@ -21,6 +22,7 @@ import type {
 } from "./api.ts";
 import { ClusterBucket, type ClusterBucketDeps } from "./bucket.ts";
 import { CallDispatcher } from "./call-dispatcher.ts";
+import { dropBucket } from "./drop-bucket.ts";
 import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
 import { Incrementer } from "./increment.ts";
 import {
@@ -29,6 +31,7 @@ import {
   checkedCodec,
   checkedSignal,
   checkedTimeout,
+  checkOptions,
   lenientOptions,
   resolveConnectOptions,
 } from "./input.ts";
@@ -149,6 +152,11 @@ class ClusterClient
   ): Promise<void> {
     checkBucket(name);
     await this.admin("bucket-set", { ...checkedBucketProperties(properties), name }, options);
+  }
+
+  async dropBucket(name: string, options: CallOptions = {}): Promise<DroppedBucket> {
+    checkOptions("dropBucket", options);
+    return dropBucket(this, name, { timeoutMs: options.timeoutMs, signal: options.signal });
   }
 
   async buckets(options?: CallOptions): Promise<readonly BucketRecord[]> {

@@ -104,6 +104,7 @@ const optionNamesByMethod = {
   keys: keysOptionNames,
   exportEntries: { ...scanOptionNames, bucket: true, allBuckets: true, allOwners: true },
   bucketsWithData: scanOptionNames,
+  dropBucket: callOptionNames,
   admin: callOptionNames,
 } as const;
 

@@ -100,6 +100,14 @@ export type StoreWork =
   | { readonly kind: "count-hints" }
   /** Estimates disk usage and checks for a full disk. Outcome: `measured`. */
   | { readonly kind: "measure" }
+  /** Lists the named buckets with unexpired values in the partitions. Outcome: `buckets`. */
+  | {
+      readonly kind: "list-buckets";
+      readonly partitions: readonly Partition[];
+      readonly now: Millis;
+    }
+  /** Reads engine statistics, after starting a compaction if `compact`. Outcome: `storage`. */
+  | { readonly kind: "storage"; readonly compact: boolean }
   /** Reads Merkle hashes: the root, its children, or the leaves of `parents`. Outcome: `tree`. */
   | {
       readonly kind: "tree";
@@ -172,6 +180,8 @@ export interface PartitionGcState {
   readonly tombstones: number;
   /** Earliest time at which GC could remove an expired sibling, or 0 for never. */
   readonly expiresFrom: Millis;
+  /** The latest expiry time in the partition. */
+  readonly expiresUntil?: Millis;
   /** True while a background scan removes the tombstones and metadata that `round` covers. */
   readonly isSweeping: boolean;
 }
@@ -194,6 +204,8 @@ export type StoreOutcome =
       readonly hints: readonly { readonly target: NodeId; readonly keys: number }[];
     }
   | { readonly kind: "measured"; readonly bytes: number; readonly diskFull: boolean }
+  | { readonly kind: "buckets"; readonly names: readonly string[]; readonly complete: boolean }
+  | { readonly kind: "storage"; readonly report: StorageReport }
   | {
       readonly kind: "checkpointed";
       readonly path: string;
@@ -296,3 +308,11 @@ export type Notice =
       readonly detail: string;
     }
   | { readonly kind: "refused"; readonly what: string; readonly why: string };
+
+export interface StorageReport {
+  /** The engine's statistics, which the core passes on as JSON. */
+  readonly engine: object;
+  /** State of the last manual compaction since the node started. */
+  readonly compaction: "none" | "running" | "done" | "failed";
+  readonly compactionError?: string;
+}

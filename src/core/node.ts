@@ -157,7 +157,7 @@ export class Node implements EffectSink {
       transfers: () => this.#rebalancer.transfers.report(),
       gcReport: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
-      repair: (done) => this.#antiEntropy.exchangeNow(done),
+      repair: (done, partitions) => this.#antiEntropy.exchangeNow(done, partitions),
       replicaState,
       ...context,
     });

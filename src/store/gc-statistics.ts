@@ -9,6 +9,7 @@ import { type Key, partitionOf } from "../core/base/key.ts";
 import { hasCausalMetadata } from "../core/versions/gc-watermark.ts";
 import { collectableAt } from "../core/versions/last-write-wins.ts";
 import { isTombstone, type Versions } from "../core/versions/versions.ts";
+import { BucketCounts } from "./bucket-counts.ts";
 
 class PartitionGcStats {
   /** The highest write counter seen from each actor (writer ID) in the partition. */
@@ -19,11 +20,14 @@ class PartitionGcStats {
   tombstoneCount = 0;
   /** The earliest time at which GC can remove an expired sibling, or 0 for never. */
   earliestExpiryAt: Millis = 0;
+  /** The latest such time of any key. */
+  latestExpiryAt: Millis = 0;
   /** One flag per Merkle leaf, set if its key range may contain data for tombstone GC to remove. */
   markedLeaves: Uint8Array | undefined = undefined;
 }
 
 export class GcStatistics {
+  readonly buckets = new BucketCounts();
   readonly #byPartition: readonly PartitionGcStats[];
   readonly #leafLayout: MerkleTree;
 
@@ -35,11 +39,16 @@ export class GcStatistics {
 
   /** Counts a write. `before` is undefined for a new key, and `after` for a removed key. */
   recordChange(key: Key, before: Versions | undefined, after: Versions | undefined): void {
-    const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
+    const partition = partitionOf(key, this.#byPartition.length);
+    const stats = this.#byPartition[partition];
     if (stats === undefined) return;
-    if (before !== undefined) adjustKeyCounts(stats, before, -1);
+    if (before !== undefined) {
+      adjustKeyCounts(stats, before, -1);
+      this.buckets.adjust(partition, key.bucket, before, -1);
+    }
     if (after === undefined) return;
     adjustKeyCounts(stats, after, 1);
+    this.buckets.adjust(partition, key.bucket, after, 1);
     for (const { actor, counter } of after.vector) raiseNewestCounter(stats, actor, counter);
     for (const { actor, counter } of after.dots) raiseNewestCounter(stats, actor, counter);
     for (const { dot } of after.siblings) raiseNewestCounter(stats, dot.actor, dot.counter);
@@ -65,6 +74,7 @@ export class GcStatistics {
     });
     stats.markedLeaves = undefined;
     stats.earliestExpiryAt = 0;
+    stats.latestExpiryAt = 0;
     return marked;
   }
 
@@ -76,6 +86,7 @@ export class GcStatistics {
     if (hasCausalMetadata(versions) || removableAt > 0)
       this.#markLeaf(stats, this.#leafLayout.leafOf(key));
     if (removableAt === 0) return;
+    stats.latestExpiryAt = Math.max(stats.latestExpiryAt, removableAt);
     if (stats.earliestExpiryAt === 0 || removableAt < stats.earliestExpiryAt)
       stats.earliestExpiryAt = removableAt;
   }

@@ -20,6 +20,7 @@ import { GcStatistics } from "./gc-statistics.ts";
 import { GcWatermarks } from "./gc-watermarks.ts";
 import { HintCounts } from "./hint-counts.ts";
 import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./keyspace.ts";
+import { ManualCompaction } from "./manual-compaction.ts";
 import { MerkleTrees } from "./merkle-trees.ts";
 import { isFatal, type OutcomeCallback, OutcomeQueue, toFailedOutcome } from "./outcomes.ts";
 import { PageReader } from "./pages.ts";
@@ -67,6 +68,7 @@ export class Store {
   readonly #outcomes = new OutcomeQueue();
   readonly #checkpoint: StoreOptions["checkpoint"];
   readonly #gc: StoreGc;
+  readonly #compaction: ManualCompaction;
   readonly #records: RecordStore;
   readonly #writer: StoreWriter;
   readonly #pageReader: PageReader;
@@ -90,6 +92,7 @@ export class Store {
     const { onDamage = () => {}, onFatal = () => {} } = options;
     assert(Number.isInteger(Math.log2(partitions)), "partition count must be a power of two");
     this.#onFatal = onFatal;
+    this.#compaction = new ManualCompaction(engine);
     this.#checkpoint = options.checkpoint;
     const context: StoreContext = {
       engine,
@@ -200,6 +203,11 @@ export class Store {
         return { kind: "counts", hints: this.#context.hints.list() };
       case "measure":
         return this.#measureSize();
+      case "list-buckets":
+        return this.#listBuckets(work);
+      case "storage":
+        if (work.compact) this.#compaction.start();
+        return { kind: "storage", report: this.#compaction.report() };
       case "checkpoint":
         return this.#createCheckpoint(work.name);
       case "leaf":
@@ -252,6 +260,13 @@ export class Store {
     const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
     const bytes = levels.reduce((sum, level) => sum + level.bytes, memtableBytes);
     return { kind: "measured", bytes, diskFull };
+  }
+
+  #listBuckets({ partitions, now }: StoreWorkOf<"list-buckets">): StoreOutcome {
+    const { gcStats, trees } = this.#context;
+    const complete =
+      !gcStats.buckets.hasOverflowed && partitions.every((one) => trees.isComplete(one));
+    return { kind: "buckets", names: gcStats.buckets.names(partitions, now), complete };
   }
 
   /** Creates a checkpoint that includes every write acknowledged before this call. */

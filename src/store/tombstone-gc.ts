@@ -77,6 +77,7 @@ export class StoreGc {
         reapable: collectableKeyCount,
         tombstones: tombstoneCount,
         expiresFrom: earliestExpiryAt,
+        expiresUntil: gcStats.get(partition).latestExpiryAt,
         isSweeping,
       });
     }

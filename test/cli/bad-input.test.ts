@@ -89,7 +89,7 @@ describe("invalid requests are rejected", () => {
     ["scan --limit -1", ["scan", "--limit", "-1"], "USAGE", 2],
     ["export --format csv", ["export", "--format", "csv"], "USAGE", 2],
     ["trace del k", ["trace", "del", "k"], "USAGE", 2],
-    ["stats", ["stats"], "USAGE", 2],
+    ["compact --prefix a", ["compact", "--prefix", "a"], "USAGE", 2],
     ["verify", ["verify"], "USAGE", 2],
     ["get absent", ["get", "absent"], "NOT_FOUND", 3],
   ] as const)("%s", async (_name, args, code, exit) => {

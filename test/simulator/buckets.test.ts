@@ -100,6 +100,22 @@ describe("a bucket", () => {
     }
   });
 
+  test("without settings is listed by every node until its values expire", async () => {
+    const cluster = await startWithBucket({}, 4);
+    await put(cluster, 1, "a", { ttlMs: 20_000, w: 3 });
+    await cluster.admin(1, "bucket-drop", { name: "sessions" });
+    const list = (id: NodeId) => cluster.admin(id, "bucket-list", { withData: true });
+    for (const id of cluster.ids) {
+      expect(await list(id)).toMatchObject({
+        buckets: [{ name: "sessions", created: false }],
+        complete: true,
+      });
+    }
+    cluster.crash(4);
+    await cluster.run(21_000);
+    expect(await list(1)).toEqual({ buckets: [], complete: false });
+  });
+
   test("sets the default r and w", async () => {
     const cluster = await startWithBucket({ r: 3, w: 3 });
     expect(await put(cluster, 1, "a")).toMatchObject({ kind: "stored", acks: 3 });

@@ -81,6 +81,11 @@ export async function fetchRing(): Promise<RingState> {
   return (await request("v1/ring")).json();
 }
 
+export async function fetchBucketNames(): Promise<string[]> {
+  const { buckets }: Pick<RingState, "buckets"> = await (await request("v1/buckets")).json();
+  return buckets.map(({ name }) => name);
+}
+
 export async function fetchMetrics(): Promise<string> {
   return (await request("metrics")).text();
 }

@@ -4,13 +4,14 @@
  */
 
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Command, Result, ResultCallback } from "../commands.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
 import type { ScanCommand } from "../requests/scan.ts";
-import type { RingState } from "../ring/ring-state.ts";
+import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
+import { buildBucketListing, reportBuckets } from "./bucket-listing.ts";
 import { bucketCommands } from "./buckets.ts";
 import { answerCheckpoint, checkpointResult, parseCheckpointArguments } from "./checkpoint.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
@@ -19,6 +20,7 @@ import {
   type AdminHandler,
   type AdminRequest,
   json,
+  requireProtocol2,
   tryParseJson,
 } from "./handler.ts";
 import { type MembershipDeps, membershipCommands } from "./membership.ts";
@@ -34,6 +36,7 @@ import {
 } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
 import { buildStatus } from "./status.ts";
+import { reportStorage, selectMembers, storageResult } from "./storage.ts";
 import { EpochWaiters, Surveys } from "./survey.ts";
 import {
   isBucket,
@@ -60,6 +63,8 @@ const auditedCommands: ReadonlySet<string> = new Set([
   "repair",
   "bucket-create",
   "bucket-set",
+  "bucket-drop",
+  "compact",
   "checkpoint",
   "rotate-context-key",
 ]);
@@ -79,8 +84,8 @@ export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | 
   expectForcedGeneration(generation: number): void;
   gcReport(): GcReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
-  /** Runs anti-entropy on every local partition with all live replicas. */
-  repair(done: (outcome: RepairReport) => void): void;
+  /** Runs anti-entropy on the partitions with all live replicas. */
+  repair(done: (outcome: RepairReport) => void, partitions: readonly Partition[]): void;
 }
 
 export class Admin {
@@ -111,14 +116,17 @@ export class Admin {
       locate: ({ args, answer }) => answer(this.#locateKey(args)),
       versions: (request) => this.#handleVersions(request),
       hints: (request) => this.#handleHints(request),
-      repair: (request) => this.#listReports("repair", request),
+      repair: (request) => this.#handleRepair(request),
+      storage: (request) => this.#handleStorage(request, { compact: false }),
+      compact: (request) => this.#handleStorage(request, { compact: true }),
       sizes: (request) => this.#handleSizes(request),
       transfers: (request) => this.#handleTransfers(request),
-      cleanup: (request) => this.#listReports("cleanup", request),
+      cleanup: (request) => this.#handleCleanup(request),
       "scan-buckets": (request) => scanBuckets(request, deps.scan),
       ...membershipCommands(membership),
       ...bucketCommands({
         ...membership,
+        listWithData: (request) => this.#handleBucketList(request),
         waitForEpoch: (epoch, done) => this.#broadcast({ ask: "epoch", epoch }, done),
       }),
       checkpoint: (request) => this.#handleCheckpoint(request),
@@ -245,12 +253,75 @@ export class Admin {
     });
   }
 
-  /** Sends the question to every live node and responds with the reports, sorted by node ID. */
-  #listReports(ask: "repair" | "cleanup", { deadlineMs, answer }: AdminRequest): void {
-    this.#runSurvey({ ask }, deadlineMs, answer, (reports) => {
+  #handleCleanup({ deadlineMs, answer }: AdminRequest): void {
+    this.#runSurvey({ ask: "cleanup" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, report]) => ({ node, ...report }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
+  }
+
+  /** The reply has `partitions` only if the repair was restricted to them, which needs protocol 2. */
+  #handleRepair({ deadlineMs, args, answer }: AdminRequest): void {
+    const partitions =
+      clusterProtocolOf(this.#deps.ring().state) >= 2 ? args["partitions"] : undefined;
+    const question = parseQuestion({ ask: "repair", partitions });
+    if (question?.ask !== "repair") {
+      answer(failed("INVALID_ARGUMENT", '"partitions" must be a list of partition numbers'));
+      return;
+    }
+    this.#runSurvey<"repair">(question, deadlineMs, answer, (reports) => {
+      const nodes = [...reports].map(([node, report]) => ({ node, ...report }));
+      answer(json({ nodes: nodes.sort((a, b) => a.node - b.node), partitions }));
+    });
+  }
+
+  #repairLocally(
+    partitions: readonly Partition[] | undefined,
+    reply: (report: RepairReport) => void,
+  ): void {
+    const held = this.#deps.ring().heldPartitions();
+    const wanted = new Set(partitions ?? held);
+    this.#deps.repair(
+      reply,
+      held.filter((partition) => wanted.has(partition)),
+    );
+  }
+
+  #handleBucketList({ deadlineMs, args, answer }: AdminRequest): void {
+    const question = parseQuestion({ ask: "buckets", only: args["only"] });
+    if (question?.ask !== "buckets") {
+      answer(failed("INVALID_ARGUMENT", '"only" must be a list of bucket names'));
+      return;
+    }
+    const { state, self } = this.#deps.ring();
+    // Protocol 1 peers do not know this question.
+    const recipients = clusterProtocolOf(state) >= 2 ? undefined : [self];
+    this.#runSurvey<"buckets">(
+      question,
+      deadlineMs,
+      answer,
+      (reports) => answer(json(buildBucketListing(state, question, reports))),
+      recipients,
+    );
+  }
+
+  #handleStorage(
+    { deadlineMs, args, answer }: AdminRequest,
+    { compact }: { compact: boolean },
+  ): void {
+    const { state } = this.#deps.ring();
+    const members = requireProtocol2(state) ?? selectMembers(state, args["node"]);
+    if ("kind" in members) {
+      answer(members);
+      return;
+    }
+    this.#runSurvey<"storage">(
+      { ask: "storage", compact },
+      deadlineMs,
+      answer,
+      (reports) => answer(storageResult(members, reports)),
+      members.map(({ id }) => id),
+    );
   }
 
   #handleSizes({ deadlineMs, answer }: AdminRequest): void {
@@ -289,8 +360,9 @@ export class Admin {
     deadlineMs: Millis,
     onError: (why: Failed) => void,
     done: (reports: ReadonlyMap<NodeId, SurveyAnswers[Ask]>) => void,
+    recipients?: readonly NodeId[],
   ): void {
-    if (this.#surveys.ask<Ask>(this.#now, question, deadlineMs * 0.8, done)) return;
+    if (this.#surveys.ask<Ask>(this.#now, question, deadlineMs * 0.8, done, recipients)) return;
 
     onError(failed("OVERLOADED", "too many admin commands are running; try again later"));
   }
@@ -300,7 +372,9 @@ export class Admin {
     if (question === undefined) reply({ failure: "unknown question" });
     else if (question.ask === "state") reportState(this.#deps, question.partitions, reply);
     else if (question.ask === "transfers") reply({ transfers: this.#deps.transfers() });
-    else if (question.ask === "repair") this.#deps.repair(reply);
+    else if (question.ask === "repair") this.#repairLocally(question.partitions, reply);
+    else if (question.ask === "buckets") reportBuckets(this.#deps, this.#now, question, reply);
+    else if (question.ask === "storage") reportStorage(this.#deps, question, reply);
     else if (question.ask === "cleanup") reply(this.#deps.gcReport());
     else if (question.ask === "checkpoint") answerCheckpoint(this.#deps, question, reply);
     else if (question.ask === "epoch") this.#epochWaiters.waitFor(question.epoch, reply);

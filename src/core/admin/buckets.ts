@@ -1,5 +1,5 @@
 /**
- * Admin commands that create, update and list buckets. Each returns the full bucket list. A command
+ * Admin commands that manage bucket settings. Each returns the full bucket list. A command
  * that changes a bucket waits until every live node has installed the new ring, so that all
  * coordinators apply the new properties to later writes.
  */
@@ -7,15 +7,22 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Result } from "../commands.ts";
 import type { Propose } from "../node-context.ts";
-import { type BucketUpdate, createBucket, setBucket } from "../ring/bucket-changes.ts";
+import {
+  type BucketUpdate,
+  createBucket,
+  removeBucket,
+  setBucket,
+} from "../ring/bucket-changes.ts";
 import { resolverNames, validateBucketName } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import { type AdminArguments, type AdminHandler, json } from "./handler.ts";
+import { type AdminArguments, type AdminHandler, json, requireProtocol2 } from "./handler.ts";
 
 export interface BucketDeps {
   ring(): RingView;
   readonly propose: Propose;
+  /** Lists the buckets with data as well as the created ones. */
+  readonly listWithData: AdminHandler;
   /** Calls `done` when every live node has installed the epoch, or on timeout. */
   waitForEpoch(epoch: number, done: () => void): void;
 }
@@ -38,7 +45,18 @@ export function bucketCommands(deps: BucketDeps): Readonly<Record<string, AdminH
   return {
     "bucket-create": changeHandler(createBucket),
     "bucket-set": changeHandler(setBucket),
-    "bucket-list": ({ answer }) => answer(bucketListResult(deps.ring().state)),
+    // Removes only the settings. The client deletes the keys (client/drop-bucket.ts).
+    "bucket-drop": (request) => {
+      const { state } = deps.ring();
+      const refusal = requireProtocol2(state);
+      if (refusal || request.args["dryRun"] === true)
+        request.answer(refusal ?? bucketListResult(state));
+      else changeHandler(removeBucket)(request);
+    },
+    "bucket-list": (request) => {
+      if (request.args["withData"] === true) deps.listWithData(request);
+      else request.answer(bucketListResult(deps.ring().state));
+    },
   };
 }
 

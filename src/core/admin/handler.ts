@@ -1,6 +1,8 @@
 /** The signature of admin command handlers, and their JSON input and output. */
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Result, ResultCallback } from "../commands.ts";
+import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 
 export type AdminArguments = Readonly<Record<string, unknown>>;
 
@@ -24,4 +26,10 @@ export function tryParseJson(text: string): unknown {
   } catch {
     return undefined;
   }
+}
+
+/** Returns a failure while the cluster may still have members that run release 0.1.0. */
+export function requireProtocol2(state: RingState): Failed | undefined {
+  if (clusterProtocolOf(state) >= 2) return undefined;
+  return failed("PROTOCOL_UNSUPPORTED", "this command needs protocol 2; upgrade every node first");
 }

@@ -5,8 +5,10 @@
 
 import type { Partition } from "../base/ids.ts";
 import { keyBytesMax } from "../base/limits.ts";
+import type { StorageReport } from "../events.ts";
 import { validateBucketName } from "../ring/buckets.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
+import type { BucketsQuestion, BucketsReport } from "./bucket-listing.ts";
 import {
   type CheckpointQuestion,
   type CheckpointReport,
@@ -14,12 +16,15 @@ import {
 } from "./checkpoint.ts";
 import type { ReportQuestion, StateReport, TransfersReport, VersionsReport } from "./report.ts";
 import type { PreviousStatus } from "./status.ts";
+import type { StorageQuestion } from "./storage.ts";
 
 /** An admin query that is sent to every live node. `ask` is the query type. */
 export type SurveyQuestion =
   | ReportQuestion
   | CheckpointQuestion
-  | { readonly ask: "repair" }
+  | BucketsQuestion
+  | StorageQuestion
+  | { readonly ask: "repair"; readonly partitions?: readonly Partition[] | undefined }
   | { readonly ask: "cleanup" }
   | { readonly ask: "epoch"; readonly epoch: number }
   /** Announces a `ring force`. Each forced ring has a higher `generation` than the one before. */
@@ -42,6 +47,8 @@ export interface SurveyAnswers {
   readonly versions: VersionsReport | { readonly failure: string };
   readonly checkpoint: CheckpointReport;
   readonly repair: RepairReport;
+  readonly buckets: BucketsReport;
+  readonly storage: StorageReport;
   /** Tombstone GC statistics. */
   readonly cleanup: GcReport;
   readonly epoch: { readonly epoch: number };
@@ -58,6 +65,10 @@ export const isAnswerTo: {
   transfers: isTransfersReport,
   versions: isVersionsReport,
   checkpoint: isCheckpointReport,
+  buckets: (value): value is BucketsReport =>
+    isObject(value) && isBucketList(value["names"]) && typeof value["complete"] === "boolean",
+  storage: (value): value is StorageReport =>
+    isObject(value) && isObject(value["engine"]) && typeof value["compaction"] === "string",
   repair: (value): value is RepairReport =>
     hasNonNegativeFields(value, ["partitions", "sent", "received"]),
   cleanup: (value): value is GcReport =>
@@ -70,12 +81,18 @@ export function parseQuestion(value: unknown): SurveyQuestion | undefined {
   if (!isObject(value)) return undefined;
   const { ask, bucket, key, epoch, generation, name, node, partitions } = value;
   switch (ask) {
+    case "buckets": {
+      const { only } = value;
+      return only === undefined || isBucketList(only) ? { ask, only } : undefined;
+    }
+    case "storage":
+      return { ask, compact: value["compact"] === true };
+    case "repair":
     case "state":
       return partitions === undefined || isPartitionList(partitions)
         ? { ask, partitions }
         : undefined;
     case "transfers":
-    case "repair":
     case "cleanup":
       return { ask };
     case "versions":
@@ -145,6 +162,10 @@ function isCheckpointReport(value: unknown): value is CheckpointReport {
 
 function hasNonNegativeFields(value: unknown, names: readonly string[]): boolean {
   return isObject(value) && names.every((name) => isNonNegativeNumber(value[name]));
+}
+
+function isBucketList(value: unknown): value is readonly string[] {
+  return isListOf(value, isBucket);
 }
 
 function isPartitionList(value: unknown): value is readonly Partition[] {

@@ -41,12 +41,12 @@ export class Surveys {
     question: SurveyQuestion & { readonly ask: Ask },
     timeoutMs: Millis,
     done: (answers: ReadonlyMap<NodeId, SurveyAnswers[Ask]>) => void,
+    recipients: readonly NodeId[] = currentMemberIds(this.#deps.ring().state),
   ): boolean {
     if (this.#pendingSurveys.size >= surveysMax) return false;
     const { effects, liveness } = this.#deps;
     const ask: Ask = question.ask;
-    const present = currentMemberIds(this.#deps.ring().state);
-    const awaitedNodes = new Set(present.filter((id) => liveness.isLive(id)));
+    const awaitedNodes = new Set(recipients.filter((id) => liveness.isLive(id)));
     const request = ++this.#lastRequestId;
     const answers = new Map<NodeId, SurveyAnswers[Ask]>();
     this.#pendingSurveys.set(request, {

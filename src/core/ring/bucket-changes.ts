@@ -1,7 +1,6 @@
 /**
- * Pure functions that create and update bucket records in the ring. A bucket without a record has
- * the default properties. Records are never removed, because the bucket's keys would lose their
- * resolver and TTL.
+ * Pure functions that create, update and remove bucket records in the ring. A bucket without a
+ * record has the default properties.
  */
 import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax, bucketsMax, ttlMsMax } from "../base/limits.ts";
@@ -17,7 +16,7 @@ export interface BucketUpdate {
   readonly ttlMs?: number | undefined;
 }
 
-const bucketDefaults = { r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
+export const bucketDefaults = { r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
 
 /** Idempotent. Fails with `BUCKET_EXISTS` if the bucket exists with different properties. */
 export function createBucket(state: RingState, update: BucketUpdate): RingState | Failed {
@@ -46,6 +45,13 @@ export function setBucket(state: RingState, update: BucketUpdate): RingState | F
   const error = validateBucket(state, record);
   if (error !== undefined) return error;
   return hasSameProperties(existing, record) ? state : withBucket(state, record);
+}
+
+/** Removes the bucket's record, if it has one. Its keys are not affected. */
+export function removeBucket(state: RingState, { name }: BucketUpdate): RingState {
+  if (findBucket(state, name) === undefined) return state;
+  const buckets = state.buckets.filter((bucket) => bucket.name !== name);
+  return { ...state, epoch: state.epoch + 1, buckets };
 }
 
 function applyUpdate(record: BucketRecord, update: BucketUpdate): BucketRecord {

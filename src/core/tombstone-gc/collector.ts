@@ -41,7 +41,7 @@ export const gcDefaults: GcTuning = {
   looseMsMax: 60_000,
   compareMsMax: 600_000,
   busyMax: 4,
-  attemptsMax: 64,
+  attemptsMax: 256,
 };
 
 export interface TombstoneGcDeps extends WatermarkSyncDeps {
@@ -82,6 +82,7 @@ export class TombstoneGc {
   >();
   /** Earliest time at which this node may lead each partition's next round. */
   readonly #nextRoundAt = new Map<Partition, Millis>();
+  readonly #lastRoundEndedAt = new Map<Partition, Millis>();
   #partitionStates: readonly PartitionGcState[] = [];
   #nextPollAt: Millis = 0;
   #isPolling = false;
@@ -184,11 +185,15 @@ export class TombstoneGc {
   }
 
   #isRoundDue(now: Millis, state: PartitionGcState): boolean {
-    const { partition, reapable, expiresFrom, isSweeping } = state;
-    const { intervalMs, skewMs } = this.#deps.tuning;
+    const { partition, reapable, expiresFrom, expiresUntil = now, isSweeping } = state;
+    const { intervalMs, retryMs, skewMs } = this.#deps.tuning;
     const hasExpired = expiresFrom > 0 && expiresFrom <= now - skewMs;
     if (isSweeping || (reapable === 0 && !hasExpired)) return false;
     if (this.#runningRounds.has(partition) || !this.#canLeadRound(partition)) return false;
+    // Once every value with a TTL has expired, one round frees them all, so skip the interval.
+    const haveAllExpired = hasExpired && expiresUntil < now - skewMs;
+    if (haveAllExpired && now >= (this.#lastRoundEndedAt.get(partition) ?? 0) + retryMs)
+      return true;
     const nextAt = this.#nextRoundAt.get(partition);
     if (nextAt !== undefined) return now >= nextAt;
     // Delay each partition's first round by a random time, so that rounds do not all start at once.
@@ -236,6 +241,7 @@ export class TombstoneGc {
   #onRoundEnd(now: Millis, partition: Partition, end: GcRoundResult): void {
     const { self, tuning, effects } = this.#deps;
     this.#runningRounds.delete(partition);
+    this.#lastRoundEndedAt.set(partition, now);
     const pauseMs = end.kind === "proven" ? tuning.intervalMs : tuning.retryMs;
     this.#nextRoundAt.set(partition, now + pauseMs);
     this.#lastFailure = end.kind === "failed" ? end.why : "";

@@ -2,7 +2,10 @@
  * Authorizes commands by role and key prefix. The node that the client is connected to checks each
  * command before executing it. Commands forwarded between nodes are not checked again.
  */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
+import { tryParseJson } from "../../core/admin/handler.ts";
+import { isObject } from "../../core/admin/survey-schema.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Command } from "../../core/commands.ts";
 
@@ -65,12 +68,24 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
         if (principal.scopes === undefined) return undefined;
         return forbidden(`${name} is limited to key prefixes and may not scan all buckets`);
       }
+      if (command.name === "bucket-drop" && principal.scopes !== undefined)
+        return forbidden(`${name} is limited to key prefixes and may not drop buckets`);
       if (role === "admin" || unprivilegedCommands.has(command.name)) return undefined;
       return forbidden(`${name} has the role ${role}, but "${command.name}" requires admin`);
     }
     default:
       return unreachable(command);
   }
+}
+
+/** Restricts a listing of buckets with data to the caller's scopes. Other commands are unchanged. */
+export function restrictToScopes({ scopes }: Principal, command: Command): Command {
+  if (scopes === undefined || command.kind !== "admin" || command.name !== "bucket-list")
+    return command;
+  const args = tryParseJson(command.arguments);
+  if (!isObject(args)) return command;
+  const only = scopes.map(({ bucket }) => bucket);
+  return { ...command, arguments: JSON.stringify({ withData: args["withData"] === true, only }) };
 }
 
 function authorizeDataAccess(

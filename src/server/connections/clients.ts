@@ -16,7 +16,13 @@ import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
 import type { Headers } from "../../transport/sockets.ts";
 import type { Authenticator, ClientGrant } from "../auth/authenticator.ts";
-import { auditName, authorizeCommand, type Caller, type Principal } from "../auth/authorization.ts";
+import {
+  auditName,
+  authorizeCommand,
+  type Caller,
+  type Principal,
+  restrictToScopes,
+} from "../auth/authorization.ts";
 import type { ContextSigner } from "../auth/context-keys.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
@@ -168,7 +174,8 @@ export class Clients {
   ): void {
     const verified = this.#isClosed
       ? failed("NOT_READY", "the node has stopped; use another node")
-      : (this.authorize(caller, command) ?? this.#verifyContext(command, token));
+      : (this.authorize(caller, command) ??
+        this.#verifyContext(restrictToScopes(caller.principal, command), token));
     const key = "key" in command ? command.key : undefined;
     if (verified.kind === "failed") answer({ result: verified, token: undefined });
     else this.request(verified, caller.by, (result) => answer(this.#signContext(result, key)));
@@ -264,7 +271,8 @@ export class Clients {
     const { by } = caller;
     const { principal } = caller.grant;
     const verified =
-      this.authorize({ principal, by }, command) ?? this.#verifyContext(command, token);
+      this.authorize({ principal, by }, command) ??
+      this.#verifyContext(restrictToScopes(principal, command), token);
     if (verified.kind === "failed") {
       this.#respond(target, verified);
       return undefined;

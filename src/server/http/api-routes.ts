@@ -79,7 +79,7 @@ const table: readonly ApiRoute[] = [
     path: "/v1/buckets",
     op: "admin",
     operationId: "listBuckets",
-    summary: "List the created buckets and their settings",
+    summary: "List the buckets that were created or hold data",
     parameters: [],
     responses: responses.buckets,
     handle: listBuckets,

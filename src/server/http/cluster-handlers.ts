@@ -26,15 +26,20 @@ export async function listBuckets(
   backend: Backend,
   request: AuthenticatedRequest,
 ): Promise<HttpResponse> {
-  const { buckets } = await runAdmin<{ buckets: unknown }>(backend, request, "bucket-list");
-  return jsonResponse({ buckets });
+  return jsonResponse(await runAdmin<object>(backend, request, "bucket-list", { withData: true }));
 }
 
 async function runAdmin<T>(
   backend: Backend,
   { caller }: AuthenticatedRequest,
   name: string,
+  args: object = {},
 ): Promise<T> {
-  const command = { kind: "admin", name, arguments: "{}", deadlineMs: deadlineMsDefault } as const;
+  const command = {
+    kind: "admin",
+    name,
+    arguments: JSON.stringify(args),
+    deadlineMs: deadlineMsDefault,
+  } as const;
   return JSON.parse((await execute(backend, caller, command)).result.json);
 }

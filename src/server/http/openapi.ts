@@ -107,8 +107,17 @@ export const responses = {
   buckets: {
     200: json("The output of `kvctl bucket list --json`.", {
       buckets: array(
-        object({ name: string, r: integer, w: integer, resolver: string, ttlMs: integer }),
+        object({
+          name: string,
+          r: integer,
+          w: integer,
+          resolver: string,
+          ttlMs: integer,
+          created: { type: "boolean" },
+          hasData: { type: "boolean" },
+        }),
       ),
+      complete: { type: "boolean" },
     }),
   },
 };

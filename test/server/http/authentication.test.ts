@@ -53,6 +53,24 @@ test("each request on a shared connection has its own permissions", async () => 
     });
 });
 
+test("a token lists only the buckets in its scope, and a writer cannot drop one", async () => {
+  const token = fixture.token("orders", "write", { prefixes: ["orders:"] });
+  node.reload();
+  for (const name of ["orders", "private"])
+    await send(node, `PUT /v1/kv/a?bucket=${name}`, withToken(writer));
+  const expected = { buckets: [{ name: "orders", hasData: true }] };
+  const client = await node.client({ token });
+  try {
+    await expect(client.dropBucket("orders")).rejects.toMatchObject({ code: "FORBIDDEN" });
+    expect(await client.admin("bucket-list", { withData: true, only: ["private"] })).toMatchObject(
+      expected,
+    );
+  } finally {
+    await client.close();
+  }
+  expect((await send(node, "GET /v1/buckets", withToken(token))).json).toMatchObject(expected);
+});
+
 test("a revoked token fails on its open connection", async () => {
   const options = withToken(fixture.token("temporary", "read"));
   node.reload();

@@ -1,10 +1,11 @@
 /** The Keys page: a filter and the key list beside the selected key. */
 import { useLayoutEffect, useState } from "preact/hooks";
-import type { BucketRecord } from "../../../core/ring/ring-state.ts";
 import { Button, Field, Form } from "../../components/controls.tsx";
 import { Empty } from "../../components/feedback.tsx";
 import { Owners, Ring } from "../../components/ring.tsx";
+import { fetchBucketNames } from "../../model/api.ts";
 import type { Cluster } from "../../model/health.ts";
+import { usePolling } from "../../model/polling.ts";
 import { navigate, type Route } from "../../model/route.ts";
 import { KeyDetail } from "./key-detail.tsx";
 import { KeyList } from "./key-list.tsx";
@@ -27,7 +28,7 @@ export function Keys({ route, cluster }: { route: Route; cluster: Cluster | unde
       </header>
       <div class="keys">
         <section class="card" aria-label="Key list">
-          <Filter route={route} buckets={buckets} onReload={reloadList} />
+          <Filter route={route} onReload={reloadList} />
           <KeyList key={JSON.stringify([bucket, prefix, listVersion])} route={route} />
         </section>
         <div class="stack" key={JSON.stringify([bucket, key])}>
@@ -58,15 +59,8 @@ export function Keys({ route, cluster }: { route: Route; cluster: Cluster | unde
   );
 }
 
-function Filter({
-  route,
-  buckets,
-  onReload,
-}: {
-  route: Route;
-  buckets: readonly BucketRecord[];
-  onReload(): void;
-}) {
+function Filter({ route, onReload }: { route: Route; onReload(): void }) {
+  const bucketNames = usePolling(fetchBucketNames, true).data ?? [];
   const [bucket, setBucket] = useState(route.bucket);
   const [prefix, setPrefix] = useState(route.prefix);
   useLayoutEffect(() => {
@@ -88,7 +82,7 @@ function Filter({
         onChange={setBucket}
       />
       <datalist id="buckets">
-        {buckets.map(({ name }) => (
+        {bucketNames.map((name) => (
           <option key={name} value={name} />
         ))}
       </datalist>

@@ -1,0 +1,48 @@
+/**
+ * Implements `dropBucket`. Keys are removed by ordinary deletes, whose tombstones also supersede the
+ * copies on a node that is down. Every step is idempotent, so an interrupted drop can be repeated.
+ */
+import type { BucketListing } from "../core/admin/bucket-listing.ts";
+import { deadlineMsMax } from "../core/base/limits.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
+import type { CallOptions, Client, DroppedBucket } from "./api.ts";
+import type { ClusterBucket } from "./bucket.ts";
+
+export async function dropBucket(
+  client: Pick<Client, "admin"> & { bucket(name: string): ClusterBucket },
+  name: string,
+  options: CallOptions,
+): Promise<DroppedBucket> {
+  const bucket = client.bucket(name);
+  const list = async () => {
+    const args = { withData: true, only: [name] };
+    return (await client.admin("bucket-list", args, options)) as BucketListing;
+  };
+  // Check the caller's role and the cluster's version before deleting anything.
+  await client.admin("bucket-drop", { name, dryRun: true }, options).catch(rethrowUnknownCommand);
+  const existed = (await list()).buckets.length > 0;
+  try {
+    // Delete the keys first, so that they keep their resolver and quorums if the drop fails.
+    let deleted = await bucket.clear(options);
+    await client.admin("bucket-drop", { name }, options);
+    // The scan misses values that only an unqueried replica has, or that the lww resolver hid.
+    const { buckets, complete } = await list();
+    if (buckets.length > 0)
+      await client.admin("repair", {}, { ...options, timeoutMs: deadlineMsMax });
+    if (buckets.length > 0 || !complete) deleted += await bucket.clear(options);
+    return { deleted, existed: existed || deleted > 0, complete };
+  } catch (cause) {
+    if (!isClusterError(cause)) throw cause;
+    const message = `bucket ${JSON.stringify(name)} may be partly dropped; drop it again to finish`;
+    throw new ClusterError(cause.code, `${message} (${cause.message})`, {
+      applied: "maybe",
+      cause,
+    });
+  }
+}
+
+function rethrowUnknownCommand(cause: unknown): never {
+  if (!isClusterError(cause) || !cause.message.includes("there is no command")) throw cause;
+  const message = "the node is too old to drop buckets; upgrade every node first";
+  throw new ClusterError("PROTOCOL_UNSUPPORTED", message, { cause });
+}

@@ -1,0 +1,69 @@
+/**
+ * Lists the buckets that were created or hold data. Each node reports bucket names from memory, so
+ * a listing costs one message per node and reads no keys.
+ */
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { NodeContext } from "../node-context.ts";
+import { bucketDefaults } from "../ring/bucket-changes.ts";
+import { findBucket } from "../ring/buckets.ts";
+import { type BucketRecord, currentMemberIds, type RingState } from "../ring/ring-state.ts";
+
+export interface BucketsQuestion {
+  readonly ask: "buckets";
+  /** Restricts the listing to these names. */
+  readonly only?: readonly string[] | undefined;
+}
+
+export interface BucketsReport {
+  readonly names: readonly string[];
+  readonly complete: boolean;
+}
+
+export interface BucketListing {
+  readonly buckets: readonly (BucketRecord & { created: boolean; hasData: boolean })[];
+  /** False if a node did not report all of its buckets. */
+  readonly complete: boolean;
+}
+
+/** Limit on reported names, which keeps a listing within one message. */
+const namesMax = 4_000;
+
+export function reportBuckets(
+  { effects, ring }: NodeContext,
+  now: Millis,
+  { only }: BucketsQuestion,
+  reply: (report: BucketsReport) => void,
+): void {
+  effects.store({ kind: "list-buckets", partitions: ring().heldPartitions(), now }, (outcome) => {
+    if (outcome.kind !== "buckets") reply({ names: [], complete: false });
+    else reply(truncate(selectNames(outcome.names, only), outcome.complete));
+  });
+}
+
+export function buildBucketListing(
+  state: RingState,
+  { only }: BucketsQuestion,
+  reports: ReadonlyMap<NodeId, BucketsReport>,
+): BucketListing {
+  const withData = new Set([...reports.values()].flatMap(({ names }) => names));
+  const haveAllReported = currentMemberIds(state).every((id) => reports.get(id)?.complete);
+  const { names, complete } = truncate([...withData], haveAllReported);
+  const all = new Set([...state.buckets.map(({ name }) => name), ...names]);
+  const buckets = selectNames([...all].sort(), only).map((name) => {
+    const record = findBucket(state, name);
+    const created = record !== undefined;
+    return { name, ...bucketDefaults, ...record, created, hasData: withData.has(name) };
+  });
+  return { buckets, complete };
+}
+
+function selectNames(names: readonly string[], only: BucketsQuestion["only"]): readonly string[] {
+  if (only === undefined) return names;
+  const wanted = new Set(only);
+  return names.filter((name) => wanted.has(name));
+}
+
+function truncate(names: readonly string[], complete: boolean): BucketsReport {
+  if (names.length <= namesMax) return { names, complete };
+  return { names: [...names].sort().slice(0, namesMax), complete: false };
+}

@@ -1,0 +1,52 @@
+/** The `storage` and `compact` commands: engine statistics and manual compaction of running nodes. */
+import { type Failed, failed } from "../base/failure.ts";
+import type { NodeId } from "../base/ids.ts";
+import type { Result } from "../commands.ts";
+import type { StorageReport } from "../events.ts";
+import type { NodeContext } from "../node-context.ts";
+import type { Member, RingState } from "../ring/ring-state.ts";
+import { json } from "./handler.ts";
+
+export interface StorageQuestion {
+  readonly ask: "storage";
+  /** Starts a full compaction before reporting. */
+  readonly compact: boolean;
+}
+
+/** Returns the member with this ID or address, or all members if `node` is undefined. */
+export function selectMembers({ members }: RingState, node: unknown): readonly Member[] | Failed {
+  const current = members.filter(({ state }) => state !== "left");
+  if (node === undefined) return current;
+  const named = current.filter(
+    ({ id, address }) => node === id || node === `${id}` || node === address,
+  );
+  if (named.length > 0) return named;
+  return failed(
+    "NODE_UNKNOWN",
+    `node ${JSON.stringify(node).slice(0, 100)} is not a member of the cluster`,
+  );
+}
+
+export function reportStorage(
+  { effects }: NodeContext,
+  { compact }: StorageQuestion,
+  reply: (report: StorageReport | null) => void,
+): void {
+  effects.store({ kind: "storage", compact }, (outcome) =>
+    reply(outcome.kind === "storage" ? outcome.report : null),
+  );
+}
+
+export function storageResult(
+  members: readonly Member[],
+  reports: ReadonlyMap<NodeId, StorageReport>,
+): Result {
+  const nodes: object[] = [];
+  const missing: object[] = [];
+  for (const { id: node, address } of members) {
+    const report = reports.get(node);
+    if (report === undefined) missing.push({ node, message: "the node is down or did not answer" });
+    else nodes.push({ node, address, ...report });
+  }
+  return json({ nodes, missing });
+}
