@@ -15,7 +15,10 @@ export const statusCommand: CommandSpec = {
   summary: "show node states, pending hints and replica health; exit 9 if degraded",
   options: [
     flags.timeout,
-    ["--wait <time>", "wait up to this time (30s, 10m) for complete, consistent replicas"],
+    [
+      "--wait <time>",
+      "wait up to this time (30s, 10m) for connected nodes and consistent replicas",
+    ],
   ],
   examples: ["kvctl -e localhost:7400 status --json", "kvctl -e localhost:7400 status --wait 10m"],
   run: status,
@@ -26,6 +29,7 @@ const pollIntervalMs = 500;
 const transientCodes: ReadonlySet<string> = new Set([
   "NO_ENDPOINT",
   "NOT_READY",
+  "CLOSED",
   "CONNECTION_LOST",
   "READ_TIMEOUT",
   "OVERLOADED",
@@ -112,6 +116,8 @@ function healthLines(cluster: Status): string[] {
     const until = "until every member is up and upgraded";
     lines.push(`  upgrade in progress: the cluster uses protocol ${clusterProtocol} ${until}`);
   }
+  for (const { from, to } of cluster.missingLinks ?? [])
+    lines.push(`! node ${from} cannot reach node ${to}`);
   if (hintsPending > 0) lines.push(`! ${plural(hintsPending, "hint")} pending delivery`);
   if (transfers > 0) lines.push(`  ${plural(transfers, "partition")} moving to new owners`);
   if (membershipLock !== null) {

@@ -8,11 +8,13 @@ export function isHealthy({ underReplicated, nodes }: Status): boolean {
 }
 
 /**
- * True if the cluster is healthy, no hints, transfers or replica rebuilds are pending, and the
- * Merkle roots of all replicas match.
+ * True if it is safe to stop a node: the cluster is healthy and fully connected, no hints,
+ * transfers, rebuilds or leaves are pending, and the Merkle roots of all replicas match.
  */
 export function isConverged(status: Status): boolean {
-  return areReplicasComplete(status) && status.rootsAgree;
+  const { nodes, rootsAgree, missingLinks = [] } = status;
+  const isAnyLeaving = nodes.some(({ state }) => state === "leaving");
+  return areReplicasComplete(status) && rootsAgree && missingLinks.length === 0 && !isAnyLeaving;
 }
 
 function areReplicasComplete(status: Status): boolean {

@@ -161,7 +161,7 @@ export class CallDispatcher {
     call.lastFailure = failed;
     if (failed.applied !== "no") call.mayBeApplied = true;
     if (call.attempts.length > 0) return;
-    const policy = retryPolicyOf(failed);
+    const policy = retryPolicyOf(failed, call.deadline - now);
     const connection =
       policy === "none" ? undefined : this.#connections.choose(call.request, call.triedConnections);
     const isUntried = connection !== undefined && !call.triedConnections.includes(connection);

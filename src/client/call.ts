@@ -96,7 +96,9 @@ const nodeLocalCodes: ReadonlySet<string> = new Set([
   "INTERNAL",
 ]);
 
-export function retryPolicyOf({ code }: Failed): RetryPolicy {
+export function retryPolicyOf({ code }: Failed, remainingMs: number): RetryPolicy {
+  // An early WRITE_TIMEOUT means that the coordinator lost its replicas. Another may reach them.
+  if (code === "WRITE_TIMEOUT") return remainingMs > 2 * replyMarginMsMax ? "elsewhere" : "none";
   if (transientCodes.has(code)) return "later";
   return nodeLocalCodes.has(code) ? "elsewhere" : "none";
 }

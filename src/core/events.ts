@@ -38,7 +38,12 @@ type EventBody =
   /** The advertised addresses of this node and of the peers that it is connected to. */
   | { readonly kind: "addresses"; readonly addresses: ReadonlyMap<NodeId, string> }
   /** The connection to a peer was established, or was reset, refused or closed. */
-  | { readonly kind: "link"; readonly peer: NodeId; readonly up: boolean };
+  | { readonly kind: "link"; readonly peer: NodeId; readonly up: boolean }
+  /** The node is shutting down, and accepts no more work from peers in this role. */
+  | { readonly kind: "drain"; readonly role: DrainRole };
+
+/** Shutdown drains the coordinator first, because its requests need the local replica. */
+export type DrainRole = "coordinator" | "replica";
 
 /** An output of a node. The caller must perform effects in order. */
 export type Effect =

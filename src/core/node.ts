@@ -16,10 +16,19 @@ import type { Result } from "./commands.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
-import type { Effect, EffectSink, Event, Notice, StoreOutcome, StoreWork } from "./events.ts";
+import type {
+  DrainRole,
+  Effect,
+  EffectSink,
+  Event,
+  Notice,
+  StoreOutcome,
+  StoreWork,
+} from "./events.ts";
 import { Gossip } from "./failure-detector/gossip.ts";
 import { Incarnations } from "./failure-detector/incarnations.ts";
 import { Liveness } from "./failure-detector/liveness.ts";
+import { StartupContact } from "./failure-detector/startup-contact.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
 import type { Heartbeat, Message, ReplicaMessage } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
@@ -57,6 +66,7 @@ export class Node implements EffectSink {
   #lastTicket = 0;
   readonly #liveness: Liveness;
   readonly #gossip: Gossip;
+  readonly #startupContact: StartupContact;
   /** Records process runs, to detect that the data directory was replaced by an older copy. */
   readonly #incarnations: Incarnations;
   /** Agrees on ring changes with Paxos. */
@@ -109,6 +119,7 @@ export class Node implements EffectSink {
       onHeartbeat: (heartbeat, now) => this.#onHeartbeat(heartbeat, now),
       ...context,
     });
+    this.#startupContact = new StartupContact(this.#liveness, this.#gossip);
     this.#incarnations = new Incarnations({
       heartbeat: () => this.#gossip.heartbeat,
       isRebuilt: () => replicaState.rebuildingCount() === 0,
@@ -152,6 +163,7 @@ export class Node implements EffectSink {
       w,
       propose,
       force: (lost, done) => this.#epochs.force(lost, done),
+      isConnected: (node) => this.#liveness.isConnected(node),
       hasForgottenVotes: () => this.#epochs.hasForgottenVotes,
       expectForcedGeneration: (generation) => this.#epochs.expectForcedGeneration(generation),
       transfers: () => this.#rebalancer.transfers.report(),
@@ -167,6 +179,16 @@ export class Node implements EffectSink {
     return this.#ring;
   }
 
+  /** True after a restart, until every reachable peer sees this node as live. */
+  get isConnecting(): boolean {
+    return !this.#startupContact.isDone;
+  }
+
+  /** True if the node has no unfinished work in `role`. */
+  isDrained(role: DrainRole): boolean {
+    return (role === "coordinator" ? this.#coordinator : this.#replicaHandler).isDrained;
+  }
+
   localStatus(): LocalStatus {
     const isLive = (node: NodeId): boolean => this.#liveness.isLive(node);
     return buildLocalStatus(this.#ring.state, isLive, this.#handoff.pendingHintCount());
@@ -176,6 +198,7 @@ export class Node implements EffectSink {
   start(now: Millis): readonly Effect[] {
     this.#effects.push({ kind: "ring", state: this.#ring.state });
     this.#gossip.registerPeers(now);
+    this.#startupContact.update(now, this.#ring);
     this.#epochs.start();
     this.#replicaState.start(now);
     this.#incarnations.start();
@@ -203,6 +226,13 @@ export class Node implements EffectSink {
         break;
       case "addresses":
         this.#addressUpdater.setAddresses(event.addresses);
+        break;
+      case "drain":
+        if (event.role === "coordinator") this.#coordinator.drain();
+        else {
+          this.#coordinator.finishBackgroundRequests(now);
+          this.#replicaHandler.drain();
+        }
         break;
       case "link":
         this.#liveness.linkChanged(event.peer, event.up, now);
@@ -317,6 +347,7 @@ export class Node implements EffectSink {
   #tick(now: Millis, everyMs: Millis): void {
     this.#backgroundBudget.tick(now, everyMs);
     this.#gossip.tick(now);
+    this.#startupContact.update(now, this.#ring);
     this.#incarnations.tick(now);
     this.#epochs.tick(now);
     this.#addressUpdater.tick(now);

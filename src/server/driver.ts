@@ -7,7 +7,7 @@
 import { failed } from "../core/base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
 import type { Command, Result } from "../core/commands.ts";
-import type { Effect, Event, Notice, StoreOutcome, StoreWork } from "../core/events.ts";
+import type { DrainRole, Effect, Event, Notice, StoreOutcome, StoreWork } from "../core/events.ts";
 import type { Message } from "../core/messages.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { isError } from "../errors.ts";
@@ -83,6 +83,10 @@ export class Driver {
   /** Reports that the local store found unreadable data in `partition`. */
   onDamage(partition: Partition): void {
     this.#dispatch({ kind: "damage", now: this.#now(), partition });
+  }
+
+  drain(role: DrainRole): void {
+    this.#dispatch({ kind: "drain", now: this.#now(), role });
   }
 
   onLinkChanged(peer: NodeId, up: boolean): void {

@@ -8,6 +8,7 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import { seededRandom } from "../core/base/random.ts";
+import type { DrainRole } from "../core/events.ts";
 import { Node } from "../core/node.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { gcDefaults } from "../core/tombstone-gc/collector.ts";
@@ -62,6 +63,9 @@ export interface NodeServerDeps {
 
 /** How long shutdown waits for requests in flight. */
 const drainMsMax = 5_000;
+/** How long shutdown then waits for the reads and writes that it accepted as a replica. */
+const replicaDrainMsMax = 1_000;
+const drainPollIntervalMs = 5;
 
 export class NodeServer implements RunningNode {
   readonly address: string;
@@ -77,6 +81,7 @@ export class NodeServer implements RunningNode {
   readonly #peers: Peers;
   readonly #discovery: PeerDiscovery;
   readonly #clients: Clients;
+  readonly #core: Node;
   readonly #driver: Driver;
   readonly #contextKeys: ContextKeys;
   readonly #membershipStatus: MembershipStatus;
@@ -195,6 +200,7 @@ export class NodeServer implements RunningNode {
     const random = seededRandom(randomBytes(4).readUInt32LE());
     const gcTuning = extractTuning("cleanup", gcDefaults, settings.tuning);
     const core = new Node({ self, started, ring, random, r, w, gcTuning });
+    this.#core = core;
     this.#driver = new Driver({
       self,
       core,
@@ -256,7 +262,8 @@ export class NodeServer implements RunningNode {
 
   #phase(): NodePhase {
     if (this.#hasLogFailed) return "log-failed";
-    return this.#closePromise === undefined ? this.state : "stopping";
+    if (this.#closePromise !== undefined) return "stopping";
+    return this.#core.isConnecting ? "connecting" : this.state;
   }
 
   #serve(): void {
@@ -307,13 +314,23 @@ export class NodeServer implements RunningNode {
     this.#clients.setRing(state);
   }
 
+  /** Stops accepting work in `role`, and waits until `deadline` for the work in flight. */
+  async #drainCore(role: DrainRole, deadline: number): Promise<void> {
+    this.#driver.drain(role);
+    while (!this.#core.isDrained(role) && !this.#hasLogFailed && performance.now() < deadline)
+      await new Promise((resolve) => setTimeout(resolve, drainPollIntervalMs));
+  }
+
   async #shutDown(): Promise<void> {
     const { listener, engine, log, auth } = this.#deps;
     auth.close();
     this.#discovery.stop();
     this.#contextKeys.close();
     listener.refuseUpgrades();
+    const deadline = performance.now() + drainMsMax;
     await Promise.all([this.#clients.drain(drainMsMax), this.#deps.router.drain(drainMsMax)]);
+    await this.#drainCore("coordinator", deadline);
+    await this.#drainCore("replica", performance.now() + replicaDrainMsMax);
     this.#driver.stop();
     this.#clients.close();
     this.#peers.close();

@@ -197,6 +197,7 @@ describe("admin commands", () => {
         "rebuilding",
         "rootsAgree",
         "membershipLock",
+        "missingLinks",
         "clusterProtocol",
       ].sort(),
     );

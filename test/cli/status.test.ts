@@ -47,6 +47,14 @@ test("status lists nodes with a full disk and is unhealthy", () => {
   expect(statusText(healthy)).not.toMatch(/FULL|disk full/);
 });
 
+test("--wait continues while a node is leaving or cannot reach another", () => {
+  const leaving = { ...node(4), state: "leaving", partitions: 0 } as const;
+  expect(isConverged({ ...healthy, nodes: [...healthy.nodes, leaving] })).toBe(false);
+  const disconnected = { ...healthy, missingLinks: [{ from: 2, to: 3 }] };
+  expect(isConverged(disconnected)).toBe(false);
+  expect(statusText(disconnected)).toContain("node 2 cannot reach node 3");
+});
+
 test("differing partitions carry over to the next poll only if all replicas are complete", () => {
   const differing = [5, 9];
   const found = { ...healthy, rootsAgree: false, differing };

@@ -129,6 +129,16 @@ describe("a retried write", () => {
     expect(outcome.error).toMatchObject({ code: "DISK_FULL", applied: "no" });
   });
 
+  test.each([
+    [1000, 1],
+    [50, 0],
+  ])("after WRITE_TIMEOUT with %i ms left is sent to %i more nodes", (ms, retries) => {
+    const { calls, connections } = createDispatcher(2, { hedge: false });
+    trackOutcome(calls.run(requestFor(putCommand, { timeoutMs: ms })));
+    connections[0].answer(refusal("WRITE_TIMEOUT", { applied: "maybe" }));
+    expect(connections[1].sent.length).toBe(retries);
+  });
+
   test("fails after 12 lost connections", async () => {
     const { calls, connections } = createDispatcher(30);
     const outcome = trackOutcome(calls.run(requestFor(putCommand)));

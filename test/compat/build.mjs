@@ -42,7 +42,7 @@ export class Build {
 
   /** Starts `kvctl serve` and resolves once the node prints its address. */
   async serve(args, options) {
-    const { child, exited } = this.#spawn(["serve", "--json", ...args], options);
+    const { child, exited, output } = this.#spawn(["serve", "--json", ...args], options);
     const [line] = await Promise.race([
       once(createInterface(child.stdout), "line"),
       exited.then(({ code, stderr }) => {
@@ -54,7 +54,7 @@ export class Build {
       child.kill(signal);
       return exited;
     };
-    return { address: announcement.address, announcement, stop };
+    return { address: announcement.address, announcement, output, stop };
   }
 
   #spawn(args, { cwd, env } = {}) {
@@ -79,7 +79,7 @@ export class Build {
       children.delete(child);
       return { code, ...output };
     });
-    return { child, exited };
+    return { child, exited, output };
   }
 }
 

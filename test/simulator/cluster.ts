@@ -23,6 +23,7 @@ import {
   newHost,
   openIncarnation,
   type SimIncarnation,
+  type UntimedEvent,
 } from "./host.ts";
 import { InvariantMonitor } from "./invariant-monitor.ts";
 import { Network } from "./network.ts";
@@ -307,6 +308,18 @@ export class SimCluster {
     });
     await this.runUntil(() => answer !== undefined);
     return answer?.result;
+  }
+
+  /** Delivers an event that the server layer would produce. */
+  inject(id: NodeId, event: UntimedEvent): void {
+    const host = this.#host(id);
+    if (host.incarnation !== undefined) this.#driver.step(host, host.incarnation, event);
+  }
+
+  coreOf(id: NodeId): SimIncarnation["node"] {
+    const { incarnation } = this.#host(id);
+    if (incarnation === undefined) throw new Error(`node ${id} is not running`);
+    return incarnation.node;
   }
 
   storeOf(id: NodeId): Store {

@@ -11,7 +11,7 @@ import type { ReplicaStatus } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
-import type { RingState } from "../ring/ring-state.ts";
+import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
 
 export type ReportQuestion =
@@ -25,6 +25,8 @@ export interface StateReport {
   readonly version?: string;
   readonly protocol?: number;
   readonly epoch: number;
+  /** Members that the node suspects or is not connected to. Release 0.1.0 omits this field. */
+  readonly unreachable?: readonly NodeId[];
   /** True if the node lost its Paxos votes and cannot vote until it recovers them from peers. */
   readonly hasForgottenVotes: boolean;
   readonly hints: readonly { readonly target: NodeId; readonly keys: number }[];
@@ -56,6 +58,7 @@ export interface ReportDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
   /** True while this node must not vote because it may have lost its saved Paxos votes. */
   hasForgottenVotes(): boolean;
+  isConnected(node: NodeId): boolean;
   transfers(): readonly TransferReport[];
 }
 
@@ -80,6 +83,7 @@ export function reportState(
       version: releaseVersion,
       protocol: protocolVersionMax,
       epoch: ring.state.epoch,
+      unreachable: currentMemberIds(ring.state).filter((node) => !deps.isConnected(node)),
       hasForgottenVotes: deps.hasForgottenVotes(),
       hints,
       rebuilding: states.filter((state) => state === "rebuilding").length,

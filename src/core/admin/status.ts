@@ -53,6 +53,8 @@ export interface Status {
   readonly staged: number;
   /** Number of partitions with fewer than n live owners in some data centre. */
   readonly underReplicated: number;
+  /** Pairs of running members in which `from` cannot reach `to`. Release 0.1.0 omits this field. */
+  readonly missingLinks?: readonly { readonly from: NodeId; readonly to: NodeId }[];
   /** Number of replicas in the cluster that are rebuilding. */
   readonly rebuilding: number;
   /**
@@ -119,6 +121,9 @@ export function buildStatus(input: StatusInput): Status {
     staged: state.staged.length,
     underReplicated: underReplicated(state, isLive),
     rebuilding: [...reports.values()].reduce((sum, { rebuilding }) => sum + rebuilding, 0),
+    missingLinks: [...reports].flatMap(([from, { unreachable = [] }]) =>
+      unreachable.filter((to) => reports.has(to)).map((to) => ({ from, to })),
+    ),
     rootsAgree: owning.every(({ id }) => reports.has(id)) && differing.length === 0,
     differing,
   };

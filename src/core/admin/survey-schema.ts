@@ -129,6 +129,7 @@ function isStateReport(value: unknown): value is StateReport {
   return (
     (version === undefined || (typeof version === "string" && /^[\w.+-]{1,64}$/.test(version))) &&
     (protocol === undefined || Number.isInteger(protocol)) &&
+    (value["unreachable"] === undefined || isListOf(value["unreachable"], isNonNegativeNumber)) &&
     typeof diskFull === "boolean" &&
     hasNonNegativeFields(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
     typeof hasForgottenVotes === "boolean" &&

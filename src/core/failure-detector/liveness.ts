@@ -42,6 +42,10 @@ const rebuildingPenaltyMs = 500;
 
 class Peer {
   state: PeerState = "suspect";
+  /** Whether all outbound lanes are open. Undefined until the first connection attempt ends. */
+  isLinkUp: boolean | undefined;
+  /** A message has arrived since the link last went down, or since this node started. */
+  hasSentMessage = false;
   lastMessageAt: Millis = 0;
   /** Time from which the suspicion timeout is measured; undefined if no reply is outstanding. */
   silentSince: Millis | undefined;
@@ -80,6 +84,13 @@ export class Liveness implements LivenessView {
 
   isLive(node: NodeId): boolean {
     return node === this.#self || this.#peers.get(node)?.state === "live";
+  }
+
+  /** True if the node is live and has working connections in both directions. */
+  isConnected(node: NodeId): boolean {
+    if (node === this.#self) return true;
+    const peer = this.#peers.get(node);
+    return peer?.state === "live" && peer.isLinkUp === true && peer.hasSentMessage;
   }
 
   stateOf(node: NodeId): PeerState {
@@ -168,7 +179,10 @@ export class Liveness implements LivenessView {
     peer.silentSince = undefined;
     peer.consecutiveTimeouts = 0;
     peer.isStalled = false;
-    if (peer.state !== "live") this.#markLive(peer, now);
+    peer.hasSentMessage = true;
+    // Messages arrive on the peer's own connections. Without an outbound link, requests to the peer
+    // would be dropped.
+    if (peer.state !== "live" && peer.isLinkUp !== false) this.#markLive(peer, now);
   }
 
   /** Records a probe reply. The phi detector samples only probes, because they are periodic. */
@@ -179,12 +193,17 @@ export class Liveness implements LivenessView {
 
   linkChanged(node: NodeId, up: boolean, now: Millis): void {
     const peer = this.#getOrAddPeer(node);
+    peer.isLinkUp = up;
     if (up) {
       peer.lastMessageAt = now;
       peer.silentSince = now;
       peer.isStalled = false;
       peer.phi.resetSilence(now);
-    } else if (peer.state === "live") this.#markSuspect(peer, now);
+      if (peer.state !== "live" && peer.hasSentMessage) this.#markLive(peer, now);
+    } else {
+      peer.hasSentMessage = false;
+      if (peer.state === "live") this.#markSuspect(peer, now);
+    }
   }
 
   tick(now: Millis): void {
@@ -195,8 +214,12 @@ export class Liveness implements LivenessView {
       const timeoutMs = silenceMs + Math.min(silenceMs, latencyFactor * peer.latencyMs);
       const isPhiExceeded = (): boolean =>
         !peer.phi.hasEnoughSamples || peer.phi.valueAt(now) > phiMax;
+      // Early suspicion reroutes requests. With no other live peer it would only fail them, for
+      // example if one of three nodes stalls for a second while another restarts.
       const hasMissedTooMany =
-        peer.consecutiveTimeouts >= consecutiveTimeoutsMax && silence > timeoutMs / 3;
+        peer.consecutiveTimeouts >= consecutiveTimeoutsMax &&
+        silence > timeoutMs / 3 &&
+        this.#hasOtherLivePeer(peer);
       if ((silence > timeoutMs && isPhiExceeded()) || hasMissedTooMany)
         this.#markSuspect(peer, now);
     }
@@ -240,6 +263,10 @@ export class Liveness implements LivenessView {
     const changed = this.#hasStateChanged;
     this.#hasStateChanged = false;
     return changed;
+  }
+
+  #hasOtherLivePeer(peer: Peer): boolean {
+    return [...this.#peers.values()].some((other) => other !== peer && other.state === "live");
   }
 
   #markSuspect(peer: Peer, now: Millis): void {

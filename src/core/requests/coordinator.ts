@@ -51,6 +51,7 @@ export class Coordinator {
   /** Replies from replicas that have a newer ring, held until the coordinator has that ring. */
   #deferredReplies: ReplicaReply[] = [];
   #unansweredCount = 0;
+  #isDraining = false;
   #lastRequestId: RequestId;
   #now: Millis = 0;
   readonly #onTimer = (id: RequestId): void => this.#fireTimer(id);
@@ -71,7 +72,9 @@ export class Coordinator {
       },
     };
     this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer) => {
-      this.#admitRequest(now, command, answer, false);
+      if (this.#isDraining)
+        answer(failed("NOT_READY", `node ${deps.self} is shutting down; retry`));
+      else this.#admitRequest(now, command, answer, false);
     });
   }
 
@@ -128,6 +131,23 @@ export class Coordinator {
     this.#advanceTimers(now);
   }
 
+  /** Rejects further forwarded and relayed writes, so that their senders try another owner. */
+  drain(): void {
+    this.#isDraining = true;
+  }
+
+  /** True if every request is answered, and every write is replicated or converted to hints. */
+  get isDrained(): boolean {
+    const isRead = (id: RequestId): boolean => this.#pendingRequests.get(id) instanceof PendingGet;
+    return this.#unansweredCount === 0 && this.#pendingRequests.keys().every(isRead);
+  }
+
+  /** Ends the answered requests, and stores hints for replicas that have not acknowledged. */
+  finishBackgroundRequests(now: Millis): void {
+    for (const id of this.#pendingRequests.keys())
+      this.#pendingRequests.get(id)?.finishEarly?.(now);
+  }
+
   /** Number of client requests waiting for a result. */
   get unansweredCount(): number {
     return this.#unansweredCount;
@@ -174,6 +194,11 @@ export class Coordinator {
 
   /** Relays a write from another data centre to the local owners. */
   #relay(now: Millis, from: NodeId, message: RelayedWrite): void {
+    if (this.#isDraining) {
+      const refusal = { kind: "write-reply", outcome: "refused", failure: "NOT_READY" } as const;
+      this.#deps.effects.send(from, { ...refusal, request: message.request });
+      return;
+    }
     this.#startRequest(now, new PendingRelay(this.#deps, ++this.#lastRequestId, from, message));
     this.#limitBackgroundRequests();
   }

@@ -78,7 +78,7 @@ export abstract class PendingRequest {
   abstract receive(now: Millis, from: NodeId, message: ReplicaMessage): void;
   /** Checks timeouts and returns the time of the next check. */
   abstract onTimer(now: Millis): Millis;
-  /** Stops waiting for the remaining replicas. Called when `backgroundRequestsMax` is exceeded. */
+  /** Stops waiting for the remaining replicas, at shutdown or above `backgroundRequestsMax`. */
   finishEarly?(now: Millis): void;
 
   protected end(): void {

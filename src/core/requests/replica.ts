@@ -40,12 +40,23 @@ export interface ReplicaDeps extends NodeContext {
 export class ReplicaHandler {
   readonly #deps: ReplicaDeps;
   #pendingStoreOps = 0;
+  #isDraining = false;
 
   constructor(deps: ReplicaDeps) {
     this.#deps = deps;
   }
 
+  /** Ignores further requests. Their coordinators reroute them when the connections close. */
+  drain(): void {
+    this.#isDraining = true;
+  }
+
+  get isDrained(): boolean {
+    return this.#pendingStoreOps === 0;
+  }
+
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
+    if (this.#isDraining) return;
     if (message.kind === "read" && message.deadlineMs > 0) this.#read(now, from, message);
     else if (message.kind === "write" && message.deadlineMs > 0) this.#write(from, message);
     else if (message.kind === "list") this.#serveScanPage(from, message);

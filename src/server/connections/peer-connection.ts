@@ -2,8 +2,8 @@
  * One outbound connection to a peer. It reconnects with exponential backoff and jitter. While it is
  * down, messages are dropped, because senders retry and a queue would grow without bound.
  *
- * The exception is a short queue before the first connection. Peers start sending to a newly joined
- * node a few milliseconds before that node accepts connections.
+ * The exception is a short queue while a peer starts. Nodes send to a newly joined peer before it
+ * accepts connections, and a restarted peer sends requests before this node has reconnected to it.
  */
 
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
@@ -56,18 +56,20 @@ export class PeerConnection {
   #outbox: Outbox | undefined;
   /** Messages that wait for the first connection. Undefined once they are sent or discarded. */
   #initialQueue: InitialQueue | undefined;
-  readonly #initialQueueDeadline = performance.now() + initialQueueMsMax;
+  #initialQueueDeadline = 0;
   #reconnectTimer: NodeJS.Timeout | undefined;
   #backoffMs = backoffMsMin;
   /** The peer's time minus local time, learned when the peer refuses authentication. */
   #clockOffsetMs = 0;
   #dialledAt = 0;
   #droppedCount = 0;
+  /** The last attempt failed for a lasting reason, such as wrong credentials. */
+  #wasRefused = false;
   #isClosed = false;
 
   constructor(deps: PeerConnectionDeps) {
     this.#deps = deps;
-    this.#initialQueue = { messages: [], sizer: deps.newFrame(protocolVersionMax) };
+    this.#startQueueing();
     this.#dial();
   }
 
@@ -84,12 +86,19 @@ export class PeerConnection {
     else if (!this.#tryQueue(message)) this.#droppedCount += 1;
   }
 
-  /** Reconnects immediately, unless the last attempt was less than `backoffMsMin` ago. */
+  /**
+   * Cancels the backoff because the peer has connected to this node, and queues the replies to its
+   * first requests. Attempts stay at least `backoffMsMin` apart.
+   */
   reconnectNow(): void {
-    if (this.#reconnectTimer === undefined || performance.now() - this.#dialledAt < backoffMsMin)
-      return;
+    if (this.isUp) return;
+    if (!this.#wasRefused) this.#startQueueing();
+    this.#backoffMs = backoffMsMin;
+    if (this.#reconnectTimer === undefined) return;
     clearTimeout(this.#reconnectTimer);
-    this.#dial();
+    const delayMs = this.#dialledAt + backoffMsMin - performance.now();
+    if (delayMs > 0) this.#reconnectTimer = setTimeout(() => this.#dial(), delayMs);
+    else this.#dial();
   }
 
   flush(): void {
@@ -101,6 +110,11 @@ export class PeerConnection {
     clearTimeout(this.#reconnectTimer);
     this.#outbox?.flush();
     this.#socket?.close(1001, "the node is shutting down");
+  }
+
+  #startQueueing(): void {
+    this.#initialQueue ??= { messages: [], sizer: this.#deps.newFrame(protocolVersionMax) };
+    this.#initialQueueDeadline = performance.now() + initialQueueMsMax;
   }
 
   #tryQueue(message: Message): boolean {
@@ -155,6 +169,7 @@ export class PeerConnection {
     const wasStable = this.isUp && performance.now() - this.#dialledAt > stableAfterMs;
     this.#outbox = undefined;
     this.#socket = undefined;
+    this.#wasRefused = code !== undefined && code !== "NOT_READY";
     // Discard the messages queued for the first connection, unless the peer is still starting
     // (NOT_READY) and the queue's deadline has not passed.
     if (code !== "NOT_READY" || performance.now() > this.#initialQueueDeadline)

@@ -1,15 +1,16 @@
 /**
- * Decides the liveness and readiness probes. Both ignore peers: restarting a node does not repair
- * another one, and the last live node still serves requests with r = 1 and w = 1.
+ * Decides the liveness and readiness probes. Both ignore stopped peers: restarting a node does not
+ * repair another one, and the last live node still serves requests with r = 1 and w = 1.
  */
 import type { Member } from "../../core/ring/ring-state.ts";
 
 /** A node's lifecycle phase. While the node runs, this is its membership state. */
-export type NodePhase = "starting" | Member["state"] | "stopping" | "log-failed";
+export type NodePhase = "starting" | "connecting" | Member["state"] | "stopping" | "log-failed";
 
 /** The probes are public, so the reasons contain no paths or addresses. */
 const unreadyReasons: Readonly<Record<NodePhase, string | undefined>> = {
   starting: "NOT_READY: the node is starting",
+  connecting: "NOT_READY: the node is connecting to its peers",
   joining: 'NOT_READY: the node is waiting to join; run "kvctl commit" on a member',
   member: undefined,
   leaving: undefined,

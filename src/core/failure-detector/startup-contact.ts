@@ -1,0 +1,41 @@
+/**
+ * Decides when a restarted node has reconnected to its peers. The readiness probe waits for this,
+ * so that an orchestrator does not stop the next node while peers still treat this one as down.
+ */
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { RingView } from "../ring/ring.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
+import type { Gossip } from "./gossip.ts";
+import type { Liveness } from "./liveness.ts";
+
+/** Limits the wait, so that a one-way network fault cannot keep the node unready. */
+const waitMsMax = 30_000;
+
+export class StartupContact {
+  readonly #liveness: Liveness;
+  readonly #gossip: Gossip;
+  #deadline: Millis | undefined;
+  isDone = false;
+
+  constructor(liveness: Liveness, gossip: Gossip) {
+    this.#liveness = liveness;
+    this.#gossip = gossip;
+  }
+
+  update(now: Millis, ring: RingView): void {
+    if (this.isDone) return;
+    this.#deadline ??= now + waitMsMax;
+    const { self, state } = ring;
+    this.isDone =
+      now >= this.#deadline ||
+      !state.owners.some((owners) => owners.includes(self)) ||
+      !currentMemberIds(state).some((peer) => peer !== self && this.#isAwaited(peer, self));
+  }
+
+  /** True if the peer may be running, but has not reported that it can reach this node. */
+  #isAwaited(peer: NodeId, self: NodeId): boolean {
+    if (!this.#liveness.isLive(peer)) return false;
+    const suspects = this.#gossip.heartbeatOf(peer)?.suspects;
+    return !this.#liveness.isConnected(peer) || suspects === undefined || suspects.includes(self);
+  }
+}
