@@ -107,7 +107,8 @@ export type {
 /**
  * Starts a node. With an empty data directory, the node joins the cluster given by `config.join`,
  * or creates a new cluster if `join` is empty. Otherwise it resumes its existing membership.
- * Resolves once the node accepts connections.
+ * Resolves once the node accepts connections. With `bootstrapExpect`, that requires the other
+ * initial nodes, so start them concurrently.
  *
  * Rejects with a `ClusterError` and leaves nothing open. Common codes are CONFIG_INVALID,
  * INSECURE_BIND, DATA_DIR_LOCKED, ADDRESS_UNAVAILABLE, SEED_UNREACHABLE and IDENTITY_MISMATCH.

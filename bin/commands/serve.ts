@@ -11,6 +11,7 @@ export const serveCommand: CommandSpec = {
     ["--listen <address>", "HOST:PORT to listen on (default 127.0.0.1:7400)"],
     ["--advertise <address>", "HOST:PORT that peers and clients use to reach this node"],
     ["--join <addresses>", "seed nodes of the cluster to join; omit to create a cluster"],
+    ["--bootstrap-expect <count>", "create the cluster from the --join nodes if all are empty"],
     ["--stage", 'stage the join and wait for "kvctl commit"'],
     ["--dc <name>", "data centre of this node"],
     ["--rack <name>", "rack of this node"],
@@ -35,6 +36,7 @@ export const serveCommand: CommandSpec = {
   examples: [
     "kvctl serve --data n1 --listen 127.0.0.1:7400",
     "kvctl serve --data n2 --listen 127.0.0.1:7401 --join 127.0.0.1:7400",
+    "kvctl serve --config node.json --bootstrap-expect 3 --join db1:7400,db2:7400,db3:7400",
   ],
   run: serve,
 };
@@ -48,11 +50,16 @@ async function serve(invocation: Invocation): Promise<number> {
   output.redirect(logSink);
   const { config, json: _, ...flags } = options;
   const file = typeof config === "string" ? config : undefined;
+  // Startup can wait indefinitely for other nodes, and is safe to interrupt. It needs handlers,
+  // because PID 1 in a container ignores an unhandled SIGTERM and an unhandled SIGHUP is fatal.
+  const exitDuringStartup = (): void => process.exit(exitCodes.ok);
+  process.on("SIGTERM", exitDuringStartup).on("SIGHUP", () => undefined);
   const node = await serveNode(file, process.env, flags);
   const { address, id, consoleUrl } = node;
   // The node checks its certificate, secret and token files periodically. SIGHUP reloads them now.
   process.on("SIGHUP", () => node.reload());
   const stopped = waitForStopSignal(invocation);
+  process.off("SIGTERM", exitDuringStartup);
   if (node.state === "joining") {
     await output.result({ ready: false, address, id }, `node ${id} waits at ${address}\n`);
     const plan = `kvctl -e ${options["join"] ?? "NODE"} plan`;

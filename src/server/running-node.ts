@@ -30,6 +30,8 @@ import type { Backend } from "./http/backend.ts";
 import type { Router } from "./http/router.ts";
 import type { Admission, IncomingConnection, Listener } from "./listener/listener.ts";
 import type { Log } from "./logging/log.ts";
+import type { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
+import { bootstrapRefusal } from "./membership/bootstrap-poll.ts";
 import {
   type ForeignClusterPeer,
   isNewSingleNodeCluster,
@@ -56,6 +58,8 @@ export interface NodeServerDeps {
   readonly monitor: NodeMonitor;
   readonly auth: Authenticator;
   readonly membership: Membership;
+  readonly initialMembers: readonly string[];
+  readonly barrier: BootstrapBarrier;
   readonly settings: Settings;
   readonly log: Log;
   readonly clock: NodeClock;
@@ -112,6 +116,13 @@ export class NodeServer implements RunningNode {
     });
     const server = new NodeServer(deps, store);
     server.#serve();
+    try {
+      const peers = () => server.#ring.members.filter(({ id }) => id !== server.id);
+      await deps.barrier.wait(peers, server.died);
+    } catch (error) {
+      await server.close().catch(() => undefined);
+      throw error;
+    }
     return server;
   }
 
@@ -150,6 +161,7 @@ export class NodeServer implements RunningNode {
         node: identity,
         peers: this.#peers.connectedAddresses(),
       }),
+      initialMembers: deps.initialMembers,
       contextKeys: () => this.#contextKeys.keys,
       now,
       request: (command, answer) => this.#clients.request(command, "a node", answer),
@@ -179,6 +191,7 @@ export class NodeServer implements RunningNode {
       onForeignClusterPeer: (peer) => void this.#stopIfDuplicateCluster(peer),
       onLinkChanged: (peer, up) => {
         this.#driver.onLinkChanged(peer, up);
+        if (up) deps.barrier.onConnected(peer);
         const { keys } = this.#contextKeys;
         if (up) this.#peers.send(peer, { kind: "context-keys", keys });
       },
@@ -263,6 +276,7 @@ export class NodeServer implements RunningNode {
   #phase(): NodePhase {
     if (this.#hasLogFailed) return "log-failed";
     if (this.#closePromise !== undefined) return "stopping";
+    if (!this.#deps.barrier.isOpen) return "starting";
     return this.#core.isConnecting ? "connecting" : this.state;
   }
 
@@ -299,7 +313,9 @@ export class NodeServer implements RunningNode {
   }
 
   #admit(incoming: IncomingConnection): Admission {
-    if (incoming.protocol === "client") return this.#clients.admit(incoming);
+    if (incoming.protocol === "client") {
+      return this.#deps.barrier.isOpen ? this.#clients.admit(incoming) : bootstrapRefusal;
+    }
     const hello = decodeHello(incoming.headers);
     if (hello === undefined || !isJoiningHello(hello)) return this.#peers.admit(incoming);
     const result = this.#deps.auth.authenticatePeer(incoming, encodeHello(hello));

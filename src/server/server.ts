@@ -16,7 +16,10 @@ import { openApiRoute } from "./http/openapi.ts";
 import { Router } from "./http/router.ts";
 import { listen } from "./listener/listener.ts";
 import { openLog } from "./logging/log.ts";
+import { bootstrapWithSeeds } from "./membership/bootstrap.ts";
+import { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import type { Identity } from "./membership/identity.ts";
+import { readInitialMembers } from "./membership/initial-members.ts";
 import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
 import { bootstrapCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
@@ -64,8 +67,10 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const lacking = missingSecurityFlags(formatAddress(listener.address), settings);
     if (lacking.length > 0) log.warn("node.insecure", { lacking });
     const address = settings.advertise ?? formatAddress({ host: bindAddress.host, port });
-    const deps = { engine, settings, address, log, auth, now: () => clock.now() };
-    const initialize = settings.join.length === 0 ? bootstrapCluster : joinAsNewNode;
+    const deps = { engine, settings, address, log, auth, listener, now: () => clock.now() };
+    const contactSeeds =
+      settings.bootstrapExpect === undefined ? joinAsNewNode : bootstrapWithSeeds;
+    const initialize = settings.join.length === 0 ? bootstrapCluster : contactSeeds;
     const membership =
       identity === undefined ? await initialize(deps) : await resumeMembership(deps, identity);
     if (identity !== undefined) warnAboutIgnoredSettings(config, membership, log);
@@ -76,6 +81,8 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       monitor,
       auth,
       membership,
+      initialMembers: await readInitialMembers(engine),
+      barrier: await BootstrapBarrier.load(deps),
       settings,
       log,
       clock,

@@ -12,6 +12,7 @@ export const defaults = {
   listen: "the previous address, or `127.0.0.1:7400`",
   advertise: "the listen address",
   join: "`[]`",
+  bootstrapExpect: "none",
   stage: "`false`",
   dc: "`dc1`",
   rack: "`rack1`",

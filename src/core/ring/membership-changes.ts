@@ -4,11 +4,13 @@
  * reassign.ts for ownership and staging.ts for staged changes.
  */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { epochsPerGeneration, membersMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import { checkMemberFields, highestNodeId, isSameSet } from "./check-ring.ts";
+import { planOwners } from "./planner.ts";
 import {
   idleLeavingNodes,
   normalizeRing,
@@ -211,4 +213,17 @@ export function createInitialRing(options: InitialRingOptions): RingState {
     staged: [],
     protocol: protocolVersionMax,
   };
+}
+
+/** Returns a first epoch in which `candidates` are members 1, 2, … and already own their shares. */
+export function createBootstrapRing(
+  options: Omit<InitialRingOptions, "member">,
+  candidates: readonly JoinCandidate[],
+): RingState {
+  const members = candidates.map((one, i): Member => ({ id: i + 1, ...one, state: "member" }));
+  const [member] = members;
+  assert(member !== undefined, "a cluster needs at least one member");
+  const ring = createInitialRing({ ...options, member });
+  const unowned = ring.owners.map(() => []);
+  return { ...ring, members, owners: planOwners(members, ring.n, unowned) };
 }

@@ -31,6 +31,12 @@ export interface NodeConfig {
    */
   readonly join?: readonly string[] | undefined;
   /**
+   * Minimum number of nodes that create the cluster together, from 1 to 64. An empty node joins the
+   * cluster of any node in `join`. It creates one only if all of them answer and are empty too.
+   * Safe to keep for restarts and for nodes added later. Default: none.
+   */
+  readonly bootstrapExpect?: number | undefined;
+  /**
    * If true, the node waits to join until an operator commits the membership plan. Requires `join`.
    * Default: false.
    */
@@ -109,7 +115,10 @@ export interface NodeConfig {
    * reappear as siblings. Default: no truncation.
    */
   readonly vectorEntriesMax?: number | undefined;
-  /** How long a new node retries joining, in ms, from 0 to 3,600,000. Default: 60,000. */
+  /**
+   * How long a new node retries joining, in ms, from 0 to 3,600,000. Default: 60,000, or unlimited
+   * with `bootstrapExpect`.
+   */
   readonly joinMsMax?: number | undefined;
   /**
    * Directory for checkpoints. Tables are hard-linked, or copied if it is on another file system.
@@ -154,6 +163,7 @@ const parsers: Partial<Record<SettingName, (text: string) => unknown>> = {
   stage: parseBoolean,
   ...Object.fromEntries(
     [
+      "bootstrapExpect",
       "weight",
       "n",
       "r",
@@ -173,6 +183,7 @@ const validValues: Readonly<Record<SettingName, string>> = {
   listen: "HOST:PORT with a port from 0 to 65535",
   advertise: "a reachable HOST:PORT with a port from 1 to 65535",
   join: "a list of HOST:PORT",
+  bootstrapExpect: "a whole number from 1 to 64",
   dc: "a name of 1 to 64 letters, digits, '-', '_' or '.'",
   rack: "a name of 1 to 64 letters, digits, '-', '_' or '.'",
   weight: "a number above 0, at most 100",
@@ -232,11 +243,13 @@ export async function checkConfig(input: unknown): Promise<Settings> {
     z.string().refine((text) => (parseAddress(text)?.port ?? -1) >= portMin);
   const name = z.string().regex(/^[A-Za-z0-9._-]{1,64}$/);
   const integer = (min: number, max: number) => z.int().min(min).max(max);
+  const isBootstrap = (input as RawConfig | null | undefined)?.bootstrapExpect !== undefined;
   const schema = z.strictObject({
     data: z.string().min(1),
     listen: address(0).optional(),
     advertise: address(1).optional(),
     join: z.array(address(1)).default([]),
+    bootstrapExpect: integer(1, 64).optional(),
     dc: name.default("dc1"),
     rack: name.default("rack1"),
     weight: z.number().gt(0).max(100).default(1),
@@ -257,7 +270,9 @@ export async function checkConfig(input: unknown): Promise<Settings> {
     memtableBytes: integer(65_536, memtableBytesMax).optional(),
     cacheBytes: integer(0, cacheBytesMax).optional(),
     vectorEntriesMax: integer(1, 1000).optional(),
-    joinMsMax: integer(0, 3_600_000).default(deadlineMsMax),
+    joinMsMax: integer(0, 3_600_000).default(
+      isBootstrap ? Number.POSITIVE_INFINITY : deadlineMsMax,
+    ),
     backups: z.string().min(1).optional(),
     logLevel: z.enum(["silent", "error", "warn", "info", "debug"]).default("silent"),
     tuning: z.record(z.string(), z.number()).default({}),
@@ -314,6 +329,17 @@ function findConflictingSettings(settings: Settings): readonly string[] {
   const problems: string[] = [];
   if (settings.stage && join.length === 0) {
     problems.push('join is missing: the "stage" setting requires a cluster to join');
+  }
+  const { bootstrapExpect = 0 } = settings;
+  const nodeCount = new Set([...join, advertise ?? listen]).size;
+  if (nodeCount < bootstrapExpect) {
+    problems.push(
+      `bootstrapExpect is ${bootstrapExpect}, but this node and its seeds total ${nodeCount}; ` +
+        "list every initial node in join",
+    );
+  }
+  if (settings.stage && bootstrapExpect > 0) {
+    problems.push("stage requires an existing cluster; omit bootstrapExpect");
   }
   if (join.length === 0 && r > n) problems.push(`r must be from 1 to n, got ${r} with n ${n}`);
   if (join.length === 0 && w > n) problems.push(`w must be from 1 to n, got ${w} with n ${n}`);

@@ -9,6 +9,7 @@ import type { RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
 import { skewMsMax } from "../../transport/handshake.ts";
 import type { MacKeys } from "../auth/context-keys.ts";
+import { bootstrapKey } from "./bootstrap-decision.ts";
 import { encodeMacKeys } from "./identity.ts";
 import { encodeRingReport, type RingReport } from "./ring-report.ts";
 
@@ -17,6 +18,8 @@ type ReplyCallback = (result: Result) => void;
 
 export interface JoinHandlerDeps {
   ringReport(): RingReport;
+  /** The `bootstrapKey` of each member of the first ring, in order of node ID. May be empty. */
+  readonly initialMembers: readonly string[];
   contextKeys(): MacKeys;
   now(): number;
   /** Submits a command to the node's state machine, which changes the ring. */
@@ -25,6 +28,11 @@ export interface JoinHandlerDeps {
 
 /** Number of join attempts remembered for deduplication. */
 const attemptsMax = 64;
+
+interface AdmittedNode {
+  readonly id: number;
+  readonly ring: RingState;
+}
 
 interface JoinAttempt {
   waiters: ReplyCallback[];
@@ -44,8 +52,8 @@ export class JoinHandler {
     if (command.name === "ring-record") this.#replyWithRing(reply);
     if (command.name !== "join") return command.name === "ring-record";
     const args = parseArguments(command.arguments);
-    const refusal = this.#validate(args);
-    if (refusal !== undefined) reply(refusal);
+    const result = this.#validate(args) ?? this.#admitInitialMember(args);
+    if (result !== undefined) reply(result);
     else this.#submitJoinOnce(command, String(args["attempt"]), reply);
     return true;
   }
@@ -69,6 +77,18 @@ export class JoinHandler {
     return failed("CLOCK_SKEW", `${message}; at most ${skewMsMax} ms are allowed`);
   }
 
+  /**
+   * Returns the join reply for a node that the first ring already lists. It needs no new epoch. A
+   * wiped node has another attempt ID, so it never receives its former node ID.
+   */
+  #admitInitialMember({ address, attempt }: Record<string, unknown>): Result | undefined {
+    const { initialMembers } = this.#deps;
+    const id = initialMembers.indexOf(bootstrapKey(String(address), String(attempt))) + 1;
+    const { ring } = this.#deps.ringReport();
+    if (!ring.members.some((one) => one.id === id && one.state === "member")) return undefined;
+    return this.#buildJoinReply({ id, ring }, initialMembers);
+  }
+
   #submitJoinOnce(command: AdminCommand, attemptId: string, reply: ReplyCallback): void {
     const known = this.#attempts.get(attemptId);
     if (known !== undefined) {
@@ -81,7 +101,10 @@ export class JoinHandler {
     const [oldest] = this.#attempts.keys();
     if (this.#attempts.size > attemptsMax && oldest !== undefined) this.#attempts.delete(oldest);
     this.#deps.request(command, (result) => {
-      const response = result.kind === "answer" ? this.#buildJoinReply(result.json) : result;
+      const response =
+        result.kind === "answer"
+          ? this.#buildJoinReply(JSON.parse(result.json) as AdmittedNode)
+          : result;
       // Forget a failed attempt, so that it can be retried.
       if (response.kind === "answer") attempt.result = response;
       else this.#attempts.delete(attemptId);
@@ -89,12 +112,14 @@ export class JoinHandler {
     });
   }
 
-  /** Builds the join reply: the node ID and ring from `json`, plus the context signing keys. */
-  #buildJoinReply(json: string): Result {
-    const { id, ring } = JSON.parse(json) as { id: number; ring: RingState };
+  /** Builds the join reply: the node ID and ring, plus the context signing keys. */
+  #buildJoinReply({ id, ring }: AdmittedNode, initialMembers?: readonly string[]): Result {
     const contextKeys = encodeMacKeys(this.#deps.contextKeys());
     const bytes = Buffer.from(encodeRing(ring)).toString("base64");
-    return { kind: "answer", json: JSON.stringify({ id, ring: bytes, contextKeys }) };
+    return {
+      kind: "answer",
+      json: JSON.stringify({ id, ring: bytes, contextKeys, initialMembers }),
+    };
   }
 }
 

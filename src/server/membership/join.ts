@@ -20,6 +20,8 @@ export interface JoinResult {
   readonly id: NodeId;
   readonly ring: RingState;
   readonly contextKeys: MacKeys;
+  /** The `bootstrapKey` of each member of the first ring. Only those members receive the list. */
+  readonly initialMembers?: readonly string[] | undefined;
 }
 
 export interface JoinOptions {
@@ -55,12 +57,16 @@ const nonRetryableCodes: ReadonlySet<string> = new Set([
   "TLS_FAILED",
 ]);
 
+const noClusterRemedy =
+  "no reachable seed is serving as a cluster member; to create a cluster, start all nodes with " +
+  "--bootstrap-expect COUNT, or start one node without --join";
+
 const requestTimeoutMs = 10_000;
 /**
  * How long to retry a join after NODE_ID_IN_USE. The cluster may not have noticed yet that the
  * previous node at this address is dead.
  */
-const addressConflictRetryMsMax = 15_000;
+export const addressConflictRetryMsMax = 15_000;
 const backoffMsMin = 100;
 const backoffMsMax = 1_000;
 
@@ -82,23 +88,37 @@ export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
   const logFailures = throttleLog((fields) => options.log.warn("join.tried", fields));
   let backoffMs = backoffMsMin;
   for (;;) {
-    const failures: SeedFailure[] = [];
-    for (const seed of seeds) {
-      const isAddressConflictFatal = performance.now() > conflictDeadline;
-      const joined = await joinThroughSeed(seed, options, isAddressConflictFatal);
-      if ("id" in joined) return joined;
-      failures.push(joined);
-    }
-    const tried = failures.map(({ description }) => description);
-    logFailures({ tried });
+    const outcome = await joinThroughSeeds(seeds, options, performance.now() > conflictDeadline);
+    if ("id" in outcome) return outcome;
+    const tried = outcome.map(({ description }) => description);
+    const hasNoMember = outcome.every(
+      ({ code }) => code === "NOT_READY" || unreachableCodes.has(code),
+    );
+    logFailures(hasNoMember ? { tried, why: noClusterRemedy } : { tried });
     if (performance.now() + backoffMs > deadline) {
-      const code = failures.map((one) => one.code).find((one) => !unreachableCodes.has(one));
+      const code = outcome.map((one) => one.code).find((one) => !unreachableCodes.has(one));
       const known = code !== undefined && isClusterCode(code) ? code : "SEED_UNREACHABLE";
-      throw new ClusterError(known, `could not join through any seed: ${tried.join("; ")}`);
+      const reasons = hasNoMember ? [...tried, noClusterRemedy] : tried;
+      throw new ClusterError(known, `could not join through any seed: ${reasons.join("; ")}`);
     }
     await new Promise((resolve) => setTimeout(resolve, backoffMs));
     backoffMs = Math.min(backoffMsMax, 2 * backoffMs);
   }
+}
+
+/** Tries each seed once. Returns their failures if none accepts, and throws a permanent error. */
+export async function joinThroughSeeds(
+  seeds: readonly string[],
+  options: JoinOptions,
+  isAddressConflictFatal: boolean,
+): Promise<JoinResult | SeedFailure[]> {
+  const failures: SeedFailure[] = [];
+  for (const seed of seeds) {
+    const outcome = await joinThroughSeed(seed, options, isAddressConflictFatal);
+    if ("id" in outcome) return outcome;
+    failures.push(outcome);
+  }
+  return failures;
 }
 
 async function joinThroughSeed(
@@ -142,10 +162,11 @@ function parseFixedRingSettings(json: unknown): FixedRingSettings | undefined {
 }
 
 function parseJoinResult(json: unknown): JoinResult | undefined {
-  const { id, ring, contextKeys } = (json ?? {}) as Record<string, unknown>;
+  const { id, ring, contextKeys, initialMembers: listed } = (json ?? {}) as Record<string, unknown>;
   const keys = decodeMacKeys(contextKeys);
   if (typeof id !== "number" || typeof ring !== "string" || keys === undefined) return undefined;
   const state = decodeRing(new Uint8Array(Buffer.from(ring, "base64")));
   if (state === undefined || checkRing(state).length > 0) return undefined;
-  return { id, ring: state, contextKeys: keys };
+  const initialMembers = Array.isArray(listed) ? listed.map(String) : undefined;
+  return { id, ring: state, contextKeys: keys, initialMembers };
 }

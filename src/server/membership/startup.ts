@@ -26,7 +26,8 @@ import {
   newClusterId,
   newMacKey,
 } from "./identity.ts";
-import { type FixedRingSettings, type JoinResult, joinCluster } from "./join.ts";
+import { initialMemberWrites } from "./initial-members.ts";
+import { type FixedRingSettings, type JoinOptions, type JoinResult, joinCluster } from "./join.ts";
 import { checkRestart } from "./restart-checks.ts";
 import type { RingReport } from "./ring-report.ts";
 
@@ -67,14 +68,18 @@ export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {
 }
 
 export async function joinAsNewNode(deps: StartupDeps): Promise<Membership> {
-  const { engine, settings, log } = deps;
+  const joined = await joinCluster(await prepareJoin(deps));
+  deps.log.info("cluster.joined", { clusterId: joined.ring.clusterId, id: joined.id });
+  return saveMembership(deps, joined);
+}
+
+export async function prepareJoin(deps: StartupDeps): Promise<JoinOptions> {
+  const { engine, settings } = deps;
   // Seed nodes deduplicate join requests by attempt ID. The ID is saved, so it survives a restart.
   const attempt = await loadOrCreateAttemptId(engine);
   const candidate = describeJoiningNode(deps);
   const checkCompatible = (ring: FixedRingSettings) => checkFixedSettings(settings, ring);
-  const joined = await joinCluster({ ...deps, candidate, attempt, checkCompatible });
-  log.info("cluster.joined", { clusterId: joined.ring.clusterId, id: joined.id });
-  return saveMembership(deps, joined);
+  return { ...deps, candidate, attempt, checkCompatible };
 }
 
 /** Throws IDENTITY_MISMATCH if the saved identity conflicts with the ring or a running node. */
@@ -116,7 +121,7 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
   return { identity, ring, reports };
 }
 
-async function saveMembership(deps: StartupDeps, joined: JoinResult): Promise<Membership> {
+export async function saveMembership(deps: StartupDeps, joined: JoinResult): Promise<Membership> {
   const { engine, address, now } = deps;
   const { id, ring, contextKeys } = joined;
   const { clusterId } = ring;
@@ -125,6 +130,7 @@ async function saveMembership(deps: StartupDeps, joined: JoinResult): Promise<Me
     [
       { type: "put", key: metaKey(identityRecordName), value: encodeIdentity(identity) },
       ...ringWrites(encodeRing(ring)),
+      ...initialMemberWrites(joined),
       { type: "del", key: metaKey(joinAttemptRecordName) },
     ],
     { sync: true },
@@ -146,7 +152,7 @@ async function loadOrCreateAttemptId(engine: Engine): Promise<string> {
 }
 
 /** Throws CONFIG_INVALID if the settings conflict with the cluster's fixed `n` or `partitions`. */
-function checkFixedSettings(settings: Settings, ring: FixedRingSettings): void {
+export function checkFixedSettings(settings: Settings, ring: FixedRingSettings): void {
   const problems: string[] = [];
   for (const field of ["n", "partitions"] as const) {
     const configured = settings[field];

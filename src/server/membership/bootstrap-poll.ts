@@ -1,0 +1,93 @@
+/**
+ * Both sides of the poll between bootstrapping nodes. The request is `ring-record`, which members of
+ * every release answer with their ring. An empty node answers with its `WaitingNode` state instead.
+ */
+import { failed } from "../../core/base/failure.ts";
+import type { Result } from "../../core/commands.ts";
+import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
+import { checkMemberFields } from "../../core/ring/check-ring.ts";
+import { decodeHello, encodeHello, isJoiningHello } from "../../transport/handshake.ts";
+import type { Refused } from "../../transport/refusal.ts";
+import type { Socket } from "../../transport/sockets.ts";
+import type { Authenticator, OutboundAuth } from "../auth/authenticator.ts";
+import type { Admission, IncomingConnection } from "../listener/listener.ts";
+import type { SeedState, WaitingNode } from "./bootstrap-decision.ts";
+import { sendSeedRequest } from "./seed-request.ts";
+
+const pollCommand = { name: "ring-record", arguments: {}, timeoutMs: 5_000 };
+
+export const bootstrapRefusal: Refused = {
+  kind: "refused",
+  status: 503,
+  code: "NOT_READY",
+  message: "the node is waiting for other nodes (--bootstrap-expect); its log names them",
+};
+
+/** Polls over a new connection, so the seed's host name is resolved every time. */
+export async function pollSeed(seed: string, auth: OutboundAuth): Promise<SeedState> {
+  const response = await sendSeedRequest(seed, pollCommand, auth);
+  if (response.kind === "failed") {
+    const { code, message } = response;
+    const text = message.startsWith(seed) ? message : `${seed}: ${message}`;
+    return { seed, kind: "unknown", error: `${text} (${code})` };
+  }
+  const { ring, waiting } = (response.json ?? {}) as Record<string, unknown>;
+  if (typeof ring === "string") return { seed, kind: "member" };
+  const node = await parseWaitingNode(waiting);
+  if (node === undefined) return { seed, kind: "unknown", error: `${seed}: malformed response` };
+  return { seed, kind: "waiting", node };
+}
+
+/** Accepts one poll from an authenticated node. Refuses clients and members. */
+export function admitPoll(
+  incoming: IncomingConnection,
+  auth: Authenticator,
+  state: () => WaitingNode,
+): Admission {
+  const hello = incoming.protocol === "peer" ? decodeHello(incoming.headers) : undefined;
+  if (hello === undefined || !isJoiningHello(hello)) return bootstrapRefusal;
+  const result = auth.authenticatePeer(incoming, encodeHello(hello));
+  if (result.kind === "refused") return result;
+  return {
+    kind: "admitted",
+    headers: result.headers,
+    attach: (socket) => {
+      const timer = setTimeout(() => socket.terminate(), pollCommand.timeoutMs);
+      return {
+        onMessage: (bytes) => answerPoll(socket, bytes, state()),
+        onClose: () => clearTimeout(timer),
+      };
+    },
+  };
+}
+
+function answerPoll(socket: Socket, bytes: Uint8Array, waiting: WaitingNode): void {
+  const frame = decodeFrame(bytes, socket.version);
+  const message = frame.kind === "invalid" ? undefined : frame.messages[0];
+  if (message?.kind === "request") {
+    const { command, request } = message;
+    const result: Result =
+      command.kind === "admin" && command.name === pollCommand.name
+        ? { kind: "answer", json: JSON.stringify({ waiting }) }
+        : failed("NOT_READY", bootstrapRefusal.message);
+    const reply = new FrameWriter(socket.version);
+    reply.add({ kind: "result", request, token: undefined, result });
+    for (const part of reply.take()) socket.send(part);
+  }
+  socket.close(1000, "done");
+}
+
+async function parseWaitingNode(value: unknown): Promise<WaitingNode | undefined> {
+  const { z } = await import("zod");
+  const schema = z.object({
+    key: z.string(),
+    candidate: z
+      .object({ address: z.string(), dc: z.string(), rack: z.string(), weight: z.number() })
+      .refine((candidate) => checkMemberFields(candidate).length === 0),
+    bootstrapExpect: z.int(),
+    n: z.int(),
+    partitions: z.int(),
+    proposal: z.array(z.string()),
+  });
+  return schema.safeParse(value).data;
+}

@@ -1,0 +1,93 @@
+/**
+ * Starts an empty node that has `bootstrapExpect`. The node polls its seeds until it can join their
+ * cluster or create one with them. bootstrap-decision.ts has the rules.
+ */
+import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
+import { createBootstrapRing } from "../../core/ring/membership-changes.ts";
+import { ClusterError } from "../../errors.ts";
+import type { Authenticator } from "../auth/authenticator.ts";
+import type { Listener } from "../listener/listener.ts";
+import { bootstrapKey, decideBootstrap, type WaitingNode } from "./bootstrap-decision.ts";
+import { admitPoll, pollSeed } from "./bootstrap-poll.ts";
+import { newClusterId, newMacKey } from "./identity.ts";
+import { addressConflictRetryMsMax, joinThroughSeeds } from "./join.ts";
+import {
+  checkFixedSettings,
+  type Membership,
+  prepareJoin,
+  type StartupDeps,
+  saveMembership,
+} from "./startup.ts";
+
+interface BootstrapDeps extends StartupDeps {
+  readonly auth: Authenticator;
+  readonly listener: Listener;
+}
+
+const pollIntervalMs = 250;
+/** An unchanged reason for waiting is logged again after this long. */
+const logIntervalMs = 10_000;
+
+export async function bootstrapWithSeeds(deps: BootstrapDeps): Promise<Membership> {
+  const { settings, address, auth, log } = deps;
+  const { bootstrapExpect = 1, n = nDefault, partitions = partitionsDefault } = settings;
+  const joinOptions = await prepareJoin(deps);
+  const { candidate, attempt } = joinOptions;
+  const key = bootstrapKey(address, attempt);
+  let self: WaitingNode = { key, candidate, bootstrapExpect, n, partitions, proposal: [] };
+  deps.listener.setAdmit((incoming) => admitPoll(incoming, auth, () => self));
+  const seeds = [...new Set(settings.join)].filter((seed) => seed !== address);
+  const deadline = performance.now() + settings.joinMsMax;
+  let conflictSince: number | undefined;
+  let logged = { why: "", at: 0 };
+  for (;;) {
+    const states = await Promise.all(seeds.map((seed) => pollSeed(seed, auth)));
+    const decision = decideBootstrap(self, states);
+    self = { ...self, proposal: decision.kind === "wait" ? decision.proposal : [] };
+    if (decision.kind === "create") return createCluster(deps, self, decision.nodes);
+    // Fail now, before the other nodes create a cluster that this node could not join.
+    if (self.proposal.length > 0) checkFixedSettings(settings, self);
+    const now = performance.now();
+    let why: string;
+    if (decision.kind === "wait") why = decision.why;
+    else {
+      const isConflictFatal = now - (conflictSince ?? now) > addressConflictRetryMsMax;
+      const outcome = await joinThroughSeeds(decision.seeds, joinOptions, isConflictFatal);
+      if ("id" in outcome) {
+        log.info("cluster.joined", { clusterId: outcome.ring.clusterId, id: outcome.id });
+        return saveMembership(deps, outcome);
+      }
+      const hasConflict = outcome.some(({ code }) => code === "NODE_ID_IN_USE");
+      conflictSince = hasConflict ? (conflictSince ?? now) : undefined;
+      why = `cannot join the cluster yet: ${outcome.map((one) => one.description).join("; ")}`;
+    }
+    if (now >= deadline) {
+      const message = `not a member after ${settings.joinMsMax} ms (joinMsMax): ${why}`;
+      throw new ClusterError("SEED_UNREACHABLE", message);
+    }
+    if (why !== logged.why || now - logged.at >= logIntervalMs) {
+      logged = { why, at: now };
+      log.warn("bootstrap.waiting", { why });
+    }
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+  }
+}
+
+/** Saves a first ring that lists all `nodes`. This node is the first of them. */
+async function createCluster(
+  deps: BootstrapDeps,
+  { n, partitions }: WaitingNode,
+  nodes: readonly WaitingNode[],
+): Promise<Membership> {
+  checkFixedSettings(deps.settings, { n, partitions });
+  const clusterId = newClusterId();
+  const candidates = nodes.map(({ candidate }) => candidate);
+  const membership = await saveMembership(deps, {
+    id: 1,
+    ring: createBootstrapRing({ clusterId, n, partitions }, candidates),
+    contextKeys: [newMacKey()],
+    initialMembers: nodes.map(({ key }) => key),
+  });
+  deps.log.info("cluster.founded", { clusterId, n, partitions });
+  return { ...membership, isFounder: true };
+}
