@@ -20,6 +20,7 @@ import { OutboxFlusher } from "../transport/outbox.ts";
 import type { RunningNode } from "./api.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
 import type { ContextKeys } from "./auth/context-keys.ts";
+import { checkRevocation } from "./auth/member-certificates.ts";
 import { type NodeClock, newActor } from "./clock.ts";
 import { extractTuning, type Settings } from "./config/config.ts";
 import { clientLimits } from "./connections/client-connection.ts";
@@ -32,6 +33,7 @@ import type { Admission, IncomingConnection, Listener } from "./listener/listene
 import type { Log } from "./logging/log.ts";
 import type { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import { bootstrapRefusal } from "./membership/bootstrap-poll.ts";
+import { CertificateRecorder } from "./membership/certificate-recorder.ts";
 import {
   type ForeignClusterPeer,
   isNewSingleNodeCluster,
@@ -286,7 +288,13 @@ export class NodeServer implements RunningNode {
     this.#driver.onAddresses(this.#peers.confirmedAddresses());
     this.#discovery.start(this.#deps.membership.reports ?? []);
     listener.setAdmit((incoming) => this.#admit(incoming));
+    const certificateRecorder = new CertificateRecorder({
+      self: this.id,
+      log,
+      request: (command, reply) => this.#clients.request(command, "a node", reply),
+    });
     auth.onFilesChecked((changed) => {
+      certificateRecorder.update(this.#ring, auth.nodeCertificate);
       if (changed.has("authority") || changed.has("secrets")) this.#peers.revalidate();
       this.#clients.revalidate(changed.has("authority") ? "ca-changed" : undefined);
     });
@@ -320,7 +328,9 @@ export class NodeServer implements RunningNode {
     if (hello === undefined || !isJoiningHello(hello)) return this.#peers.admit(incoming);
     const result = this.#deps.auth.authenticatePeer(incoming, encodeHello(hello));
     if (result.kind === "refused") return result;
-    return this.#clients.admitJoiningNode(incoming, result.headers);
+    const { certificate } = result;
+    const revocation = () => certificate && checkRevocation(this.#ring, certificate)?.message;
+    return this.#clients.admitJoiningNode(incoming, result.headers, revocation);
   }
 
   #onRingChanged(state: RingState): void {

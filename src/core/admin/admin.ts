@@ -13,6 +13,7 @@ import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
 import { buildBucketListing, reportBuckets } from "./bucket-listing.ts";
 import { bucketCommands } from "./buckets.ts";
+import { bindCertificateCommand } from "./certificates.ts";
 import { answerCheckpoint, checkpointResult, parseCheckpointArguments } from "./checkpoint.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
 import {
@@ -124,6 +125,7 @@ export class Admin {
       cleanup: (request) => this.#handleCleanup(request),
       "scan-buckets": (request) => scanBuckets(request, deps.scan),
       ...membershipCommands(membership),
+      "bind-certificate": bindCertificateCommand(deps),
       ...bucketCommands({
         ...membership,
         listWithData: (request) => this.#handleBucketList(request),

@@ -17,6 +17,7 @@ import {
   type Member,
   type RingState,
   type StagedChange,
+  withoutCertificates,
 } from "../ring/ring-state.ts";
 import type { StateReport } from "./report.ts";
 
@@ -113,7 +114,8 @@ export function planIdOf(next: RingState): string {
   const owners = targetOwners(next).map((row) => [...row].sort((a, b) => a - b));
   const outcome = normalizeRing({ ...next, owners, moves: [] });
   const normalized = { ...outcome, generation: 1, epoch: 1, buckets: [], staged: [] };
-  return md5Hex(encodeRing(normalized)).slice(0, 8);
+  // A certificate renewal must not invalidate a reviewed plan.
+  return md5Hex(encodeRing(withoutCertificates(normalized))).slice(0, 8);
 }
 
 /** Returns the owners after all moves have completed. */

@@ -7,7 +7,14 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { bucketsMax, membersMax, stagedChangesMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import { resolverNames } from "../ring/buckets.ts";
-import type { BucketRecord, Member, Move, RingState, StagedChange } from "../ring/ring-state.ts";
+import type {
+  BucketRecord,
+  Member,
+  MemberCertificate,
+  Move,
+  RingState,
+  StagedChange,
+} from "../ring/ring-state.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
 import { tryDecode, type WireReader } from "./reader.ts";
 import { readNodes, writeNodes } from "./replica.ts";
@@ -17,6 +24,9 @@ const memberStates: readonly Member["state"][] = ["member", "leaving", "left", "
 const stagedChangeKinds: readonly StagedChange["kind"][] = ["join", "leave", "remove", "weight"];
 /** Set in a member's state byte if a `weightBefore` field follows the `weight` field. */
 const weightBeforeFlag = 4;
+/** Set in a member's state byte if a certificate follows the `rack` field. Requires protocol 2. */
+const certificateFlag = 8;
+const keyHashBytes = 32;
 const partitionBitsMax = 12;
 const weightMax = 100;
 const memberBytesMin = 13;
@@ -145,23 +155,36 @@ function readWeight(reader: WireReader): number {
 }
 
 function writeMember(writer: WireWriter, member: Member): void {
-  const { id, address, dc, rack, weight, weightBefore, state } = member;
+  const { id, address, dc, rack, weight, weightBefore, state, certificate } = member;
   writer.varint(id);
-  writer.u8(memberStates.indexOf(state) + (weightBefore === undefined ? 0 : weightBeforeFlag));
+  const flags =
+    (weightBefore === undefined ? 0 : weightBeforeFlag) + (certificate ? certificateFlag : 0);
+  writer.u8(memberStates.indexOf(state) + flags);
   writer.float64(weight);
   if (weightBefore !== undefined) writer.float64(weightBefore);
   writer.text(address);
   writer.text(dc);
   writer.text(rack);
+  if (certificate === undefined) return;
+  writer.text(certificate.name);
+  writer.hex(certificate.keyHash, keyHashBytes);
+  writer.u8(certificate.isRevoked ? 1 : 0);
 }
 
 function readMember(reader: WireReader): Member {
   const id = reader.varint();
   if (id === 0) reader.fail("invalid node ID: 0");
-  const flags = reader.u8Below(2 * weightBeforeFlag, "member state");
+  const flags = reader.u8Below(2 * certificateFlag, "member state");
   const state = memberStates[flags % weightBeforeFlag]!;
   const weight = readWeight(reader);
-  const before = flags < weightBeforeFlag ? {} : { weightBefore: readWeight(reader) };
+  const before = (flags & weightBeforeFlag) === 0 ? {} : { weightBefore: readWeight(reader) };
   const location = { address: reader.text(), dc: reader.text(), rack: reader.text() };
-  return { id, ...location, weight, state, ...before };
+  const member = { id, ...location, weight, state, ...before };
+  return flags & certificateFlag ? { ...member, certificate: readCertificate(reader) } : member;
+}
+
+function readCertificate(reader: WireReader): MemberCertificate {
+  const certificate = { name: reader.text(), keyHash: reader.hex(keyHashBytes) };
+  const isRevoked = reader.u8Below(2, "revocation flag") === 1;
+  return isRevoked ? { ...certificate, isRevoked } : certificate;
 }

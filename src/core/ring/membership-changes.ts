@@ -146,15 +146,17 @@ function applyChange(state: RingState, change: StagedChange): RingState | Failed
     if (replaced === undefined) return withMember(state, { ...joiner, state: "member" });
     if ("kind" in replaced) return replaced;
     // The new node inherits the replaced node's weight, so the ring stays balanced as before.
-    const { address, dc, rack } = joiner;
-    const replacement: Member = { ...replaced, id: node, address, dc, rack, state: "member" };
+    const { weight, weightBefore } = replaced;
+    const weights = weightBefore === undefined ? { weight } : { weight, weightBefore };
+    const replacement: Member = { ...joiner, ...weights, state: "member" };
     const next = replaceOwner(withMember(state, replacement), replaced.id, node);
     return withMember(next, withLeftState(replaced));
   }
-  if (joiner !== undefined && kind !== "weight") return withMember(state, withLeftState(joiner));
+  if (joiner !== undefined && kind === "remove") return withMember(state, asRemoved(joiner));
+  if (joiner !== undefined && kind === "leave") return withMember(state, withLeftState(joiner));
   const member = owningMember(state, node);
   if ("kind" in member) return member;
-  if (kind === "remove") return withMember(state, withLeftState(member));
+  if (kind === "remove") return withMember(state, asRemoved(member));
   if (kind === "leave") {
     return member.state === "leaving" ? state : withMember(state, { ...member, state: "leaving" });
   }
@@ -163,6 +165,13 @@ function applyChange(state: RingState, change: StagedChange): RingState | Failed
   if (problem !== undefined)
     return failed("INVALID_ARGUMENT", `node ${node} would have ${problem}`);
   return withMember(state, withWeight(member, change.weight));
+}
+
+/** Marks a member as left and revokes its certificate. */
+function asRemoved(member: Member): Member {
+  const { certificate } = member;
+  const left = withLeftState(member);
+  return certificate ? { ...left, certificate: { ...certificate, isRevoked: true } } : left;
 }
 
 /**

@@ -20,6 +20,18 @@ export interface Member {
    * accepted again.
    */
   readonly state: "member" | "leaving" | "left" | "joining";
+  /** The certificate with which the member authenticates to peers. Requires protocol 2. */
+  readonly certificate?: MemberCertificate;
+}
+
+/** Identifies a member's TLS certificate. */
+export interface MemberCertificate {
+  /** NAME in the certificate's everwrite://node/NAME URI. */
+  readonly name: string;
+  /** The SHA-256 hash of the public key, in hex. */
+  readonly keyHash: string;
+  /** Set when the member is removed. Has no effect while a current member shares the key. */
+  readonly isRevoked?: true;
 }
 
 /** A planned change of owners. It completes when the new owners have all the data. */
@@ -90,6 +102,11 @@ export function protocolMismatch(state: RingState, version: number): string | un
 /** Returns the IDs of all members that have not left, including `joining` members. */
 export function currentMemberIds({ members }: RingState): readonly NodeId[] {
   return members.filter(({ state }) => state !== "left").map(({ id }) => id);
+}
+
+export function withoutCertificates(state: RingState): RingState {
+  if (!state.members.some(({ certificate }) => certificate)) return state;
+  return { ...state, members: state.members.map(({ certificate: _, ...member }) => member) };
 }
 
 /** A node that asks to join, before it has an ID. */

@@ -24,6 +24,7 @@ import {
   type CredentialPaths,
   type NodeTls,
 } from "./credential-files.ts";
+import { type NodeCertificate, parseNodeCertificate } from "./member-certificates.ts";
 import { type Proof, ProofVerifier, prove } from "./peer-proof.ts";
 import type { TokenEntry } from "./tokens.ts";
 
@@ -48,13 +49,13 @@ export type ClientAuthResult = ({ readonly kind: "pass" } & ClientGrant) | Refus
 /** The secret or CA certificate that authenticated a peer. Undefined if none is required. */
 export type PeerCredential = Buffer | string | undefined;
 
-/** The result of authenticating a peer. `name` is the node name in the peer's certificate. */
+/** The result of authenticating a peer. `certificate` is set if the peer presented one. */
 export type PeerAuthResult =
   | {
       readonly kind: "proved";
       readonly headers: Headers;
       readonly credential: PeerCredential;
-      readonly name?: string | undefined;
+      readonly certificate?: NodeCertificate | undefined;
     }
   | Refused;
 
@@ -105,6 +106,12 @@ export class Authenticator implements OutboundAuth {
     return tokens !== undefined || tls?.ca !== undefined;
   }
 
+  /** This node's certificate, if nodes authenticate each other by certificate. */
+  get nodeCertificate(): NodeCertificate | undefined {
+    const { certificate } = this.#credentialFiles;
+    return certificate && this.tls()?.cert ? parseNodeCertificate(certificate) : undefined;
+  }
+
   get nodeTls(): NodeTls | undefined {
     return this.#credentialFiles.current.tls;
   }
@@ -145,11 +152,12 @@ export class Authenticator implements OutboundAuth {
     const hasCa = tls?.ca !== undefined;
     const { identity, problem } = checkCertificate(hasCa ? request.presented : undefined, "node");
     if (problem !== undefined) return this.#refuse(request, "PEER_AUTH_FAILED", problem);
-    const name = identity?.name;
+    const certificate =
+      identity && request.presented && parseNodeCertificate(request.presented.certificate);
     if (secrets !== undefined) {
       const now = this.#deps.now();
       const result = this.#proofVerifier.verify(request.headers, { claims, secrets, now });
-      if (result.kind === "proved") return { ...result, credential: result.secret, name };
+      if (result.kind === "proved") return { ...result, credential: result.secret, certificate };
       const refusal = this.#refuse(request, "PEER_AUTH_FAILED", result.reason);
       // `isStale` means that the peer knows the secret, but its timestamp or nonce was rejected.
       // Skip the backoff, so that the peer can correct for clock skew and retry immediately.
@@ -165,7 +173,7 @@ export class Authenticator implements OutboundAuth {
         "start all nodes with --peer-secret-file, or with an admin token that never expires";
       return this.#refuse(request, "PEER_AUTH_FAILED", message);
     }
-    return { kind: "proved", headers: {}, credential: tls?.ca, name };
+    return { kind: "proved", headers: {}, credential: tls?.ca, certificate };
   }
 
   isPeerCredentialValid(credential: PeerCredential): boolean {

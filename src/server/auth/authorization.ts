@@ -26,6 +26,8 @@ export interface Principal {
   readonly role: Role | "newcomer";
   /** The key prefixes that the caller may access, or undefined for all keys. */
   readonly scopes: readonly Scope[] | undefined;
+  /** For a joining node, returns an error message if its certificate is revoked. */
+  readonly revocation?: () => string | undefined;
 }
 
 /** The authenticated sender of a request. */
@@ -57,7 +59,12 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
       return authorizeDataAccess(principal, verb, command.key.bucket, command.key.bytes);
     }
     case "admin": {
+      if (command.name === "bind-certificate")
+        return forbidden('"bind-certificate" is internal: each node records its own certificate');
       if (role === "newcomer") {
+        // A removed node may still fetch the ring, from which it learns of its removal.
+        const revocation = command.name === "ring-record" ? undefined : principal.revocation?.();
+        if (revocation !== undefined) return failed("PEER_AUTH_FAILED", revocation);
         if (joiningNodeCommands.has(command.name)) return undefined;
         return forbidden(`a joining node may not run the "${command.name}" command`);
       }

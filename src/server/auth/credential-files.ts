@@ -39,6 +39,7 @@ type FilesCheckedListener = (changed: ReadonlySet<CredentialKind>) => void;
 const checkIntervalMs = 2_000;
 const dayMs = 86_400_000;
 const expiryWarningDays = 14;
+const expiryCheckIntervalMs = 3_600_000;
 
 interface WatchedFiles {
   readonly paths: readonly string[];
@@ -53,6 +54,8 @@ export class CredentialFiles {
   readonly #watchedFiles: readonly WatchedFiles[];
   readonly #onChecked: FilesCheckedListener;
   readonly #pollTimer: NodeJS.Timeout;
+  #leaf: { readonly path: string; readonly certificate: X509Certificate } | undefined;
+  #expiryCheckedAt = 0;
   #current: NodeCredentials = { tls: undefined, secrets: undefined, tokens: undefined };
 
   /** Loads the files or throws. Then polls for changes and calls `onChecked` after each poll. */
@@ -71,6 +74,10 @@ export class CredentialFiles {
     return this.#current;
   }
 
+  get certificate(): X509Certificate | undefined {
+    return this.#leaf?.certificate;
+  }
+
   reloadChanged(): void {
     const changed = new Set<CredentialKind>();
     for (const watched of this.#watchedFiles) {
@@ -79,6 +86,8 @@ export class CredentialFiles {
       watched.fingerprint = fingerprint;
       for (const part of this.#reload(watched)) changed.add(part);
     }
+    if (Math.abs(Date.now() - this.#expiryCheckedAt) >= expiryCheckIntervalMs)
+      this.#warnIfExpiring();
     this.#onChecked(changed);
   }
 
@@ -144,13 +153,18 @@ export class CredentialFiles {
     const parsed = parsePem(tlsCert, "a PEM certificate", () => new X509Certificate(cert));
     parsePem(tlsKey, `the PEM private key of ${tlsCert}`, () => createSecureContext({ cert, key }));
     if (ca !== undefined) parsePem(tlsCa!, "a PEM CA certificate", () => new X509Certificate(ca));
-    this.#warnIfExpiring(tlsCert, parsed);
+    this.#leaf = { path: tlsCert, certificate: parsed };
+    this.#warnIfExpiring();
     const before = this.#current.tls;
     this.#current = { ...this.#current, tls: { cert, key, ca } };
     return before !== undefined && before.ca !== ca ? ["tls", "authority"] : ["tls"];
   }
 
-  #warnIfExpiring(path: string, { validTo }: X509Certificate): void {
+  #warnIfExpiring(): void {
+    if (this.#leaf === undefined) return;
+    this.#expiryCheckedAt = Date.now();
+    const { path } = this.#leaf;
+    const { validTo } = this.#leaf.certificate;
     const days = Math.floor((Date.parse(validTo) - Date.now()) / dayMs);
     if (days < 0) this.#log.error("certificate.expired", { path, validTo });
     else if (days < expiryWarningDays) this.#log.warn("certificate.expires", { path, validTo });

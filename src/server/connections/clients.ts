@@ -10,7 +10,7 @@ import { NumberTable } from "../../core/base/number-table.ts";
 import type { Command, Result } from "../../core/commands.ts";
 import type { Message } from "../../core/messages.ts";
 import type { ContextPayload } from "../../core/protocol/context-token.ts";
-import type { RingState } from "../../core/ring/ring-state.ts";
+import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
 import { type CausalContext, emptyContext } from "../../core/versions/versions.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
@@ -80,6 +80,7 @@ export class Clients {
   readonly #connections = new Map<ClientConnection, ConnectedClient>();
   readonly #replyTargets = new NumberTable<ReplyTarget>();
   #lastRequestId: RequestId = 0;
+  /** The ring for clients. It has no certificates, which protocol 1 clients cannot decode. */
   #ring: RingState;
   #downNodes: readonly NodeId[] = [];
   #isDraining = false;
@@ -92,7 +93,7 @@ export class Clients {
       (fields, suppressed) => deps.log.audit("command.refused", { ...fields, suppressed }),
       refusalLogIntervalMs,
     );
-    this.#ring = deps.ring;
+    this.#ring = withoutCertificates(deps.ring);
   }
 
   get connectionCount(): number {
@@ -111,8 +112,12 @@ export class Clients {
   }
 
   /** Accepts a joining node as a restricted client. Adds `headers` to the handshake response. */
-  admitJoiningNode(incoming: IncomingConnection, headers: Headers): Admission {
-    return this.#accept(incoming, { principal: joiningNodePrincipal }, headers);
+  admitJoiningNode(
+    incoming: IncomingConnection,
+    headers: Headers,
+    revocation: () => string | undefined,
+  ): Admission {
+    return this.#accept(incoming, { principal: { ...joiningNodePrincipal, revocation } }, headers);
   }
 
   /**
@@ -196,7 +201,7 @@ export class Clients {
   }
 
   setRing(ring: RingState): void {
-    this.#ring = ring;
+    this.#ring = withoutCertificates(ring);
     this.#notifyRingWatchers();
   }
 

@@ -64,10 +64,10 @@ export class InboundPeers {
   }
 
   /** Closes the connections that fail `check`. The peer gets the full error when it reconnects. */
-  revalidate(check: (hello: Hello, version: number) => Refusal | undefined): void {
+  revalidate(check: (hello: Hello, socket: Socket) => Refusal | undefined): void {
     for (const { hello, sockets } of this.#peers.values()) {
       for (const socket of sockets.values()) {
-        const refusal = check(hello, socket.version);
+        const refusal = check(hello, socket);
         if (refusal !== undefined) socket.close(1008, refusal.code);
       }
     }

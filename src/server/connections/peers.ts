@@ -26,9 +26,9 @@ import {
 } from "../../transport/handshake.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
-import type { Refusal } from "../../transport/refusal.ts";
 import type { Socket } from "../../transport/sockets.ts";
 import type { Authenticator, OutboundAuth, PeerCredential } from "../auth/authenticator.ts";
+import { checkMemberCertificate, type NodeCertificate } from "../auth/member-certificates.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import type { ForeignClusterPeer } from "../membership/duplicate-cluster.ts";
@@ -80,8 +80,7 @@ export class Peers {
   readonly #peers = new Map<NodeId, Peer>();
   readonly #inboundPeers: InboundPeers;
   readonly #credentialsBySocket = new Map<Socket, PeerCredential>();
-  /** For each node ID, the name in the first certificate that the node presented. */
-  readonly #certificateNames = new Map<NodeId, string>();
+  readonly #certificatesBySocket = new WeakMap<Socket, NodeCertificate | undefined>();
   readonly #logDropped: (fields: { readonly messages: number }) => void;
   #ring: RingState;
   #clusterTag: number;
@@ -156,7 +155,10 @@ export class Peers {
     // it reconnects, which makes it fetch the current ring.
     const { self } = this.#deps;
     this.#inboundPeers.revalidate(
-      (hello, version) => checkHello(hello, { ring, self }) ?? checkPeerVersion(version, ring),
+      (hello, socket) =>
+        checkHello(hello, { ring, self }) ??
+        checkPeerVersion(socket.version, ring) ??
+        checkMemberCertificate(ring, hello.node, this.#certificatesBySocket.get(socket)),
     );
   }
 
@@ -182,7 +184,7 @@ export class Peers {
       checkHello(hello, { ring, self }) ??
       checkPeerVersion(incoming.version, ring) ??
       (hello &&
-        (this.#checkCertificateName(hello, authResult?.name) ??
+        (checkMemberCertificate(ring, hello.node, authResult?.certificate) ??
           this.#inboundPeers.checkDuplicate(hello)));
     if (refusal !== undefined) {
       log.warn("peer.refused", { remote, node: hello?.node, why: refusal.message });
@@ -200,8 +202,7 @@ export class Peers {
       attach: (socket) => {
         this.#inboundPeers.add(admitted, socket);
         this.#credentialsBySocket.set(socket, authResult?.credential);
-        if (authResult?.name !== undefined)
-          this.#certificateNames.set(admitted.node, authResult.name);
+        this.#certificatesBySocket.set(socket, authResult?.certificate);
         this.#onAddressAnnounced(admitted.node, parseAddressHeader(headers));
         for (const lane of lanes) this.#peers.get(admitted.node)?.links[lane].reconnectNow();
         return {
@@ -279,19 +280,6 @@ export class Peers {
       }
     }
     return undefined;
-  }
-
-  /**
-   * Requires a peer to keep the certificate name that it first presented, so a stolen certificate
-   * cannot impersonate another peer. Peers may share a certificate. The names are kept in memory,
-   * so a peer's new name is accepted only after the local node restarts.
-   */
-  #checkCertificateName({ node }: Hello, name: string | undefined): Refusal | undefined {
-    const pinned = this.#certificateNames.get(node);
-    if (pinned === undefined || pinned === name) return undefined;
-    const presented = name === undefined ? "none" : `certificate ${name}`;
-    const message = `node ${node} is pinned to certificate ${pinned}, but presented ${presented}`;
-    return { status: 403, code: "PEER_AUTH_FAILED", message };
   }
 
   #dial(id: NodeId, address: string): void {

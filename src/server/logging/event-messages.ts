@@ -5,6 +5,8 @@
 export const eventMessages: Readonly<Record<string, string>> = {
   "auth.ended": "closed a client connection because its token or certificate is no longer valid",
   "bootstrap.waiting": "waiting for other nodes before creating or joining a cluster",
+  "certificate.recorded": "updated this node's certificate in the ring",
+  "certificate.refused": "peers will reject new connections with this node's certificate",
   "client.closed": "closed a client connection that violated the protocol or read too slowly",
   "cluster.founded": "created a new cluster",
   "context-key.not-kept": "could not save a context signing key; check the disk",

@@ -229,24 +229,17 @@ describe("the handshake refuses", () => {
   });
 });
 
-test("a node ID is pinned to its first certificate name", async () => {
+test("a peer's first connection is refused if its certificate belongs to another host", async () => {
   const network = await createPeerNetwork(2);
-  const presented: { name: string | undefined } = { name: "two" };
+  const certificate = { name: "other", keyHash: "", covers: () => false };
   const authenticatePeer = () =>
-    ({ kind: "proved", headers: {}, credential: undefined, name: presented.name }) as const;
+    ({ kind: "proved", headers: {}, credential: undefined, certificate }) as const;
   startPeer(network, 1, { auth: { ...allowAllAuth, authenticatePeer } });
   const address = network.ports[0]?.address ?? "";
+  const refused = await tryPeerUpgrade(address);
+  expect([refused.status, JSON.parse(refused.body).code]).toEqual([403, "PEER_AUTH_FAILED"]);
+  certificate.covers = () => true;
   expect((await tryPeerUpgrade(address)).status).toBe(101);
-  for (const name of ["three", undefined]) {
-    presented.name = name;
-    const refused = await tryPeerUpgrade(address);
-    expect([refused.status, JSON.parse(refused.body).code]).toEqual([403, "PEER_AUTH_FAILED"]);
-  }
-  // Several nodes may share a certificate, so node 9 may present the same certificate name as node
-  // 2.
-  presented.name = "two";
-  expect((await tryPeerUpgrade(address)).status).toBe(101);
-  expect((await tryPeerUpgrade(address, { node: 9, epoch: 2 })).status).toBe(101);
 });
 
 test("an unknown node with a newer epoch is accepted", async () => {
