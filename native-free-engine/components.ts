@@ -22,6 +22,7 @@ import { PointReader } from "./read/point-reader.ts";
 import { SnapshotList } from "./read/snapshots.ts";
 import { LsmTree } from "./read/tree.ts";
 import type { DatabaseIdentity, RecoveryResult } from "./recovery/recovery.ts";
+import type { RepairHooks } from "./repair/hooks.ts";
 import { BlockCache } from "./sstable/block-cache.ts";
 import { fileHeaderBytes } from "./wal/record.ts";
 import { GroupCommit } from "./write/group-commit.ts";
@@ -38,6 +39,7 @@ export interface Env {
 }
 
 interface EngineEnv extends Env {
+  readonly repair?: RepairHooks | undefined;
   readonly directory: string;
   readonly settings: EngineSettings;
 }
@@ -109,6 +111,7 @@ export function createComponents(
       scheduler: writePath.scheduler,
       snapshots: () => state.snapshots.marks(),
       flush: () => flushMemtables(components),
+      repair: state.repair,
     }),
     shutDown: (running) => shutDown(components, running, manifest, lock),
     // Keep the spreads last. If an object literal starts with a spread, V8 gives each object a new
@@ -270,6 +273,7 @@ async function shutDown(
   try {
     scheduler.drain();
     const reclaimerStopped = components.reclaimer.stop();
+    if (components.repair !== undefined) await components.repair.beforeClose();
     for (const scan of [...scans]) await scan.close();
     await Promise.allSettled([...calls, reclaimerStopped]);
     await commit.waitForWrites();

@@ -104,6 +104,13 @@ export function isEngineError(error: unknown, code?: EngineCode): error is Engin
   return error instanceof EngineError && (code === undefined || error.code === code);
 }
 
+/** Whether a table read failed because of bad content or a bad sector. */
+export function isTableDamage(error: unknown): error is EngineError {
+  if (!isEngineError(error)) return false;
+  if (error.code === "CORRUPTION") return true;
+  return error.place?.file.endsWith(".sst") === true && /\bEIO\b/.test(error.message);
+}
+
 export function errorMessage(error: unknown): string {
   return isError(error) ? error.message : String(error);
 }

@@ -3,20 +3,14 @@
  * and destroy load on demand, which keeps startup fast for one-off commands such as `kvctl get`.
  */
 
-import { randomBytes } from "node:crypto";
-import { totalmem } from "node:os";
 import type { Engine, EngineOptions } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import type { DecodedValue, ValueEncoding } from "./base/value-encoding.ts";
-import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thread-workers.ts";
-import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
-import { openWithEnv } from "./open.ts";
-import type { DatabaseIdentity } from "./recovery/recovery.ts";
+import { newIdentity, openLocalEngine } from "./open-local.ts";
 import type { SalvageReport } from "./repair/salvage.ts";
 import type { VerifyReport } from "./repair/verify.ts";
-import { loadFilterPackage } from "./sstable/bloom-filter.ts";
 
 export type {
   BatchOperation,
@@ -83,20 +77,7 @@ export async function openEngine(
   location: string,
   options: EngineOptions<unknown> = {},
 ): Promise<Engine<unknown> | Engine> {
-  const directory = absolutePath(location);
-  const disk = nodeDisk();
-  const inline = options?.workers === false || options?.readOnly === true || !hasWorkerScript(disk);
-  const workers = inline ? inlineWorkers(disk, systemClock) : threadWorkers();
-  const opened = openWithEnv({ disk, clock: systemClock, workers }, directory, options, {
-    memoryBytes: process.constrainedMemory?.() || totalmem(),
-    newIdentity,
-  });
-  // Import the modules that flushes need in advance. A later import could fail for lack of file
-  // descriptors, and Node caches failed imports. If this import fails, the first flush reports it.
-  const load = inline ? loadFilterPackage : preloadPiscina;
-  const loaded = options?.readOnly === true ? undefined : load().catch(() => {});
-  const [engine] = await Promise.all([opened, loaded]);
-  return engine;
+  return openLocalEngine(location, options);
 }
 
 /** Checks every file of the database at `location` and reports problems. Modifies nothing. */
@@ -124,9 +105,4 @@ export async function destroyEngine(location: string): Promise<void> {
   const directory = absolutePath(location);
   const { destroyDatabase } = await import("./destroy.ts");
   return destroyDatabase(nodeDisk(), directory);
-}
-
-function newIdentity(): DatabaseIdentity {
-  const random = randomBytes(20);
-  return { databaseId: random.subarray(0, 16).toString("hex"), hashSeed: random.readUInt32LE(16) };
 }

@@ -1,4 +1,5 @@
 /** Opens an engine on a given `Env`: validates the options, takes the lock and runs recovery. */
+
 import type { EngineOptions } from "./api.ts";
 import { parseFileName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
@@ -17,6 +18,7 @@ import {
   recover,
   recoverReadOnly,
 } from "./recovery/recovery.ts";
+import type { TableRepair } from "./repair/table-repair.ts";
 
 /** Internal parameters for opening an engine. Tests can override them. */
 export interface OpenContext {
@@ -24,6 +26,8 @@ export interface OpenContext {
   readonly memoryBytes: number;
   readonly newIdentity: () => DatabaseIdentity;
   readonly tuning?: Partial<EngineTuning>;
+  /** Enables online repair of damaged tables. */
+  readonly repair?: TableRepair | undefined;
 }
 
 /**
@@ -46,14 +50,17 @@ export async function openWithEnv(
     const settings = resolveEngineSettings(options, context, context.tuning);
     await loadHash();
     const open = settings.readOnly ? openReadOnly : openReadWrite;
-    return await open({ ...env, directory, settings, newIdentity: context.newIdentity });
+    const { newIdentity, repair } = context;
+    return await open({ ...env, directory, settings, newIdentity, repair });
   } catch (error) {
     await env.workers.close();
     throw typeof directory === "string" ? wrapOpenError(error, directory) : error;
   }
 }
 
-async function openReadWrite(baseEnv: RecoveryDeps): Promise<LsmEngine> {
+async function openReadWrite(
+  baseEnv: RecoveryDeps & Pick<OpenContext, "repair">,
+): Promise<LsmEngine> {
   const { directory, settings } = baseEnv;
   const disk = withDirectorySyncGuard(baseEnv.disk);
   const env = { ...baseEnv, disk, workers: withDirectorySyncs(disk, baseEnv.workers) };
@@ -70,6 +77,7 @@ async function openReadWrite(baseEnv: RecoveryDeps): Promise<LsmEngine> {
     const components = createComponents(env, recovered, lock);
     // Measure free space now, so that even the first write is rejected on a full disk.
     await components.diskSpace.refresh();
+    if (env.repair !== undefined) await env.repair.attach(components);
     return new LsmEngine(components);
   } catch (error) {
     await lock.release();

@@ -85,6 +85,7 @@ export { type ResolverName, resolvers } from "./client/resolvers.ts";
 export type { DescribedVersions } from "./core/admin/describe.ts";
 export type { Plan } from "./core/admin/plan.ts";
 export type { NodeStatus, Status } from "./core/admin/status.ts";
+export type { DamagedTable } from "./core/base/damage.ts";
 export type { BucketRecord, Member, RingState } from "./core/ring/ring-state.ts";
 export {
   type Applied,

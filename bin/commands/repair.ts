@@ -1,8 +1,11 @@
 /** repair: runs anti-entropy on all partitions. */
 
 import type { Client } from "../../src/client/api.ts";
+import type { Status } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { sendAdminRequest, withClient } from "../lib/connection.ts";
+import { damageLines } from "../lib/damage-text.ts";
+import { exitCodes } from "../lib/exit.ts";
 import { warn } from "../lib/output.ts";
 import { createProgress, progressBar } from "../lib/progress.ts";
 import { formatTable } from "../lib/table.ts";
@@ -32,7 +35,7 @@ interface RepairReply {
   readonly partitions?: readonly number[];
 }
 
-async function repair(invocation: Invocation, client: Client): Promise<void> {
+async function repair(invocation: Invocation, client: Client): Promise<number> {
   const { output } = invocation;
   const ring = await sendAdminRequest<{ owners: number[][] }>(invocation, client, "ring");
   const all = [...ring.owners.keys()];
@@ -58,11 +61,14 @@ async function repair(invocation: Invocation, client: Client): Promise<void> {
     progress.finish();
   }
   const nodes = [...totals.values()].sort((a, b) => a.node - b.node);
-  await output.result({ nodes }, repairText({ nodes }));
+  const { damagedTables = [] } = await sendAdminRequest<Status>(invocation, client, "status");
+  const damage = damageLines(damagedTables).map((line) => `${line}\n`);
+  await output.result({ nodes, damagedTables }, repairText({ nodes }) + damage.join(""));
   for (const node of unfinished) {
     const message = `node ${node} is down or did not finish in time; run the repair again later`;
     warn(output, { code: "NOT_READY", message });
   }
+  return damagedTables.length === 0 ? exitCodes.ok : exitCodes.partial;
 }
 
 function addReport(totals: Map<number, NodeTotals>, report: NodeTotals): void {

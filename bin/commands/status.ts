@@ -6,6 +6,7 @@ import type { NodeStatus, Status } from "../../src/index.ts";
 import { isConverged, isHealthy, nextPollArgs } from "../lib/cluster-health.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { sendAdminRequest, withClient } from "../lib/connection.ts";
+import { damageLines } from "../lib/damage-text.ts";
 import { exitCodes } from "../lib/exit.ts";
 import { formatTable } from "../lib/table.ts";
 import { count, duration, parseTimeout, plural } from "../lib/units.ts";
@@ -101,7 +102,7 @@ function stateLabel({ live, state, diskFull, hasForgottenVotes }: NodeStatus): s
 }
 
 function healthLines(cluster: Status): string[] {
-  const lines: string[] = [];
+  const lines = damageLines(cluster.damagedTables);
   const { underReplicated, hintsPending, rebuilding, rootsAgree, n } = cluster;
   const { transfers, timeLeftMs, staged, nodes, membershipLock, clusterProtocol } = cluster;
   const full = nodes.filter(({ diskFull }) => diskFull).map(({ id }) => id);

@@ -1,7 +1,7 @@
-/** verify: checks every file of a database for corruption. */
+/** verify: checks every file of a database, or every table of a cluster, for corruption. */
 
 import type { VerifyReport } from "../../native-free-engine/index.ts";
-import type { CommandSpec, Invocation } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { requireDatabasePath } from "../lib/database.ts";
 import { exitCodes } from "../lib/exit.ts";
 import { plural } from "../lib/units.ts";
@@ -9,12 +9,19 @@ import { plural } from "../lib/units.ts";
 export const verifyCommand: CommandSpec = {
   name: "verify",
   summary: "check all database files for corruption; exit 1 if any is found",
-  examples: ["kvctl --db data verify"],
+  options: [
+    flags.timeout,
+    ["--accept-loss", "with -e: stop reporting lost data that had no other replica"],
+  ],
+  examples: ["kvctl --db data verify", "kvctl -e localhost:7400 verify"],
   run: verify,
 };
 
 async function verify(invocation: Invocation): Promise<number> {
-  const { output } = invocation;
+  const { output, endpoints, options } = invocation;
+  if (endpoints !== undefined || options["acceptLoss"] === true) {
+    return (await import("../lib/verify-cluster.ts")).verifyCluster(invocation);
+  }
   const { verifyEngine } = await import("../../native-free-engine/index.ts");
   const report = await verifyEngine(requireDatabasePath(invocation));
   await output.result(report, verifyText(report));

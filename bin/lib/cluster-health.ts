@@ -2,8 +2,9 @@
 
 import type { Status } from "../../src/index.ts";
 
-/** True if every owner of every partition is live and no disk is full. */
-export function isHealthy({ underReplicated, nodes }: Status): boolean {
+/** True if every owner of every partition is live, no disk is full and no table is damaged. */
+export function isHealthy({ underReplicated, nodes, damagedTables = [] }: Status): boolean {
+  if (damagedTables.length > 0) return false;
   return underReplicated === 0 && !nodes.some(({ diskFull }) => diskFull);
 }
 

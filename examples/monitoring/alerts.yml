@@ -98,3 +98,12 @@ groups:
         annotations:
           summary: "Writes on {{ $labels.instance }} are stalled over 10% of the time"
           description: Compaction is behind. Lower the write rate, use faster disks or add nodes.
+
+      - alert: EverwriteTableDamaged
+        expr: everwrite_damaged_tables > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged table that is not repaired"
+          description: Run kvctl status, check the disk and start any replica that is down.

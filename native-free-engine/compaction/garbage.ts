@@ -4,15 +4,17 @@
  * estimator samples each table once, and looks the sampled keys up in the memtable and in the Bloom
  * filters of newer tables. An estimate only selects tables; compaction decides what to drop.
  */
+
 import { kindTombstone, kindValue } from "../base/cursor.ts";
 import { type EntrySample, sampleCount } from "../base/entry-sample.ts";
 import { hash32 } from "../base/hash.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
-import { EngineError, isResourceShortage } from "../errors.ts";
+import { EngineError, isResourceShortage, isTableDamage } from "../errors.ts";
 import type { VersionRetention } from "../iterator/visibility.ts";
 import { overlappingTables, overlaps, type Version } from "../manifest/version.ts";
 import { sampleMemtable } from "../memtable/sample.ts";
 import type { LsmTree } from "../read/tree.ts";
+import type { RepairHooks } from "../repair/hooks.ts";
 import type { Table } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 
@@ -33,12 +35,14 @@ export interface GarbageEstimate {
 export class GarbageEstimator {
   readonly #tree: LsmTree;
   readonly #hashSeed: number;
+  readonly #repair: RepairHooks | undefined;
   readonly #samplesByTable = new WeakMap<TableInfo, readonly EntrySample[]>();
   readonly #corruptTables = new WeakSet<TableInfo>();
   /** Tables that had an I/O error. They are skipped until `retryFailedReads`. */
   readonly #unreadableTables = new Set<TableInfo>();
 
-  constructor(tree: LsmTree, hashSeed: number) {
+  constructor(tree: LsmTree, hashSeed: number, repair?: RepairHooks) {
+    this.#repair = repair;
     this.#tree = tree;
     this.#hashSeed = hashSeed;
   }
@@ -141,6 +145,7 @@ export class GarbageEstimator {
       return await read(handle.table());
     } catch (error) {
       if (!(error instanceof EngineError) || isResourceShortage(error)) throw error;
+      if (isTableDamage(error)) this.#repair?.report(error.message);
       if (error.code === "CORRUPTION") this.#corruptTables.add(table);
       else this.#unreadableTables.add(table);
       return undefined;

@@ -6,6 +6,7 @@
  *
  * Each compaction either drops entries or moves them down a level, so the work ends after writes do.
  */
+
 import { sampleCount } from "../base/entry-sample.ts";
 import { levelCount } from "../base/limits.ts";
 import type { Clock } from "../env/clock.ts";
@@ -16,6 +17,7 @@ import { type SnapshotMark, VersionRetention } from "../iterator/visibility.ts";
 import { totalTableBytes, type Version } from "../manifest/version.ts";
 import type { EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
+import type { RepairHooks } from "../repair/hooks.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { type GarbageEstimate, GarbageEstimator } from "./garbage.ts";
 import { type CompactionPlan, planPushDown, planRewrite } from "./picker.ts";
@@ -46,6 +48,7 @@ interface SpaceReclaimerDeps {
   readonly scheduler: JobScheduler;
   readonly snapshots: () => SnapshotMark[];
   readonly flush: () => Promise<void>;
+  readonly repair?: RepairHooks | undefined;
 }
 
 export class SpaceReclaimer {
@@ -63,7 +66,7 @@ export class SpaceReclaimer {
 
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
-    this.#estimator = new GarbageEstimator(deps.tree, deps.hashSeed);
+    this.#estimator = new GarbageEstimator(deps.tree, deps.hashSeed, deps.repair);
   }
 
   start(): void {

@@ -13,6 +13,7 @@ import {
   EngineError,
   errorMessage,
   isResourceShortage,
+  isTableDamage,
   resourceShortageError,
   wrapSystemError,
 } from "../errors.ts";
@@ -30,6 +31,7 @@ import type { SpareBuffers } from "../memtable/buffers.ts";
 import type { Segment } from "../memtable/memtable.ts";
 import { codecForLevel, type EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
+import type { RepairHooks } from "../repair/hooks.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { GroupCommit } from "../write/group-commit.ts";
@@ -75,6 +77,7 @@ export interface JobSchedulerDeps {
   readonly spareBuffers: SpareBuffers;
   /** Returns the next unused file number without allocating it. */
   readonly nextFile: () => number;
+  readonly repair?: RepairHooks | undefined;
 }
 
 export class JobScheduler {
@@ -87,6 +90,8 @@ export class JobScheduler {
     compactionBytesWritten: 0,
     trivialMoves: 0,
   };
+  /** Set while a damaged table awaits online repair. Flushes and writes continue. */
+  isCompactionPaused = false;
   readonly #idleDetector: IdleDetector;
   readonly #diskSpaceLimiter: CompactionSpaceLimiter;
   readonly #pickState: PickState = { cursors: [] };
@@ -187,7 +192,7 @@ export class JobScheduler {
   /** Starts compacting if any level needs it and no compaction is running. */
   scheduleCompaction(): void {
     if (this.#runningCompaction !== undefined || this.#manualCompactionCount > 0) return;
-    if (this.#draining || this.#failure !== undefined) return;
+    if (this.#draining || this.#failure !== undefined || this.isCompactionPaused) return;
     this.#pauseErrorByJobKind.delete("compaction");
     this.#runningCompaction = this.#compactAll().finally(() => {
       this.#runningCompaction = undefined;
@@ -199,15 +204,20 @@ export class JobScheduler {
   }
 
   /** Runs each plan that `next` returns. Automatic compaction is suspended in the meantime. */
-  async runManualCompaction(next: () => CompactionPlan | undefined): Promise<void> {
+  runManualCompaction(next: () => CompactionPlan | undefined): Promise<void> {
+    return this.runExclusively(async () => {
+      for (let plan = next(); plan !== undefined && !this.#stopping; plan = next()) {
+        await this.#executePlan(plan);
+      }
+    });
+  }
+
+  /** Runs `work` while no other compaction runs. */
+  async runExclusively(work: () => Promise<void>): Promise<void> {
     this.#manualCompactionCount += 1;
     try {
       while (this.#runningCompaction !== undefined) await this.#runningCompaction;
-      const running = (async () => {
-        for (let plan = next(); plan !== undefined && !this.#stopping; plan = next()) {
-          await this.#executePlan(plan);
-        }
-      })();
+      const running = work();
       this.#runningCompaction = running.catch(() => {});
       try {
         await running;
@@ -280,6 +290,7 @@ export class JobScheduler {
 
   async #flushSegment(segment: Segment): Promise<void> {
     const { tree, getGroupCommit, onFlushed } = this.#deps;
+    if (this.#deps.repair !== undefined) await this.#deps.repair.beforeFlush();
     const { memtable } = segment;
     const newer =
       tree.sealedSegments[tree.sealedSegments.indexOf(segment) - 1] ?? tree.activeSegment;
@@ -416,6 +427,7 @@ export class JobScheduler {
         retries.reset();
         return result;
       } catch (error) {
+        if (isTableDamage(error)) this.#deps.repair?.report(error.message);
         if (!isResourceShortage(error)) throw wrapSystemError(error, job.kind);
         // Free file descriptors, then retry. The failed job has already removed its output files.
         this.#deps.descriptorCache.shrink();
@@ -468,6 +480,12 @@ export class JobScheduler {
   /** Records the first fatal error. All later writes fail with that error, but reads continue. */
   fail(error: unknown): void {
     if (this.#failure !== undefined) return;
+    const { repair } = this.#deps;
+    // A damaged table is not fatal if it will be quarantined.
+    if (isTableDamage(error) && repair?.report(error.message)) {
+      this.isCompactionPaused = true;
+      return;
+    }
     const failure =
       error instanceof EngineError
         ? error

@@ -25,7 +25,10 @@ import {
 import { emptyVersion, type ManifestState, type Version } from "../manifest/version.ts";
 import { Memtable, type Segment } from "../memtable/memtable.ts";
 import type { EngineSettings } from "../options.ts";
+import type { RepairHooks } from "../repair/hooks.ts";
+import { preserveTable } from "../repair/lost-directory.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
 import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts";
 import { WalWriter } from "../wal/writer.ts";
@@ -41,6 +44,8 @@ export interface DatabaseIdentity {
 }
 
 export interface RecoveryDeps extends LogRewriteDeps {
+  /** If set, a missing or truncated table does not fail recovery. */
+  readonly repair?: RepairHooks | undefined;
   readonly newIdentity: () => DatabaseIdentity;
 }
 
@@ -111,7 +116,8 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   const start = state ?? initialState(deps.newIdentity());
   let nextFile = Math.max(start.nextFile, highestFileNumber(fileNames) + 1);
   const allocateFileNumber = (): number => nextFile++;
-  checkTables(disk, directory, start.version);
+  if (deps.repair === undefined) checkTables(disk, directory, start.version);
+  else preserveUnlistedTables(disk, directory, fileNames, start.version);
   const replay = replayUnflushedLogs(disk, directory, fileNames, start);
   const rewritten = await rewriteLogs(deps, start, replay, allocateFileNumber);
   const { version, metadataByTable } = rewritten;
@@ -210,20 +216,37 @@ export function replayUnflushedLogs(
 
 /** Checks that every table in the manifest exists and has the recorded size. */
 function checkTables(disk: Disk, directory: string, version: Version): void {
-  for (const table of version.levels.flat()) {
-    const file = tableName(table.number);
-    if (!disk.existsSync(`${directory}/${file}`)) {
-      throw corruptionError({ file }, "the file is missing, but the manifest lists it");
-    }
-    const handle = disk.openSync(`${directory}/${file}`, "read");
-    const bytes = handle.bytesSync();
-    handle.closeSync();
-    if (bytes === table.bytes) continue;
-    throw corruptionError(
-      { file, offset: Math.min(bytes, table.bytes) },
-      `the file is ${bytes} bytes long, but the manifest records ${table.bytes} bytes`,
-    );
+  for (const table of version.levels.flat()) checkTableSize(disk, directory, table);
+}
+
+export function checkTableSize(disk: Disk, directory: string, table: TableInfo): void {
+  const file = tableName(table.number);
+  if (!disk.existsSync(`${directory}/${file}`)) {
+    throw corruptionError({ file }, "the file is missing, but the manifest lists it");
   }
+  const handle = disk.openSync(`${directory}/${file}`, "read");
+  const bytes = handle.bytesSync();
+  handle.closeSync();
+  if (bytes === table.bytes) return;
+  throw corruptionError(
+    { file, offset: Math.min(bytes, table.bytes) },
+    `the file is ${bytes} bytes long, but the manifest records ${table.bytes} bytes`,
+  );
+}
+
+/**
+ * A table also appears to be missing if the manifest has lost the edit of a compaction. The data
+ * is then in tables that the manifest does not list, so keep those in `lost/`.
+ */
+function preserveUnlistedTables(
+  disk: Disk,
+  directory: string,
+  names: readonly string[],
+  version: Version,
+): void {
+  const unlisted = new Set(fileNumbers(names, "table"));
+  const missing = version.levels.flat().filter(({ number }) => !unlisted.delete(number));
+  if (missing.length > 0) for (const number of unlisted) preserveTable(disk, directory, number);
 }
 
 function initialState(identity: DatabaseIdentity): ManifestState {

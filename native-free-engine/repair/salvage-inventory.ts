@@ -21,9 +21,7 @@ import type { DatabaseIdentity } from "../recovery/recovery.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { fileHeaderBytes, readRecord, recordTypeEdit } from "../wal/record.ts";
-
-/** Subdirectory in which salvage preserves damaged files. */
-export const lostDirectory = "lost";
+import { lostDirectory } from "./lost-directory.ts";
 
 export interface SalvageInventory {
   /** The database state from the manifest, or undefined if there is no usable manifest. */

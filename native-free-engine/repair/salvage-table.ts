@@ -93,19 +93,30 @@ export function* tableRegions(
   }
 }
 
-/** Finds blocks without the index, by testing each file offset for a valid block trailer. */
-function* scanForBlocks(bytes: Uint8Array, number: number): Generator<TableRegion> {
+/**
+ * Finds blocks without the index, by testing each file offset for a valid block trailer. Gives up
+ * after it has checksummed `searchBytesMax` bytes without finding a block.
+ */
+export function* scanForBlocks(
+  bytes: Uint8Array,
+  number: number,
+  searchBytesMax = Number.POSITIVE_INFINITY,
+): Generator<TableRegion> {
   let start = 0;
+  let searchedBytes = 0;
   for (let end = 1; end + trailerBytes <= bytes.length; end++) {
     const codec = bytes[end]!;
     if (codec > codecValues) continue;
     const from = codec === codecNone ? end - readU32(bytes, end + 1) : start;
     const to = end + trailerBytes;
     if (from < start || from >= end) continue;
+    searchedBytes += to - from;
+    if (searchedBytes > searchBytesMax) break;
     if (validateBlock(bytes, from, to - from, locationSeed(number, from)) !== undefined) continue;
     if (from > start) yield { from: start, to: from, isBlock: false };
     yield { from, to, isBlock: true };
     start = to;
+    searchedBytes = 0;
     end = to;
   }
   if (start < bytes.length) yield { from: start, to: bytes.length, isBlock: false };

@@ -210,7 +210,7 @@ function copyCurrentBody(reader: BlockReader) {
   return { bytes: reader.bytes.slice(reader.at, reader.end), at: 0, end: reader.end - reader.at };
 }
 
-function checkAgainstManifest(metadata: TableMetadata, options: TableOptions): void {
+export function checkAgainstManifest(metadata: TableMetadata, options: TableOptions): void {
   const { info, hashSeed } = options;
   const mismatchError = (problem: string) =>
     corruptionError({ file: tableName(info.number), offset: metadata.footerAt }, problem);

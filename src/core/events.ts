@@ -3,6 +3,7 @@
  * own, so the same code runs in the server and in the simulator.
  */
 
+import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
 import type { Failed } from "./base/failure.ts";
 import type { Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
@@ -105,6 +106,8 @@ export type StoreWork =
   | { readonly kind: "count-hints" }
   /** Estimates disk usage and checks for a full disk. Outcome: `measured`. */
   | { readonly kind: "measure" }
+  /** Starts a scrub of all tables, or reports its progress. Outcome: `scrubbed`. */
+  | { readonly kind: "scrub"; readonly action: ScrubAction }
   /** Lists the named buckets with unexpired values in the partitions. Outcome: `buckets`. */
   | {
       readonly kind: "list-buckets";
@@ -208,7 +211,13 @@ export type StoreOutcome =
       readonly kind: "counts";
       readonly hints: readonly { readonly target: NodeId; readonly keys: number }[];
     }
-  | { readonly kind: "measured"; readonly bytes: number; readonly diskFull: boolean }
+  | {
+      readonly kind: "measured";
+      readonly bytes: number;
+      readonly diskFull: boolean;
+      readonly damagedTables?: readonly DamagedTable[] | undefined;
+    }
+  | { readonly kind: "scrubbed"; readonly report: ScrubReport }
   | { readonly kind: "buckets"; readonly names: readonly string[]; readonly complete: boolean }
   | { readonly kind: "storage"; readonly report: StorageReport }
   | {

@@ -8,6 +8,7 @@ import { Admin } from "./admin/admin.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./background-budget.ts";
+import type { RefillState } from "./base/damage.ts";
 import { failed } from "./base/failure.ts";
 import type { Millis, NodeId, Partition, Ticket } from "./base/ids.ts";
 import { NumberTable } from "./base/number-table.ts";
@@ -192,6 +193,12 @@ export class Node implements EffectSink {
   localStatus(): LocalStatus {
     const isLive = (node: NodeId): boolean => this.#liveness.isLive(node);
     return buildLocalStatus(this.#ring.state, isLive, this.#handoff.pendingHintCount());
+  }
+
+  refillState(partition: Partition): RefillState {
+    if (this.#ring.owners(partition).every((owner) => owner === this.#self))
+      return "no-other-replica";
+    return this.#replicaState.of(partition) === "rebuilding" ? "rebuilding" : "done";
   }
 
   /** Loads persistent state. Call once, before the first event. */

@@ -1,6 +1,9 @@
 /** Opens the storage engine in a node's data directory and reads the node's identity. */
-import { type Engine, isEngineError, openEngine } from "../../native-free-engine/index.ts";
+
+import { type Engine, type EngineOptions, isEngineError } from "../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import { type ClusterCode, ClusterError } from "../errors.ts";
+import type { Healer } from "../store/healing/healer.ts";
 import { metaKey } from "../store/keyspace.ts";
 import { ensureStoreFormat } from "../store/store-format.ts";
 import type { Settings } from "./config/config.ts";
@@ -22,7 +25,7 @@ const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   OPTION_INVALID: "CONFIG_INVALID",
 };
 
-export async function openNodeEngine(settings: Settings): Promise<Engine> {
+export async function openNodeEngine(settings: Settings, healer?: Healer): Promise<Engine> {
   checkOpenFileLimit();
   const directory = prepareDirectory(settings.data);
   if (hasUnfinishedRestore(directory)) {
@@ -31,12 +34,18 @@ export async function openNodeEngine(settings: Settings): Promise<Engine> {
   }
   const { memtableBytes, cacheBytes, durability } = settings;
   try {
-    return await openEngine(directory, {
+    const options: EngineOptions = {
       durability,
       groupCommit: "turn",
       ...(memtableBytes === undefined ? {} : { memtableBytes }),
       ...(cacheBytes === undefined ? {} : { cacheBytes }),
+    };
+    const engine = await openLocalEngine(directory, options, healer?.repair);
+    await healer?.recover(engine).catch(async (error: unknown) => {
+      await engine.close();
+      throw error;
     });
+    return engine;
   } catch (error) {
     if (!isEngineError(error)) throw error;
     const code = clusterCodeByEngineCode[error.code] ?? "INTERNAL";

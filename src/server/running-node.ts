@@ -13,7 +13,7 @@ import { Node } from "../core/node.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { gcDefaults } from "../core/tombstone-gc/collector.ts";
 import { ClusterError, messageOf } from "../errors.ts";
-import { Store } from "../store/store.ts";
+import type { Healer } from "../store/healing/healer.ts";
 import { decodeHello, encodeHello, isJoiningHello } from "../transport/handshake.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { OutboxFlusher } from "../transport/outbox.ts";
@@ -55,6 +55,8 @@ import { runLocalCommand } from "./operations/local-commands.ts";
 
 export interface NodeServerDeps {
   readonly engine: Engine;
+  /** Runs the store. */
+  readonly healer: Healer;
   readonly listener: Listener;
   readonly router: Router;
   readonly monitor: NodeMonitor;
@@ -83,7 +85,6 @@ export class NodeServer implements RunningNode {
   readonly #deps: NodeServerDeps;
   readonly #keepAlive = new KeepAlive();
   readonly #diskMonitor: DiskMonitor;
-  readonly #store: Store;
   readonly #peers: Peers;
   readonly #discovery: PeerDiscovery;
   readonly #clients: Clients;
@@ -99,12 +100,15 @@ export class NodeServer implements RunningNode {
   static async start(deps: NodeServerDeps): Promise<NodeServer> {
     const { engine, membership, log, settings } = deps;
     const { vectorEntriesMax, backups = defaultBackupsDirectory(settings.data) } = settings;
-    const store = await Store.open({
+    await deps.healer.open({
       engine,
       newActor,
       partitions: membership.ring.owners.length,
       ...(vectorEntriesMax === undefined ? {} : { vectorEntriesMax }),
       checkpoint: createCheckpointer(engine, backups, membership.identity.id),
+      scrub: settings,
+      onDataRemoved: (partition) => server.#driver.onDamage(partition),
+      refillState: (partition) => server.#core.refillState(partition),
       onFatal: (error) => {
         const why = messageOf(error);
         log.error("node.died", { why });
@@ -116,7 +120,7 @@ export class NodeServer implements RunningNode {
         if (partition !== undefined) server.#driver.onDamage(partition);
       },
     });
-    const server = new NodeServer(deps, store);
+    const server = new NodeServer(deps);
     server.#serve();
     try {
       const peers = () => server.#ring.members.filter(({ id }) => id !== server.id);
@@ -128,7 +132,7 @@ export class NodeServer implements RunningNode {
     return server;
   }
 
-  private constructor(deps: NodeServerDeps, store: Store) {
+  private constructor(deps: NodeServerDeps) {
     const { engine, membership, settings, log, clock, auth } = deps;
     const { identity, ring } = membership;
     const majority = Math.floor(ring.n / 2) + 1;
@@ -140,7 +144,6 @@ export class NodeServer implements RunningNode {
     });
     this.#ring = ring;
     this.#deps = deps;
-    this.#store = store;
     this.#diskMonitor = new DiskMonitor(engine, settings.data, log);
     const shared = { ring, flusher: new OutboxFlusher(), keepAlive: this.#keepAlive, log, auth };
     const now = (): number => clock.now();
@@ -222,7 +225,7 @@ export class NodeServer implements RunningNode {
       counters,
       clock,
       log,
-      store,
+      store: deps.healer,
       send: (to, message) => this.#peers.send(to, message),
       reply: (id, result) => this.#clients.reply(id, result),
       ringChanged: (state) => this.#onRingChanged(state),
@@ -232,6 +235,7 @@ export class NodeServer implements RunningNode {
       phase: () => this.#phase(),
       snapshot: () => ({
         ...core.localStatus(),
+        ...deps.healer.statistics(),
         nativeConnections: this.#clients.connectionCount,
         hintsDelivered: counters.hintsDelivered,
         readRepairs: counters.notices.get("read-repair") ?? 0,
@@ -363,7 +367,7 @@ export class NodeServer implements RunningNode {
     this.#keepAlive.stop();
     this.#diskMonitor.stop();
     try {
-      await this.#store.close();
+      await this.#deps.healer.close();
     } finally {
       // Close the engine and the listener even if another close fails.
       await Promise.allSettled([engine.close(), listener.close()]).then(([engineClosed]) => {

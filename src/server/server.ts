@@ -1,7 +1,9 @@
 /** Node startup: validates settings, opens the engine and listener, and establishes membership. */
+
 import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
 import type { ClusterError } from "../errors.ts";
 import { pathSettings } from "../path-settings.ts";
+import { Healer } from "../store/healing/healer.ts";
 import { type Address, formatAddress, parseAddress } from "../transport/address.ts";
 import type { RunningNode } from "./api.ts";
 import { Authenticator } from "./auth/authenticator.ts";
@@ -41,7 +43,8 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   try {
     const auth = new Authenticator(settings, { log, now: () => clock.now() });
     openResources.push({ close: async () => auth.close() });
-    const engine = await openNodeEngine(settings);
+    const healer = new Healer(log);
+    const engine = await openNodeEngine(settings, healer);
     openResources.push(engine);
     const identity = await readIdentity(engine, settings.data);
     const bindAddress = addressToListenOn(settings, identity);
@@ -76,6 +79,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     if (identity !== undefined) warnAboutIgnoredSettings(config, membership, log);
     node = await NodeServer.start({
       engine,
+      healer,
       listener,
       router,
       monitor,

@@ -25,8 +25,15 @@ export function isFatal(error: unknown): boolean {
 /** Delivers outcomes in order from a microtask, so that no callback runs synchronously. */
 export class OutcomeQueue {
   #pendingDeliveries: (OutcomeCallback | StoreOutcome)[] = [];
+  readonly #onCorruption: ((message: string) => void) | undefined;
+
+  constructor(onCorruption?: (message: string) => void) {
+    this.#onCorruption = onCorruption;
+  }
 
   deliver(done: OutcomeCallback, outcome: StoreOutcome): void {
+    if (outcome.kind === "failed" && outcome.code === "CORRUPTION")
+      this.#onCorruption?.(outcome.message);
     if (this.#pendingDeliveries.length === 0) queueMicrotask(this.#onMicrotask);
     this.#pendingDeliveries.push(done, outcome);
   }

@@ -7,7 +7,9 @@
  */
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
+import { isTableDamage } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
+import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
@@ -43,6 +45,12 @@ export interface StoreOptions {
   readonly onFatal?: (error: unknown) => void;
   /** Called when the startup scan finds unreadable data. `partition` is undefined for hints. */
   readonly onDamage?: (partition: Partition | undefined, error: unknown) => void;
+  /** Connects the store to the repair of damaged tables (healing/healer.ts). */
+  readonly healing?: {
+    onCorruption(message: string): void;
+    damagedTables(): readonly DamagedTable[];
+    scrub(action: ScrubAction): ScrubReport;
+  };
   /** Creates a named checkpoint. Without this option, checkpoint requests fail. */
   readonly checkpoint?: (
     name: string,
@@ -65,7 +73,8 @@ export class Store {
   /** Partitions whose local data is being deleted. */
   readonly #droppingPartitions = new Set<Partition>();
   readonly #context: StoreContext;
-  readonly #outcomes = new OutcomeQueue();
+  readonly #outcomes: OutcomeQueue;
+  readonly #healing: StoreOptions["healing"];
   readonly #checkpoint: StoreOptions["checkpoint"];
   readonly #gc: StoreGc;
   readonly #compaction: ManualCompaction;
@@ -92,6 +101,8 @@ export class Store {
     const { onDamage = () => {}, onFatal = () => {} } = options;
     assert(Number.isInteger(Math.log2(partitions)), "partition count must be a power of two");
     this.#onFatal = onFatal;
+    this.#healing = options.healing;
+    this.#outcomes = new OutcomeQueue(options.healing?.onCorruption);
     this.#compaction = new ManualCompaction(engine);
     this.#checkpoint = options.checkpoint;
     const context: StoreContext = {
@@ -111,7 +122,13 @@ export class Store {
     const [records, outcomes] = [this.#records, this.#outcomes];
     this.#writer = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
     this.#pageReader = new PageReader(context);
-    this.#startupScan = new StartupScan({ onDamage, ...context });
+    this.#startupScan = new StartupScan({
+      onDamage: (partition, error) => {
+        if (isTableDamage(error)) this.#healing?.onCorruption(error.message);
+        onDamage(partition, error);
+      },
+      ...context,
+    });
     this.#gc = new StoreGc({
       writes: this.#writer,
       hintsCounted: this.#startupScan.hintsCounted,
@@ -208,6 +225,10 @@ export class Store {
       case "storage":
         if (work.compact) this.#compaction.start();
         return { kind: "storage", report: this.#compaction.report() };
+      case "scrub":
+        if (this.#healing === undefined)
+          throw new ClusterError("INVALID_ARGUMENT", "scrubbing is not enabled on this node");
+        return { kind: "scrubbed", report: this.#healing.scrub(work.action) };
       case "checkpoint":
         return this.#createCheckpoint(work.name);
       case "leaf":
@@ -259,7 +280,8 @@ export class Store {
   #measureSize(): StoreOutcome {
     const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
     const bytes = levels.reduce((sum, level) => sum + level.bytes, memtableBytes);
-    return { kind: "measured", bytes, diskFull };
+    const damagedTables = this.#healing?.damagedTables();
+    return { kind: "measured", bytes, diskFull, damagedTables };
   }
 
   #listBuckets({ partitions, now }: StoreWorkOf<"list-buckets">): StoreOutcome {
@@ -308,6 +330,7 @@ export class Store {
     const scan = this.#context.engine.scan({ ...range, values: false });
     try {
       for await (const pairs of scanBatches(scan, keysPerDeleteBatch)) {
+        if (this.#isClosed) throw new ClusterError("CLOSED", "the store is closed");
         const keys = pairs.flatMap(([engineKey]) => decodeRecordKey(engineKey) ?? []);
         const failure = await new Promise((resolve) =>
           this.#writer.remove(keys, isStillDropping, resolve),
@@ -324,6 +347,10 @@ export class Store {
   }
 
   #reportIfFatal(error: unknown): void {
+    if (this.#healing !== undefined && isTableDamage(error)) {
+      this.#healing.onCorruption(error.message);
+      return;
+    }
     if (this.#hasFailed || !isFatal(error)) return;
     this.#hasFailed = true;
     this.#onFatal(error);

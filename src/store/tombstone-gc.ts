@@ -15,6 +15,7 @@ import {
   toWatermarkUpdate,
 } from "../core/versions/gc-watermark.ts";
 import type { Versions } from "../core/versions/versions.ts";
+import { ClusterError } from "../errors.ts";
 import { decodeRecordKey, type EngineKeyRange, rangeOfPartition } from "./keyspace.ts";
 import { rangesOfLeaves } from "./pages.ts";
 import { scanBatches } from "./scan-batches.ts";
@@ -218,7 +219,8 @@ export class StoreGc {
           gcStats.markIfCollectable(key, versions);
           return [];
         });
-        if (isClosed()) return;
+        // Fail, so that no watermark is installed over a partly rewritten partition.
+        if (isClosed()) throw new ClusterError("CLOSED", "the store is closed");
         await writes.rewrite(changedKeys, change);
       }
     }

@@ -9,9 +9,9 @@ import { openNodeEngine } from "../../src/server/data-directory.ts";
 
 const failing = vi.hoisted(() => ({ code: "IO" as EngineCode }));
 
-vi.mock("../../native-free-engine/index.ts", async (original) => ({
+vi.mock("../../native-free-engine/open-local.ts", async (original) => ({
   ...(await original<object>()),
-  openEngine: () => Promise.reject(new EngineError(failing.code, "injected failure")),
+  openLocalEngine: () => Promise.reject(new EngineError(failing.code, "injected failure")),
 }));
 
 test.each([

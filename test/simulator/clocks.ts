@@ -58,6 +58,8 @@ export class EngineClock implements Clock {
   /** Set when the process crashes. After that, pending `sleep` calls never resolve. */
   isStopped = false;
 
+  setBackgroundTimer?: NonNullable<Clock["setBackgroundTimer"]>;
+
   constructor(timeline: Timeline, machine: MachineClock) {
     this.#timeline = timeline;
     this.#machine = machine;
@@ -70,6 +72,16 @@ export class EngineClock implements Clock {
   elapsed(): number {
     this.#readings += 1;
     return this.#machine.elapsed() + this.#readings * 1e-6;
+  }
+
+  enableBackgroundTimers(): void {
+    this.setBackgroundTimer = (ms, task) => {
+      let isCancelled = false;
+      void this.sleep(ms).then(() => (isCancelled ? undefined : task()));
+      return () => {
+        isCancelled = true;
+      };
+    };
   }
 
   sleep(ms: number): Promise<void> {

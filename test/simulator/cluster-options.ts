@@ -29,6 +29,8 @@ export interface SimClusterOptions {
    * cost of simulating an idle cluster.
    */
   readonly tickMs?: number;
+  /** Runs the scrub, table repair and the engine's other periodic work. Default: false. */
+  readonly selfHealing?: boolean;
   /** Overrides the timing of tombstone GC. */
   readonly gcTuning?: Partial<GcTuning>;
   /** The data centre of each initial node. Default: the same for all. */
@@ -38,7 +40,7 @@ export interface SimClusterOptions {
 export function resolveSimOptions(options: SimClusterOptions): Required<SimClusterOptions> {
   const dcOf = (): string => "dc1";
   const defaults = { n: 3, r: 2, w: 2, partitions: 16, conditions: healthyNetwork, diskMsMax: 0 };
-  const engine = { memtableBytes: 256 << 10, tickMs: 50 };
+  const engine = { memtableBytes: 256 << 10, tickMs: 50, selfHealing: false };
   return { ...defaults, ...engine, gcTuning: {}, protocol: protocolVersionMax, dcOf, ...options };
 }
 

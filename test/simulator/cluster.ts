@@ -322,13 +322,20 @@ export class SimCluster {
     return incarnation.node;
   }
 
-  storeOf(id: NodeId): Store {
+  storeOf(id: NodeId): Pick<Store, "run" | "ready"> {
     const { incarnation } = this.#host(id);
     if (incarnation === undefined) throw new Error(`node ${id} is down`);
     return incarnation.store;
   }
 
   /** The node's current disk. A crash replaces this object. */
+  /** Flushes the memtable of a running node to a table. */
+  async flush(id: NodeId): Promise<void> {
+    const flushed = this.#hosts.get(id)?.incarnation?.engine.flush();
+    await this.run(50);
+    await flushed;
+  }
+
   diskOf(id: NodeId): MemoryDisk {
     return this.#host(id).image.disk;
   }
@@ -393,6 +400,9 @@ export class SimCluster {
         whenStarted((incarnation) =>
           this.#driver.step(host, incarnation, { kind: "damage", partition }),
         );
+      },
+      onDataRemoved: (partition) => {
+        if (opened !== undefined) this.#driver.step(host, opened, { kind: "damage", partition });
       },
       onFatal: () => whenStarted(() => this.crash(host.id)),
     });

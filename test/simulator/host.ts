@@ -17,6 +17,7 @@ import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
 import { NodeClock } from "../../src/server/clock.ts";
+import { Healer } from "../../src/store/healing/healer.ts";
 import { Store } from "../../src/store/store.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import type { Schedule } from "../support/memory-disk/file.ts";
@@ -49,7 +50,7 @@ export interface Host {
 /** One run of a node's process. */
 export interface SimIncarnation {
   readonly node: Node;
-  readonly store: Store;
+  readonly store: Store | Healer;
   readonly engine: Engine;
   readonly engineClock: EngineClock;
   /** The clock that timestamps the core's events. */
@@ -71,6 +72,8 @@ export interface IncarnationDeps {
   readonly ring: RingState;
   onDamage(partition: Partition | undefined): void;
   onFatal(): void;
+  readonly selfHealing: boolean;
+  onDataRemoved(partition: Partition): void;
 }
 
 export function newHost(id: NodeId, timeline: Timeline, newDisk: DiskFactory): Host {
@@ -117,12 +120,13 @@ export function openDatabase(
   disk: MemoryDisk,
   clock: Clock,
   memtableBytes = 256 << 10,
+  healer?: Healer,
 ): Promise<Engine> {
   return openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     databaseDirectory,
     { durability: "sync", groupCommit: "turn", memtableBytes, cacheBytes: 1 << 20 },
-    { memoryBytes: 1 << 30, newIdentity },
+    { memoryBytes: 1 << 30, newIdentity, repair: healer?.repair },
   );
 }
 
@@ -132,10 +136,20 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   // Refuse another node's directory, as the real server does by checking the identity record.
   if (nodeId !== host.id) throw new Error(`the directory belongs to node ${nodeId}`);
   const engineClock = new EngineClock(timeline, host.clock);
-  const engine = await openDatabase(disk, engineClock, memtableBytes);
+  if (deps.selfHealing) engineClock.enableBackgroundTimers();
+  const healer = deps.selfHealing ? new Healer({ warn() {}, error() {} }) : undefined;
+  const engine = await openDatabase(disk, engineClock, memtableBytes, healer);
+  if (healer !== undefined) await healer.recover(engine);
   let actorCount = 0;
   const newActor = (): string => actorOf(engineClock.now(), deps.incarnation, ++actorCount);
-  const opening = Store.open({ engine, partitions, newActor, onDamage, onFatal });
+  const options = { engine, partitions, newActor, onDamage, onFatal };
+  const healing = {
+    scrub: { scrubBytesPerSecond: 1 << 20, scrubIntervalMs: 2_000 },
+    onDataRemoved: deps.onDataRemoved,
+    refillState: (partition: Partition) => node.refillState(partition),
+  };
+  const opening =
+    healer?.open({ ...options, ...healing }).then(() => healer) ?? Store.open(options);
   const store = await opening.catch(async (error: unknown) => {
     await engine.close();
     throw error;
@@ -156,7 +170,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const random = seededRandom(seed * 1_000_003 + deps.incarnation);
   const ring = storedRing ?? deps.ring;
   const { gcTuning } = deps;
-  const node = new Node({ self: host.id, started, ring, random, r, w, gcTuning });
+  const node: Node = new Node({ self: host.id, started, ring, random, r, w, gcTuning });
   return { node, store, engine, engineClock, clock, pendingReplies: new Map() };
 }
 
@@ -170,7 +184,7 @@ export type UntimedEvent = Event extends infer Each
     : never
   : never;
 
-function run(store: Store, work: StoreWork): Promise<StoreOutcome> {
+function run(store: Store | Healer, work: StoreWork): Promise<StoreOutcome> {
   return new Promise((resolve) => store.run(work, resolve));
 }
 

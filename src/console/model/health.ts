@@ -20,7 +20,11 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
   const fullDisks = nodes.filter(({ diskFull }) => diskFull).length;
   const allUp = nodes.length === 1 ? "The only node is up" : `All ${nodes.length} nodes are up`;
   const liveness = down === 0 ? allUp : `${down} of ${nodes.length} nodes ${be(down)} down`;
+  const { damagedTables = [] } = status;
+  const lost = damagedTables.filter(({ state }) => state === "lost").length;
   const details = [
+    ...clause(lost, "table", "damaged with data loss"),
+    ...clause(damagedTables.length - lost, "damaged table", "being repaired"),
     ...clause(fullDisks, "disk", "full"),
     ...clause(underReplicated, "partition", "under-replicated"),
     ...clause(rebuilding, "replica", "rebuilding"),
@@ -28,8 +32,8 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
     ...clause(hintsPending, "hint", "pending"),
   ];
   let tone: Tone = details.length === 0 ? "good" : "info";
-  if (down > 0 || underReplicated > 0) tone = "warning";
-  if (fullDisks > 0 || down * 2 >= nodes.length) tone = "danger";
+  if (down > 0 || underReplicated > 0 || damagedTables.length > 0) tone = "warning";
+  if (fullDisks > 0 || lost > 0 || down * 2 >= nodes.length) tone = "danger";
   if (details.length === 0) details.push("every partition is fully replicated");
   return { tone, sentence: `${new Intl.ListFormat("en-GB").format([liveness, ...details])}.` };
 }

@@ -3,13 +3,14 @@
  * node (survey.ts). Ring changes go through consensus.
  */
 
+import type { ScrubAction } from "../base/damage.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Command, Result, ResultCallback } from "../commands.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
 import type { ScanCommand } from "../requests/scan.ts";
-import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
+import { clusterProtocolOf, currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
 import { buildBucketListing, reportBuckets } from "./bucket-listing.ts";
 import { bucketCommands } from "./buckets.ts";
@@ -62,6 +63,7 @@ const auditedCommands: ReadonlySet<string> = new Set([
   "abort",
   "ring-force",
   "repair",
+  "scrub",
   "bucket-create",
   "bucket-set",
   "bucket-drop",
@@ -120,6 +122,9 @@ export class Admin {
       repair: (request) => this.#handleRepair(request),
       storage: (request) => this.#handleStorage(request, { compact: false }),
       compact: (request) => this.#handleStorage(request, { compact: true }),
+      scrub: (request) =>
+        this.#handleScrub(request.args["acceptLoss"] === true ? "accept-loss" : "start", request),
+      "scrub-progress": (request) => this.#handleScrub("poll", request),
       sizes: (request) => this.#handleSizes(request),
       transfers: (request) => this.#handleTransfers(request),
       cleanup: (request) => this.#handleCleanup(request),
@@ -326,6 +331,19 @@ export class Admin {
     );
   }
 
+  #handleScrub(action: ScrubAction, { deadlineMs, answer }: AdminRequest): void {
+    const { state } = this.#deps.ring();
+    if (clusterProtocolOf(state) < 2) {
+      answer(failed("NOT_READY", "verify needs protocol 2; retry when every member is upgraded"));
+      return;
+    }
+    this.#runSurvey({ ask: "scrub", action }, deadlineMs, answer, (reports) => {
+      const nodes = [...reports].map(([node, report]) => ({ node, ...report }));
+      const unreachable = currentMemberIds(state).filter((node) => !reports.has(node));
+      answer(json({ nodes: nodes.sort((a, b) => a.node - b.node), unreachable }));
+    });
+  }
+
   #handleSizes({ deadlineMs, answer }: AdminRequest): void {
     this.#runSurvey({ ask: "state" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, { bytes }]) => ({ node, bytes }));
@@ -380,7 +398,11 @@ export class Admin {
     else if (question.ask === "cleanup") reply(this.#deps.gcReport());
     else if (question.ask === "checkpoint") answerCheckpoint(this.#deps, question, reply);
     else if (question.ask === "epoch") this.#epochWaiters.waitFor(question.epoch, reply);
-    else if (question.ask === "force") {
+    else if (question.ask === "scrub") {
+      this.#deps.effects.store({ kind: "scrub", action: question.action }, (outcome) =>
+        reply(outcome.kind === "scrubbed" ? outcome.report : outcome),
+      );
+    } else if (question.ask === "force") {
       this.#deps.expectForcedGeneration(question.generation);
       reply({ generation: question.generation });
     } else reportVersions(this.#deps, keyFromHex(question.bucket, question.key), reply);

@@ -3,6 +3,7 @@
  * state, because gossip may be stale.
  */
 
+import type { DamagedTable } from "../base/damage.ts";
 import { type Hash, type Millis, type NodeId, type Partition, wordToHex } from "../base/ids.ts";
 import { type Key, keyOf } from "../base/key.ts";
 import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
@@ -38,6 +39,8 @@ export interface StateReport {
   readonly bytes: number;
   /** True while the node rejects writes for lack of disk space. */
   readonly diskFull: boolean;
+  /** Release 0.1.0 omits this field. */
+  readonly damagedTables?: readonly DamagedTable[] | undefined;
   /** Estimated time until all inbound transfers finish; null if there is no estimate yet. */
   readonly timeLeftMs: Millis | null;
   /** Merkle root of each requested partition; null while the tree is being built. */
@@ -74,7 +77,10 @@ export function reportState(
   const states = held.map((partition) => deps.replicaState.of(partition));
   const roots: Record<string, string | null> = {};
   let hints: StateReport["hints"] = [];
-  let measured = { bytes: 0, diskFull: false };
+  let measured: Pick<StateReport, "bytes" | "diskFull" | "damagedTables"> = {
+    bytes: 0,
+    diskFull: false,
+  };
   let waiting = reported.length + 2;
   const done = (): void => {
     waiting -= 1;
@@ -90,6 +96,7 @@ export function reportState(
       catchingUp: states.filter((state) => state === "catching-up").length,
       bytes: measured.bytes,
       diskFull: measured.diskFull,
+      damagedTables: measured.damagedTables,
       timeLeftMs: estimateTransferTime(deps.transfers()),
       roots,
     });

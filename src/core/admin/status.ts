@@ -2,6 +2,7 @@
  * The result of `kvctl status`, a stable JSON format. It is computed from a fresh survey of the
  * live nodes, so `rootsAgree` compares current Merkle roots.
  */
+import type { DamagedTable } from "../base/damage.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
@@ -57,6 +58,8 @@ export interface Status {
   readonly missingLinks?: readonly { readonly from: NodeId; readonly to: NodeId }[];
   /** Number of replicas in the cluster that are rebuilding. */
   readonly rebuilding: number;
+  /** Damaged tables that are not repaired yet. Absent if the queried node runs release 0.1.0. */
+  readonly damagedTables?: readonly (DamagedTable & { readonly node: NodeId })[];
   /**
    * True if every member answered and the replicas' Merkle roots match. If the request included an
    * earlier status result, only the partitions that differed in that result are compared.
@@ -123,6 +126,9 @@ export function buildStatus(input: StatusInput): Status {
     rebuilding: [...reports.values()].reduce((sum, { rebuilding }) => sum + rebuilding, 0),
     missingLinks: [...reports].flatMap(([from, { unreachable = [] }]) =>
       unreachable.filter((to) => reports.has(to)).map((to) => ({ from, to })),
+    ),
+    damagedTables: present.flatMap(({ id }) =>
+      (reports.get(id)?.damagedTables ?? []).map((table) => ({ node: id, ...table })),
     ),
     rootsAgree: owning.every(({ id }) => reports.has(id)) && differing.length === 0,
     differing,

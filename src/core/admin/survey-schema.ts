@@ -3,6 +3,7 @@
  * release. An invalid question is rejected, and an invalid answer counts as no answer.
  */
 
+import { isScrubAction, type ScrubAction, type ScrubReport } from "../base/damage.ts";
 import type { Partition } from "../base/ids.ts";
 import { keyBytesMax } from "../base/limits.ts";
 import type { StorageReport } from "../events.ts";
@@ -26,6 +27,7 @@ export type SurveyQuestion =
   | StorageQuestion
   | { readonly ask: "repair"; readonly partitions?: readonly Partition[] | undefined }
   | { readonly ask: "cleanup" }
+  | { readonly ask: "scrub"; readonly action: ScrubAction }
   | { readonly ask: "epoch"; readonly epoch: number }
   /** Announces a `ring force`. Each forced ring has a higher `generation` than the one before. */
   | { readonly ask: "force"; readonly generation: number };
@@ -47,6 +49,7 @@ export interface SurveyAnswers {
   readonly versions: VersionsReport | { readonly failure: string };
   readonly checkpoint: CheckpointReport;
   readonly repair: RepairReport;
+  readonly scrub: ScrubReport;
   readonly buckets: BucketsReport;
   readonly storage: StorageReport;
   /** Tombstone GC statistics. */
@@ -62,6 +65,7 @@ export const isAnswerTo: {
   readonly [Ask in keyof SurveyAnswers]: (value: unknown) => value is SurveyAnswers[Ask];
 } = {
   state: isStateReport,
+  scrub: isScrubReport,
   transfers: isTransfersReport,
   versions: isVersionsReport,
   checkpoint: isCheckpointReport,
@@ -95,6 +99,8 @@ export function parseQuestion(value: unknown): SurveyQuestion | undefined {
     case "transfers":
     case "cleanup":
       return { ask };
+    case "scrub":
+      return isScrubAction(value["action"]) ? { ask, action: value["action"] } : undefined;
     case "versions":
       return isBucket(bucket) && isHexKey(key) ? { ask, bucket, key } : undefined;
     case "epoch":
@@ -131,12 +137,31 @@ function isStateReport(value: unknown): value is StateReport {
     (protocol === undefined || Number.isInteger(protocol)) &&
     (value["unreachable"] === undefined || isListOf(value["unreachable"], isNonNegativeNumber)) &&
     typeof diskFull === "boolean" &&
+    isListOf(value["damagedTables"] ?? [], isTableProblem) &&
     hasNonNegativeFields(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
     typeof hasForgottenVotes === "boolean" &&
     (timeLeftMs === null || isNonNegativeNumber(timeLeftMs)) &&
     isListOf(hints, (hint) => hasNonNegativeFields(hint, ["target", "keys"])) &&
     isObject(roots) &&
     Object.values(roots).every((root) => root === null || typeof root === "string")
+  );
+}
+
+function isScrubReport(value: unknown): value is ScrubReport {
+  if (!isObject(value)) return false;
+  const { isRunning, failure, problems, damagedTables } = value;
+  return (
+    typeof isRunning === "boolean" &&
+    (failure === null || typeof failure === "string") &&
+    hasNonNegativeFields(value, ["tables", "bytes"]) &&
+    isListOf(problems, isTableProblem) &&
+    isListOf(damagedTables, isTableProblem)
+  );
+}
+
+function isTableProblem(value: unknown): boolean {
+  return (
+    isObject(value) && typeof value["file"] === "string" && typeof value["problem"] === "string"
   );
 }
 

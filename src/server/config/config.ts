@@ -116,6 +116,13 @@ export interface NodeConfig {
    */
   readonly vectorEntriesMax?: number | undefined;
   /**
+   * Read rate of the background scrub, which verifies the checksums of all tables. 0 disables the
+   * scrub. Default: 8 MiB.
+   */
+  readonly scrubBytesPerSecond?: number | undefined;
+  /** Pause before each pass of the background scrub, in ms. Default: 30,000. */
+  readonly scrubIntervalMs?: number | undefined;
+  /**
    * How long a new node retries joining, in ms, from 0 to 3,600,000. Default: 60,000, or unlimited
    * with `bootstrapExpect`.
    */
@@ -146,6 +153,8 @@ export interface Settings extends NodeConfig {
   readonly durability: "sync" | "interval" | "os";
   readonly insecure: boolean;
   readonly stage: boolean;
+  readonly scrubBytesPerSecond: number;
+  readonly scrubIntervalMs: number;
   readonly joinMsMax: number;
   readonly logLevel: LogLevel;
   readonly tuning: Readonly<Record<string, number>>;
@@ -172,6 +181,8 @@ const parsers: Partial<Record<SettingName, (text: string) => unknown>> = {
       "memtableBytes",
       "cacheBytes",
       "vectorEntriesMax",
+      "scrubBytesPerSecond",
+      "scrubIntervalMs",
       "joinMsMax",
     ].map((field) => [field, (text: string) => (/^[\d.eE+-]+$/.test(text) ? Number(text) : text)]),
   ),
@@ -202,6 +213,8 @@ const validValues: Readonly<Record<SettingName, string>> = {
   memtableBytes: `a whole number of bytes from 65536 to ${memtableBytesMax}`,
   cacheBytes: `a whole number of bytes from 0 to ${cacheBytesMax}`,
   vectorEntriesMax: "a whole number from 1 to 1000",
+  scrubBytesPerSecond: "a whole number of bytes, or 0 to disable the scrub",
+  scrubIntervalMs: "a whole number of milliseconds, 0 or more",
   joinMsMax: "a whole number of milliseconds from 0 to 3600000",
   backups: "the path of a directory",
   logLevel: "silent, error, warn, info or debug",
@@ -270,6 +283,8 @@ export async function checkConfig(input: unknown): Promise<Settings> {
     memtableBytes: integer(65_536, memtableBytesMax).optional(),
     cacheBytes: integer(0, cacheBytesMax).optional(),
     vectorEntriesMax: integer(1, 1000).optional(),
+    scrubBytesPerSecond: integer(0, Number.MAX_SAFE_INTEGER).default(8 << 20),
+    scrubIntervalMs: integer(0, Number.MAX_SAFE_INTEGER).default(30_000),
     joinMsMax: integer(0, 3_600_000).default(
       isBootstrap ? Number.POSITIVE_INFINITY : deadlineMsMax,
     ),

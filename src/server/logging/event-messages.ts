@@ -36,4 +36,8 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "peer.refuses-us": "a peer rejected a connection from this node",
   "protection.kept": "could not apply a credential file change; previous credentials stay in use",
   "protection.reloaded": "reloaded changed credential files",
+  "table.data-lost": "a damaged table held keys that have no other replica; restore a backup",
+  "table.quarantined": "moved a damaged table to lost/ and kept its intact blocks",
+  "table.repair-failed": "a scrub, quarantine or metadata copy failed and will be retried",
+  "table.repaired": "the partitions that a damaged table affected are complete again",
 };

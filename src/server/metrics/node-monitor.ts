@@ -15,6 +15,10 @@ interface NodeSnapshot extends LocalStatus {
   readonly nativeConnections: number;
   readonly hintsDelivered: number;
   readonly readRepairs: number;
+  readonly damagedTables: number;
+  readonly damageFound: number;
+  readonly scrubbedBytes: number;
+  readonly scrubPasses: number;
 }
 
 interface MonitoredNode {
@@ -88,6 +92,18 @@ export class NodeMonitor {
       ),
       counter("everwrite_read_repairs_total", "Read repairs that this node sent.", () =>
         read("readRepairs"),
+      ),
+      gauge("everwrite_damaged_tables", "Damaged tables whose data is not restored yet.", () =>
+        read("damagedTables"),
+      ),
+      counter("everwrite_table_damage_total", "Damaged tables that this node found.", () =>
+        read("damageFound"),
+      ),
+      counter("everwrite_scrub_bytes_total", "Table bytes that scrubs read.", () =>
+        read("scrubbedBytes"),
+      ),
+      counter("everwrite_scrub_passes_total", "Completed scrubs of all tables.", () =>
+        read("scrubPasses"),
       ),
       gauge("everwrite_transfers", "Unfinished partition transfers in the cluster.", () =>
         read("transfers"),

@@ -108,3 +108,13 @@ tests:
         eval_time: 35m
         exp_samples:
           - { labels: '{alertname="EverwriteWriteStalls", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_damaged_tables{job="everwrite-bad"}', values: "1+0x40" }
+      - { series: 'everwrite_damaged_tables{job="everwrite-good"}', values: "0+0x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteTableDamaged", job="everwrite-bad"}', value: 1 }

@@ -1,0 +1,41 @@
+/** Opens an engine on the local file system, with the system clock and worker threads. */
+
+import { randomBytes } from "node:crypto";
+import { totalmem } from "node:os";
+import type { Engine, EngineOptions } from "./api.ts";
+import { absolutePath } from "./base/absolute-path.ts";
+import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thread-workers.ts";
+import { inlineWorkers } from "./compaction/workers.ts";
+import { nodeDisk } from "./env/node-disk.ts";
+import { systemClock } from "./env/system-clock.ts";
+import { openWithEnv } from "./open.ts";
+import type { DatabaseIdentity } from "./recovery/recovery.ts";
+import type { TableRepair } from "./repair/table-repair.ts";
+import { loadFilterPackage } from "./sstable/bloom-filter.ts";
+
+export async function openLocalEngine(
+  location: string,
+  options: EngineOptions<unknown>,
+  repair?: TableRepair,
+): Promise<Engine> {
+  const directory = absolutePath(location);
+  const disk = nodeDisk();
+  const inline = options?.workers === false || options?.readOnly === true || !hasWorkerScript(disk);
+  const workers = inline ? inlineWorkers(disk, systemClock) : threadWorkers();
+  const opened = openWithEnv({ disk, clock: systemClock, workers }, directory, options, {
+    memoryBytes: process.constrainedMemory?.() || totalmem(),
+    newIdentity,
+    repair,
+  });
+  // Import the modules that flushes need in advance. A later import could fail for lack of file
+  // descriptors, and Node caches failed imports. If this import fails, the first flush reports it.
+  const load = inline ? loadFilterPackage : preloadPiscina;
+  const loaded = options?.readOnly === true ? undefined : load().catch(() => {});
+  const [engine] = await Promise.all([opened, loaded]);
+  return engine;
+}
+
+export function newIdentity(): DatabaseIdentity {
+  const random = randomBytes(20);
+  return { databaseId: random.subarray(0, 16).toString("hex"), hashSeed: random.readUInt32LE(16) };
+}

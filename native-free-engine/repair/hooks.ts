@@ -1,0 +1,10 @@
+/** The engine's calls to online table repair (table-repair.ts). Embedded engines have no hooks. */
+
+export interface RepairHooks {
+  /** Reports the message of a failed table read. Returns true if a quarantine will follow. */
+  report(problem: string): boolean;
+  /** Runs before a memtable is written to a table. Never rejects. */
+  beforeFlush(): Promise<void>;
+  /** Runs while the engine can still be read. Never rejects. */
+  beforeClose(): Promise<void>;
+}

@@ -1,0 +1,108 @@
+/**
+ * Builds the manifest edit that replaces damaged tables with copies of their intact blocks.
+ *
+ * A lost block may have held a tombstone or a newer value for any key in its range. Removing only
+ * the block would expose the older values, so older tables are rewritten without those keys. One
+ * edit installs all the copies: after a crash, either none or all of them are live.
+ */
+import { compare } from "../base/bytes.ts";
+import { tableName } from "../base/file-names.ts";
+import { hash32 } from "../base/hash.ts";
+import type { EngineComponents } from "../components.ts";
+import {
+  type AddedTable,
+  overlaps,
+  type RemovedTable,
+  type VersionEdit,
+} from "../manifest/version.ts";
+import { loadFilterPackage, mayContain } from "../sstable/bloom-filter.ts";
+import { preserveTable, trimmedSuffix } from "./lost-directory.ts";
+import { type LostRange, rewriteTable } from "./rewrite-table.ts";
+
+interface QuarantinePlan {
+  readonly edit: VersionEdit;
+  /** By file number of each damaged table. The list is empty if all data blocks were intact. */
+  readonly lostRanges: ReadonlyMap<number, readonly LostRange[]>;
+}
+
+const flushPollMs = 10;
+
+/**
+ * Writes the replacement tables. No compaction may run until the edit is installed or discarded.
+ * `pause` sleeps, and rejects to cancel the work.
+ */
+export async function planQuarantine(
+  components: EngineComponents,
+  damaged: ReadonlySet<number>,
+  pause: (ms?: number) => Promise<void>,
+): Promise<QuarantinePlan> {
+  const { disk, directory, tree, identity, allocateFileNumber } = components;
+  await loadFilterPackage();
+  const level0Numbers = await renumberLevel0(components, damaged, pause);
+  const edit = { added: [] as AddedTable[], removed: [] as RemovedTable[] };
+  const lostRanges = new Map<number, readonly LostRange[]>();
+  const newestFirst = tree.tableSet.version.levels.flatMap((tables, level) =>
+    tables.map((table) => ({ level, table })),
+  );
+  try {
+    for (const { level, table } of newestFirst) {
+      const hidden = [...lostRanges.values()]
+        .flat()
+        .filter(({ gte, lt }) => overlaps(table, { smallest: gte, largest: lt }));
+      const reservedNumber = level0Numbers.get(table.number);
+      const isDamaged = damaged.has(table.number);
+      if (!isDamaged && hidden.length === 0 && reservedNumber === undefined) continue;
+      const rewritten = await rewriteTable(components, {
+        table,
+        level,
+        number: reservedNumber ?? allocateFileNumber(),
+        shouldDrop: (key) => hidden.some((range) => mayHaveHeld(range, key, identity.hashSeed)),
+        pause,
+      });
+      edit.removed.push({ level, number: table.number });
+      if (rewritten.output !== undefined) edit.added.push({ level, table: rewritten.output });
+      if (isDamaged || rewritten.lostRanges.length > 0) {
+        lostRanges.set(table.number, rewritten.lostRanges);
+        preserveTable(disk, directory, table.number);
+      } else if (rewritten.output?.entries !== table.entries) {
+        preserveTable(disk, directory, table.number, trimmedSuffix);
+      }
+    }
+    await disk.syncDirectory(directory);
+    return { edit, lostRanges };
+  } catch (error) {
+    discardOutputs(components, edit);
+    throw error;
+  }
+}
+
+/** Deletes the new tables of an edit that was never written to the manifest. */
+export function discardOutputs({ tableCache }: EngineComponents, { added }: VersionEdit): void {
+  for (const { table } of added) tableCache.removeInBackground(tableName(table.number));
+}
+
+/**
+ * Level 0 is ordered by file number, so if one of its tables is rewritten, all must be. Maps each
+ * old number to a new one that keeps the order and is below the numbers of future flushes.
+ */
+async function renumberLevel0(
+  { tree, allocateFileNumber }: EngineComponents,
+  damaged: ReadonlySet<number>,
+  pause: (ms: number) => Promise<void>,
+): Promise<ReadonlyMap<number, number>> {
+  const oldestFirst = () => tree.tableSet.level0.map(({ info }) => info.number).reverse();
+  if (!oldestFirst().some((number) => damaged.has(number))) return new Map();
+  // A running flush already has its file number. Reserve one more number, and wait for its table.
+  const reserved = Array.from({ length: oldestFirst().length + 1 }, allocateFileNumber);
+  const flushing = tree.sealedSegments.at(-1);
+  while (flushing !== undefined && tree.sealedSegments.includes(flushing)) await pause(flushPollMs);
+  const older = oldestFirst().filter((number) => number < reserved[0]!);
+  return new Map(older.map((number, i) => [number, reserved[i]!]));
+}
+
+function mayHaveHeld({ gte, lt, filter }: LostRange, key: Uint8Array, hashSeed: number): boolean {
+  if (compare(key, gte) < 0 || compare(key, lt) >= 0) return false;
+  if (filter === undefined) return true;
+  const hash = hash32(key, 0, key.length, hashSeed);
+  return mayContain(filter.bits, filter.bitCount, filter.probes, hash);
+}

@@ -1,0 +1,144 @@
+/** Copies the readable entries of a live table to a new table, and finds the lost key ranges. */
+import { compare } from "../base/bytes.ts";
+import { tablePath } from "../base/file-names.ts";
+import { locationSeed } from "../base/hash.ts";
+import type { EngineComponents } from "../components.ts";
+import { readFully } from "../env/disk.ts";
+import { hasCode, undefinedIfCorrupt } from "../errors.ts";
+import { estimateUncompressedBytes } from "../manifest/version.ts";
+import { codecForLevel } from "../options.ts";
+import { BlockColumns } from "../sstable/block-columns.ts";
+import type { TableFilter } from "../sstable/bloom-filter.ts";
+import { decompress } from "../sstable/compression.ts";
+import { trailerBytes, validateBlock } from "../sstable/format.ts";
+import { decodeMetadataFromFile, type TableMetadata } from "../sstable/metadata.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
+import { TableWriter } from "../sstable/writer.ts";
+import { scanForBlocks, tableRegions } from "./salvage-table.ts";
+
+/** A key range in which a table had entries that can no longer be read. */
+export interface LostRange {
+  readonly gte: Uint8Array;
+  readonly lt: Uint8Array;
+  /** The table's Bloom filter, if it is intact. It rules out most other keys of the range. */
+  readonly filter: TableFilter | undefined;
+}
+
+interface RewriteJob {
+  readonly table: TableInfo;
+  readonly level: number;
+  /** File number of the new table. */
+  readonly number: number;
+  shouldDrop(key: Uint8Array): boolean;
+  /** Yields to the event loop. Rejects to cancel the job. */
+  pause(): Promise<void>;
+}
+
+interface RewrittenTable {
+  /** Undefined if no entry remains. */
+  readonly output: TableInfo | undefined;
+  readonly lostRanges: readonly LostRange[];
+}
+
+const sectorBytes = 4096;
+const blocksPerPause = 32;
+/** Bytes to checksum in the search for one compressed block, which takes quadratic time. */
+const searchBytesMax = 1 << 30;
+
+export async function rewriteTable(
+  components: EngineComponents,
+  { table, level, number, shouldDrop, pause }: RewriteJob,
+): Promise<RewrittenTable> {
+  const { disk, directory, settings, tree } = components;
+  const { hashSeed } = components.identity;
+  const bytes = await readAroundBadSectors(components, table);
+  const metadata = undefinedIfCorrupt(() => decodeMetadataFromFile(bytes, table.number));
+  const end = successor(table.largest);
+  let gte = table.smallest;
+  // The file was overwritten with a table of another database.
+  if (metadata !== undefined && metadata.hashSeed !== hashSeed)
+    return { output: undefined, lostRanges: [{ gte, lt: end, filter: undefined }] };
+
+  const databaseBytes = estimateUncompressedBytes(tree.tableSet.version);
+  const compression = codecForLevel(settings, level, databaseBytes);
+  const format = { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level };
+  const writer = new TableWriter({ disk, path: tablePath(directory, number), number, format });
+  const filter = metadata?.filter;
+  const lostRanges: LostRange[] = [];
+  let output: TableInfo | undefined;
+  try {
+    let blocks = 0;
+    for (const { body, columns, followsGap } of intactBlocks(bytes, table.number, metadata)) {
+      if (followsGap) lostRanges.push({ gte, lt: columns.key(0), filter });
+      const { entryCount, valueAt, valueLength, kind, sequence, expiry } = columns;
+      for (let i = 0; i < entryCount; i++) {
+        const key = columns.key(i);
+        if (shouldDrop(key)) continue;
+        const [at, length] = [valueAt[i]!, valueLength[i]!];
+        writer.add(key, 0, key.length, body, at, length, kind[i]!, sequence[i]!, expiry[i]!);
+      }
+      // All versions of a key are in one block, so a gap can only start after the block's last key.
+      gte = successor(columns.key(entryCount - 1));
+      if (compare(gte, end) >= 0) break;
+      if (++blocks % blocksPerPause === 0) await pause();
+    }
+    if (compare(gte, end) < 0) lostRanges.push({ gte, lt: end, filter });
+    if (writer.entryCount > 0)
+      output = writer.finish({ min: table.minSequence, max: table.maxSequence }).info;
+    return { output, lostRanges };
+  } finally {
+    if (output === undefined) writer.abandon();
+  }
+}
+
+function* intactBlocks(bytes: Uint8Array, number: number, metadata: TableMetadata | undefined) {
+  const regions =
+    metadata === undefined
+      ? scanForBlocks(bytes, number, searchBytesMax)
+      : tableRegions(bytes, number, metadata);
+  const columns = new BlockColumns();
+  let previousEnd = 0;
+  for (const { from, to, isBlock } of regions) {
+    const seed = locationSeed(number, from);
+    if (!isBlock || validateBlock(bytes, from, to - from, seed) !== undefined) continue;
+    const body = decompress(bytes, from, to - trailerBytes);
+    if (body === undefined || columns.decode(body, 0, body.length, 0) !== undefined) continue;
+    yield { body, columns, followsGap: from > previousEnd };
+    previousEnd = to;
+  }
+}
+
+/** Reads a table file. Sectors that fail with EIO read as zeros, and a missing file is empty. */
+async function readAroundBadSectors(
+  { disk, directory }: EngineComponents,
+  table: TableInfo,
+): Promise<Uint8Array> {
+  const path = tablePath(directory, table.number);
+  if (!disk.existsSync(path)) return new Uint8Array(0);
+  const file = disk.openSync(path, "read");
+  const read = async (target: Uint8Array, at: number): Promise<void> => {
+    try {
+      await readFully(file, target, target.length, at);
+    } catch (error) {
+      if (!hasCode(error, "EIO")) throw error;
+      if (target.length <= sectorBytes) return;
+      const half = Math.ceil(target.length / 2 / sectorBytes) * sectorBytes;
+      await read(target.subarray(0, half), at);
+      await read(target.subarray(half), at + half);
+    }
+  };
+  try {
+    const bytes = new Uint8Array(file.bytesSync());
+    await read(bytes, 0);
+    return bytes;
+  } finally {
+    file.closeSync();
+  }
+}
+
+/** Returns the smallest key that is greater than `key`. */
+function successor(key: Uint8Array): Uint8Array {
+  const next = new Uint8Array(key.length + 1);
+  next.set(key);
+  return next;
+}

@@ -1,0 +1,260 @@
+/**
+ * Runs a node's store and repairs its damaged tables:
+ *
+ * 1. Write the replacement tables while the store keeps serving.
+ * 2. Queue new work, close the store, and durably mark the affected partitions as rebuilding.
+ * 3. Install the replacement tables.
+ * 4. Open a new store, which has new actor IDs and rebuilds its Merkle trees and hint counts.
+ * 5. Report the damage until anti-entropy has refilled the partitions.
+ */
+import { assert } from "../../../native-free-engine/base/assert.ts";
+import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
+import { type TableLoss, TableRepair } from "../../../native-free-engine/repair/table-repair.ts";
+import type {
+  DamagedTable,
+  RefillState,
+  ScrubAction,
+  ScrubReport,
+} from "../../core/base/damage.ts";
+import type { Partition } from "../../core/base/ids.ts";
+import type { StoreWork } from "../../core/events.ts";
+import { messageOf } from "../../errors.ts";
+import { kindData } from "../keyspace.ts";
+import type { OutcomeCallback } from "../outcomes.ts";
+import { Store, type StoreOptions } from "../store.ts";
+import {
+  affectedPartitions,
+  type DamageEntry,
+  loadDamageLog,
+  markRebuilding,
+  saveDamageLog,
+  toDamageEntry,
+} from "./damage-log.ts";
+import { Scrubber, type ScrubSettings } from "./scrubber.ts";
+
+type HealerLog = Record<"warn" | "error", (event: string, fields: Record<string, unknown>) => void>;
+
+interface HealerOptions extends StoreOptions {
+  readonly scrub: ScrubSettings;
+  /** Must start a rebuild of the partition before it returns. */
+  onDataRemoved(partition: Partition): void;
+  refillState(partition: Partition): RefillState;
+}
+
+const tickMs = 250;
+/** Delay after a failed quarantine, for example on a full disk. */
+const retryMs = 10_000;
+
+export class Healer {
+  /** The engine must be opened with this object. */
+  readonly repair: TableRepair;
+  readonly #log: HealerLog;
+  #opened: { store: Store; options: HealerOptions; scrubber: Scrubber } | undefined;
+  #entries: readonly DamageEntry[] = [];
+  #hasUnsavedEntries = false;
+  #damageFound = 0;
+  /** Work that arrived while the store was being replaced. */
+  #queuedWork: [StoreWork, OutcomeCallback][] | undefined;
+  #runningTick: Promise<void> | undefined;
+  #cancelTimer: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(log: HealerLog) {
+    this.#log = log;
+    this.repair = new TableRepair({
+      metadataEnd: Uint8Array.of(kindData),
+      onDamage: ({ file, problem }) => {
+        this.#damageFound += 1;
+        log.error("node.damage", { file, why: problem });
+      },
+      onError: (error) => this.#logFailure(error),
+    });
+  }
+
+  /** Quarantines the damage found as the engine opened. Call before reading any node metadata. */
+  async recover(engine: Engine): Promise<void> {
+    try {
+      while (this.repair.pending.length > 0) await this.#quarantine(engine, async () => {});
+    } catch (error) {
+      if (isEngineError(error, "CORRUPTION")) throw error;
+      this.#logFailure(error);
+    }
+  }
+
+  async open(options: HealerOptions): Promise<void> {
+    const { engine, partitions, scrub } = options;
+    await this.repair.saveMetadata();
+    this.#entries = loadDamageLog(this.repair);
+    await markRebuilding(engine, this.#entries, partitions);
+    const scrubber = new Scrubber(this.repair, scrub, (error) => this.#logFailure(error));
+    this.#opened = { store: await this.#openStore(options), options, scrubber };
+    this.#scheduleTick(tickMs);
+  }
+
+  /** See `Store.run`. */
+  run(work: StoreWork, done: OutcomeCallback): void {
+    if (this.#queuedWork === undefined) this.#state.store.run(work, done);
+    else this.#queuedWork.push([work, done]);
+  }
+
+  ready(): Promise<void> {
+    return this.#state.store.ready();
+  }
+
+  statistics() {
+    const { bytes, passes } = this.#state.scrubber.totals;
+    return {
+      damagedTables: this.#damagedTables().length,
+      damageFound: this.#damageFound,
+      scrubbedBytes: bytes,
+      scrubPasses: passes,
+    };
+  }
+
+  /** Stops repairs and closes the store. The engine stays open. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#cancelTimer?.();
+    this.repair.stop();
+    await this.#runningTick;
+    await this.#state.scrubber.idle();
+    await this.#state.store.close();
+    await this.#saveEntries().catch((error: unknown) => this.#logFailure(error));
+  }
+
+  get #state() {
+    assert(this.#opened !== undefined, "the store is not open");
+    return this.#opened;
+  }
+
+  #openStore(options: HealerOptions): Promise<Store> {
+    const healing = {
+      onCorruption: (message: string) => this.repair.report(message),
+      damagedTables: () => this.#damagedTables(),
+      scrub: (action: ScrubAction) => this.#scrub(action),
+    };
+    return Store.open({ ...options, healing });
+  }
+
+  #scheduleTick(ms: number): void {
+    if (this.#isClosed) return;
+    this.#cancelTimer = this.repair.clock.setBackgroundTimer?.(ms, () => {
+      this.#runningTick = this.#tick().then(
+        () => this.#scheduleTick(tickMs),
+        (error: unknown) => {
+          this.#logFailure(error);
+          this.#scheduleTick(retryMs);
+        },
+      );
+      return this.#runningTick;
+    });
+  }
+
+  async #tick(): Promise<void> {
+    this.#state.scrubber.tick();
+    this.#updateEntries();
+    await this.#saveEntries();
+    if (this.repair.pending.length > 0) await this.#quarantineOnline();
+  }
+
+  async #quarantineOnline(): Promise<void> {
+    const { options, store } = this.#state;
+    const { engine, partitions } = options;
+    try {
+      await this.#quarantine(engine, async (added) => {
+        this.#queuedWork = [];
+        await store.close();
+        for (const partition of affectedPartitions(added, partitions))
+          options.onDataRemoved(partition);
+      });
+    } finally {
+      if (this.#queuedWork !== undefined) await this.#reopenStore();
+    }
+  }
+
+  async #reopenStore(): Promise<void> {
+    const state = this.#state;
+    const { engine, partitions, onDataRemoved, onFatal } = state.options;
+    try {
+      // The store reads all metadata as it opens, and more of it may be damaged by now.
+      if (!this.#isClosed && this.repair.pending.length > 0) {
+        await this.recover(engine);
+        for (const partition of affectedPartitions(this.#entries, partitions))
+          onDataRemoved(partition);
+      }
+      if (!this.#isClosed) state.store = await this.#openStore(state.options);
+    } catch (error) {
+      onFatal?.(error);
+    }
+    const queued = this.#queuedWork ?? [];
+    this.#queuedWork = undefined;
+    for (const [work, done] of queued) state.store.run(work, done);
+  }
+
+  async #quarantine(
+    engine: Engine,
+    prepare: (added: readonly DamageEntry[]) => Promise<void>,
+  ): Promise<void> {
+    let added: readonly DamageEntry[] = [];
+    await this.repair.quarantine(async (losses: readonly TableLoss[]) => {
+      added = losses.map(toDamageEntry);
+      await prepare(added);
+      const known = this.#opened === undefined ? loadDamageLog(this.repair) : this.#entries;
+      const others = known.filter(({ file }) => !added.some((entry) => entry.file === file));
+      this.#entries = [...others, ...added];
+      await saveDamageLog(engine, this.#entries);
+    });
+    for (const { file } of added) this.#log.warn("table.quarantined", { file });
+  }
+
+  /** Removes the entries whose partitions are rebuilt, and marks those that cannot be refilled. */
+  #updateEntries(): void {
+    if (this.#queuedWork !== undefined) return;
+    const { partitions, refillState } = this.#state.options;
+    this.#entries = this.#entries.flatMap((entry) => {
+      const affected = affectedPartitions([entry], partitions);
+      const states = affected.map(refillState);
+      const isLost = states.includes("no-other-replica");
+      if (entry.isLost || (!isLost && states.includes("rebuilding"))) return [entry];
+      this.#hasUnsavedEntries = true;
+      const fields = { file: entry.file, partitions: affected.length };
+      if (isLost) this.#log.error("table.data-lost", fields);
+      else this.#log.warn("table.repaired", fields);
+      return isLost ? [{ ...entry, isLost }] : [];
+    });
+  }
+
+  async #saveEntries(): Promise<void> {
+    if (!this.#hasUnsavedEntries) return;
+    this.#hasUnsavedEntries = false;
+    await saveDamageLog(this.#state.options.engine, this.#entries);
+    if (this.#entries.length === 0) this.repair.removeTrimmedTables();
+  }
+
+  #damagedTables(): DamagedTable[] {
+    this.#updateEntries();
+    const tables = new Map<string, DamagedTable>();
+    for (const { file, problem, isLost } of this.#entries)
+      tables.set(file, { file, problem, state: isLost ? "lost" : "rebuilding" });
+    for (const damage of this.repair.pending)
+      tables.set(damage.file, { ...damage, state: "detected" });
+    return [...tables.values()];
+  }
+
+  #scrub(action: ScrubAction): ScrubReport {
+    const { scrubber } = this.#state;
+    if (action === "accept-loss") {
+      for (const { file, isLost } of this.#entries)
+        if (isLost) this.#log.warn("table.loss-accepted", { file });
+      this.#entries = this.#entries.filter(({ isLost }) => !isLost);
+      this.#hasUnsavedEntries = true;
+    }
+    if (action !== "poll") scrubber.scrubNow();
+    return { ...scrubber.progress, damagedTables: this.#damagedTables() };
+  }
+
+  #logFailure(error: unknown): void {
+    if (!isEngineError(error, "CLOSED"))
+      this.#log.error("table.repair-failed", { why: messageOf(error) });
+  }
+}

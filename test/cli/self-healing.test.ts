@@ -1,0 +1,58 @@
+/** Damages the tables of real node processes, and follows the repair with kvctl. */
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { openEngine } from "../../native-free-engine/index.ts";
+import { connect } from "../../src/index.ts";
+import { serve, startCluster } from "./serve-process.ts";
+
+const tablesIn = (directory: string) =>
+  readdirSync(directory).filter((name) => name.endsWith(".sst"));
+
+test("nodes repair a flipped bit and missing tables", { timeout: 180_000 }, async () => {
+  const { nodes, directories, run, close } = await startCluster(3);
+  onTestFinished(close);
+  const restart = async (i: number): Promise<void> => {
+    const node = await serve(["--data", directories[i]!], {
+      EVERWRITE_SCRUB_BYTES_PER_SECOND: "0",
+    });
+    onTestFinished(async () => void (await node.end("SIGKILL")));
+  };
+  const stopAndCompact = async (i: number): Promise<void> => {
+    await nodes[i]!.end("SIGTERM");
+    const engine = await openEngine(directories[i]!);
+    await engine.compact();
+    await engine.close();
+  };
+  const client = await connect(nodes[0]!.address);
+  await Promise.all(
+    Array.from({ length: 200 }, (_, i) =>
+      client.set(`key ${i}`, crypto.getRandomValues(new Uint8Array(500))),
+    ),
+  );
+  await client.close();
+  await stopAndCompact(1);
+  await restart(1);
+  expect(await run("status", "--wait", "60s")).toMatchObject({ code: 0 });
+
+  // The rebuild cannot finish while the third node is down.
+  await stopAndCompact(2);
+  const file = tablesIn(directories[1]!)[0]!;
+  const bytes = readFileSync(join(directories[1]!, file));
+  bytes[bytes.length >> 1]! ^= 1;
+  writeFileSync(join(directories[1]!, file), bytes);
+  const stdout = expect.stringContaining(`damaged table on node 2: ${file}`);
+  expect(await run("verify")).toMatchObject({ code: 1, stdout });
+  expect(await run("status")).toMatchObject({ code: 9, stdout });
+  expect(await run("repair")).toMatchObject({ code: 9, stdout });
+  const metrics = await (await fetch(`http://${nodes[1]!.address}/metrics`)).text();
+  expect(metrics).toContain("\neverwrite_damaged_tables 1\n");
+
+  // These tables also hold the third node's identity and ring.
+  for (const name of tablesIn(directories[2]!)) rmSync(join(directories[2]!, name));
+  await restart(2);
+  expect(await run("status", "--wait", "60s")).toMatchObject({ code: 0 });
+  expect(await run("verify")).toMatchObject({ code: 0 });
+  expect((await run("export")).stdout.match(/"key \d+"/g)).toHaveLength(200);
+  expect(existsSync(join(directories[1]!, "lost", file))).toBe(true);
+});
