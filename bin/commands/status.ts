@@ -119,6 +119,7 @@ function healthLines(cluster: Status): string[] {
   }
   for (const { from, to } of cluster.missingLinks ?? [])
     lines.push(`! node ${from} cannot reach node ${to}`);
+  if (cluster.addressChangePending) lines.push("  an address change is in progress");
   if (hintsPending > 0) lines.push(`! ${plural(hintsPending, "hint")} pending delivery`);
   if (transfers > 0) lines.push(`  ${plural(transfers, "partition")} moving to new owners`);
   if (membershipLock !== null) {

@@ -10,12 +10,12 @@ export function isHealthy({ underReplicated, nodes, damagedTables = [] }: Status
 
 /**
  * True if it is safe to stop a node: the cluster is healthy and fully connected, no hints,
- * transfers, rebuilds or leaves are pending, and the Merkle roots of all replicas match.
+ * transfers, rebuilds, leaves or address changes are pending, and all Merkle roots match.
  */
 export function isConverged(status: Status): boolean {
   const { nodes, rootsAgree, missingLinks = [] } = status;
-  const isAnyLeaving = nodes.some(({ state }) => state === "leaving");
-  return areReplicasComplete(status) && rootsAgree && missingLinks.length === 0 && !isAnyLeaving;
+  const isChanging = status.addressChangePending || nodes.some(({ state }) => state === "leaving");
+  return areReplicasComplete(status) && rootsAgree && missingLinks.length === 0 && !isChanging;
 }
 
 function areReplicasComplete(status: Status): boolean {

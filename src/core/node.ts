@@ -164,6 +164,7 @@ export class Node implements EffectSink {
       w,
       propose,
       force: (lost, done) => this.#epochs.force(lost, done),
+      isAddressChangePending: () => this.#addressUpdater.isPending,
       isConnected: (node) => this.#liveness.isConnected(node),
       hasForgottenVotes: () => this.#epochs.hasForgottenVotes,
       expectForcedGeneration: (generation) => this.#epochs.expectForcedGeneration(generation),

@@ -198,6 +198,7 @@ describe("admin commands", () => {
         "rootsAgree",
         "membershipLock",
         "missingLinks",
+        "addressChangePending",
         "clusterProtocol",
       ].sort(),
     );

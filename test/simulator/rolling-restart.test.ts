@@ -56,6 +56,13 @@ test("status does not converge while one node lacks a connection to another", as
   expect(isConverged(await status())).toBe(true);
 });
 
+test("status does not converge until the ring lists a new address", async () => {
+  cluster.inject(3, { kind: "addresses", addresses: new Map([[3, "moved:7400"]]) });
+  expect(isConverged(await status())).toBe(false);
+  await cluster.run(3_000);
+  expect(isConverged(await status())).toBe(true);
+});
+
 test("a restarted node is connecting until its peers see it as live", async () => {
   cluster.crash(3);
   cluster.network.cut(3, 2);

@@ -28,6 +28,7 @@ export interface StateReport {
   readonly epoch: number;
   /** Members that the node suspects or is not connected to. Release 0.1.0 omits this field. */
   readonly unreachable?: readonly NodeId[];
+  readonly addressChangePending?: boolean;
   /** True if the node lost its Paxos votes and cannot vote until it recovers them from peers. */
   readonly hasForgottenVotes: boolean;
   readonly hints: readonly { readonly target: NodeId; readonly keys: number }[];
@@ -62,6 +63,7 @@ export interface ReportDeps extends NodeContext {
   /** True while this node must not vote because it may have lost its saved Paxos votes. */
   hasForgottenVotes(): boolean;
   isConnected(node: NodeId): boolean;
+  isAddressChangePending(): boolean;
   transfers(): readonly TransferReport[];
 }
 
@@ -89,6 +91,7 @@ export function reportState(
       version: releaseVersion,
       protocol: protocolVersionMax,
       epoch: ring.state.epoch,
+      addressChangePending: deps.isAddressChangePending(),
       unreachable: currentMemberIds(ring.state).filter((node) => !deps.isConnected(node)),
       hasForgottenVotes: deps.hasForgottenVotes(),
       hints,

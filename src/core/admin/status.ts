@@ -54,6 +54,8 @@ export interface Status {
   readonly staged: number;
   /** Number of partitions with fewer than n live owners in some data centre. */
   readonly underReplicated: number;
+  /** True until the ring lists the new address of a member that moved. Omitted by release 0.1.0. */
+  readonly addressChangePending?: boolean;
   /** Pairs of running members in which `from` cannot reach `to`. Release 0.1.0 omits this field. */
   readonly missingLinks?: readonly { readonly from: NodeId; readonly to: NodeId }[];
   /** Number of replicas in the cluster that are rebuilding. */
@@ -124,6 +126,7 @@ export function buildStatus(input: StatusInput): Status {
     staged: state.staged.length,
     underReplicated: underReplicated(state, isLive),
     rebuilding: [...reports.values()].reduce((sum, { rebuilding }) => sum + rebuilding, 0),
+    addressChangePending: [...reports.values()].some((report) => report.addressChangePending),
     missingLinks: [...reports].flatMap(([from, { unreachable = [] }]) =>
       unreachable.filter((to) => reports.has(to)).map((to) => ({ from, to })),
     ),

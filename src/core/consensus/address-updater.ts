@@ -32,6 +32,12 @@ export class AddressUpdater {
     this.#upToDateRing = undefined;
   }
 
+  /** True if the ring still lists a previous address of some member. */
+  get isPending(): boolean {
+    const { state } = this.#context.ring();
+    return withAddresses(state, this.#addresses) !== state;
+  }
+
   tick(now: Millis): void {
     const { self, ring, liveness } = this.#context;
     const { state } = ring();
