@@ -1,6 +1,7 @@
 /** Creates and connects the components of an open engine, and shuts them down in order. */
 
 import { reservedFiles } from "./base/limits.ts";
+import type { RepairHooks } from "./base/repair-hooks.ts";
 import { SpaceReclaimer } from "./compaction/reclaimer.ts";
 import { JobScheduler } from "./compaction/scheduler.ts";
 import type { Workers } from "./compaction/workers.ts";
@@ -22,7 +23,6 @@ import { PointReader } from "./read/point-reader.ts";
 import { SnapshotList } from "./read/snapshots.ts";
 import { LsmTree } from "./read/tree.ts";
 import type { DatabaseIdentity, RecoveryResult } from "./recovery/recovery.ts";
-import type { RepairHooks } from "./repair/hooks.ts";
 import { BlockCache } from "./sstable/block-cache.ts";
 import { fileHeaderBytes } from "./wal/record.ts";
 import { GroupCommit } from "./write/group-commit.ts";

@@ -9,12 +9,12 @@ import { kindTombstone, kindValue } from "../base/cursor.ts";
 import { type EntrySample, sampleCount } from "../base/entry-sample.ts";
 import { hash32 } from "../base/hash.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
+import type { RepairHooks } from "../base/repair-hooks.ts";
 import { EngineError, isResourceShortage, isTableDamage } from "../errors.ts";
 import type { VersionRetention } from "../iterator/visibility.ts";
 import { overlappingTables, overlaps, type Version } from "../manifest/version.ts";
 import { sampleMemtable } from "../memtable/sample.ts";
 import type { LsmTree } from "../read/tree.ts";
-import type { RepairHooks } from "../repair/hooks.ts";
 import type { Table } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 

@@ -9,6 +9,7 @@
 
 import { sampleCount } from "../base/entry-sample.ts";
 import { levelCount } from "../base/limits.ts";
+import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { Clock } from "../env/clock.ts";
 import { isDiskFullError } from "../env/disk-space.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
@@ -17,7 +18,6 @@ import { type SnapshotMark, VersionRetention } from "../iterator/visibility.ts";
 import { totalTableBytes, type Version } from "../manifest/version.ts";
 import type { EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
-import type { RepairHooks } from "../repair/hooks.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { type GarbageEstimate, GarbageEstimator } from "./garbage.ts";
 import { type CompactionPlan, planPushDown, planRewrite } from "./picker.ts";

@@ -5,6 +5,7 @@
 
 import { assert } from "../base/assert.ts";
 import { tableName } from "../base/file-names.ts";
+import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import { type DiskSpaceMonitor, formatMebibytes, isDiskFullError } from "../env/disk-space.ts";
@@ -31,7 +32,6 @@ import type { SpareBuffers } from "../memtable/buffers.ts";
 import type { Segment } from "../memtable/memtable.ts";
 import { codecForLevel, type EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
-import type { RepairHooks } from "../repair/hooks.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { GroupCommit } from "../write/group-commit.ts";

@@ -13,6 +13,7 @@ import {
   parseFileName,
   tableName,
 } from "../base/file-names.ts";
+import type { RepairHooks } from "../base/repair-hooks.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
 import { corruptionError, EngineError, hasCode } from "../errors.ts";
 import {
@@ -25,14 +26,13 @@ import {
 import { emptyVersion, type ManifestState, type Version } from "../manifest/version.ts";
 import { Memtable, type Segment } from "../memtable/memtable.ts";
 import type { EngineSettings } from "../options.ts";
-import type { RepairHooks } from "../repair/hooks.ts";
-import { preserveTable } from "../repair/lost-directory.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
 import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts";
 import { WalWriter } from "../wal/writer.ts";
 import { rejectForeignDatabase } from "./foreign-database.ts";
+import { preserveTable } from "./lost-directory.ts";
 import { discardSegment, type LogRewriteDeps, newSegment, rewriteLogs } from "./rewrite-logs.ts";
 
 const salvageAdvice = 'run "kvctl salvage" to rebuild the database';

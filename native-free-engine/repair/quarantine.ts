@@ -15,8 +15,8 @@ import {
   type RemovedTable,
   type VersionEdit,
 } from "../manifest/version.ts";
+import { preserveTable, trimmedSuffix } from "../recovery/lost-directory.ts";
 import { loadFilterPackage, mayContain } from "../sstable/bloom-filter.ts";
-import { preserveTable, trimmedSuffix } from "./lost-directory.ts";
 import { type LostRange, rewriteTable } from "./rewrite-table.ts";
 
 interface QuarantinePlan {

@@ -17,11 +17,11 @@ import { EngineError, undefinedIfCorrupt } from "../errors.ts";
 import { decodeState, parsePayload } from "../manifest/json.ts";
 import { checkManifestNotTruncated, readCurrent, readManifest } from "../manifest/manifest.ts";
 import type { ManifestState } from "../manifest/version.ts";
+import { lostDirectory } from "../recovery/lost-directory.ts";
 import type { DatabaseIdentity } from "../recovery/recovery.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { fileHeaderBytes, readRecord, recordTypeEdit } from "../wal/record.ts";
-import { lostDirectory } from "./lost-directory.ts";
 
 export interface SalvageInventory {
   /** The database state from the manifest, or undefined if there is no usable manifest. */

@@ -28,6 +28,7 @@ import {
   totalTableBytes,
 } from "../manifest/version.ts";
 import { rejectForeignDatabase } from "../recovery/foreign-database.ts";
+import { lostDirectory } from "../recovery/lost-directory.ts";
 import type { DatabaseIdentity } from "../recovery/recovery.ts";
 import { alignedSequence } from "../recovery/rewrite-logs.ts";
 import { BlockCache } from "../sstable/block-cache.ts";
@@ -36,7 +37,6 @@ import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { TableFormat } from "../sstable/writer.ts";
-import { lostDirectory } from "./lost-directory.ts";
 import { type SalvageInventory, takeInventory } from "./salvage-inventory.ts";
 import { type SalvagedLog, salvageLog } from "./salvage-log.ts";
 import { orderByAge, type TableAge } from "./salvage-order.ts";

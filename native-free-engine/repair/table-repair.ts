@@ -5,13 +5,13 @@
 import { assert } from "../base/assert.ts";
 import { compare } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
+import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { EngineComponents } from "../components.ts";
 import type { Clock } from "../env/clock.ts";
 import { corruptionError, EngineError, errorMessage, isTableDamage } from "../errors.ts";
+import { removeTrimmedTables } from "../recovery/lost-directory.ts";
 import { checkTableSize } from "../recovery/recovery.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
-import type { RepairHooks } from "./hooks.ts";
-import { removeTrimmedTables } from "./lost-directory.ts";
 import { MetadataCopy } from "./metadata-copy.ts";
 import { discardOutputs, planQuarantine } from "./quarantine.ts";
 import type { LostRange } from "./rewrite-table.ts";
