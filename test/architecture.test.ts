@@ -64,7 +64,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/client/|^src/(index|server/serve|errors|settings-text|volumes|core/base/limits|server/auth/tokens)\\.ts",
+    "^bin/|^src/client/|^src/(index|server/serve|errors|settings-text|volumes|core/base/(limits|damage)|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete)\\.ts",
     "^native-free-engine/(index|inspect|base/make-directory)\\.ts",
   ].join("|"),
@@ -84,14 +84,17 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   {
     files: /^src\/store\//,
     mayImport:
-      /^(src\/((store|core)\/|errors\.ts)|native-free-engine\/((index|errors)\.ts|base\/))/,
+      /^(src\/((store|core)\/|errors\.ts)|native-free-engine\/((index|errors|online-repair)\.ts|base\/))/,
   },
   // Checkpoints and restores reuse the engine's directory lock and its portable sync and rename.
   {
     files: /^src\/server\/(restore-staging|operations\/checkpoint-files)\.ts$/,
     mayImport: /^(src\/|native-free-engine\/((errors|env\/node-disk)\.ts|base\/))/,
   },
-  { files: /^src\//, mayImport: /^(src\/|native-free-engine\/((index|errors)\.ts|base\/))/ },
+  {
+    files: /^src\//,
+    mayImport: /^(src\/|native-free-engine\/((index|errors|online-repair)\.ts|base\/))/,
+  },
   { files: /^bin\/commands\/bench\.ts$/, mayImport: /^(bin\/|bench\/run\.ts)/ },
   { files: /^bin\//, mayImport: kvctlImports },
   { files: /^bench\/engine\/(micro\/suites|scenarios\/cold)\.ts$/, mayImport: /./ },

@@ -1,7 +1,7 @@
 /** Opens the storage engine in a node's data directory and reads the node's identity. */
 
 import { type Engine, type EngineOptions, isEngineError } from "../../native-free-engine/index.ts";
-import { openLocalEngine } from "../../native-free-engine/open-local.ts";
+import { openLocalEngine } from "../../native-free-engine/online-repair.ts";
 import { type ClusterCode, ClusterError } from "../errors.ts";
 import type { Healer } from "../store/healing/healer.ts";
 import { metaKey } from "../store/keyspace.ts";

@@ -195,6 +195,7 @@ describe("admin commands", () => {
         "transfers",
         "underReplicated",
         "rebuilding",
+        "damagedTables",
         "rootsAgree",
         "membershipLock",
         "missingLinks",

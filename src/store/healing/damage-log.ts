@@ -3,12 +3,12 @@
  * refilled. It is synced before a quarantine takes effect, so a restart resumes the rebuild.
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
-import type { LostRange } from "../../../native-free-engine/repair/rewrite-table.ts";
 import type {
+  LostRange,
   TableDamage,
   TableLoss,
   TableRepair,
-} from "../../../native-free-engine/repair/table-repair.ts";
+} from "../../../native-free-engine/online-repair.ts";
 import type { Partition } from "../../core/base/ids.ts";
 import { replicaStateRecordName } from "../../core/rebalance/replica-state.ts";
 import {

@@ -9,7 +9,7 @@
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
-import { type TableLoss, TableRepair } from "../../../native-free-engine/repair/table-repair.ts";
+import { type TableLoss, TableRepair } from "../../../native-free-engine/online-repair.ts";
 import type {
   DamagedTable,
   RefillState,

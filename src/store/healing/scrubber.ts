@@ -1,5 +1,5 @@
 /** Reads all tables periodically or on request, to find damage in data that no client reads. */
-import type { TableDamage, TableRepair } from "../../../native-free-engine/repair/table-repair.ts";
+import type { TableDamage, TableRepair } from "../../../native-free-engine/online-repair.ts";
 import type { ScrubProgress } from "../../core/base/damage.ts";
 import { messageOf } from "../../errors.ts";
 
