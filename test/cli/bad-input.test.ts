@@ -90,7 +90,7 @@ describe("invalid requests are rejected", () => {
     ["export --format csv", ["export", "--format", "csv"], "USAGE", 2],
     ["trace del k", ["trace", "del", "k"], "USAGE", 2],
     ["compact --prefix a", ["compact", "--prefix", "a"], "USAGE", 2],
-    ["verify", ["verify"], "USAGE", 2],
+    ["salvage", ["salvage"], "USAGE", 2],
     ["get absent", ["get", "absent"], "NOT_FOUND", 3],
   ] as const)("%s", async (_name, args, code, exit) => {
     const result = await cluster.run(...args, "--json");
