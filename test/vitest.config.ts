@@ -15,7 +15,7 @@ const isolated = [
   "test/package.test.ts",
   "test/{bench,crash,fuzz,mutants}/**/*.test.ts",
   "test/nemesis/nemesis.test.ts",
-  "test/**/{commit,data-directory,hash,mixed-versions,determinism-guard}.test.ts",
+  "test/**/{bootstrap-option,commit,data-directory,hash,mixed-versions,determinism-guard}.test.ts",
   "test/**/{adversary-f*,fairness,level-process,lock,threads}.test.ts",
 ];
 

@@ -123,8 +123,11 @@ export class NodeServer implements RunningNode {
     const server = new NodeServer(deps);
     server.#serve();
     try {
-      const peers = () => server.#ring.members.filter(({ id }) => id !== server.id);
-      await deps.barrier.wait(peers, server.died);
+      await deps.barrier.wait({
+        peers: () => server.#ring.members.filter(({ id }) => id !== server.id),
+        isConnecting: () => server.#core.isConnecting,
+        died: server.died,
+      });
     } catch (error) {
       await server.close().catch(() => undefined);
       throw error;

@@ -54,6 +54,7 @@ test("one command line covers bootstrap, crashes, a wiped founder and a fourth n
   let a = start(0);
   [b, c] = [start(1), start(2)];
   await Promise.all([a, b, c].map((node, i) => node.prints(`node ${i + 1} is ready`)));
+  for (const node of [a, b, c]) expect(await node.probe("/readyz")).toBe(200);
   const writer = await connect(a.address);
   await writer.put("key", "value", { w: 3 }).finally(() => writer.close());
 

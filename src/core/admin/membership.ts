@@ -191,7 +191,8 @@ function resolveNode(name: unknown, { members }: RingState): NodeId | undefined 
   return found?.id;
 }
 
-function parseCandidate({ address, dc, rack, weight }: AdminArguments): JoinCandidate | undefined {
+export function parseCandidate(args: AdminArguments): JoinCandidate | undefined {
+  const { address, dc, rack, weight } = args;
   const isValid =
     typeof address === "string" &&
     typeof dc === "string" &&

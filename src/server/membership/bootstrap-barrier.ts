@@ -17,6 +17,13 @@ interface BarrierDeps {
   readonly log: Log;
 }
 
+interface StartingNode {
+  peers(): readonly Member[];
+  /** True until the reachable peers see this node as live. `/readyz` fails until then. */
+  isConnecting(): boolean;
+  readonly died: Promise<ClusterError>;
+}
+
 const checkIntervalMs = 20;
 const firstLogDelayMs = 2_000;
 const logIntervalMs = 10_000;
@@ -30,6 +37,7 @@ export class BootstrapBarrier {
   static async load(deps: BarrierDeps): Promise<BootstrapBarrier> {
     const record = await deps.engine.get(metaKey(bootstrappingRecordName));
     const isOpen = record === undefined || deps.settings.bootstrapExpect === undefined;
+    if (isOpen && record !== undefined) await deleteBarrierRecord(deps.engine);
     return new BootstrapBarrier(deps, isOpen);
   }
 
@@ -47,7 +55,7 @@ export class BootstrapBarrier {
   }
 
   /** Waits for `peers`, then opens. Rejects after `joinMsMax`, or with the error from `died`. */
-  async wait(peers: () => readonly Member[], died: Promise<ClusterError>): Promise<void> {
+  async wait({ peers, isConnecting, died }: StartingNode): Promise<void> {
     if (this.#isOpen) return;
     const { engine, settings, log } = this.#deps;
     let fatal: ClusterError | undefined;
@@ -70,9 +78,19 @@ export class BootstrapBarrier {
         nextLogAt = now + logIntervalMs;
         log.warn("bootstrap.waiting", { why });
       }
-      await new Promise((resolve) => setTimeout(resolve, checkIntervalMs));
+      await pause();
     }
-    await engine.batch([{ type: "del", key: metaKey(bootstrappingRecordName) }], { sync: true });
+    await deleteBarrierRecord(engine);
+    while (isConnecting() && fatal === undefined) await pause();
+    if (fatal !== undefined) throw fatal;
     this.#isOpen = true;
   }
+}
+
+function deleteBarrierRecord(engine: Engine): Promise<void> {
+  return engine.batch([{ type: "del", key: metaKey(bootstrappingRecordName) }], { sync: true });
+}
+
+function pause(): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, checkIntervalMs));
 }

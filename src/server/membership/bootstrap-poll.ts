@@ -2,6 +2,7 @@
  * Both sides of the poll between bootstrapping nodes. The request is `ring-record`, which members of
  * every release answer with their ring. An empty node answers with its `WaitingNode` state instead.
  */
+import { parseCandidate } from "../../core/admin/membership.ts";
 import { failed } from "../../core/base/failure.ts";
 import type { Result } from "../../core/commands.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
@@ -33,7 +34,7 @@ export async function pollSeed(seed: string, auth: OutboundAuth): Promise<SeedSt
   }
   const { ring, waiting } = (response.json ?? {}) as Record<string, unknown>;
   if (typeof ring === "string") return { seed, kind: "member" };
-  const node = await parseWaitingNode(waiting);
+  const node = parseWaitingNode(waiting);
   if (node === undefined) return { seed, kind: "unknown", error: `${seed}: malformed response` };
   return { seed, kind: "waiting", node };
 }
@@ -77,17 +78,18 @@ function answerPoll(socket: Socket, bytes: Uint8Array, waiting: WaitingNode): vo
   socket.close(1000, "done");
 }
 
-async function parseWaitingNode(value: unknown): Promise<WaitingNode | undefined> {
-  const { z } = await import("zod");
-  const schema = z.object({
-    key: z.string(),
-    candidate: z
-      .object({ address: z.string(), dc: z.string(), rack: z.string(), weight: z.number() })
-      .refine((candidate) => checkMemberFields(candidate).length === 0),
-    bootstrapExpect: z.int(),
-    n: z.int(),
-    partitions: z.int(),
-    proposal: z.array(z.string()),
-  });
-  return schema.safeParse(value).data;
+function parseWaitingNode(value: unknown): WaitingNode | undefined {
+  const fields = (value ?? {}) as Record<string, unknown>;
+  const { key, bootstrapExpect, n, partitions, proposal } = fields;
+  const candidate = parseCandidate((fields["candidate"] ?? {}) as Record<string, unknown>);
+  const isValid =
+    typeof key === "string" &&
+    candidate !== undefined &&
+    checkMemberFields(candidate).length === 0 &&
+    typeof bootstrapExpect === "number" &&
+    typeof n === "number" &&
+    typeof partitions === "number" &&
+    Array.isArray(proposal);
+  if (!isValid) return undefined;
+  return { key, candidate, bootstrapExpect, n, partitions, proposal: proposal.map(String) };
 }
