@@ -1,0 +1,58 @@
+# Three nodes with mutual TLS. docs/deployment.md shows how to create ./certs and the image.
+name: everwrite
+
+x-node: &node
+  image: everwrite:0.2.0
+  command:
+    - serve
+    - --listen=0.0.0.0:7400
+    - --bootstrap-expect=3
+    - --join=db1:7400,db2:7400,db3:7400
+    - --tls-ca=/run/secrets/ca.crt
+    - --tls-cert=/run/secrets/node.crt
+    - --tls-key=/run/secrets/node.key
+  secrets: [ca.crt, node.crt, node.key]
+  healthcheck:
+    test:
+      - CMD
+      - env
+      - NODE_EXTRA_CA_CERTS=/run/secrets/ca.crt
+      - node
+      - -e
+      - fetch('https://' + process.env.EVERWRITE_ADVERTISE + '/readyz').then((r) => process.exit(Number(!r.ok)))
+    interval: 10s
+    start_period: 1m
+  restart: unless-stopped
+  stop_grace_period: 1m
+  ulimits:
+    nofile: 65536
+
+services:
+  db1:
+    <<: *node
+    environment:
+      EVERWRITE_ADVERTISE: db1:7400
+    volumes: ["db1:/var/lib/everwrite"]
+  db2:
+    <<: *node
+    environment:
+      EVERWRITE_ADVERTISE: db2:7400
+    volumes: ["db2:/var/lib/everwrite"]
+  db3:
+    <<: *node
+    environment:
+      EVERWRITE_ADVERTISE: db3:7400
+    volumes: ["db3:/var/lib/everwrite"]
+
+volumes:
+  db1:
+  db2:
+  db3:
+
+secrets:
+  ca.crt:
+    file: certs/ca.crt
+  node.crt:
+    file: certs/node.crt
+  node.key:
+    file: certs/node.key
