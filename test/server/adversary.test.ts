@@ -386,6 +386,7 @@ test("a client certificate authenticates with the role it names", async () => {
 
 describe("joining a secured cluster", () => {
   const other = new SecureCluster();
+  beforeAll(() => other.writeForeignCertificates());
   afterAll(() => other.close());
 
   /** Starts a node that tries to join the cluster. Returns "joined" or the error code. */

@@ -66,6 +66,16 @@ export class SecureCluster {
     this.#write("tokens.json", JSON.stringify({ tokens: entries }));
   }
 
+  /** Clusters share one CA. Overwrites this cluster's TLS files with those of an unrelated CA. */
+  async writeForeignCertificates(): Promise<void> {
+    const foreign = await createAuthority(validFor(30));
+    const identity = { kind: "node", name: "n", hosts: ["127.0.0.1"] } as const;
+    const { certificate, key } = await issueCertificate(foreign, identity, validFor(10));
+    this.#write("ca.crt", foreign.certificate);
+    this.#write("node.crt", certificate);
+    this.#write("node.key", key);
+  }
+
   get securityConfig(): Partial<NodeConfig> {
     const { hasTls = true, hasSecret = true, hasTokens = true } = this.#options;
     const path = (name: string): string => join(this.base, name);
