@@ -31,10 +31,11 @@ const busyFullCheckIntervalMs = 40_000;
 const busyMemtableFraction = 1 / 4;
 /**
  * The cost of a full check grows with the number of tables. The next one waits this many times as
- * long as the estimates took, up to `fullCheckPauseMsMax`, which limits them to 5% of the time.
+ * long as the estimates took. The pause is capped, because a busy process also makes a check slow,
+ * and space must still return within a minute.
  */
 const fullCheckPauseFactor = 20;
-const fullCheckPauseMsMax = 600_000;
+const fullCheckPauseMsMax = 40_000;
 const retryDelayMs = 30_000;
 /** Garbage fraction at which a table is compacted: one half, less a margin for sampling error. */
 const garbageFractionMin = 0.4;

@@ -258,7 +258,7 @@ test("a manifest write that fails for lack of space is reported", async () => {
   expect(db.stats().backgroundError).toBeDefined();
 });
 
-test("slow full checks run less often", async () => {
+test("slow full checks run less often, but at least once a minute", async () => {
   const { db, clock, wait } = await open();
   const { estimateMemtable } = GarbageEstimator.prototype;
   const spy = vi.spyOn(GarbageEstimator.prototype, "estimateMemtable");
@@ -271,5 +271,5 @@ test("slow full checks run less often", async () => {
     await db.put("k", "x");
     await wait(1);
   }
-  expect(spy).toHaveBeenCalledTimes(2);
+  expect(spy).toHaveBeenCalledTimes(3);
 });
