@@ -34,6 +34,8 @@ type EventBody =
       readonly by?: string | undefined;
     }
   | { readonly kind: "stored"; readonly ticket: Ticket; readonly outcome: StoreOutcome }
+  /** The event-loop turn is ending. Follows a `schedule-flush` effect. */
+  | { readonly kind: "flush" }
   /** The store found unreadable data in the partition. */
   | { readonly kind: "damage"; readonly partition: Partition }
   /** The advertised addresses of this node and of the peers that it is connected to. */
@@ -51,6 +53,8 @@ export type Effect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: Message }
   | { readonly kind: "store"; readonly ticket: Ticket; readonly work: StoreWork }
   | { readonly kind: "reply"; readonly id: RequestId; readonly result: Result }
+  /** Requests a `flush` event at the end of this event-loop turn, to send batched writes. */
+  | { readonly kind: "schedule-flush" }
   /** The node has switched to a new ring: update peer addresses and notify clients. */
   | { readonly kind: "ring"; readonly state: RingState }
   /** Lists unreachable members (`nodes`) and rebuilding members. Clients query both last. */
@@ -92,6 +96,8 @@ export type StoreWork =
     }
   /** Merges a peer's entries into local data. Outcome: `merged`, once durable. */
   | { readonly kind: "merge"; readonly entries: readonly Entry[]; readonly round: number }
+  /** Like `merge`, but each write has its own GC round and result. Outcome: `replicated`. */
+  | { readonly kind: "replicate"; readonly writes: readonly ReplicatedWrite[] }
   /** Stores the entry as a hint for each target node. Outcome: `durable`. */
   | { readonly kind: "store-hints"; readonly targets: readonly NodeId[]; readonly entry: Entry }
   /** Reads a batch of hints for one node. `bytes` is the desired batch size. Outcome: `hints`. */
@@ -172,6 +178,19 @@ export type StoreWork =
 
 export type StoreWorkOf<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
 
+export interface ReplicatedWrite extends Entry {
+  /** The tombstone GC round that the sender has applied to the key's partition. */
+  readonly round: number;
+}
+
+/** A write of a `replicate` operation that must not be acknowledged. */
+export interface RejectedWrite {
+  /** Position in the operation's `writes`. */
+  readonly index: number;
+  /** `stale-round`: the sender missed a GC round, and the write has values deleted in that round. */
+  readonly reason: { readonly kind: "stale-round" } | Omit<Failed, "retryAfterMs">;
+}
+
 /** The local tombstone GC state of one partition. */
 export interface PartitionGcState {
   readonly partition: Partition;
@@ -206,6 +225,8 @@ export type StoreOutcome =
   | { readonly kind: "durable" }
   /** `changed` counts entries that altered local data; `stale` counts outdated entries. */
   | { readonly kind: "merged"; readonly changed: number; readonly stale: number }
+  /** Every write that is not in `rejected` is durable. */
+  | { readonly kind: "replicated"; readonly rejected: readonly RejectedWrite[] }
   | { readonly kind: "hints"; readonly entries: readonly Entry[]; readonly isLast: boolean }
   | {
       readonly kind: "counts";

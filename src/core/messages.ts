@@ -79,6 +79,16 @@ type ReplicaBody =
       readonly failure: string | undefined;
     };
 
+/** Batched forms of `write` and `write-reply`. They require protocol 2. */
+export type WriteBatchMessage =
+  /** Contains no read repairs or relayed writes. */
+  | {
+      readonly kind: "write-batch";
+      readonly writes: readonly Extract<ReplicaMessage, { kind: "write" }>[];
+    }
+  /** Lists the durable writes of a batch. Each failed write gets its own `write-reply`. */
+  | { readonly kind: "write-batch-reply"; readonly stored: readonly RequestId[] };
+
 /** Hinted handoff. If `keepFor` is set, the receiver stores the entries as hints for that node. */
 export type HintMessage =
   | {
@@ -249,6 +259,7 @@ export type ClientMessage =
 
 export type Message =
   | ReplicaMessage
+  | WriteBatchMessage
   | HintMessage
   | TreeMessage
   | GcMessage

@@ -31,7 +31,7 @@ import { Incarnations } from "./failure-detector/incarnations.ts";
 import { Liveness } from "./failure-detector/liveness.ts";
 import { StartupContact } from "./failure-detector/startup-contact.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
-import type { Heartbeat, Message, ReplicaMessage } from "./messages.ts";
+import type { Heartbeat, Message, ReplicaMessage, WriteBatchMessage } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
 import { versionRequiredByCommand } from "./protocol/extensions.ts";
 import { isInGroup } from "./protocol/kinds.ts";
@@ -39,6 +39,8 @@ import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
+import { storedReply } from "./requests/write-replies.ts";
+import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
@@ -82,6 +84,7 @@ export class Node implements EffectSink {
   readonly #admin: Admin;
   readonly #tombstoneGc: TombstoneGc;
   readonly #backgroundBudget = new BackgroundBudget();
+  readonly #writeBatcher = new WriteBatcher((effect) => this.#effects.push(effect));
 
   constructor({ self, started, ring, random, r, w, gcTuning }: NodeOptions) {
     this.#self = self;
@@ -225,6 +228,9 @@ export class Node implements EffectSink {
       case "request":
         this.#onRequest(event);
         break;
+      case "flush":
+        this.#writeBatcher.flush();
+        break;
       case "tick":
         this.#tick(now, event.everyMs);
         break;
@@ -254,7 +260,8 @@ export class Node implements EffectSink {
   }
 
   send(to: NodeId, message: Message): void {
-    this.#effects.push({ kind: "send", to, message });
+    if (isBatchable(message) && clusterProtocolOf(this.#ring.state) >= 2) this.#writeBatcher.add(to, message);
+    else this.#effects.push({ kind: "send", to, message });
   }
 
   store(work: StoreWork, callback: StoreCallback): void {
@@ -300,6 +307,7 @@ export class Node implements EffectSink {
     }
     if (from !== this.#self) this.#liveness.onMessage(from, now);
     if (isInGroup(message, "replica")) this.#onReplicaMessage(now, from, message, epoch);
+    else if (isInGroup(message, "batch")) this.#onBatchMessage(now, from, message, epoch);
     else this.#dispatch(now, from, message);
   }
 
@@ -316,18 +324,31 @@ export class Node implements EffectSink {
         return;
       case "read-reply":
       case "write-reply":
-        // If the sender has a newer ring, fetch that ring before counting the reply towards a
-        // strict quorum.
-        if (this.#coordinator.deferIfNewerEpoch({ from, epoch, message }))
-          this.#epochs.onPeerEpoch(now, from, epoch);
-        else this.#coordinator.receive(now, from, message);
+        this.#onReplicaReply(now, from, message, epoch);
         return;
       default:
         this.#coordinator.receive(now, from, message);
     }
   }
 
-  #dispatch(now: Millis, from: NodeId, message: Exclude<Message, ReplicaMessage>): void {
+  #onBatchMessage(now: Millis, from: NodeId, message: WriteBatchMessage, epoch: number): void {
+    if (message.kind === "write-batch") {
+      this.#replicaHandler.write(from, message.writes);
+      for (const write of message.writes) this.#tombstoneGc.onPeerWrite(now, from, write);
+    } else {
+      for (const request of message.stored) this.#onReplicaReply(now, from, storedReply(request), epoch);
+    }
+  }
+
+  #onReplicaReply(now: Millis, from: NodeId, message: ReplicaMessage, epoch: number): void {
+    // If the sender has a newer ring, fetch that ring before counting the reply towards a strict
+    // quorum.
+    if (this.#coordinator.deferIfNewerEpoch({ from, epoch, message }))
+      this.#epochs.onPeerEpoch(now, from, epoch);
+    else this.#coordinator.receive(now, from, message);
+  }
+
+  #dispatch(now: Millis, from: NodeId, message: Exclude<Message, ReplicaMessage | WriteBatchMessage>): void {
     // The server layer handles context signing keys, so the core ignores this message.
     if (message.kind === "context-keys") return;
     if (message.kind === "lives-ask" || message.kind === "lives") {

@@ -29,6 +29,8 @@ export interface DriverDeps {
   readonly counters: NodeCounters;
   readonly store: { run(work: StoreWork, done: (outcome: StoreOutcome) => void): void };
   send(to: NodeId, message: Message): void;
+  /** Runs `action` at the end of this event-loop turn, before queued messages are written. */
+  beforeFlush(action: () => void): void;
   reply(id: RequestId, result: Result): void;
   ringChanged(state: RingState): void;
   /** Reports the nodes that clients should query last: those unreachable or rebuilding. */
@@ -158,6 +160,9 @@ export class Driver {
         case "reply":
           this.#deps.reply(effect.id, effect.result);
           break;
+        case "schedule-flush":
+          this.#deps.beforeFlush(() => this.#dispatch({ kind: "flush", now: this.#now() }));
+          break;
         case "ring":
           this.#deps.ringChanged(effect.state);
           break;
@@ -172,7 +177,7 @@ export class Driver {
   }
 
   #send(to: NodeId, message: Message): void {
-    this.#deps.counters.sent.increment(message.kind);
+    this.#deps.counters.recordSent(message);
     if (!backgroundMessageKinds.has(message.kind)) this.#ticker.markActive();
     this.#deps.send(to, message);
   }

@@ -230,6 +230,7 @@ export class NodeServer implements RunningNode {
       log,
       store: deps.healer,
       send: (to, message) => this.#peers.send(to, message),
+      beforeFlush: (action) => shared.flusher.beforeFlush(action),
       reply: (id, result) => this.#clients.reply(id, result),
       ringChanged: (state) => this.#onRingChanged(state),
       downChanged: (nodes) => this.#clients.setDown(nodes),

@@ -32,10 +32,16 @@ export class OutcomeQueue {
   }
 
   deliver(done: OutcomeCallback, outcome: StoreOutcome): void {
-    if (outcome.kind === "failed" && outcome.code === "CORRUPTION")
-      this.#onCorruption?.(outcome.message);
+    if (outcome.kind === "failed") this.#reportIfCorrupt(outcome);
+    else if (outcome.kind === "replicated") {
+      for (const { reason } of outcome.rejected) if (reason.kind === "failed") this.#reportIfCorrupt(reason);
+    }
     if (this.#pendingDeliveries.length === 0) queueMicrotask(this.#onMicrotask);
     this.#pendingDeliveries.push(done, outcome);
+  }
+
+  #reportIfCorrupt({ code, message }: FailedOutcome): void {
+    if (code === "CORRUPTION") this.#onCorruption?.(message);
   }
 
   readonly #onMicrotask = (): void => {

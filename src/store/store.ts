@@ -63,7 +63,7 @@ export interface StoreOptions {
 
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
-  | ("read" | "write" | "merge" | "store-hints" | "drop-hints")
+  | ("read" | "write" | "merge" | "replicate" | "store-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
 const hintBytesMaxDefault = 1 << 30;
@@ -177,6 +177,9 @@ export class Store {
         return;
       case "merge":
         this.#writer.merge(work, done);
+        return;
+      case "replicate":
+        this.#writer.replicate(work, done);
         return;
       case "store-hints":
         this.#writer.storeHints(work, done);

@@ -5,7 +5,7 @@
 
 import type { NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
+import type { RejectedWrite, StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import { digestOf, isSameHash } from "../core/versions/digest.ts";
 import { applyWatermark, dropStaleSiblings } from "../core/versions/gc-watermark.ts";
 import { truncate } from "../core/versions/vector.ts";
@@ -74,6 +74,31 @@ export class StoreWriter {
         fail: onCommit,
       });
     }
+  }
+
+  /** Merges a batch of replica writes. A write that fails does not affect the others. */
+  replicate({ writes }: StoreWorkOf<"replicate">, done: OutcomeCallback): void {
+    const rejected: RejectedWrite[] = [];
+    const outcome = (): StoreOutcome => ({ kind: "replicated", rejected });
+    const onSettled = this.#deliverAfterCommits(writes.length, done, outcome);
+    writes.forEach(({ key, versions, round }, index) => {
+      let accepted = versions;
+      const settle: CommitCallback = (failure) => {
+        if (failure !== undefined) rejected.push({ index, reason: toFailedOutcome(failure) });
+        else if (accepted !== versions) rejected.push({ index, reason: { kind: "stale-round" } });
+        onSettled(undefined);
+      };
+      this.#deps.records.enqueue({
+        key,
+        targets: selfOnly,
+        run: (state) => {
+          accepted = this.#dropStaleVersions(state, versions, round);
+          this.#mergeRecord(state, selfTarget, accepted);
+          whenDurable(state, selfOnly, settle);
+        },
+        fail: settle,
+      });
+    });
   }
 
   storeHints({ targets, entry }: StoreWorkOf<"store-hints">, done: OutcomeCallback): void {

@@ -11,15 +11,31 @@ import type { Socket } from "./sockets.ts";
 /** Flushes all pending outboxes from one `setImmediate` callback. */
 export class OutboxFlusher {
   #scheduledOutboxes: Outbox[] = [];
+  #beforeFlush: (() => void)[] = [];
+  #isScheduled = false;
   readonly #flushAll = (): void => {
+    for (const action of this.#beforeFlush) action();
+    this.#beforeFlush = [];
+    this.#isScheduled = false;
     const scheduled = this.#scheduledOutboxes;
     this.#scheduledOutboxes = [];
     for (const outbox of scheduled) outbox.flush();
   };
 
   schedule(outbox: Outbox): void {
-    if (this.#scheduledOutboxes.length === 0) setImmediate(this.#flushAll);
     this.#scheduledOutboxes.push(outbox);
+    this.#scheduleFlush();
+  }
+
+  /** Runs `action` just before the next flush, which includes the messages that it sends. */
+  beforeFlush(action: () => void): void {
+    this.#beforeFlush.push(action);
+    this.#scheduleFlush();
+  }
+
+  #scheduleFlush(): void {
+    if (!this.#isScheduled) setImmediate(this.#flushAll);
+    this.#isScheduled = true;
   }
 }
 

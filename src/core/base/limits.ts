@@ -28,6 +28,8 @@ export const frameBytesMax = 80 << 20;
 export const frameBytesTarget = 64 << 10;
 /** Target size of a hint batch, a scan page or an anti-entropy page. */
 export const pageBytesTarget = 64 << 10;
+/** Maximum replica writes in one `write-batch` message. */
+export const writesPerBatchMax = 256;
 export const membersMax = 1000;
 /** Limit on buckets per cluster, because every node and client holds all bucket settings. */
 export const bucketsMax = 1000;

@@ -14,11 +14,12 @@ import { readEpochMessage, writeEpochMessage } from "./epoch.ts";
 import { readExtensions, versionRequiredBy, writeExtensions } from "./extensions.ts";
 import { readGossip, readSurvey, writeGossip, writeSurvey } from "./gossip.ts";
 import { readHintMessage, writeHintMessage } from "./hint.ts";
-import { kinds } from "./kinds.ts";
+import { isInGroup, kinds } from "./kinds.ts";
 import { MalformedError, UnsupportedError, WireReader } from "./reader.ts";
 import { readReplicaMessage, writeReplicaMessage } from "./replica.ts";
 import { readGcMessage, writeGcMessage } from "./tombstone-gc.ts";
 import { readTransfer, writeTransfer } from "./transfer.ts";
+import { readBatchMessage, writeBatchMessage } from "./write-batch.ts";
 import { TooLongError, WireWriter } from "./writer.ts";
 
 /** The sender's cluster and epoch. Clients send zeros. */
@@ -176,6 +177,7 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
       try {
         const message = readMessage(reader, code);
         if (version > 1) readExtensions(reader, message);
+        else if (isInGroup(message, "batch")) reader.fail(`${message.kind} needs protocol 2`, start);
         reader.finish();
         messages.push(message);
       } catch (error) {
@@ -223,6 +225,7 @@ const codecs: readonly MessageGroupCodec[] = [
   { write: writeClientMessage, read: readClientMessage },
   { write: writeTransfer, read: readTransfer },
   { write: writeGcMessage, read: readGcMessage },
+  { write: writeBatchMessage, read: readBatchMessage },
 ];
 
 function writeMessage(writer: WireWriter, message: Message): void {

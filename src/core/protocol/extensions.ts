@@ -27,6 +27,7 @@ const tags = {
  * ring sent to a client needs only version 1, because the client uses it only for routing.
  */
 export function versionRequiredBy(message: Message): number {
+  if (message.kind === "write-batch" || message.kind === "write-batch-reply") return 2;
   const put = putCommandOf(message);
   if (put !== undefined) return versionRequiredByCommand(put);
   const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);

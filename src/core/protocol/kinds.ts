@@ -59,6 +59,8 @@ export const kinds = {
   sealed: 0x85,
   floor: 0x86,
   rounds: 0x87,
+  "write-batch": 0x90,
+  "write-batch-reply": 0x91,
 } as const satisfies Record<MessageKind, number>;
 
 /** Message groups in wire code order. `lane` selects one of the three connections to a peer. */
@@ -72,6 +74,7 @@ const groups = [
   { name: "client", lane: "data" },
   { name: "transfer", lane: "bulk" },
   { name: "gc", lane: "bulk" },
+  { name: "batch", lane: "data" },
 ] as const;
 
 interface MessagesByGroup {
@@ -84,6 +87,7 @@ interface MessagesByGroup {
   client: messages.ClientMessage;
   transfer: messages.TransferMessage;
   gc: messages.GcMessage;
+  batch: messages.WriteBatchMessage;
 }
 
 export function isInGroup<G extends keyof MessagesByGroup>(

@@ -11,6 +11,7 @@ import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { digestOf } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
+import { WriteReplies } from "./write-replies.ts";
 
 /** Read repairs are dropped while this many store operations are pending. */
 const repairBacklogMax = 512;
@@ -30,7 +31,6 @@ const notReadyReply = {
 } as const;
 
 type Write = MessageOf<"write">;
-type WriteOutcome = MessageOf<"write-reply">["outcome"];
 
 export interface ReplicaDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
@@ -39,6 +39,7 @@ export interface ReplicaDeps extends NodeContext {
 
 export class ReplicaHandler {
   readonly #deps: ReplicaDeps;
+  /** A batch counts once for each of its keys. */
   #pendingStoreOps = 0;
   #isDraining = false;
 
@@ -58,7 +59,7 @@ export class ReplicaHandler {
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
     if (this.#isDraining) return;
     if (message.kind === "read" && message.deadlineMs > 0) this.#read(now, from, message);
-    else if (message.kind === "write" && message.deadlineMs > 0) this.#write(from, message);
+    else if (message.kind === "write") this.write(from, [message]);
     else if (message.kind === "list") this.#serveScanPage(from, message);
   }
 
@@ -91,59 +92,52 @@ export class ReplicaHandler {
     });
   }
 
-  #write(from: NodeId, message: Write): void {
+  /** Stores a batch of writes: as data for this node's partitions, and as hints where requested. */
+  write(from: NodeId, batch: readonly Write[]): void {
+    if (this.#isDraining) return;
     const { effects, self } = this.#deps;
-    const { key, versions, round, repair } = message;
     const ring = this.#deps.ring();
-    const isReplica = ring.replicas(ring.partitionOf(key)).includes(self);
-    const acceptsHints = message.hintFor.length > 0 && canStoreHints(ring);
-    const targets = acceptsHints ? message.hintFor.filter((node) => node !== self) : [];
-    const entry = { key, versions };
-    if (!isReplica && targets.length === 0) {
-      this.#sendWriteReply(from, message, "not-owner");
-      return;
+    const isBusy = this.#pendingStoreOps >= repairBacklogMax;
+    const writes = batch.filter(({ deadlineMs, repair }) => deadlineMs > 0 && !(repair && isBusy));
+    const replies = new WriteReplies(effects, from, writes);
+    const owned: Write[] = [];
+    for (const write of writes) {
+      const isReplica = ring.replicas(ring.partitionOf(write.key)).includes(self);
+      if (isReplica) owned.push(write);
+      const hasHints = write.hintFor.some((node) => node !== self);
+      if (hasHints && canStoreHints(ring)) this.#storeHints(write, replies);
+      else if (!isReplica) replies.refuse(write, "not-owner");
     }
-    if (repair && this.#pendingStoreOps >= repairBacklogMax) return;
-    const answer = this.#createAckCountdown(
-      from,
-      message,
-      Number(isReplica) + Number(targets.length > 0),
-    );
-    if (isReplica) effects.store({ kind: "merge", entries: [entry], round }, answer);
-    if (targets.length === 0) return;
-    effects.store({ kind: "store-hints", targets, entry }, (outcome) => {
-      if (outcome.kind === "durable") {
-        for (const target of targets) effects.notice({ kind: "hint-kept", target });
-      }
-      answer(outcome);
+    if (owned.length > 0) this.#storeData(owned, replies);
+  }
+
+  #storeData(writes: readonly Write[], replies: WriteReplies): void {
+    this.#pendingStoreOps += writes.length;
+    replies.beginStoreOp();
+    this.#deps.effects.store({ kind: "replicate", writes }, (outcome) => {
+      this.#pendingStoreOps -= writes.length;
+      if (outcome.kind === "replicated") {
+        for (const { index, reason } of outcome.rejected) {
+          if (reason.kind === "failed") replies.refuse(writes[index]!, "refused", reason.code);
+          else replies.refuse(writes[index]!, "stale-round");
+        }
+      } else for (const write of writes) replies.refuse(write, "refused", errorCodeOf(outcome));
+      replies.endStoreOp();
     });
   }
 
-  /** Returns a callback that replies once `count` store operations succeed, or once one fails. */
-  #createAckCountdown(
-    from: NodeId,
-    message: Write,
-    count: number,
-  ): (outcome: StoreOutcome) => void {
-    let remaining = count;
-    let isRefused = false;
-    this.#pendingStoreOps += count;
-    return (outcome) => {
-      remaining -= 1;
+  #storeHints(write: Write, replies: WriteReplies): void {
+    const { effects, self } = this.#deps;
+    const targets = write.hintFor.filter((node) => node !== self);
+    this.#pendingStoreOps += 1;
+    replies.beginStoreOp();
+    effects.store({ kind: "store-hints", targets, entry: write }, (outcome) => {
       this.#pendingStoreOps -= 1;
-      if (isRefused) return;
-      const refusal = writeFailureOf(outcome);
-      isRefused = refusal !== undefined;
-      if (refusal !== undefined) this.#sendWriteReply(from, message, refusal, errorCodeOf(outcome));
-      else if (remaining === 0) this.#sendWriteReply(from, message, "stored");
-    };
-  }
-
-  /** Replies to a write, unless it is a read repair, which needs no acknowledgement. */
-  #sendWriteReply(from: NodeId, message: Write, outcome: WriteOutcome, failure?: string): void {
-    if (message.repair) return;
-    const { request } = message;
-    this.#deps.effects.send(from, { kind: "write-reply", request, outcome, failure });
+      if (outcome.kind === "durable") {
+        for (const target of targets) effects.notice({ kind: "hint-kept", target });
+      } else replies.refuse(write, "refused", errorCodeOf(outcome));
+      replies.endStoreOp();
+    });
   }
 
   #serveScanPage(
@@ -181,12 +175,6 @@ export class ReplicaHandler {
     const ring = this.#deps.ring();
     return partition < ring.partitions && ring.replicas(partition).includes(this.#deps.self);
   }
-}
-
-function writeFailureOf(outcome: StoreOutcome): WriteOutcome | undefined {
-  if (outcome.kind === "durable") return undefined;
-  if (outcome.kind !== "merged") return "refused";
-  return outcome.stale > 0 ? "stale-round" : undefined;
 }
 
 function errorCodeOf(outcome: StoreOutcome): string | undefined {

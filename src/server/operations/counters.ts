@@ -3,9 +3,11 @@
  * counts show how many messages a request needs. Counting is always on and costs about 10 ns.
  */
 
+import type { Message } from "../../core/messages.ts";
+
 class CountsByKind extends Map<string, number> {
-  increment(kind: string): void {
-    this.set(kind, (this.get(kind) ?? 0) + 1);
+  increment(kind: string, count = 1): void {
+    this.set(kind, (this.get(kind) ?? 0) + count);
   }
 }
 
@@ -18,6 +20,13 @@ export class NodeCounters {
   readonly notices = new CountsByKind();
   /** Hints that their target acknowledged. `notices` counts only the batches. */
   hintsDelivered = 0;
+
+  /** Counts a message. The entries of a batch also count as `write` or `write-reply`. */
+  recordSent(message: Message): void {
+    this.sent.increment(message.kind);
+    if (message.kind === "write-batch") this.sent.increment("write", message.writes.length);
+    if (message.kind === "write-batch-reply") this.sent.increment("write-reply", message.stored.length);
+  }
 
   snapshot() {
     return {
