@@ -63,6 +63,7 @@ export class Liveness implements LivenessView {
   /** Nodes that are queried last because they are rebuilding. See `updateRebuilding`. */
   readonly #rebuildingNodes = new Set<NodeId>();
   #hasStateChanged = false;
+  #version = 0;
 
   constructor(self: NodeId) {
     this.#self = self;
@@ -77,9 +78,15 @@ export class Liveness implements LivenessView {
       if (node === this.#self || this.#peers.has(node)) continue;
       const peer = this.#getOrAddPeer(node);
       peer.state = "live";
+      this.#version += 1;
       peer.lastMessageAt = now;
       peer.silentSince = now;
     }
+  }
+
+  /** Changes whenever `isLive` changes for any node. */
+  get version(): number {
+    return this.#version;
   }
 
   isLive(node: NodeId): boolean {
@@ -271,6 +278,7 @@ export class Liveness implements LivenessView {
 
   #markSuspect(peer: Peer, now: Millis): void {
     peer.state = "suspect";
+    this.#version += 1;
     peer.failureTimes.push(now);
     while (peer.failureTimes[0] !== undefined && peer.failureTimes[0] < now - minuteMs)
       peer.failureTimes.shift();
@@ -283,6 +291,7 @@ export class Liveness implements LivenessView {
     const isFlapping = peer.failureTimes.length >= flapsMax;
     if (isFlapping && last !== undefined && now - last < flapPauseMs) return;
     peer.state = "live";
+    this.#version += 1;
     this.#hasStateChanged = true;
   }
 

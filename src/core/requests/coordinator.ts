@@ -18,6 +18,7 @@ import {
   quorumDefaults,
   type RequestDeps,
 } from "./pending-request.ts";
+import { PlacementCache } from "./placement-cache.ts";
 import { PendingPut } from "./put.ts";
 import { PendingRelay, type RelayedWrite } from "./relay.ts";
 import { PendingScan } from "./scan.ts";
@@ -62,6 +63,7 @@ export class Coordinator {
     this.#lastRequestId = deps.random.below(2 ** 30);
     this.#deps = {
       hedgeBudget: new HedgeBudget(tuning.hedgeOneIn),
+      placements: new PlacementCache(deps.liveness),
       ...deps,
       tuning,
       table: {

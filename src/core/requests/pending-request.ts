@@ -9,6 +9,7 @@ import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { Resolver } from "../ring/ring-state.ts";
+import type { PlacementCache, VersionedLiveness } from "./placement-cache.ts";
 import type { DataCommand } from "./validate.ts";
 
 export const quorumDefaults = {
@@ -34,6 +35,7 @@ export const quorumDefaults = {
 export type QuorumTuning = Readonly<typeof quorumDefaults>;
 
 export interface CoordinatorDeps extends NodeContext {
+  readonly liveness: VersionedLiveness;
   readonly replicaState: ReplicaStateView;
   /** Default read and write quorums. */
   readonly r: number;
@@ -44,6 +46,7 @@ export interface CoordinatorDeps extends NodeContext {
 export interface RequestDeps extends CoordinatorDeps {
   readonly tuning: QuorumTuning;
   readonly hedgeBudget: HedgeBudget;
+  readonly placements: PlacementCache;
   readonly table: RequestTable;
 }
 

@@ -40,6 +40,8 @@ export interface WritePlacement {
   localHintSets: number;
   /** Unused fallback nodes in preference order. Computed on first use. */
   unusedFallbacks: NodeId[] | undefined;
+  /** A current or pending owner in any data centre was unreachable when the write was placed. */
+  readonly isAnyOwnerDown: boolean;
   readonly options: PlacementOptions;
   currentOwners: readonly NodeId[];
   /** The partition's future owners while it is moving; otherwise empty. */
@@ -77,6 +79,7 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
     localHintTargets: [],
     localHintSets: 0,
     unusedFallbacks: undefined,
+    isAnyOwnerDown: ring.replicas(partition).some((node) => !liveness.isLive(node)),
     options,
     currentOwners,
     pendingOwners,

@@ -20,7 +20,7 @@ import {
   requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "./pending-request.ts";
-import { placeWrite, type WritePlacement } from "./placement.ts";
+import type { WritePlacement } from "./placement.ts";
 import { RemoteReplicas } from "./remote-replicas.ts";
 import { Trace } from "./trace.ts";
 import { WriteReplicas } from "./write-replicas.ts";
@@ -41,14 +41,14 @@ export class PendingPut extends PendingCommand<PutCommand> {
   }
 
   start(now: Millis): Millis {
-    const { liveness, self } = this.deps;
+    const { placements, self } = this.deps;
     const { key, strict, trace, deadlineMs } = this.command;
     this.startedAt = now;
     this.isStrict = strict;
     if (trace) this.#trace = new Trace(now);
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
-    const placement = placeWrite({ ring, partition, liveness, strict });
+    const placement = placements.placeWrite(ring, partition, strict);
     const [local] = placement.writes;
     if (local === undefined) return now;
     this.#replicas = new WriteReplicas(this.deps, local, {
@@ -79,8 +79,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     } else {
       // An owner that is down, or a stored hint, may deliver a duplicate write much later. In that
       // case, the store must keep the key's operation IDs longer to detect the duplicate.
-      const isAnyOwnerDown = ring.replicas(partition).some((node) => !liveness.isLive(node));
-      this.#writeLocally(now, local.hintFor, isAnyOwnerDown || local.hintFor.length > 0);
+      this.#writeLocally(now, local.hintFor, placement.isAnyOwnerDown || local.hintFor.length > 0);
     }
     return now + Math.min(timeoutCheckIntervalMs, deadlineMs);
   }

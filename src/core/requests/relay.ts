@@ -8,7 +8,7 @@ import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { PendingRequest, type RequestDeps, timeoutCheckIntervalMs } from "./pending-request.ts";
-import { addOwners, placeWrite } from "./placement.ts";
+import { addOwners } from "./placement.ts";
 import { WriteReplicas } from "./write-replicas.ts";
 
 export type RelayedWrite = MessageOf<"write">;
@@ -29,11 +29,11 @@ export class PendingRelay extends PendingRequest {
   }
 
   start(now: Millis): Millis {
-    const { liveness, effects } = this.deps;
+    const { placements, effects } = this.deps;
     const { key, versions, round, relay, deadlineMs } = this.#message;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
-    const placement = placeWrite({ ring, partition, liveness, strict: false });
+    const placement = placements.placeWrite(ring, partition, false);
     const [local] = placement.writes;
     if (local === undefined || !local.isReplica) {
       this.#reply("not-owner", undefined);
