@@ -61,6 +61,8 @@ export interface NodeOptions {
 
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
+const noEffects: readonly Effect[] = [];
+
 export class Node implements EffectSink {
   readonly #self: NodeId;
   #ring: Ring;
@@ -276,6 +278,7 @@ export class Node implements EffectSink {
 
   #takeEffects(): readonly Effect[] {
     const effects = this.#effects;
+    if (effects.length === 0) return noEffects;
     this.#effects = [];
     return effects;
   }

@@ -29,8 +29,11 @@ const float64Scratch = new Float64Array(1);
 const float64ScratchBytes = new Uint8Array(float64Scratch.buffer);
 const emptyBytes = new Uint8Array(0);
 
-/** A direct-mapped cache of actor IDs, which avoids formatting the same hex string repeatedly. */
-const actorCacheSize = 1024;
+/**
+ * A direct-mapped cache of actor IDs, which avoids formatting the same hex string repeatedly. Each
+ * owner has an actor per partition, 768 in all by default, and the size keeps collisions rare.
+ */
+const actorCacheSize = 16_384;
 const cachedActorHighWords = new Int32Array(actorCacheSize);
 const cachedActorLowWords = new Int32Array(actorCacheSize);
 const cachedActorIds: string[] = new Array(actorCacheSize).fill("0".repeat(16));
@@ -43,7 +46,8 @@ export class WireReader {
   end: number;
   /** Add to an offset in `bytes` to get the offset in the original input. */
   #inputOffsetDelta = 0;
-  #isMessageCopied = false;
+  /** The buffer of the message's copy, once made. Saves a slow `bytes.buffer` call per block. */
+  #copyBuffer: ArrayBufferLike | undefined;
 
   constructor(bytes: Uint8Array) {
     this.bytes = bytes;
@@ -71,7 +75,7 @@ export class WireReader {
     this.at = at;
     this.end = end;
     this.#inputOffsetDelta = 0;
-    this.#isMessageCopied = false;
+    this.#copyBuffer = undefined;
   }
 
   u8(): number {
@@ -168,10 +172,10 @@ export class WireReader {
   block(): Uint8Array {
     const length = this.length();
     if (length === 0) return emptyBytes;
-    if (!this.#isMessageCopied) this.#copyRemaining();
-    const { bytes, at } = this;
+    this.#copyBuffer ??= this.#copyRemaining();
+    const { at } = this;
     this.at = at + length;
-    return new Uint8Array(bytes.buffer, bytes.byteOffset + at, length);
+    return new Uint8Array(this.#copyBuffer, at, length);
   }
 
   text(): string {
@@ -201,7 +205,8 @@ export class WireReader {
     if (this.end - this.at < length) this.fail("unexpected end of message");
   }
 
-  #copyRemaining(): void {
+  /** Switches `bytes` to a copy that spans a whole buffer, and returns that buffer. */
+  #copyRemaining(): ArrayBufferLike {
     const start = this.at;
     const { buffer, byteOffset } = this.bytes;
     const rest = new Uint8Array(buffer, byteOffset + start, this.end - start);
@@ -215,7 +220,7 @@ export class WireReader {
     }
     this.end = this.at + rest.length;
     this.#inputOffsetDelta += start - this.at;
-    this.#isMessageCopied = true;
+    return this.bytes.buffer;
   }
 }
 

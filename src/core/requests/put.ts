@@ -58,7 +58,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
       deadlineMs,
       placement,
       trace: this.#trace,
-      onHintOutcome: (at) => this.#checkQuorum(at),
+      listener: this,
     });
     const groups = ring.remoteReplicas(partition);
     if (groups.length > 0) {
@@ -109,6 +109,10 @@ export class PendingPut extends PendingCommand<PutCommand> {
       this.#checkQuorum(now);
     }
     return now + timeoutCheckIntervalMs;
+  }
+
+  onHintOutcome(now: Millis): void {
+    this.#checkQuorum(now);
   }
 
   override finishEarly(now: Millis): void {

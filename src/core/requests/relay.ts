@@ -50,7 +50,7 @@ export class PendingRelay extends PendingRequest {
       deadlineMs,
       placement,
       trace: undefined,
-      onHintOutcome: () => this.#finishIfDone(),
+      listener: this,
     });
     effects.store({ kind: "merge", entries: [{ key, versions }], round }, (outcome) =>
       this.#onStoreOutcome(outcome),
@@ -72,6 +72,10 @@ export class PendingRelay extends PendingRequest {
     if ((this.#replicas?.waitedMs(now) ?? 0) >= hintAfterMs) this.finishEarly(now);
     else this.#finishIfDone();
     return now + timeoutCheckIntervalMs;
+  }
+
+  onHintOutcome(): void {
+    this.#finishIfDone();
   }
 
   override finishEarly(now: Millis): void {

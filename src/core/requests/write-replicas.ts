@@ -41,7 +41,7 @@ export interface WriteReplicasOptions extends WriteRequest {
   readonly w: number;
   readonly placement: WritePlacement;
   /** Called after a local hint is stored or fails, which may change the quorum status. */
-  onHintOutcome(now: Millis): void;
+  readonly listener: { onHintOutcome(now: Millis): void };
 }
 
 export class WriteReplicas {
@@ -224,7 +224,7 @@ export class WriteReplicas {
         trace?.add(now, this.#deps.self, `failed to store a hint: ${outcome.code}`);
       }
       if (sets !== 0) placement.localHintSets = 0;
-      this.#options.onHintOutcome(now);
+      this.#options.listener.onHintOutcome(now);
     });
   }
 }
