@@ -39,8 +39,8 @@ import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
-import { storedReply } from "./requests/write-replies.ts";
 import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
+import { storedReply } from "./requests/write-replies.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
@@ -262,7 +262,8 @@ export class Node implements EffectSink {
   }
 
   send(to: NodeId, message: Message): void {
-    if (isBatchable(message) && clusterProtocolOf(this.#ring.state) >= 2) this.#writeBatcher.add(to, message);
+    if (isBatchable(message) && clusterProtocolOf(this.#ring.state) >= 2)
+      this.#writeBatcher.add(to, message);
     else this.#effects.push({ kind: "send", to, message });
   }
 
@@ -339,7 +340,8 @@ export class Node implements EffectSink {
       this.#replicaHandler.write(from, message.writes);
       for (const write of message.writes) this.#tombstoneGc.onPeerWrite(now, from, write);
     } else {
-      for (const request of message.stored) this.#onReplicaReply(now, from, storedReply(request), epoch);
+      for (const request of message.stored)
+        this.#onReplicaReply(now, from, storedReply(request), epoch);
     }
   }
 
@@ -351,7 +353,11 @@ export class Node implements EffectSink {
     else this.#coordinator.receive(now, from, message);
   }
 
-  #dispatch(now: Millis, from: NodeId, message: Exclude<Message, ReplicaMessage | WriteBatchMessage>): void {
+  #dispatch(
+    now: Millis,
+    from: NodeId,
+    message: Exclude<Message, ReplicaMessage | WriteBatchMessage>,
+  ): void {
     // The server layer handles context signing keys, so the core ignores this message.
     if (message.kind === "context-keys") return;
     if (message.kind === "lives-ask" || message.kind === "lives") {

@@ -34,7 +34,8 @@ export class OutcomeQueue {
   deliver(done: OutcomeCallback, outcome: StoreOutcome): void {
     if (outcome.kind === "failed") this.#reportIfCorrupt(outcome);
     else if (outcome.kind === "replicated") {
-      for (const { reason } of outcome.rejected) if (reason.kind === "failed") this.#reportIfCorrupt(reason);
+      for (const { reason } of outcome.rejected)
+        if (reason.kind === "failed") this.#reportIfCorrupt(reason);
     }
     if (this.#pendingDeliveries.length === 0) queueMicrotask(this.#onMicrotask);
     this.#pendingDeliveries.push(done, outcome);

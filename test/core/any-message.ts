@@ -259,6 +259,23 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
     outcome: fc.constantFrom("stored", "stale-round", "not-owner", "refused"),
     failure,
   },
+  "write-batch": {
+    writes: fc.array(
+      fc.record({
+        kind: fc.constant("write" as const),
+        request: safeInteger,
+        key: anyKey,
+        versions,
+        round: safeInteger,
+        hintFor: nodes,
+        relay: fc.constant([]),
+        repair: fc.constant(false),
+        deadlineMs: safeInteger,
+      }),
+      { maxLength: 3 },
+    ),
+  },
+  "write-batch-reply": { stored: fc.array(safeInteger, { maxLength: 5 }) },
   forward: { request: safeInteger, started: safeInteger, receiver: safeInteger, command },
   "forward-reply": { request: safeInteger, result },
   list: {

@@ -59,7 +59,7 @@ function storeWorkKinds(effects: readonly Effect[]): readonly StoreWork["kind"][
 
 test("a message from a node that left is ignored and answered with the ring", () => {
   const event = { kind: "message", now: 2, from: 3, message: replicaWrite } as const;
-  expect(storeWorkKinds(startNode({}).step(event))).toEqual(["merge"]);
+  expect(storeWorkKinds(startNode({}).step(event))).toEqual(["replicate"]);
   const effects = startNode({ state: "left" }).step(event);
   expect(storeWorkKinds(effects)).toEqual([]);
   expect(effects).toContainEqual(

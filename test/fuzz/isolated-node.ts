@@ -79,6 +79,8 @@ export class IsolatedNode {
       if (steps > stepsMax) throw new Error(`one event caused more than ${stepsMax} effects`);
       if (effect.kind === "reply") this.#recordReply(effect.result);
       if (effect.kind === "send") queue.push(...this.#send(effect.to, effect.message));
+      if (effect.kind === "schedule-flush")
+        queue.push(...this.#node.step({ kind: "flush", now: this.#now }));
       if (effect.kind !== "store") continue;
       const outcome = this.#runStoreWork(effect.work);
       queue.push(...this.#node.step({ ...effect, kind: "stored", now: this.#now, outcome }));

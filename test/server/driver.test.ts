@@ -45,6 +45,7 @@ function createDriver(
     log: options.log ?? silentLog,
     store: { run: options.run ?? ((_work, answer) => answer({ kind: "durable" })) },
     send: (to, message) => done.push(`${message.kind} to ${to}`),
+    beforeFlush: (action) => action(),
     reply: (id, result: Result) => done.push(`reply ${id} ${result.kind}`),
     ringChanged: ({ epoch }) => done.push(`epoch ${epoch}`),
     downChanged: (nodes) => done.push(`down ${nodes.join()}`),

@@ -26,6 +26,9 @@ export interface SimDriverDeps {
   post(from: NodeId, to: NodeId, message: Message): void;
 }
 
+/** Length of a simulated event-loop turn. Writes within one turn are replicated as a batch. */
+const turnMs = 0.2;
+
 export class SimDriver {
   readonly #deps: SimDriverDeps;
 
@@ -93,6 +96,9 @@ export class SimDriver {
         onReply?.(effect.result);
         break;
       }
+      case "schedule-flush":
+        timeline.afterSync(turnMs, () => this.step(host, incarnation, { kind: "flush" }));
+        break;
       case "notice":
         trace.recordNotice(timeline.now, host.id, effect.notice);
         monitor.onNotice(host.id, effect.notice);

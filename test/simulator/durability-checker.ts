@@ -133,6 +133,13 @@ export class DurabilityChecker {
         for (const { key, versions } of work.entries)
           this.#recordStored(node, "own", key, versions);
         break;
+      case "replicate":
+        if (outcome.kind !== "replicated") break;
+        for (const [i, { key, versions }] of work.writes.entries()) {
+          if (outcome.rejected.every(({ index }) => index !== i))
+            this.#recordStored(node, "own", key, versions);
+        }
+        break;
       case "store-hints":
         if (outcome.kind !== "durable") break;
         for (const target of work.targets) {

@@ -9,6 +9,7 @@ import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { Notice, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
+import { storedReply } from "../../src/core/requests/write-replies.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
 import { DurabilityChecker } from "./durability-checker.ts";
@@ -97,6 +98,10 @@ export class InvariantMonitor {
 
   onSend(from: NodeId, to: NodeId, message: Message): void {
     count(this.messageCounts, message.kind);
+    if (message.kind === "write-batch")
+      for (const write of message.writes) this.onSend(from, to, write);
+    if (message.kind === "write-batch-reply")
+      for (const request of message.stored) this.onSend(from, to, storedReply(request));
     if (this.#options.isCrossDc(from, to)) {
       count(this.crossDcMessageCounts, message.kind);
       this.crossDcEntries += entriesIn(message);

@@ -37,8 +37,9 @@ async function measurePeakLoad(cluster: SimCluster): Promise<number> {
   cluster.beforeEffect = (node, effect) => {
     if (effect.kind !== "store") return;
     const { kind } = effect.work;
-    if (kind === "read" || kind === "write" || kind === "merge") {
-      storeOperations.set(node, (storeOperations.get(node) ?? 0) + 1);
+    if (kind === "read" || kind === "write" || kind === "merge" || kind === "replicate") {
+      const count = effect.work.kind === "replicate" ? effect.work.writes.length : 1;
+      storeOperations.set(node, (storeOperations.get(node) ?? 0) + count);
     }
   };
   await putAndGetAll(cluster);

@@ -44,7 +44,11 @@ describe("a corrupt record", () => {
     for (const work of works) {
       expect(await runWork(store, work)).toMatchObject({ kind: "failed", code: "CORRUPTION" });
     }
-    expect(valuesIn(await readVersions(store, other))).toEqual(["bread"]);
+    const writes = [other, cart].map((key) => ({ key, versions: remoteWrite("jam"), round: 0 }));
+    expect(await runWork(store, { kind: "replicate", writes })).toMatchObject({
+      rejected: [{ index: 1, reason: { code: "CORRUPTION" } }],
+    });
+    expect(valuesIn(await readVersions(store, other))).toEqual(["bread", "jam"]);
     const root = { kind: "tree", level: "root", parents: [] } as const;
     expect(await runWork(store, { ...root, partition })).toMatchObject({ ready: false });
     const intactPartition = partitionOf(other, partitions);

@@ -151,6 +151,20 @@ describe("a merge from an older GC round", () => {
     return opened;
   }
 
+  test("is rejected without affecting the other writes of its batch", async () => {
+    const opened = await openWithCollectedValue();
+    const writes = [
+      { key: cart, versions: remoteWrite("eggs"), round: 1 },
+      { key: cart, versions: milk, round: 0 },
+    ];
+    expect(await runWork(opened.store, { kind: "replicate", writes })).toEqual({
+      kind: "replicated",
+      rejected: [{ index: 1, reason: { kind: "stale-round" } }],
+    });
+    expect(valuesIn(await readVersions(opened.store, cart))).toEqual(["eggs"]);
+    await closeStore(opened);
+  });
+
   test("does not restore a deleted and collected value", async () => {
     const opened = await openWithCollectedValue();
     const { store } = opened;

@@ -41,6 +41,9 @@ export class MemoryStore {
         const changed = work.entries.filter((entry) => this.mergeEntry(entry)).length;
         return { kind: "merged", changed, stale: 0 };
       }
+      case "replicate":
+        for (const write of work.writes) this.mergeEntry(write);
+        return { kind: "replicated", rejected: [] };
       case "occupied":
         return this.#occupied(work.partition);
       case "tree":

@@ -9,9 +9,9 @@ import { seededRandom } from "../../src/core/base/random.ts";
 import type { Result } from "../../src/core/commands.ts";
 import type { EffectSink, Notice } from "../../src/core/events.ts";
 import type { Message, ReplicaMessage, ReplicaStatus } from "../../src/core/messages.ts";
-import type { LivenessView } from "../../src/core/node-context.ts";
 import { Coordinator } from "../../src/core/requests/coordinator.ts";
 import { type QuorumTuning, quorumDefaults } from "../../src/core/requests/pending-request.ts";
+import type { VersionedLiveness } from "../../src/core/requests/placement-cache.ts";
 import { ReplicaHandler } from "../../src/core/requests/replica.ts";
 import type { DataCommand } from "../../src/core/requests/validate.ts";
 import { Ring, type RingView } from "../../src/core/ring/ring.ts";
@@ -63,7 +63,11 @@ export class QuorumNode {
   constructor(cluster: QuorumCluster, id: NodeId, { r, w, tuning }: QuorumClusterOptions) {
     this.store = new QuorumStore(id);
     const ring = cluster.ringOf(id);
-    const liveness: LivenessView = {
+    const { dead } = this;
+    const liveness: VersionedLiveness = {
+      get version() {
+        return [...dead].reduce((bits, node) => bits | (1 << node), 0);
+      },
       isLive: (node) => node === id || !this.dead.has(node),
       latencyMs: (node) => this.latencies.get(node) ?? (node === id ? 0 : 1),
       recordReply: (node, _now, tookMs) => this.replies.push({ node, tookMs }),
@@ -245,7 +249,7 @@ export class QuorumCluster {
       store: (work, then) => {
         node.store.run(work, (outcome) => {
           this.#queue.push(() => {
-            const isLogged = ["durable", "merged", "failed"].includes(outcome.kind);
+            const isLogged = ["durable", "replicated", "failed"].includes(outcome.kind);
             const what = outcome.kind === "failed" ? outcome.code : outcome.kind;
             if (isLogged) this.log.push(`n${self} ${work.kind}: ${what}`);
             then(outcome, this.now);

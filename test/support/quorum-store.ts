@@ -80,9 +80,9 @@ export class QuorumStore {
       case "write":
         this.#write(work, done);
         break;
-      case "merge":
-        for (const entry of work.entries) this.put(entry);
-        this.#whenDurable(() => done({ kind: "merged", changed: 1, stale: 0 }));
+      case "replicate":
+        for (const write of work.writes) this.put(write);
+        this.#whenDurable(() => done({ kind: "replicated", rejected: [] }));
         break;
       case "store-hints":
         this.storeHints(work.targets, work.entry);

@@ -177,7 +177,8 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
       try {
         const message = readMessage(reader, code);
         if (version > 1) readExtensions(reader, message);
-        else if (isInGroup(message, "batch")) reader.fail(`${message.kind} needs protocol 2`, start);
+        else if (isInGroup(message, "batch"))
+          reader.fail(`${message.kind} needs protocol 2`, start);
         reader.finish();
         messages.push(message);
       } catch (error) {

@@ -52,7 +52,7 @@ export class PendingRelay extends PendingRequest {
       trace: undefined,
       listener: this,
     });
-    effects.store({ kind: "merge", entries: [{ key, versions }], round }, (outcome) =>
+    effects.store({ kind: "replicate", writes: [this.#message] }, (outcome) =>
       this.#onStoreOutcome(outcome),
     );
     this.#replicas.send(now, { versions, round });
@@ -86,11 +86,12 @@ export class PendingRelay extends PendingRequest {
   #onStoreOutcome(outcome: StoreOutcome): void {
     const local = this.#replicas?.localWrite;
     if (local === undefined || this.isDone) return;
-    if (outcome.kind === "merged" && outcome.stale === 0) local.state = "acked";
+    const rejection = outcome.kind === "replicated" ? outcome.rejected[0]?.reason : outcome;
+    if (rejection === undefined) local.state = "acked";
     else {
       local.state = "failed";
-      const isStale = outcome.kind === "merged";
-      const code = outcome.kind === "failed" ? outcome.code : undefined;
+      const isStale = rejection.kind === "stale-round";
+      const code = rejection.kind === "failed" ? rejection.code : undefined;
       this.#reply(isStale ? "stale-round" : "refused", code);
     }
     this.#finishIfDone();

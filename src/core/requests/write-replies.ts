@@ -50,6 +50,7 @@ export class WriteReplies {
     }
     // A protocol 1 coordinator sends single writes, so it never receives a batch reply.
     if (stored.length === 1) this.#effects.send(this.#coordinator, storedReply(stored[0]!));
-    else if (stored.length > 1) this.#effects.send(this.#coordinator, { kind: "write-batch-reply", stored });
+    else if (stored.length > 1)
+      this.#effects.send(this.#coordinator, { kind: "write-batch-reply", stored });
   }
 }

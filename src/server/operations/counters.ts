@@ -25,7 +25,8 @@ export class NodeCounters {
   recordSent(message: Message): void {
     this.sent.increment(message.kind);
     if (message.kind === "write-batch") this.sent.increment("write", message.writes.length);
-    if (message.kind === "write-batch-reply") this.sent.increment("write-reply", message.stored.length);
+    if (message.kind === "write-batch-reply")
+      this.sent.increment("write-reply", message.stored.length);
   }
 
   snapshot() {

@@ -39,7 +39,7 @@ describe("a write", () => {
     expect(deliver(cluster, 2, write)).toEqual([]);
     cluster.node(2).store.resume();
     cluster.drain();
-    expect(cluster.log).toEqual(["n2 merge: merged", "n2 > n1 stored"]);
+    expect(cluster.log).toEqual(["n2 replicate: replicated", "n2 > n1 stored"]);
   });
 
   test("is refused by a non-owner unless it is a hint", () => {
@@ -75,7 +75,7 @@ describe("a write", () => {
 
   test("for read repair gets no reply, and is dropped when 512 writes are pending", () => {
     const cluster = createCluster();
-    expect(deliver(cluster, 2, { ...write, repair: true })).toEqual(["n2 merge: merged"]);
+    expect(deliver(cluster, 2, { ...write, repair: true })).toEqual(["n2 replicate: replicated"]);
     const { store } = cluster.node(3);
     store.isSyncPaused = true;
     for (let i = 0; i < 512; i++) deliver(cluster, 3, { ...write, key: keyNamed(`key${i}`) });

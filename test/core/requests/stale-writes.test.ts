@@ -5,6 +5,7 @@
 
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
+import type { RejectedWrite } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { ReplicaHandler } from "../../../src/core/requests/replica.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
@@ -29,11 +30,8 @@ const state = {
   owners: Array.from({ length: 4 }, () => [1, 2]),
 };
 
-/**
- * Sends a write to node 1 and returns its replies. `stale` is the number of entries that the store
- * reports as older than the GC watermark.
- */
-function repliesToWrite(stale: number): readonly Message[] {
+/** Sends a write to node 1, whose store reports `rejected`, and returns the replies. */
+function repliesToWrite(rejected: readonly RejectedWrite[]): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(state, 1);
   const replica = new ReplicaHandler({
@@ -41,7 +39,7 @@ function repliesToWrite(stale: number): readonly Message[] {
     self: 1,
     effects: {
       send: (_to, message) => sent.push(message),
-      store: (_work, then) => then({ kind: "merged", changed: 0, stale }, 0),
+      store: (_work, then) => then({ kind: "replicated", rejected }, 0),
       notice: () => {},
     },
     ring: () => ring,
@@ -63,6 +61,8 @@ function repliesToWrite(stale: number): readonly Message[] {
 }
 
 test("a write with a stale entry is answered with stale-round", () => {
-  expect(repliesToWrite(0)).toMatchObject([{ kind: "write-reply", outcome: "stored" }]);
-  expect(repliesToWrite(1)).toMatchObject([{ kind: "write-reply", outcome: "stale-round" }]);
+  expect(repliesToWrite([])).toMatchObject([{ kind: "write-reply", outcome: "stored" }]);
+  expect(repliesToWrite([{ index: 0, reason: { kind: "stale-round" } }])).toMatchObject([
+    { kind: "write-reply", outcome: "stale-round" },
+  ]);
 });

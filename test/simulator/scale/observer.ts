@@ -7,7 +7,13 @@ import type { SimCluster } from "../cluster.ts";
 import { Traffic } from "./traffic.ts";
 
 /** The kinds of store operation that serve client requests, on both owners and fallback nodes. */
-const keyOperations: ReadonlySet<string> = new Set(["read", "write", "merge", "store-hints"]);
+const keyOperations: ReadonlySet<string> = new Set([
+  "read",
+  "write",
+  "merge",
+  "replicate",
+  "store-hints",
+]);
 
 export class Observer {
   readonly traffic = new Traffic();
@@ -55,7 +61,8 @@ export class Observer {
     } else if (effect.kind === "store") {
       const { kind } = effect.work;
       if (!keyOperations.has(kind)) return;
-      this.storeOperations.set(node, (this.storeOperations.get(node) ?? 0) + 1);
+      const keys = effect.work.kind === "replicate" ? effect.work.writes.length : 1;
+      this.storeOperations.set(node, (this.storeOperations.get(node) ?? 0) + keys);
     }
   }
 
