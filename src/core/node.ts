@@ -383,6 +383,8 @@ export class Node implements EffectSink {
   }
 
   #tick(now: Millis, everyMs: Millis): void {
+    // If an exception made the driver skip `schedule-flush`, no `flush` event would ever arrive.
+    this.#writeBatcher.flush();
     this.#backgroundBudget.tick(now, everyMs);
     this.#gossip.tick(now);
     this.#startupContact.update(now, this.#ring);

@@ -12,6 +12,7 @@ import {
 } from "../../src/core/failure-detector/incarnations.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { decodeFrame, type FrameHeader, FrameWriter } from "../../src/core/protocol/codec.ts";
+import { versionRequiredBy } from "../../src/core/protocol/extensions.ts";
 import { WireReader } from "../../src/core/protocol/reader.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
@@ -41,7 +42,9 @@ function frameCases(version: number): CaseGenerator {
   const messages = everyKind.flatMap((kind) => {
     const generated = fc.sample(anyMessageOf(kind), { seed: sampleSeed, numRuns: 40 });
     const short = generated.filter(
-      (message) => frameOf([message], version).length < sampleBytesMax,
+      (message) =>
+        versionRequiredBy(message) <= version &&
+        frameOf([message], version).length < sampleBytesMax,
     );
     const extended = version === 1 ? [] : short.flatMap(withExtensions).slice(0, 5);
     return [...short.slice(0, 5), ...extended];

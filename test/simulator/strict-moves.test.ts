@@ -125,6 +125,28 @@ describe("a coordinator that missed the whole move", () => {
     },
   );
 
+  test("counts a batched acknowledgement only for the sloppy writes in it", async () => {
+    const { cluster, key } = await startWithStaleCoordinator();
+    const results = [true, false].map((isStrict, nonce) => {
+      const operation = { at: Math.floor(cluster.timeline.now), nonce, retried: false };
+      const write = { key: keyFrom(key), value: Buffer.from(`value ${nonce}`), operation };
+      return cluster.request(2, {
+        kind: "put",
+        ...write,
+        strict: isStrict,
+        w: 2,
+        deadlineMs: 2_000,
+      });
+    });
+    await cluster.run(3_000);
+    expect(await Promise.all(results)).toMatchObject([
+      { code: "WRITE_TIMEOUT" },
+      { kind: "stored" },
+    ]);
+    expect(cluster.monitor.messageCounts.get("write-batch-reply")).toBe(1);
+    expect(cluster.monitor.violations).toEqual([]);
+  });
+
   test("fetches the ring and completes a strict read at the new owners", async () => {
     const { cluster, key, allowRing } = await startWithStaleCoordinator();
     await put(cluster, 7, key, "new", strict);

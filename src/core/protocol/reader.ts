@@ -46,8 +46,7 @@ export class WireReader {
   end: number;
   /** Add to an offset in `bytes` to get the offset in the original input. */
   #inputOffsetDelta = 0;
-  /** The buffer of the message's copy, once made. Saves a slow `bytes.buffer` call per block. */
-  #copyBuffer: ArrayBufferLike | undefined;
+  #isMessageCopied = false;
 
   constructor(bytes: Uint8Array) {
     this.bytes = bytes;
@@ -75,7 +74,7 @@ export class WireReader {
     this.at = at;
     this.end = end;
     this.#inputOffsetDelta = 0;
-    this.#copyBuffer = undefined;
+    this.#isMessageCopied = false;
   }
 
   u8(): number {
@@ -172,10 +171,10 @@ export class WireReader {
   block(): Uint8Array {
     const length = this.length();
     if (length === 0) return emptyBytes;
-    this.#copyBuffer ??= this.#copyRemaining();
-    const { at } = this;
+    if (!this.#isMessageCopied) this.#copyRemaining();
+    const { bytes, at } = this;
     this.at = at + length;
-    return new Uint8Array(this.#copyBuffer, at, length);
+    return new Uint8Array(bytes.buffer, bytes.byteOffset + at, length);
   }
 
   text(): string {
@@ -205,8 +204,7 @@ export class WireReader {
     if (this.end - this.at < length) this.fail("unexpected end of message");
   }
 
-  /** Switches `bytes` to a copy that spans a whole buffer, and returns that buffer. */
-  #copyRemaining(): ArrayBufferLike {
+  #copyRemaining(): void {
     const start = this.at;
     const { buffer, byteOffset } = this.bytes;
     const rest = new Uint8Array(buffer, byteOffset + start, this.end - start);
@@ -220,7 +218,7 @@ export class WireReader {
     }
     this.end = this.at + rest.length;
     this.#inputOffsetDelta += start - this.at;
-    return this.bytes.buffer;
+    this.#isMessageCopied = true;
   }
 }
 

@@ -7,6 +7,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, type Frame, FrameWriter } from "../../../src/core/protocol/codec.ts";
+import { versionRequiredBy } from "../../../src/core/protocol/extensions.ts";
 import { kinds } from "../../../src/core/protocol/kinds.ts";
 import { hex } from "../../support/format-page.ts";
 import { mutate } from "../../support/fuzz.ts";
@@ -25,20 +26,22 @@ const samples = everyKind.flatMap((kind) => {
 });
 
 function frameOf(...messages: readonly Message[]): Uint8Array {
-  const writer = new FrameWriter();
+  const writer = new FrameWriter(Math.max(1, ...messages.map(versionRequiredBy)));
   for (const message of messages) writer.add(message);
   return writer.take()[0] ?? new Uint8Array(0);
 }
 
 /** Asserts that the frame is rejected at a valid offset or re-encodes to the same bytes. */
-function checkDecode(bytes: Uint8Array): Frame {
-  const frame = decodeFrame(bytes);
+function checkDecode(bytes: Uint8Array, versionMax = 2): Frame {
+  const frame = decodeFrame(bytes, versionMax);
   if (frame.kind === "invalid") {
     expect(frame.at).toBeGreaterThanOrEqual(0);
     expect(frame.at).toBeLessThanOrEqual(bytes.length);
     expect(frame.why).not.toBe("");
     return frame;
   }
+  // Version 2 skips unknown messages and fields, so its frames may re-encode to fewer bytes.
+  if (bytes[0] === 2) return frame;
   const writer = new FrameWriter(1, () => frame);
   for (const message of frame.messages) writer.add(message);
   const [again = bytes.subarray(0, headerBytes)] = writer.take();
@@ -83,11 +86,13 @@ test.each(samples)("$kind is rejected with a trailing byte", ({ frame }) => {
 test(`3,000 mutated multi-message frames are rejected or round-trip (SEED=${seed})`, () => {
   const random = randomFrom(seed);
   for (let round = 0; round < 3000; round++) {
+    let version = 1;
     const parts = Array.from({ length: 1 + pick(random, 3) }, () => {
       const sample = samples[pick(random, samples.length)];
+      version = Math.max(version, sample?.frame[0] ?? 1);
       return [...(sample?.frame.subarray(headerBytes) ?? [])];
     });
-    const whole = Uint8Array.from([...headerOf(), ...parts.flat()]);
+    const whole = Uint8Array.from([version, ...headerOf().slice(1), ...parts.flat()]);
     expect(checkDecode(whole).kind).toBe("frame");
     checkDecode(mutate(random, whole));
   }
@@ -116,7 +121,7 @@ describe("the decoder rejects", () => {
   });
 
   test("another version of the protocol", () => {
-    const frame = checkDecode(Uint8Array.from([2, ...headerOf().slice(1)]));
+    const frame = checkDecode(Uint8Array.from([2, ...headerOf().slice(1)]), 1);
     expect(frame).toEqual({
       kind: "invalid",
       at: 0,

@@ -8,6 +8,7 @@ import { keyOf } from "../../../src/core/base/key.ts";
 import { frameBytesTarget } from "../../../src/core/base/limits.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
+import { versionRequiredBy } from "../../../src/core/protocol/extensions.ts";
 import { kinds, laneOf } from "../../../src/core/protocol/kinds.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { listLengthMax } from "../../../src/core/protocol/writer.ts";
@@ -18,7 +19,7 @@ import { anyMessageOf, anyRing, everyKind } from "../any-message.ts";
 const seed = 20251121;
 
 function frameOf(...messages: readonly Message[]): Uint8Array {
-  const writer = new FrameWriter();
+  const writer = new FrameWriter(Math.max(1, ...messages.map(versionRequiredBy)));
   for (const message of messages) expect(writer.add(message)).toBe(true);
   const [frame, ...more] = writer.take();
   if (frame === undefined || more.length > 0) throw new Error("expected exactly one frame");
@@ -26,10 +27,16 @@ function frameOf(...messages: readonly Message[]): Uint8Array {
 }
 
 function messagesIn(frame: Uint8Array): readonly Message[] {
-  const decoded = decodeFrame(frame);
+  const decoded = decodeFrame(frame, 2);
   if (decoded.kind === "invalid") throw new Error(`at byte ${decoded.at}: ${decoded.why}`);
   return decoded.messages;
 }
+
+test("a batch is neither written to nor read from a protocol 1 connection", () => {
+  const batch = { kind: "write-batch-reply", stored: [1, 2] } as const;
+  expect(new FrameWriter(1).add(batch)).toBe(false);
+  expect(decodeFrame(frameOf(batch).with(0, 1), 1).kind).toBe("invalid");
+});
 
 describe("round trips", () => {
   test.each(everyKind)("%s", (kind) => {
