@@ -75,6 +75,9 @@ const drainMsMax = 5_000;
 const replicaDrainMsMax = 1_000;
 const drainPollIntervalMs = 5;
 
+/** How long an unresponsive peer may delay startup. */
+const peerContactMsMax = 2_000;
+
 export class NodeServer implements RunningNode {
   readonly address: string;
   readonly id: NodeId;
@@ -281,6 +284,13 @@ export class NodeServer implements RunningNode {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** Waits briefly for peers to see this node, so that /readyz succeeds once startup has ended. */
+  async waitForPeerContact(): Promise<void> {
+    const deadline = performance.now() + peerContactMsMax;
+    while (this.#phase() === "connecting" && performance.now() < deadline)
+      await new Promise((resolve) => setTimeout(resolve, 5));
   }
 
   #phase(): NodePhase {

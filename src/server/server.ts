@@ -91,6 +91,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       log,
       clock,
     });
+    await node.waitForPeerContact();
     return node;
   } catch (error) {
     for (const resource of openResources.reverse()) await resource.close().catch(() => undefined);
