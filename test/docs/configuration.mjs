@@ -31,6 +31,8 @@ export const defaults = {
   memtableBytes: "16 MiB",
   cacheBytes: "1/8 of memory, at most 104 MiB",
   vectorEntriesMax: "unlimited",
+  scrubBytesPerSecond: "`8388608`",
+  scrubIntervalMs: "`30000`",
   joinMsMax: "`60000`; unlimited with `bootstrapExpect`",
   backups: "`DATA-checkpoints` or `DATA/checkpoints`",
   logLevel: "`info`; `silent` with `startNode()`",
