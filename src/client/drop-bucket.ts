@@ -14,22 +14,22 @@ export async function dropBucket(
   options: CallOptions,
 ): Promise<DroppedBucket> {
   const bucket = client.bucket(name);
-  const list = async () => {
+  const lookUp = async () => {
     const args = { withData: true, only: [name] };
-    return (await client.admin("bucket-list", args, options)) as BucketListing;
+    const listing = (await client.admin("bucket-list", args, options)) as BucketListing;
+    return { exists: listing.buckets.some((one) => one.name === name), complete: listing.complete };
   };
   // Check the caller's role and the cluster's version before deleting anything.
   await client.admin("bucket-drop", { name, dryRun: true }, options).catch(rethrowUnknownCommand);
-  const existed = (await list()).buckets.length > 0;
+  const existed = (await lookUp()).exists;
   try {
     // Delete the keys first, so that they keep their resolver and quorums if the drop fails.
     let deleted = await bucket.clear(options);
     await client.admin("bucket-drop", { name }, options);
     // The scan misses values that only an unqueried replica has, or that the lww resolver hid.
-    const { buckets, complete } = await list();
-    if (buckets.length > 0)
-      await client.admin("repair", {}, { ...options, timeoutMs: deadlineMsMax });
-    if (buckets.length > 0 || !complete) deleted += await bucket.clear(options);
+    const { exists, complete } = await lookUp();
+    if (exists) await client.admin("repair", {}, { ...options, timeoutMs: deadlineMsMax });
+    if (exists || !complete) deleted += await bucket.clear(options);
     return { deleted, existed: existed || deleted > 0, complete };
   } catch (cause) {
     if (!isClusterError(cause)) throw cause;

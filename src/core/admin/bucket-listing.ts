@@ -10,7 +10,7 @@ import { type BucketRecord, currentMemberIds, type RingState } from "../ring/rin
 
 export interface BucketsQuestion {
   readonly ask: "buckets";
-  /** Restricts the listing to these names. */
+  /** Looks for data only in these buckets. Created buckets are always listed. */
   readonly only?: readonly string[] | undefined;
 }
 
@@ -20,7 +20,8 @@ export interface BucketsReport {
 }
 
 export interface BucketListing {
-  readonly buckets: readonly (BucketRecord & { created: boolean; hasData: boolean })[];
+  /** `hasData` is omitted for a created bucket that `only` excludes. */
+  readonly buckets: readonly (BucketRecord & { created: boolean; hasData?: boolean })[];
   /** False if a node did not report all of its buckets. */
   readonly complete: boolean;
 }
@@ -49,10 +50,12 @@ export function buildBucketListing(
   const haveAllReported = currentMemberIds(state).every((id) => reports.get(id)?.complete);
   const { names, complete } = truncate([...withData], haveAllReported);
   const all = new Set([...state.buckets.map(({ name }) => name), ...names]);
-  const buckets = selectNames([...all].sort(), only).map((name) => {
+  const searched = new Set(only ?? all);
+  const buckets = [...all].sort().map((name) => {
     const record = findBucket(state, name);
     const created = record !== undefined;
-    return { name, ...bucketDefaults, ...record, created, hasData: withData.has(name) };
+    const bucket = { name, ...bucketDefaults, ...record, created };
+    return searched.has(name) ? { ...bucket, hasData: withData.has(name) } : bucket;
   });
   return { buckets, complete };
 }

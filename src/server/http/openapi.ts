@@ -17,9 +17,9 @@ const string = { type: "string" };
 const integer = { type: "integer" };
 const boolean = { type: "boolean" };
 const array = (items: object) => ({ type: "array", items });
-const object = (properties: object) => ({
+const object = (properties: object, optional: object = {}) => ({
   type: "object",
-  properties,
+  properties: { ...properties, ...optional },
   required: Object.keys(properties),
 });
 const json = (description: string, properties: object) => ({
@@ -107,15 +107,17 @@ export const responses = {
   buckets: {
     200: json("The output of `kvctl bucket list --json`.", {
       buckets: array(
-        object({
-          name: string,
-          r: integer,
-          w: integer,
-          resolver: string,
-          ttlMs: integer,
-          created: { type: "boolean" },
-          hasData: { type: "boolean" },
-        }),
+        object(
+          {
+            name: string,
+            r: integer,
+            w: integer,
+            resolver: string,
+            ttlMs: integer,
+            created: { type: "boolean" },
+          },
+          { hasData: { type: "boolean", description: "Omitted outside the token's scope." } },
+        ),
       ),
       complete: { type: "boolean" },
     }),

@@ -53,12 +53,15 @@ test("each request on a shared connection has its own permissions", async () => 
     });
 });
 
-test("a token lists only the buckets in its scope, and a writer cannot drop one", async () => {
+test("a token lists created buckets and those in its scope, and a writer cannot drop one", async () => {
   const token = fixture.token("orders", "write", { prefixes: ["orders:"] });
+  const adminToken = fixture.token("operator", "admin");
   node.reload();
-  for (const name of ["orders", "private"])
+  const admin = await node.client({ token: adminToken });
+  await admin.admin("bucket-create", { name: "created" }).finally(() => admin.close());
+  for (const name of ["created", "orders", "private"])
     await send(node, `PUT /v1/kv/a?bucket=${name}`, withToken(writer));
-  const expected = { buckets: [{ name: "orders", hasData: true }] };
+  const expected = { buckets: [{ name: "created" }, { name: "orders", hasData: true }] };
   const client = await node.client({ token });
   try {
     await expect(client.dropBucket("orders")).rejects.toMatchObject({ code: "FORBIDDEN" });
@@ -68,7 +71,9 @@ test("a token lists only the buckets in its scope, and a writer cannot drop one"
   } finally {
     await client.close();
   }
-  expect((await send(node, "GET /v1/buckets", withToken(token))).json).toMatchObject(expected);
+  const { json } = await send(node, "GET /v1/buckets", withToken(token));
+  expect(json).toMatchObject(expected);
+  expect(json).not.toHaveProperty("buckets.0.hasData");
 });
 
 test("a revoked token fails on its open connection", async () => {
