@@ -238,6 +238,7 @@ export class Node implements EffectSink {
         break;
       case "damage":
         this.#replicaState.markLost(now, event.partition);
+        this.#tombstoneGc.onDataLost(now, event.partition);
         this.#renewActor(event.partition);
         break;
       case "addresses":

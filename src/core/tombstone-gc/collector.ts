@@ -134,6 +134,15 @@ export class TombstoneGc {
     this.#watermarks.reconcile(now, peer, theirs);
   }
 
+  /**
+   * Withdraws from the partition's running round. A leader that loses a gathered tombstone does not
+   * spread it, and the round would then collect it while another owner still has the value.
+   */
+  onDataLost(now: Millis, partition: Partition): void {
+    this.#runningRounds.get(partition)?.onLocalDataLost(now);
+    this.#lastCounterRequests.delete(partition);
+  }
+
   onPeerConnected(peer: NodeId): void {
     this.#watermarks.onPeerConnected(peer);
   }

@@ -12,7 +12,7 @@
  * 5. `spread`: the leader makes those writes durable, then syncs again to distribute them.
  * 6. `seal`: each owner makes its data durable and records that it took part in the round.
  *
- * A refusal, timeout, node failure or ring change aborts the round without removing anything.
+ * A refusal, timeout, node failure, data loss or ring change aborts the round and removes nothing.
  */
 
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
@@ -148,6 +148,10 @@ export class GcRound {
     else if (now - this.#stepStartedAt >= tuning.answerMs) {
       this.#fail(now, `no answer from node ${[...this.#awaitedNodes].join(", ")}`);
     }
+  }
+
+  onLocalDataLost(now: Millis): void {
+    this.#fail(now, "this node found damaged data");
   }
 
   #enterStep(now: Millis, step: Step, waiting: readonly NodeId[]): void {
