@@ -1,6 +1,7 @@
 /** dump: prints the contents of one database file without opening the database. */
 
 import { join } from "node:path";
+import { findDatabaseDirectory } from "../../src/volumes.ts";
 import { parseLimit } from "../lib/arguments.ts";
 import { quote } from "../lib/bytes.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
@@ -37,7 +38,7 @@ async function dump(invocation: Invocation): Promise<number> {
 function resolvePath({ args, db }: Invocation): string {
   const path = args[0] ?? "";
   if (exists(path)) return path;
-  const inside = db === undefined ? undefined : join(db, path);
+  const inside = db === undefined ? undefined : join(findDatabaseDirectory(db), path);
   if (inside !== undefined && exists(inside)) return inside;
   throw new CommandError("FILE", `no such file: ${path}`);
 }

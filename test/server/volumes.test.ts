@@ -72,7 +72,11 @@ describe.skipIf(!canMount)("on a mounted volume", () => {
     expect(await runScript("await withNode(printValue)")).toBe("v");
     expect(await exposedPaths()).toBe("");
 
-    await asRoot(`install -m 444 ${checkpoint}/* spare; mount -o remount,ro spare
+    await runNode("checkout/dist/bin/kvctl.js", "--db", "data", "dump", "CURRENT");
+
+    // Restore from a read-only volume with the same layout as the data volume.
+    const snapshot = database.replace("data", "spare");
+    await asRoot(`install -D -m 444 -t ${snapshot} ${checkpoint}/*; mount -o remount,ro spare
       find ${database} -maxdepth 1 -type f -delete`);
     await runScript(`await restoreNode({ checkpoint: "spare", data: "data", whole: "x" })`);
     expect(await runNode("checkout/dist/bin/kvctl.js", "--db", "data", "get", "k")).toBe("v");

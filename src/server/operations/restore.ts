@@ -27,6 +27,7 @@ import { ClusterError, invalidType, messageOf } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { markIncomplete } from "../../store/mark-incomplete.ts";
 import { parseAddress } from "../../transport/address.ts";
+import { findDatabaseDirectory } from "../../volumes.ts";
 import { readIdentity } from "../data-directory.ts";
 import { encodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import type { Membership } from "../membership/startup.ts";
@@ -73,9 +74,11 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   }
   const data = resolve(options.data);
   requireEmptyTarget(data);
-  await verifyCheckpoint(options.checkpoint);
+  // A snapshot of a volume may have the database in a subdirectory.
+  const source = findDatabaseDirectory(options.checkpoint);
+  await verifyCheckpoint(source);
   const saved = await installDatabase(data, async (staging) => {
-    await copyFiles(options.checkpoint, staging);
+    await copyFiles(source, staging);
     return updateMetadata(staging, options);
   });
   const { id, clusterId, address } = saved.identity;
