@@ -12,7 +12,8 @@ export function preserveTable(disk: Disk, directory: string, number: number, suf
   const lost = pathIn(directory, lostDirectory);
   const source = tablePath(directory, number);
   const target = pathIn(lost, tableName(number) + suffix);
-  if (!disk.existsSync(source) || disk.existsSync(target)) return;
+  // Unlike `existsSync`, a listing throws on an I/O error instead of reporting the table as missing.
+  if (!disk.listSync(directory).includes(tableName(number)) || disk.existsSync(target)) return;
   disk.makeDirectorySync(lost);
   disk.linkSync(source, target);
   disk.syncDirectorySync(lost);

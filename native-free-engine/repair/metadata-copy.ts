@@ -1,19 +1,28 @@
 /**
  * A second copy of the few keys that no replica can supply, such as a node's identity. It is saved
- * before every flush, so each such key in a table is also in the copy. The file holds a u32
- * checksum, then a JSON array of [key, value] pairs in base64.
+ * before every flush. The file holds a u32 checksum, then `Contents` as JSON.
+ *
+ * The copy is stale after a failed save, or after release 0.1.0 or an offline tool has written to
+ * the database. Its sequence number keeps it from replacing the contents of a newer table.
  */
 import type { BatchOperation } from "../api.ts";
 import { readU32, writeU32 } from "../base/bytes.ts";
-import { pathIn, temporarySuffix } from "../base/file-names.ts";
+import { pathIn, tableName, temporarySuffix } from "../base/file-names.ts";
 import { checksum } from "../base/hash.ts";
 import type { EngineComponents } from "../components.ts";
 import { readWholeFile, tryRemove, writeFullySync } from "../env/disk.ts";
-import { isTableDamage } from "../errors.ts";
+import { type EngineError, isTableDamage } from "../errors.ts";
 import { openScan } from "../read/open-scan.ts";
 
 const fileName = "METADATA";
 const checksumBytes = 4;
+
+interface Contents {
+  /** The copy reflects every write below this sequence number. */
+  readonly sequence: number;
+  /** Keys and values in base64. */
+  readonly pairs: readonly (readonly [key: string, value: string])[];
+}
 
 export class MetadataCopy {
   readonly #components: EngineComponents;
@@ -31,8 +40,11 @@ export class MetadataCopy {
     this.#json = this.#load();
   }
 
-  get exists(): boolean {
-    return this.#json !== undefined;
+  /** True if the copy was saved after every write in the live table named `file`. */
+  covers(file: string | undefined): boolean {
+    const tables = this.#components.tree.tableSet.version.levels.flat();
+    const table = tables.find(({ number }) => tableName(number) === file);
+    return table !== undefined && table.maxSequence <= this.#contents.sequence;
   }
 
   /** Updates the file. If a key is unreadable, rejects and keeps the previous copy. */
@@ -47,9 +59,12 @@ export class MetadataCopy {
     const { commit, clock } = this.#components;
     while (!commit.flushGroup() || commit.hasStalledWrites) await commit.waitForEarlierWrites();
     // Read and write in one tick, so that no concurrent write is overwritten.
-    const puts = this.#pairs().flatMap(([encodedKey, copied]): BatchOperation[] => {
+    const puts = this.#contents.pairs.flatMap(([encodedKey, copied]): BatchOperation[] => {
       const key = Buffer.from(encodedKey, "base64");
-      const value = this.#readOr(key, Buffer.from(copied, "base64"));
+      const value = this.#readOr(key, (error) => {
+        if (!this.covers(error.place?.file)) throw error;
+        return copied;
+      });
       return value === undefined ? [] : [{ type: "put", key, value }];
     });
     if (puts.length > 0) await commit.writeBatch(puts, clock.now(), true);
@@ -57,20 +72,23 @@ export class MetadataCopy {
 
   /** Reads a key from the database, or from the copy if a damaged table is in the way. */
   read(key: Uint8Array): Uint8Array | undefined {
-    const copied = new Map(this.#pairs()).get(Buffer.from(key).toString("base64"));
-    return this.#readOr(key, copied === undefined ? undefined : Buffer.from(copied, "base64"));
+    return this.#readOr(key, () => new Map(this.#contents.pairs).get(toBase64(key)));
   }
 
-  #pairs(): [key: string, value: string][] {
-    return JSON.parse(this.#json ?? "[]");
+  get #contents(): Contents {
+    return this.#json === undefined ? { sequence: -1, pairs: [] } : JSON.parse(this.#json);
   }
 
-  #readOr(key: Uint8Array, fallback: Uint8Array | undefined): Uint8Array | undefined {
+  #readOr(
+    key: Uint8Array,
+    readCopy: (damage: EngineError) => string | undefined,
+  ): Uint8Array | undefined {
     try {
       return this.#components.reader.getSync(key, undefined);
     } catch (error) {
-      if (isTableDamage(error)) return fallback;
-      throw error;
+      if (!isTableDamage(error)) throw error;
+      const copied = readCopy(error);
+      return copied === undefined ? undefined : Buffer.from(copied, "base64");
     }
   }
 
@@ -88,12 +106,14 @@ export class MetadataCopy {
   }
 
   async #save(): Promise<void> {
-    const { disk, directory } = this.#components;
-    const pairs: string[][] = [];
-    for await (const pair of openScan(this.#components, { lt: this.#end }, undefined)) {
-      pairs.push(pair.map((bytes) => Buffer.from(bytes).toString("base64")));
+    const { disk, directory, tree } = this.#components;
+    // This bound changes once per memtable, so most saves between flushes write nothing.
+    const sequence = tree.activeSegment.memtable.firstSequence;
+    const pairs: [string, string][] = [];
+    for await (const [key, value] of openScan(this.#components, { lt: this.#end }, undefined)) {
+      pairs.push([toBase64(key), toBase64(value)]);
     }
-    const json = JSON.stringify(pairs);
+    const json = JSON.stringify({ sequence, pairs } satisfies Contents);
     if (json === this.#json) return;
     const bytes = new Uint8Array(checksumBytes + json.length);
     bytes.set(Buffer.from(json), checksumBytes);
@@ -117,4 +137,8 @@ export class MetadataCopy {
     const { hashSeed } = this.#components.identity;
     return checksum(bytes, checksumBytes, bytes.length - checksumBytes, hashSeed);
   }
+}
+
+function toBase64(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString("base64");
 }

@@ -3,8 +3,7 @@ import { compare } from "../base/bytes.ts";
 import { tablePath } from "../base/file-names.ts";
 import { locationSeed } from "../base/hash.ts";
 import type { EngineComponents } from "../components.ts";
-import { readFully } from "../env/disk.ts";
-import { hasCode, undefinedIfCorrupt } from "../errors.ts";
+import { undefinedIfCorrupt } from "../errors.ts";
 import { estimateUncompressedBytes } from "../manifest/version.ts";
 import { codecForLevel } from "../options.ts";
 import { BlockColumns } from "../sstable/block-columns.ts";
@@ -14,6 +13,7 @@ import { trailerBytes, validateBlock } from "../sstable/format.ts";
 import { decodeMetadataFromFile, type TableMetadata } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { TableWriter } from "../sstable/writer.ts";
+import { readDamagedTable } from "./read-damaged-table.ts";
 import { scanForBlocks, tableRegions } from "./salvage-table.ts";
 
 /** A key range in which a table had entries that can no longer be read. */
@@ -30,8 +30,8 @@ interface RewriteJob {
   /** File number of the new table. */
   readonly number: number;
   shouldDrop(key: Uint8Array): boolean;
-  /** Yields to the event loop. Rejects to cancel the job. */
-  pause(): Promise<void>;
+  /** Sleeps, or only yields to the event loop. Rejects to cancel the job. */
+  pause(ms?: number): Promise<void>;
 }
 
 interface RewrittenTable {
@@ -40,7 +40,6 @@ interface RewrittenTable {
   readonly lostRanges: readonly LostRange[];
 }
 
-const sectorBytes = 4096;
 const blocksPerPause = 32;
 /** Bytes to checksum in the search for one compressed block, which takes quadratic time. */
 const searchBytesMax = 1 << 30;
@@ -51,7 +50,7 @@ export async function rewriteTable(
 ): Promise<RewrittenTable> {
   const { disk, directory, settings, tree } = components;
   const { hashSeed } = components.identity;
-  const bytes = await readAroundBadSectors(components, table);
+  const bytes = await readDamagedTable(disk, tablePath(directory, table.number), pause);
   const metadata = undefinedIfCorrupt(() => decodeMetadataFromFile(bytes, table.number));
   const end = successor(table.largest);
   let gte = table.smallest;
@@ -105,34 +104,6 @@ function* intactBlocks(bytes: Uint8Array, number: number, metadata: TableMetadat
     if (body === undefined || columns.decode(body, 0, body.length, 0) !== undefined) continue;
     yield { body, columns, followsGap: from > previousEnd };
     previousEnd = to;
-  }
-}
-
-/** Reads a table file. Sectors that fail with EIO read as zeros, and a missing file is empty. */
-async function readAroundBadSectors(
-  { disk, directory }: EngineComponents,
-  table: TableInfo,
-): Promise<Uint8Array> {
-  const path = tablePath(directory, table.number);
-  if (!disk.existsSync(path)) return new Uint8Array(0);
-  const file = disk.openSync(path, "read");
-  const read = async (target: Uint8Array, at: number): Promise<void> => {
-    try {
-      await readFully(file, target, target.length, at);
-    } catch (error) {
-      if (!hasCode(error, "EIO")) throw error;
-      if (target.length <= sectorBytes) return;
-      const half = Math.ceil(target.length / 2 / sectorBytes) * sectorBytes;
-      await read(target.subarray(0, half), at);
-      await read(target.subarray(half), at + half);
-    }
-  };
-  try {
-    const bytes = new Uint8Array(file.bytesSync());
-    await read(bytes, 0);
-    return bytes;
-  } finally {
-    file.closeSync();
   }
 }
 

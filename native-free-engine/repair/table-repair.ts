@@ -135,7 +135,6 @@ export class TableRepair implements RepairHooks {
       }
       scheduler.isCompactionPaused = false;
     });
-    await this.saveMetadata();
   }
 
   /** Deletes the intact tables that quarantines kept in `lost/`. Damaged tables stay there. */
@@ -189,11 +188,12 @@ export class TableRepair implements RepairHooks {
 
   async #restoreMetadata(losses: readonly TableLoss[]): Promise<void> {
     const holdsMetadata = ({ gte }: LostRange) => compare(gte, this.#options.metadataEnd) < 0;
-    const loss = losses.find(({ ranges }) => ranges.some(holdsMetadata));
-    if (loss === undefined) return;
+    const affected = losses.filter(({ ranges }) => ranges.some(holdsMetadata));
+    if (affected.length === 0) return;
     const { copy } = this.#engine;
-    if (copy.exists) return copy.restore();
-    const problem = "the damaged blocks hold node metadata, and the METADATA file has no copy";
+    const loss = affected.find(({ file }) => !copy.covers(file));
+    if (loss === undefined) return copy.restore();
+    const problem = "the damaged blocks hold node metadata, and METADATA has no up-to-date copy";
     throw corruptionError({ file: loss.file }, `${problem}; replace the node`);
   }
 }

@@ -1,5 +1,5 @@
 /** Quarantines damaged tables on an in-memory disk, and checks which keys remain. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
@@ -18,21 +18,22 @@ const overwritten = "overwritten".repeat(30);
 /** Each key ends up deleted or overwritten in the middle table, or rewritten in the newest one. */
 const expectedValue = (i: number) => [undefined, overwritten, "newest"][i % 3];
 
-async function open(disk: MemoryDisk) {
+async function open(disk: MemoryDisk, { hasRepair = true } = {}) {
   const clock = new ModelClock();
   const healer = new Healer({ warn() {}, error() {} });
+  const repair = hasRepair ? healer.repair : undefined;
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
   const engine = await openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     "/db",
     { durability: "sync", memtableBytes: 256 << 10, cacheBytes: 0, compression: "none" },
-    { memoryBytes: 1 << 26, newIdentity, repair: healer.repair, tuning: { idleMs: 1e12 } },
+    { memoryBytes: 1 << 26, newIdentity, repair, tuning: { idleMs: 1e12 } },
   );
   const heal = async (): Promise<void> => {
     for (const table of healer.repair.tables) await healer.repair.scrub(table, async () => {});
     await healer.recover(engine);
   };
-  return { engine, healer, heal };
+  return { engine, healer, heal, clock };
 }
 
 type Damage = (bytes: Uint8Array, indexAt: number) => Uint8Array | undefined;
@@ -121,4 +122,52 @@ test("a quarantine survives a power cut at every disk operation", async () => {
     expect(await countLostKeys(engine, healer)).toBeLessThanOrEqual(15);
     await engine.close();
   }
+});
+
+test.each([
+  ["refuses a stale METADATA file", false],
+  ["refreshes METADATA at startup", true],
+])("after a release without online repair has run, the node %s", async (_, startsBeforeDamage) => {
+  const disk = await damagedDisk((bytes) => bytes);
+  const released = await open(disk, { hasRepair: false });
+  await released.engine.put(metaKey("ring"), "newer");
+  await released.engine.compact();
+  await released.engine.close();
+  if (startsBeforeDamage) await (await open(disk)).engine.close();
+  for (const path of disk.files()) if (path.endsWith(".sst")) disk.removeSync(path);
+  const { engine, heal } = await open(disk);
+  if (startsBeforeDamage) {
+    await heal();
+    expect(await engine.get(metaKey("ring"), { valueEncoding: "utf8" })).toBe("newer");
+  } else await expect(heal()).rejects.toThrow("no up-to-date copy");
+  await engine.close();
+});
+
+test.each([
+  { fault: "a sector fails for 5 s", failsAt: 9_000, forMs: 5_000, losesKeys: false },
+  { fault: "all reads fail for 20 s", failsAt: undefined, forMs: 20_000, losesKeys: false },
+  { fault: "a sector always fails", failsAt: 9_000, forMs: 1e9, losesKeys: true },
+])("only a bad sector loses keys: $fault", async ({ failsAt, forMs, losesKeys }) => {
+  const disk = await damagedDisk((bytes) => bytes);
+  const { engine, healer, heal, clock } = await open(disk);
+  const name = `0${healer.repair.tables[1]!.number}.sst`;
+  const until = clock.elapsed() + forMs;
+  const openFile = disk.openSync.bind(disk);
+  vi.spyOn(disk, "openSync").mockImplementation((path, mode) => {
+    const file = openFile(path, mode);
+    const read = file.read.bind(file);
+    file.read = (target, at, length, position) => {
+      const isBad = failsAt === undefined || (position <= failsAt && failsAt < position + length);
+      if (path.endsWith(name) && isBad && clock.elapsed() < until)
+        return Promise.reject(Object.assign(new Error("EIO: i/o error"), { code: "EIO" }));
+      return read(target, at, length, position);
+    };
+    return file;
+  });
+  await heal();
+  // Repeat a failed quarantine, as the node's timer does.
+  await healer.recover(engine);
+  expect(loadDamageLog(healer.repair)).toHaveLength(1);
+  expect((await countLostKeys(engine, healer)) > 0).toBe(losesKeys);
+  await engine.close();
 });

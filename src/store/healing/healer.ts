@@ -8,6 +8,7 @@
  * 5. Report the damage until anti-entropy has refilled the partitions.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
+import { isTableDamage } from "../../../native-free-engine/errors.ts";
 import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
 import { type TableLoss, TableRepair } from "../../../native-free-engine/online-repair.ts";
 import type {
@@ -170,19 +171,23 @@ export class Healer {
     } finally {
       if (this.#queuedWork !== undefined) await this.#reopenStore();
     }
+    await this.repair.saveMetadata();
   }
 
   async #reopenStore(): Promise<void> {
     const state = this.#state;
     const { engine, partitions, onDataRemoved, onFatal } = state.options;
     try {
-      // The store reads all metadata as it opens, and more of it may be damaged by now.
-      if (!this.#isClosed && this.repair.pending.length > 0) {
-        await this.recover(engine);
-        for (const partition of affectedPartitions(this.#entries, partitions))
-          onDataRemoved(partition);
+      if (!this.#isClosed) {
+        state.store = await this.#openStore(state.options).catch(async (error: unknown) => {
+          // Requests are queued, so quarantine more tables only if the store cannot open otherwise.
+          if (!isTableDamage(error) || !this.repair.report(error.message)) throw error;
+          await this.recover(engine);
+          for (const partition of affectedPartitions(this.#entries, partitions))
+            onDataRemoved(partition);
+          return this.#openStore(state.options);
+        });
       }
-      if (!this.#isClosed) state.store = await this.#openStore(state.options);
     } catch (error) {
       onFatal?.(error);
     }
