@@ -4,7 +4,7 @@ import type { EngineOptions } from "./api.ts";
 import { parseFileName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
 import { withDirectorySyncs } from "./compaction/workers.ts";
-import { createComponents, type Env } from "./components.ts";
+import { createComponents, type EngineComponents, type Env } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
 import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
 import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
@@ -18,6 +18,7 @@ import {
   recover,
   recoverReadOnly,
 } from "./recovery/recovery.ts";
+import { offlineMetadataHooks } from "./repair/metadata-copy.ts";
 import type { TableRepair } from "./repair/table-repair.ts";
 
 /** Internal parameters for opening an engine. Tests can override them. */
@@ -74,7 +75,8 @@ async function openReadWrite(
   const lock = await disk.lock(directory);
   try {
     const recovered = await recover(env);
-    const components = createComponents(env, recovered, lock);
+    const repair = env.repair ?? offlineMetadataHooks(disk, directory, () => components);
+    const components: EngineComponents = createComponents({ ...env, repair }, recovered, lock);
     // Measure free space now, so that even the first write is rejected on a full disk.
     await components.diskSpace.refresh();
     if (env.repair !== undefined) await env.repair.attach(components);

@@ -1,4 +1,4 @@
-/** The engine's calls to online table repair. Embedded engines have no hooks. */
+/** The engine's calls to online table repair. Only a node's database has hooks. */
 
 export interface RepairHooks {
   /** Reports the message of a failed table read. Returns true if a quarantine will follow. */

@@ -2,15 +2,16 @@
  * A second copy of the few keys that no replica can supply, such as a node's identity. It is saved
  * before every flush. The file holds a u32 checksum, then `Contents` as JSON.
  *
- * The copy is stale after a failed save, or after release 0.1.0 or an offline tool has written to
- * the database. Its sequence number keeps it from replacing the contents of a newer table.
+ * The copy is stale after a failed save, or after release 0.1.0 has written to the database.
+ * Its sequence number keeps it from replacing the contents of a newer table.
  */
 import type { BatchOperation } from "../api.ts";
 import { readU32, writeU32 } from "../base/bytes.ts";
 import { pathIn, tableName, temporarySuffix } from "../base/file-names.ts";
 import { checksum } from "../base/hash.ts";
+import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { EngineComponents } from "../components.ts";
-import { readWholeFile, tryRemove, writeFullySync } from "../env/disk.ts";
+import { type Disk, readWholeFile, tryRemove, writeFullySync } from "../env/disk.ts";
 import { type EngineError, isTableDamage } from "../errors.ts";
 import { openScan } from "../read/open-scan.ts";
 
@@ -20,6 +21,8 @@ const checksumBytes = 4;
 interface Contents {
   /** The copy reflects every write below this sequence number. */
   readonly sequence: number;
+  /** The copy holds the keys below this one, which is in base64. */
+  readonly end: string;
   /** Keys and values in base64. */
   readonly pairs: readonly (readonly [key: string, value: string])[];
 }
@@ -32,12 +35,12 @@ export class MetadataCopy {
   #json: string | undefined;
   #saveQueue: Promise<void> = Promise.resolve();
 
-  /** Copies the keys below `end`. */
-  constructor(components: EngineComponents, end: Uint8Array) {
+  /** Copies the keys below `end`, which defaults to the bound in the existing file. */
+  constructor(components: EngineComponents, end?: Uint8Array) {
     this.#components = components;
-    this.#end = end;
     this.#path = pathIn(components.directory, fileName);
     this.#json = this.#load();
+    this.#end = end ?? Buffer.from(this.#contents.end, "base64");
   }
 
   /** True if the copy was saved after every write in the live table named `file`. */
@@ -76,7 +79,7 @@ export class MetadataCopy {
   }
 
   get #contents(): Contents {
-    return this.#json === undefined ? { sequence: -1, pairs: [] } : JSON.parse(this.#json);
+    return this.#json === undefined ? { sequence: -1, end: "", pairs: [] } : JSON.parse(this.#json);
   }
 
   #readOr(
@@ -106,6 +109,8 @@ export class MetadataCopy {
   }
 
   async #save(): Promise<void> {
+    // The bound is unknown if an offline tool found the file damaged.
+    if (this.#end.length === 0) return;
     const { disk, directory, tree } = this.#components;
     // This bound changes once per memtable, so most saves between flushes write nothing.
     const sequence = tree.activeSegment.memtable.firstSequence;
@@ -113,7 +118,7 @@ export class MetadataCopy {
     for await (const [key, value] of openScan(this.#components, { lt: this.#end }, undefined)) {
       pairs.push([toBase64(key), toBase64(value)]);
     }
-    const json = JSON.stringify({ sequence, pairs } satisfies Contents);
+    const json = JSON.stringify({ sequence, end: toBase64(this.#end), pairs } satisfies Contents);
     if (json === this.#json) return;
     const bytes = new Uint8Array(checksumBytes + json.length);
     bytes.set(Buffer.from(json), checksumBytes);
@@ -137,6 +142,29 @@ export class MetadataCopy {
     const { hashSeed } = this.#components.identity;
     return checksum(bytes, checksumBytes, bytes.length - checksumBytes, hashSeed);
   }
+}
+
+/**
+ * Hooks for an engine without online repair, such as `kvctl compact` on a stopped node. They update
+ * an existing copy on close, so that it covers the new tables.
+ */
+export function offlineMetadataHooks(
+  disk: Disk,
+  directory: string,
+  getComponents: () => EngineComponents,
+): RepairHooks | undefined {
+  if (!disk.existsSync(pathIn(directory, fileName))) return undefined;
+  return {
+    report: () => false,
+    beforeFlush: async () => {},
+    beforeClose: async () => {
+      try {
+        await new MetadataCopy(getComponents()).save();
+      } catch {
+        // A stale copy is safe, and the node replaces it at startup.
+      }
+    },
+  };
 }
 
 function toBase64(bytes: Uint8Array): string {

@@ -129,10 +129,13 @@ test.each([
   ["refreshes METADATA at startup", true],
 ])("after a release without online repair has run, the node %s", async (_, startsBeforeDamage) => {
   const disk = await damagedDisk((bytes) => bytes);
+  const staleCopy = disk.bytesOf("/db/METADATA");
   const released = await open(disk, { hasRepair: false });
   await released.engine.put(metaKey("ring"), "newer");
   await released.engine.compact();
   await released.engine.close();
+  // Release 0.1.0 does not update the file.
+  disk.replace("/db/METADATA", staleCopy);
   if (startsBeforeDamage) await (await open(disk)).engine.close();
   for (const path of disk.files()) if (path.endsWith(".sst")) disk.removeSync(path);
   const { engine, heal } = await open(disk);
