@@ -15,6 +15,7 @@ import { assert } from "../../native-free-engine/base/assert.ts";
 import type { Hash, NodeId, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { bucketBytesMax, keyBytesMax } from "../core/base/limits.ts";
+import { memoize } from "../core/base/memoize.ts";
 
 export const kindMeta = 1;
 export const kindActor = 2;
@@ -35,6 +36,7 @@ const userKeyBytesMax = 9 + bucketBytesMax + keyBytesMax;
 /** Appended to a key hash to form an exclusive upper bound for all keys with that hash. */
 const afterAllBuckets = 0xff;
 const encoder = new TextEncoder();
+const encodeBucketName = memoize((bucket) => encoder.encode(bucket));
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
 // All keys are encoded into this buffer, and one view is cached per key length. Allocating an array
@@ -126,7 +128,7 @@ function writeUserKey(offset: number, key: Key): number {
   let next = writeU32BE(scratch, writeU32BE(scratch, offset, key.high), key.low) + 1;
   if (bucket === "") scratch[next - 1] = 0;
   else {
-    const name = encoder.encode(bucket);
+    const name = encodeBucketName(bucket);
     assert(name.length <= bucketBytesMax, "bucket name exceeds bucketBytesMax");
     scratch[next - 1] = name.length;
     scratch.set(name, next);

@@ -5,6 +5,7 @@
 
 import type { Partition } from "./ids.ts";
 import { md5First64 } from "./md5.ts";
+import { memoize } from "./memoize.ts";
 
 export interface Key {
   /** "" is the default bucket. */
@@ -17,10 +18,11 @@ export interface Key {
 
 const encoder = new TextEncoder();
 const emptyBytes = new Uint8Array(0);
+const tokenPrefixOf = memoize((bucket) => encoder.encode(`${bucket}\0`));
 
 /** Builds a key and computes its ring token. */
 export function keyOf(bucket: string, bytes: Uint8Array): Key {
-  const prefix = bucket === "" ? emptyBytes : encoder.encode(`${bucket}\0`);
+  const prefix = bucket === "" ? emptyBytes : tokenPrefixOf(bucket);
   const { high, low } = md5First64(prefix, bytes);
   return { bucket, bytes, high, low };
 }

@@ -3,7 +3,8 @@
  * extra dots and the siblings' dots. Values are skipped because a dot identifies its value.
  * Operation IDs and times are skipped because differences in them need no repair.
  */
-import type { Hash } from "../base/ids.ts";
+import type { Actor, Hash } from "../base/ids.ts";
+import { memoize } from "../base/memoize.ts";
 import type { Dot, Versions } from "./versions.ts";
 
 // The states of two 32-bit murmur3 hashes with different constants. Module-level variables avoid
@@ -11,7 +12,7 @@ import type { Dot, Versions } from "./versions.ts";
 let laneA = 0;
 let laneB = 0;
 
-/** Hashes a key's versions. Takes about 0.2 µs for one sibling and three vector entries. */
+/** Hashes a key's versions. */
 export function digestOf({ vector, dots, siblings }: Versions): Hash {
   laneA = 0x2f1a7c3b;
   laneB = 0x6b8e4d15;
@@ -29,15 +30,21 @@ export function isSameHash(a: Hash, b: Hash): boolean {
   return a.high === b.high && a.low === b.low;
 }
 
-/** Mixes in the actor and the counter as two 32-bit words each. */
-function mixDot({ actor, counter }: Dot): void {
+/** Parses an actor's hex digits into 32-bit words. Cached, because it costs more than the hash. */
+const wordsOfActor = memoize((actor: Actor): readonly number[] => {
+  const words: number[] = [];
   let word = actor.length;
   for (let at = 0; at < actor.length; at++) {
     const code = actor.charCodeAt(at);
     word = (word << 4) ^ ((code & 15) + 9 * (code >>> 6));
-    if ((at & 7) === 7) mixWord(word);
+    if ((at & 7) === 7 || at === actor.length - 1) words.push(word);
   }
-  if ((actor.length & 7) !== 0) mixWord(word);
+  return words;
+});
+
+/** Mixes in the actor and the counter as two 32-bit words each. */
+function mixDot({ actor, counter }: Dot): void {
+  for (const word of wordsOfActor(actor)) mixWord(word);
   mixWord(counter | 0);
   mixWord(Math.floor(counter / 4294967296) | 0);
 }
