@@ -102,22 +102,29 @@ export class RecordReader {
 const initialBufferBytes = 64 << 10;
 /** `reset` shrinks a larger buffer, unless the next record also needs more than this size. */
 const retainedBufferBytesMax = 4 << 20;
+const cachedViewCount = 1024;
 
 export class RecordWriter {
   #buffer = new Uint8Array(initialBufferBytes);
+  /** Views of `#buffer` by length, which save an allocation per small record. */
+  readonly #views = new Array<Uint8Array | undefined>(cachedViewCount);
   #offset = 0;
 
   reset(bytesMax: number): void {
     const size = this.#buffer.length;
     if (size < bytesMax || (size > retainedBufferBytesMax && bytesMax <= retainedBufferBytesMax)) {
       this.#buffer = new Uint8Array(Math.max(bytesMax, initialBufferBytes));
+      this.#views.fill(undefined);
     }
     this.#offset = 0;
   }
 
   /** Returns a view of the record, valid until the next `reset`. */
   take(): Uint8Array {
-    return new Uint8Array(this.#buffer.buffer, 0, this.#offset);
+    const length = this.#offset;
+    if (length >= cachedViewCount) return new Uint8Array(this.#buffer.buffer, 0, length);
+    this.#views[length] ??= this.#buffer.subarray(0, length);
+    return this.#views[length];
   }
 
   byte(value: number): void {
@@ -138,7 +145,7 @@ export class RecordWriter {
     assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, "varint must be between 0 and 2^53 - 1");
     // Split the value at 28 bits, so that 32-bit operators work on both halves. Every timestamp
     // takes this path, and one division per byte would take three times as long.
-    const low = value % 0x10000000;
+    const low = value & 0xfffffff;
     const buffer = this.#buffer;
     const offset = this.#offset;
     buffer[offset] = (low & 0x7f) | 0x80;

@@ -150,8 +150,8 @@ function writeSibling({ dot, time, operation, expiresAt }: Sibling, actors: Acto
 
 function readVector(actors: ActorIndex): Vector {
   const packed = reader.varint();
-  const hasTimes = packed % 2 === 1;
-  const count = reader.checkCount((packed - (packed % 2)) / 2);
+  const hasTimes = (packed & 1) === 1;
+  const count = reader.checkCount(Math.floor(packed / 2));
   const vector: VectorEntry[] = [];
   for (let i = 0; i < count; i++) {
     const actor = readActor(actors);
@@ -174,8 +174,8 @@ function readOperations(): Operations {
   let at = 0;
   for (let i = 0; i < count; i++) {
     const packed = reader.varint();
-    const retried = packed % 2 === 1;
-    const timeOrDelta = (packed - (packed % 2)) / 2;
+    const retried = (packed & 1) === 1;
+    const timeOrDelta = Math.floor(packed / 2);
     at = at === 0 ? timeOrDelta : at - timeOrDelta;
     if (at < 0) reader.fail("unsorted operations");
     operations.push({ at, nonce: reader.u32(), retried });
@@ -210,8 +210,8 @@ function readDot(actors: ActorIndex): Dot {
 
 function readOperation(): Operation {
   const packed = reader.varint();
-  const retried = packed % 2 === 1;
-  return { at: (packed - (packed % 2)) / 2, nonce: reader.u32(), retried };
+  const retried = (packed & 1) === 1;
+  return { at: Math.floor(packed / 2), nonce: reader.u32(), retried };
 }
 
 function readActor(actors: ActorIndex): string {
