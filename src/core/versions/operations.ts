@@ -46,6 +46,7 @@ export function containsAllRetriedOperations(operations: Operations, others: Ope
  */
 export function joinOperations(a: Operations, b: readonly Operation[]): Operations {
   if (a === b || b.length === 0) return a;
+  if (a.length === 0 && b.length === 1) return b;
   const others = isSorted(b) ? b : [...b].sort(newestFirst);
   const union: Operation[] = [];
   let last: Operation | undefined;

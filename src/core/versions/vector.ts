@@ -23,6 +23,7 @@ export function counterOf(vector: Vector, actor: Actor): number {
 
 /** Returns a copy of the vector with `event.actor`'s counter raised to at least `event.counter`. */
 export function withEvent(vector: Vector, event: VectorEntry): Vector {
+  if (vector.length === 0) return [event];
   const next: VectorEntry[] = [];
   let isPlaced = false;
   for (const entry of vector) {

@@ -73,16 +73,18 @@ export interface Change {
   readonly replacesAll?: boolean;
 }
 
+const noDots: readonly Dot[] = [];
+
 export const emptyContext: CausalContext = {
   vector: emptyVector,
-  dots: [],
+  dots: noDots,
   operations: noOperations,
 };
 
 /** The versions of an absent key. Keep the field order, so that V8 uses one hidden class. */
 export const noVersions: Versions = {
   vector: emptyVector,
-  dots: emptyContext.dots,
+  dots: noDots,
   operations: noOperations,
   siblings: [],
 };
@@ -106,7 +108,7 @@ export function merge(a: Versions, b: Versions): Versions {
     if (match === undefined && !coversDot(a, sibling.dot)) kept.push(sibling);
     else if (match !== undefined) mergeSameDot(kept, match, sibling);
   }
-  return normalize(joinVectors(a.vector, b.vector), [...a.dots, ...b.dots], operations, kept);
+  return normalize(joinVectors(a.vector, b.vector), concat(a.dots, b.dots), operations, kept);
 }
 
 /** The result of `applyWrite`. `isDuplicate` is true if the operation was applied before. */
@@ -163,7 +165,7 @@ export function applyWrite(
   const operations = isOwnerDown ? markAllRetried(known) : known;
   const versions = normalize(
     vector,
-    [...current.dots, ...context.dots, ...supersededDots],
+    concat(concat(current.dots, context.dots), supersededDots),
     value === undefined ? operations : withoutOperation(operations, operation),
     kept,
   );
@@ -178,8 +180,12 @@ export function isExpired({ expiresAt }: Sibling, now: Millis): boolean {
 /** Returns the causal context for a read of these versions. */
 export function contextOf(versions: Versions): CausalContext {
   const { vector, siblings } = versions;
-  const dots = siblings.map(({ dot }) => dot).filter((dot) => !vectorCovers(vector, dot));
-  const operations = siblings.flatMap(({ operation }) => (operation ? [operation] : []));
+  const dots: Dot[] = [];
+  const operations: Operation[] = [];
+  for (const { dot, operation } of siblings) {
+    if (!vectorCovers(vector, dot)) dots.push(dot);
+    if (operation !== undefined) operations.push(operation);
+  }
   return {
     vector,
     dots: dots.length === 0 ? versions.dots : uniqueDots([...versions.dots, ...dots]),
@@ -190,10 +196,10 @@ export function contextOf(versions: Versions): CausalContext {
 function addSiblingsToContext(context: CausalContext, siblings: readonly Sibling[]): CausalContext {
   if (siblings.length === 0) return context;
   const { vector, dots, operations } = context;
-  const more = contextOf({ ...noVersions, siblings });
+  const more = contextOf({ vector: emptyVector, dots: noDots, operations: noOperations, siblings });
   return {
     vector,
-    dots: uniqueDots([...dots, ...more.dots]),
+    dots: uniqueDots(concat(dots, more.dots)),
     operations: joinOperations(operations, more.operations),
   };
 }
@@ -259,11 +265,13 @@ function normalize(
     const match = operation ? siblings.findIndex((s) => isOperationOf(s, operation)) : -1;
     if (isSuperseded || match >= 0) supersededDots.push(sibling.dot);
     else siblings.push(sibling);
-    const first = siblings[match];
-    const known = first && operation?.retried ? { ...first, operation } : first;
-    if (known !== undefined) siblings[match] = withEarlierExpiry(known, sibling);
+    // Reading index -1 would be a slow property lookup.
+    if (match < 0) continue;
+    const first = siblings[match]!;
+    const known = operation?.retried ? { ...first, operation } : first;
+    siblings[match] = withEarlierExpiry(known, sibling);
   }
-  const extra = dots.length + supersededDots.length === 0 ? dots : [...dots, ...supersededDots];
+  const extra = concat(dots, supersededDots);
   const beyond = extra.filter(
     (dot) => !vectorCovers(vector, dot) && !siblings.some((s) => isSameDot(s.dot, dot)),
   );
@@ -332,11 +340,11 @@ function contextAfterWrite(
   // such a write, leave the client's vector unchanged: a larger vector could cover the second dot,
   // and the client's next write would then overwrite a value that it never read.
   const mayHaveDuplicate = unseen.some(({ operation }) => operation?.retried);
-  const beyond = [...ownDots, ...unseen.map(({ dot }) => dot)];
+  const beyond = concat(ownDots, unseen.map(({ dot }) => dot));
   const vector = mayHaveDuplicate
     ? context.vector
     : joinVectors(context.vector, vectorBelow(versions.vector, beyond));
-  const dots = [...context.dots, ...ownDots].filter((dot) => !vectorCovers(vector, dot));
+  const dots = concat(context.dots, ownDots).filter((dot) => !vectorCovers(vector, dot));
   const operations = joinOperations(context.operations, [own.operation]);
   return { vector, dots: uniqueDots(dots), operations };
 }
@@ -399,7 +407,13 @@ function isSameDot(a: Dot, b: Dot | undefined): boolean {
 function uniqueDots(dots: readonly Dot[]): readonly Dot[] {
   if (dots.length < 2) return dots;
   const sorted = [...dots].sort(compareDots);
-  return sorted.filter((dot, i) => !isSameDot(dot, sorted[i - 1]));
+  return sorted.filter((dot, i) => i === 0 || !isSameDot(dot, sorted[i - 1]));
+}
+
+/** Concatenates two lists. Usually one is empty, and nothing is copied. */
+function concat<T>(a: readonly T[], b: readonly T[]): readonly T[] {
+  if (b.length === 0) return a;
+  return a.length === 0 ? b : [...a, ...b];
 }
 
 export interface Entry {
