@@ -51,7 +51,7 @@ const queuedTasksPerKeyMax = 1_024;
 export class KeyQueue {
   readonly #deps: KeyQueueDeps;
   /** The state of each active key, indexed by the low 32 bits of the key's hash. */
-  readonly #keyStates = new NumberTable<KeyState[]>();
+  readonly #keyStates = new NumberTable<KeyState>();
   #queuedTaskCount = 0;
   #idleWaiters: (() => void)[] = [];
 
@@ -60,13 +60,7 @@ export class KeyQueue {
   }
 
   add(task: KeyTask): void {
-    const colliding = this.#keyStates.get(task.key.low);
-    let state = colliding?.find(({ key }) => isSameKey(key, task.key));
-    if (state === undefined) {
-      state = new KeyState(task.key);
-      if (colliding === undefined) this.#keyStates.add(task.key.low, [state]);
-      else colliding.push(state);
-    }
+    const state = this.#stateOf(task.key);
     if (this.#queuedTaskCount >= queuedTasksMax || state.tasks.length >= queuedTasksPerKeyMax) {
       const message = "too many writes are waiting for the disk; retry later";
       task.fail(new ClusterError("OVERLOADED", message));
@@ -74,7 +68,7 @@ export class KeyQueue {
       return;
     }
     this.#queuedTaskCount += 1;
-    state.tasks.push(task);
+    state.tasks = append(state.tasks, task);
     this.#runTasks(state);
   }
 
@@ -89,6 +83,20 @@ export class KeyQueue {
   idle(): Promise<void> {
     if (this.#keyStates.size === 0) return Promise.resolve();
     return new Promise((resolve) => this.#idleWaiters.push(resolve));
+  }
+
+  /** Returns the key's state, and creates it if the key is idle. */
+  #stateOf(key: Key): KeyState {
+    let state = this.#keyStates.get(key.low);
+    if (state === undefined) {
+      state = new KeyState(key);
+      this.#keyStates.add(key.low, state);
+    }
+    while (!isSameKey(state.key, key)) {
+      state.next ??= new KeyState(key);
+      state = state.next;
+    }
+    return state;
   }
 
   #runTasks(state: KeyState): void {
@@ -126,7 +134,8 @@ export class KeyQueue {
   #onLoaded(state: KeyState, target: NodeId, record: Uint8Array | undefined): void {
     try {
       const { versions, digest, bytes } = this.#deps.decode(record);
-      state.records.push({ target, versions, digest, bytes, pendingWrite: undefined });
+      const cached = { target, versions, digest, bytes, pendingWrite: undefined };
+      state.records = append(state.records, cached);
     } catch (error) {
       this.#onLoadError(state, error);
       return;
@@ -170,18 +179,36 @@ export class KeyQueue {
 
   #evictIfIdle(state: KeyState): void {
     if (state.writesInFlight > 0 || state.tasks.length > 0 || state.isLoading) return;
-    const others = this.#keyStates.take(state.key.low)?.filter((other) => other !== state);
-    if (others?.length) this.#keyStates.add(state.key.low, others);
+    const others = unlink(this.#keyStates.take(state.key.low), state);
+    if (others !== undefined) this.#keyStates.add(state.key.low, others);
     if (this.#keyStates.size > 0 || this.#idleWaiters.length === 0) return;
     for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 }
 
+/** Removes `state` from a linked list and returns the list's new head. */
+function unlink(head: KeyState | undefined, state: KeyState): KeyState | undefined {
+  if (head === state) return state.next;
+  for (let other = head; other !== undefined; other = other.next) {
+    if (other.next === state) other.next = state.next;
+  }
+  return head;
+}
+
+/** Appends an item. Most lists hold only one, and `push` on an empty array allocates 17 slots. */
+function append<T>(items: T[], item: T): T[] {
+  if (items.length === 0) return [item];
+  items.push(item);
+  return items;
+}
+
 /** The cached records and queued tasks of a key that is being written. */
 export class KeyState {
   readonly key: Key;
-  readonly records: CachedRecord[] = [];
-  readonly tasks: KeyTask[] = [];
+  /** The next active key with the same `key.low`. */
+  next: KeyState | undefined = undefined;
+  records: CachedRecord[] = [];
+  tasks: KeyTask[] = [];
   writesInFlight = 0;
   isLoading = false;
   needsReload = false;
