@@ -3,7 +3,7 @@
  * counts, and the Merkle leaves to sweep. The startup scan and every write update them.
  */
 
-import { leavesPerTree, MerkleTree } from "../core/anti-entropy/merkle.ts";
+import { leafMapBytes, leavesPerTree, MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { hasCausalMetadata } from "../core/versions/gc-watermark.ts";
@@ -22,17 +22,21 @@ class PartitionGcStats {
   earliestExpiryAt: Millis = 0;
   /** The latest such time of any key. */
   latestExpiryAt: Millis = 0;
-  /** One flag per Merkle leaf, set if its key range may contain data for tombstone GC to remove. */
-  markedLeaves: Uint8Array | undefined = undefined;
 }
 
 export class GcStatistics {
   readonly buckets = new BucketCounts();
   readonly #byPartition: readonly PartitionGcStats[];
   readonly #leafLayout: MerkleTree;
+  /**
+   * One bit per Merkle leaf of every partition, set if the leaf may contain data for tombstone GC
+   * to remove. Every write sets a bit, so a single compact bitmap saves CPU cache misses.
+   */
+  readonly #markedLeaves: Uint8Array;
 
   constructor(partitions: number) {
     this.#byPartition = Array.from({ length: partitions }, () => new PartitionGcStats());
+    this.#markedLeaves = new Uint8Array(partitions * leafMapBytes);
     // This tree only maps keys to Merkle leaves. The mapping is the same in every partition.
     this.#leafLayout = new MerkleTree({ partition: 0, partitions });
   }
@@ -69,10 +73,12 @@ export class GcStatistics {
     const stats = this.#byPartition[partition];
     if (stats === undefined) return [];
     const marked: number[] = [];
-    stats.markedLeaves?.forEach((flag, leaf) => {
-      if (flag === 1) marked.push(leaf);
-    });
-    stats.markedLeaves = undefined;
+    const start = partition * leafMapBytes;
+    const bitmap = this.#markedLeaves.subarray(start, start + leafMapBytes);
+    for (let leaf = 0; leaf < leavesPerTree; leaf++) {
+      if ((bitmap[leaf >> 3]! & (1 << (leaf & 7))) !== 0) marked.push(leaf);
+    }
+    bitmap.fill(0);
     stats.earliestExpiryAt = 0;
     stats.latestExpiryAt = 0;
     return marked;
@@ -80,11 +86,12 @@ export class GcStatistics {
 
   /** Marks the key's Merkle leaf for GC if the key has causal metadata or an expiry time. */
   markIfCollectable(key: Key, versions: Versions): void {
-    const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
+    const partition = partitionOf(key, this.#byPartition.length);
+    const stats = this.#byPartition[partition];
     if (stats === undefined) return;
     const removableAt = earliestCollectableAt(versions);
     if (hasCausalMetadata(versions) || removableAt > 0)
-      this.#markLeaf(stats, this.#leafLayout.leafOf(key));
+      this.#markLeaf(partition, this.#leafLayout.leafOf(key));
     if (removableAt === 0) return;
     stats.latestExpiryAt = Math.max(stats.latestExpiryAt, removableAt);
     if (stats.earliestExpiryAt === 0 || removableAt < stats.earliestExpiryAt)
@@ -92,13 +99,11 @@ export class GcStatistics {
   }
 
   markLeavesForGc(partition: Partition, leaves: readonly number[]): void {
-    const stats = this.#byPartition[partition];
-    if (stats !== undefined) for (const leaf of leaves) this.#markLeaf(stats, leaf);
+    for (const leaf of leaves) this.#markLeaf(partition, leaf);
   }
 
-  #markLeaf(stats: PartitionGcStats, leaf: number): void {
-    stats.markedLeaves ??= new Uint8Array(leavesPerTree);
-    stats.markedLeaves[leaf] = 1;
+  #markLeaf(partition: Partition, leaf: number): void {
+    this.#markedLeaves[partition * leafMapBytes + (leaf >> 3)]! |= 1 << (leaf & 7);
   }
 }
 

@@ -9,9 +9,18 @@ import { type Key, partitionOf } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 
 const noLeaves = new Uint8Array(0);
+const bufferedUpdatesMax = 2048;
+/** An update consists of a token and a digest, of two 32-bit words each. */
+const wordsPerUpdate = 4;
 
 export class MerkleTrees {
   readonly #trees: readonly MerkleTree[];
+  /**
+   * Updates that are not in the trees yet; `treeOf` applies them. A single update misses the CPU
+   * cache at every tree level, whereas a batch shares the upper levels.
+   */
+  readonly #updates = new Uint32Array(bufferedUpdatesMax * wordsPerUpdate);
+  #updateWordCount = 0;
   /** The startup scan has finished all partitions below this index. */
   #scannedCount = 0;
   /** Queued or running tombstone GC passes per partition. Anti-entropy skips these partitions. */
@@ -27,10 +36,13 @@ export class MerkleTrees {
   }
 
   replaceDigest(key: Key, before: Hash | undefined, after: Hash | undefined): void {
-    this.#trees[partitionOf(key, this.#trees.length)]?.replace(key, before, after);
+    if (before !== undefined) this.#bufferUpdate(key, before);
+    if (after !== undefined) this.#bufferUpdate(key, after);
   }
 
+  /** Returns the partition's tree. Its hashes are current until the next write. */
   treeOf(partition: Partition): MerkleTree | undefined {
+    this.#applyUpdates();
     return this.#trees[partition];
   }
 
@@ -59,14 +71,14 @@ export class MerkleTrees {
 
   /** Reports the partition's root hash and its non-empty Merkle leaves. */
   occupiedLeaves(partition: Partition): StoreOutcome {
-    const tree = this.#trees[partition];
+    const tree = this.treeOf(partition);
     const ready = tree !== undefined && this.isReady(partition);
     if (!ready) return { kind: "occupied", ready, root: zeroHash, leaves: noLeaves };
     return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupiedLeaves() };
   }
 
   readHashes({ partition, level, parents }: StoreWorkOf<"tree">, round: number): StoreOutcome {
-    const tree = this.#trees[partition];
+    const tree = this.treeOf(partition);
     const isReady = this.isReady(partition);
     if (tree === undefined || !isReady) return { kind: "tree", ready: false, round, hashes: [] };
     if (level === "root") return { kind: "tree", ready: true, round, hashes: [tree.root()] };
@@ -77,5 +89,27 @@ export class MerkleTrees {
   /** Whether the partition's Merkle tree is fully built and no tombstone GC pass is pending. */
   isReady(partition: Partition): boolean {
     return this.isComplete(partition) && !this.#pendingGcPasses.has(partition);
+  }
+
+  /** Adds a digest or removes it: with XOR, both are the same update. */
+  #bufferUpdate(token: Hash, digest: Hash): void {
+    const words = this.#updates;
+    const at = this.#updateWordCount;
+    words[at] = token.high;
+    words[at + 1] = token.low;
+    words[at + 2] = digest.high;
+    words[at + 3] = digest.low;
+    this.#updateWordCount += wordsPerUpdate;
+    if (this.#updateWordCount === words.length) this.#applyUpdates();
+  }
+
+  #applyUpdates(): void {
+    const words = this.#updates;
+    for (let at = 0; at < this.#updateWordCount; at += wordsPerUpdate) {
+      const token = { high: words[at]!, low: words[at + 1]! };
+      const digest = { high: words[at + 2]!, low: words[at + 3]! };
+      this.#trees[partitionOf(token, this.#trees.length)]?.replace(token, undefined, digest);
+    }
+    this.#updateWordCount = 0;
   }
 }
