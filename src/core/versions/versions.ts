@@ -340,7 +340,8 @@ function contextAfterWrite(
   // such a write, leave the client's vector unchanged: a larger vector could cover the second dot,
   // and the client's next write would then overwrite a value that it never read.
   const mayHaveDuplicate = unseen.some(({ operation }) => operation?.retried);
-  const beyond = concat(ownDots, unseen.map(({ dot }) => dot));
+  const unseenDots = unseen.map(({ dot }) => dot);
+  const beyond = concat(ownDots, unseenDots);
   const vector = mayHaveDuplicate
     ? context.vector
     : joinVectors(context.vector, vectorBelow(versions.vector, beyond));
