@@ -7,7 +7,7 @@ import { runChildTask, sendToParent } from "../lib/child-process.ts";
 import { ValuePool } from "../lib/keys.ts";
 import { loadHistograms } from "../lib/latency.ts";
 import { getWorkload } from "../lib/workloads.ts";
-import { loadAndQuiesce } from "./load.ts";
+import { firstReadPauseMs, loadAndQuiesce } from "./load.ts";
 import type { EnginePlan, RowResult } from "./plan.ts";
 import { measureWorkload } from "./row-runner.ts";
 import { getTarget } from "./targets/all.ts";
@@ -22,7 +22,8 @@ runChildTask(async (plan: EnginePlan) => {
   const durable = chosen.some(({ durability }) => durability === "power cut");
   const values = new ValuePool(valueBytes);
   const target = await getTarget(engine).open({ directory, durable });
-  if (plan.kind !== "fill") await loadAndQuiesce({ target, n, values });
+  const pauseMs = chosen.some(({ warmsUp }) => !warmsUp) ? firstReadPauseMs(n) : undefined;
+  if (plan.kind !== "fill") await loadAndQuiesce({ target, n, values }, pauseMs);
   for (const { callers, ...workload } of chosen) {
     const key = { workload: workload.name, callers, n, valueBytes };
     const settings = { workload: { ...workload, callers: [callers] }, callers, n, values };

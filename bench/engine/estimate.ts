@@ -23,6 +23,7 @@ const typicalRates: Readonly<Record<WorkloadOperation, number>> = {
   getSync: 300_000,
   getMany: 200_000,
   missing: 200_000,
+  missingPastEnd: 200_000,
   scan: 500_000,
   seek: 20_000,
 };

@@ -14,7 +14,11 @@ export interface DatabaseLoadOptions {
 }
 
 /** Pause after loading, so that the engine can finish its background work. */
-const pauseMs = 1000;
+const defaultPauseMs = 1000;
+/** Pause between a load and the `readfirst` workload: 3 s, or less for a small data set. */
+export function firstReadPauseMs(n: number): number {
+  return Math.min(3000, Math.max(defaultPauseMs, n / 100));
+}
 
 /** Writes `n` entries and waits for flushes and compactions. Returns the completion timestamp. */
 export async function loadDatabase({
@@ -32,12 +36,15 @@ export async function loadDatabase({
   return drainBackgroundWork(target, performance.now());
 }
 
-export async function loadAndQuiesce(request: DatabaseLoadOptions): Promise<void> {
+export async function loadAndQuiesce(
+  request: DatabaseLoadOptions,
+  pauseMs = defaultPauseMs,
+): Promise<void> {
   await loadDatabase(request);
-  await quiesce(request.target);
+  await quiesce(request.target, pauseMs);
 }
 
-export async function quiesce(target: BenchTarget): Promise<void> {
+export async function quiesce(target: BenchTarget, pauseMs = defaultPauseMs): Promise<void> {
   await new Promise((resolve) => setTimeout(resolve, pauseMs));
   await drainBackgroundWork(target, performance.now());
 }

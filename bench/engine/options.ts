@@ -62,8 +62,10 @@ bench chart FILE.json        draw the first data set as SVG; filter with --workl
 --peers a,b            engines to compare with: ${peerNames.join(", ")}; or none
 --baseline D           also run the Everwrite build in package directory D
 --rounds 3             number of rounds; engines are interleaved
---workloads a,b        any of ${workloadNames.slice(0, 7).join(", ")},
-                       ${workloadNames.slice(7).join(", ")}
+--workloads a,b        any of ${workloadNames.slice(0, 6).join(", ")},
+                       ${workloadNames.slice(6, 12).join(", ")},
+                       ${workloadNames.slice(12, 17).join(", ")},
+                       ${workloadNames.slice(17).join(", ")}
 --callers 1,128        concurrent operations
 --seconds 30           time limit per workload
 --dir D                database directory (default: the system's temporary directory)

@@ -7,6 +7,7 @@ import {
   hashToRange,
   keyAt,
   keyBytes,
+  keyPastEnd,
   missingKeyAt,
   Permutation,
   type ValuePool,
@@ -67,7 +68,7 @@ export async function measureWorkload(
     workload.operation === "getSync"
       ? runOperationsSync({ ...limits, sampleEvery, operate, onResult })
       : runOperations({ ...limits, callers, sampleEvery, operate, onResult });
-  if (workload.durability === "read" && workload.operation !== "scan") {
+  if (workload.warmsUp && workload.durability === "read" && workload.operation !== "scan") {
     await run({ operations: Math.ceil(operations / 10), secondsMax: warmUpSecondsMax });
     Object.assign(counters, emptyWorkloadCounters());
   }
@@ -230,7 +231,7 @@ function scanOperation(
 }
 
 function readOperation(
-  { workload, target, values, skipVerification }: MeasureWorkloadOptions,
+  { workload, target, n, values, skipVerification }: MeasureWorkloadOptions,
   counters: WorkloadCounters,
   indexOf: (i: number) => number,
 ): OperationHandlers | undefined {
@@ -263,6 +264,8 @@ function readOperation(
       };
     case "missing":
       return { operate: (i) => target.get(missingKeyAt(indexOf(i))), onResult };
+    case "missingPastEnd":
+      return { operate: (i) => target.get(keyPastEnd(n, indexOf(i))), onResult };
     default:
       return { operate: (i) => target.get(keyAt(indexOf(i))), onResult };
   }
@@ -300,7 +303,8 @@ function verifyCounts(
   if (operation === "scan") return;
   // Skip the hit count check for workloads with inserts: a get may miss an unfinished insert.
   if (workload.mix !== undefined && workload.mix.insert > 0) return;
-  const expected = operation === "missing" ? 0 : counters.lookupCount;
+  const expected =
+    operation === "missing" || operation === "missingPastEnd" ? 0 : counters.lookupCount;
   if (counters.hitCount !== expected) {
     throw new Error(
       `found ${counters.hitCount} keys in ${operations} operations, expected ${expected}`,

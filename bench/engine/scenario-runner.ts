@@ -28,6 +28,9 @@ export interface ScenarioRunOptions {
   readonly valueBytes: number;
   /** Number of times to repeat each measurement. */
   readonly rounds: number;
+  /** The read workloads of the `growth` scenario (all if empty), and the time limit of each. */
+  readonly selectedWorkloads: readonly string[];
+  readonly secondsMax: number;
   readonly directory: string;
   readonly progress: BenchProgress;
 }
@@ -93,9 +96,17 @@ function unreachable(scene: never): never {
 }
 
 async function runRound(request: ScenarioRunOptions, engine: string): Promise<BenchMetric[]> {
-  const { scene, n, valueBytes } = request;
+  const { scene, n, valueBytes, selectedWorkloads, secondsMax } = request;
   const runInChild = (phase: string, directory: string): Promise<BenchMetric[]> => {
-    const argument = JSON.stringify({ scene: phase, engine, n, valueBytes, directory });
+    const argument = JSON.stringify({
+      scene: phase,
+      engine,
+      n,
+      valueBytes,
+      selectedWorkloads,
+      secondsMax,
+      directory,
+    });
     return runChildForResult<BenchMetric[]>({
       script: "scene-child",
       argument,

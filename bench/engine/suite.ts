@@ -112,9 +112,9 @@ async function runSchedule(
     for (const line of report.notes) print(`- ${line}`);
   }
   for (const scene of scenarios) {
-    const { rounds } = options;
+    const { rounds, selectedWorkloads, secondsMax } = options;
     const names = engines.available.map(({ name }) => name);
-    const context = { rounds, directory, progress, engines: names };
+    const context = { rounds, selectedWorkloads, secondsMax, directory, progress, engines: names };
     const result = await runEngineScenario({ ...scene, ...context });
     results.add({ scenes: [result] });
     print(`\n${metricsTable(result).trimEnd()}`);

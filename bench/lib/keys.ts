@@ -17,6 +17,11 @@ export function missingKeyAt(index: number): Buffer {
   return encodeDecimalKey(index * keyStride + 5);
 }
 
+/** Returns a key that sorts after all keys of a data set of `n` keys. */
+export function keyPastEnd(n: number, index: number): Buffer {
+  return encodeDecimalKey(Math.min(n * keyStride + index, 2 ** 31 - 1));
+}
+
 function encodeDecimalKey(number: number): Buffer {
   const key = Buffer.allocUnsafe(keyBytes);
   let rest = number | 0;

@@ -9,6 +9,9 @@ export interface ScenarioInput {
   /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
+  /** The read workloads of the `growth` scenario (all if empty), and the time limit of each. */
+  readonly selectedWorkloads: readonly string[];
+  readonly secondsMax: number;
   /** An empty directory, or the database left by the previous phase. */
   readonly directory: string;
 }

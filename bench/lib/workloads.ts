@@ -15,6 +15,7 @@ export type WorkloadOperation =
   | "getSync"
   | "getMany"
   | "missing"
+  | "missingPastEnd"
   | "scan"
   | "seek"
   | "delete"
@@ -49,6 +50,8 @@ export interface Workload {
   /** Number of entries that the workload accesses, as a fraction of the data set's key count. */
   readonly share: number;
   readonly reverse: boolean;
+  /** Whether a read workload runs unmeasured first, to warm the caches and the JIT compiler. */
+  readonly warmsUp: boolean;
   readonly mix?: YcsbMix;
 }
 
@@ -64,6 +67,7 @@ const workloadDefaults = {
   entriesPerOperation: 1,
   share: 1,
   reverse: false,
+  warmsUp: true,
 };
 
 const fillDefaults = {
@@ -128,6 +132,16 @@ export const workloads: readonly Workload[] = [
     order: "sequential",
     callers: singleCaller,
   },
+  // Keep this workload before all other reads, which would warm the caches.
+  {
+    ...read,
+    name: "readfirst",
+    what: "the first awaited gets after a random load, without warm-up",
+    operation: "get",
+    callers: singleCaller,
+    share: 0.1,
+    warmsUp: false,
+  },
   { ...read, name: "readrandom", what: "awaited gets of present keys", operation: "get" },
   {
     ...read,
@@ -141,6 +155,12 @@ export const workloads: readonly Workload[] = [
     name: "readmissing",
     what: "awaited gets of keys that are absent, between present ones",
     operation: "missing",
+  },
+  {
+    ...read,
+    name: "readpastend",
+    what: "awaited gets of keys that are absent, after the last key",
+    operation: "missingPastEnd",
   },
   {
     ...read,

@@ -15,7 +15,7 @@ import { measureWorkload } from "../row-runner.ts";
 import type { BenchTarget } from "../target.ts";
 import { getTarget } from "../targets/all.ts";
 
-const secondsMax = 10;
+const workloadSecondsMax = 10;
 const retainedReadRatePercentMin = 75;
 
 /** Measures reads with n / 10 keys. */
@@ -106,12 +106,17 @@ async function measureReadRates({
   directory,
   n,
 }: ReadRatesOptions): Promise<BenchMetric[]> {
-  const { engine } = request;
+  const { engine, selectedWorkloads } = request;
   const facts: BenchMetric[] = [];
   const values = new ValuePool(request.valueBytes);
+  const secondsMax = Math.min(workloadSecondsMax, request.secondsMax);
   const operations = Math.floor(request.n / 10);
   const reads = workloads.filter(
-    ({ plan, durability }) => plan === "stored" && durability === "read",
+    ({ name, plan, durability, warmsUp }) =>
+      plan === "stored" &&
+      durability === "read" &&
+      warmsUp &&
+      (selectedWorkloads.length === 0 || selectedWorkloads.includes(name)),
   );
   for (const workload of reads) {
     for (const callers of workload.callers) {

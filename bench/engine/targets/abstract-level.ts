@@ -26,8 +26,9 @@ export function putAll(level: PeerLevel, entries: readonly BatchEntry[]): Promis
 
 export async function scanLevel(level: PeerLevel, request: TargetScanOptions): Promise<number> {
   const { from, reverse = false, count } = request;
-  const start = from === undefined ? {} : reverse ? { lte: from } : { gte: from };
-  const iterator = level.iterator({ ...start, reverse, limit: count ?? -1 });
+  const options: Record<string, unknown> = { reverse, limit: count ?? -1 };
+  if (from !== undefined) options[reverse ? "lte" : "gte"] = from;
+  const iterator = level.iterator(options);
   let entries = 0;
   for (;;) {
     const pairs = await iterator.nextv(Math.min(1000, count ?? 1000));

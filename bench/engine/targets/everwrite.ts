@@ -22,9 +22,9 @@ export function engineTarget(engine: Engine): BenchTarget {
     getSync: (key) => engine.getSync(key),
     getMany: (keys) => engine.getMany(keys),
     scan: async ({ from, reverse = false, count }: TargetScanOptions) => {
-      const start = from === undefined ? {} : reverse ? { lte: from } : { gte: from };
-      const limit = count === undefined ? {} : { limit: count };
-      const scan = engine.scan({ ...start, ...limit, reverse });
+      const scan = engine.scan(
+        reverse ? { lte: from, limit: count, reverse } : { gte: from, limit: count },
+      );
       let entries = 0;
       for (;;) {
         const pairs = await scan.nextMany(Math.min(1000, count ?? 1000));

@@ -52,11 +52,12 @@ export const lmdb: TargetAdapter = {
       getSync: (key) => database.get(key),
       getMany: (keys) => database.getMany(keys),
       scan: async ({ from, reverse = false, count }: TargetScanOptions) => {
-        const start = from === undefined ? {} : { start: from };
-        const limit = count === undefined ? {} : { limit: count };
+        // Do not build the options with object spread, which halves lmdb's seek rate on Node 20.
+        const options =
+          from === undefined ? { limit: count, reverse } : { start: from, limit: count, reverse };
         let entries = 0;
         let bytes = 0;
-        for (const { key, value } of database.getRange({ ...start, ...limit, reverse })) {
+        for (const { key, value } of database.getRange(options)) {
           bytes += key.length + value.length;
           entries += 1;
         }
