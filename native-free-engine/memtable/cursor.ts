@@ -5,7 +5,6 @@ import { newLookupResult } from "../base/lookup-result.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 import type { MemtableOrder } from "./key-order.ts";
 import type { Memtable } from "./memtable.ts";
-import { wordView } from "./sort-operations.ts";
 
 const noKeys: Int32Array = new Int32Array(0);
 
@@ -41,7 +40,7 @@ export class MemtableCursor implements Cursor {
   constructor(memtable: Memtable, options: { readonly limit: number; readonly skip: number }) {
     this.#memtable = memtable;
     this.bytes = memtable.arena;
-    this.#arenaWords = wordView(memtable.arena);
+    this.#arenaWords = memtable.arenaWords;
     this.#keyOrder = memtable.order(options.limit);
     this.#visibleEndOffset = options.limit;
     this.#commonPrefixLength = options.skip;
@@ -58,14 +57,15 @@ export class MemtableCursor implements Cursor {
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
-    this.#bucketKeys = this.#keyOrder.bucketNear(key, at, length);
-    this.#moveToVisible(this.#keyOrder.countBelow(this.#bucketKeys, key, at, length, 0), 1);
+    const { keys, countBelow } = this.#keyOrder.seek(key, at, length, 0);
+    this.#bucketKeys = keys;
+    this.#moveToVisible(countBelow, 1);
   }
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
-    this.#bucketKeys = this.#keyOrder.bucketNear(key, at, length);
-    const count = this.#keyOrder.countBelow(this.#bucketKeys, key, at, length, orEqual ? 1 : 0);
-    this.#moveToVisible(count - 1, -1);
+    const { keys, countBelow } = this.#keyOrder.seek(key, at, length, orEqual ? 1 : 0);
+    this.#bucketKeys = keys;
+    this.#moveToVisible(countBelow - 1, -1);
   }
 
   next(): void {

@@ -41,6 +41,16 @@ interface Bucket {
   readonly lowerBoundOffset: number;
   sortedOffsets: Int32Array;
   unsortedOffsets: number[];
+  /**
+   * The six bytes after the common prefix of each sorted key, as a number, or 0 until a seek has
+   * read the key. Keys are scattered over the arena, so reading one usually misses the CPU cache.
+   */
+  keyHeads: Float64Array | undefined;
+}
+
+interface BucketPosition {
+  readonly keys: Int32Array;
+  readonly countBelow: number;
 }
 
 /** A sorted view of a memtable. Keys are grouped into ranges (buckets), each sorted on demand. */
@@ -54,6 +64,7 @@ export class MemtableOrder {
   #lowerBoundKeyHeads = new Float64Array(0);
   /** Length of the prefix that all keys have in common. */
   #prefixLength = 0;
+  #prefixCopy = new Uint8Array(0);
   /** Offset of the memtable's oldest entry. The common prefix is read from its key. */
   #firstOperationOffset = 0;
   #keyCount = 0;
@@ -91,9 +102,13 @@ export class MemtableOrder {
     if (index >= 0) this.#split(index);
   }
 
+  /** Returns the prefix that all keys have in common. The caller must not modify it. */
   commonPrefix(): Uint8Array {
-    const at = this.#keyOffset(this.#firstOperationOffset);
-    return this.#arena.slice(at, at + this.#prefixLength);
+    if (this.#prefixCopy.length !== this.#prefixLength) {
+      const at = this.#keyOffset(this.#firstOperationOffset);
+      this.#prefixCopy = this.#arena.slice(at, at + this.#prefixLength);
+    }
+    return this.#prefixCopy;
   }
 
   /** Returns the sorted keys of the first (`step` 1) or last (`step` -1) non-empty bucket. */
@@ -101,10 +116,20 @@ export class MemtableOrder {
     return this.#nextBucketKeys(step > 0 ? 0 : this.#buckets.length - 1, step) ?? noKeys;
   }
 
-  /** Returns the sorted keys of the bucket covering `key`, or of the nearest non-empty bucket. */
-  bucketNear(key: Uint8Array, at: number, length: number): Int32Array {
+  /**
+   * Returns the sorted keys of the bucket covering `key`, or of the nearest non-empty bucket, and
+   * how many of them are less than `key`. If `order` is 1, also counts an equal key.
+   */
+  seek(key: Uint8Array, at: number, length: number, order: 0 | 1): BucketPosition {
     const index = this.#findAndSortBucket(key, at, length);
-    return this.#nextBucketKeys(index, -1) ?? this.#nextBucketKeys(index + 1, 1) ?? noKeys;
+    const bucket = this.#buckets[index];
+    if (bucket !== undefined && bucket.sortedOffsets.length > 0) {
+      const countBelow = this.#countBelow(bucket, key, at, length, order);
+      return { keys: bucket.sortedOffsets, countBelow };
+    }
+    const lowerKeys = this.#nextBucketKeys(index, -1);
+    if (lowerKeys !== undefined) return { keys: lowerKeys, countBelow: lowerKeys.length };
+    return { keys: this.#nextBucketKeys(index + 1, 1) ?? noKeys, countBelow: 0 };
   }
 
   /** Returns the sorted keys of the bucket after (`step` 1) or before (`step` -1) `keys`. */
@@ -117,31 +142,45 @@ export class MemtableOrder {
     return this.#nextBucketKeys(index + step, step);
   }
 
-  /** Counts the keys less than `key`. If `order` is 1, also counts an equal key. */
-  countBelow(keys: Int32Array, key: Uint8Array, at: number, length: number, order: 0 | 1): number {
+  /** Counts the keys less than `key` across all buckets. */
+  rank(key: Uint8Array): number {
+    const index = this.#findAndSortBucket(key, 0, key.length);
+    if (index < 0) return 0;
+    let rank = this.#countBelow(this.#buckets[index]!, key, 0, key.length, 0);
+    for (let i = 0; i < index; i++) rank += bucketSize(this.#buckets[i]!);
+    return rank;
+  }
+
+  /** Counts a bucket's sorted keys less than `key`. If `order` is 1, also counts an equal key. */
+  #countBelow(bucket: Bucket, key: Uint8Array, at: number, length: number, order: 0 | 1): number {
+    const keys = bucket.sortedOffsets;
+    const prefixOrder = this.#compareWithPrefix(key, at, length);
+    if (prefixOrder !== 0) return prefixOrder < 0 ? 0 : keys.length;
+    const head = keyHead(key, at + this.#prefixLength, length - this.#prefixLength);
+    bucket.keyHeads ??= new Float64Array(keys.length);
+    const heads = bucket.keyHeads;
     let low = 0;
     let high = keys.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#compare(keys[middle]!, key, at, length) < order) low = middle + 1;
+      if (heads[middle] === 0) heads[middle] = this.#keyHead(keys[middle]!);
+      const comparison = heads[middle]! - head || this.#compare(keys[middle]!, key, at, length);
+      if (comparison < order) low = middle + 1;
       else high = middle;
     }
     return low;
   }
 
-  /** Counts the keys less than `key` across all buckets. */
-  rank(key: Uint8Array): number {
-    const index = this.#findAndSortBucket(key, 0, key.length);
-    const keys = this.#buckets[index]?.sortedOffsets ?? noKeys;
-    let rank = this.countBelow(keys, key, 0, key.length, 0);
-    for (let i = 0; i < index; i++) rank += bucketSize(this.#buckets[i]!);
-    return rank;
+  /** Returns 0 if `key` starts with the common prefix. Otherwise compares `key` with the prefix. */
+  #compareWithPrefix(key: Uint8Array, at: number, length: number): number {
+    const prefix = this.commonPrefix();
+    return compareBytes(key, at, Math.min(length, prefix.length), prefix, 0, prefix.length);
   }
 
   #initBuckets(first: number, offsets: Int32Array): void {
     this.#firstOperationOffset = first;
     this.#prefixLength = this.#keyLength(first);
-    this.#buckets.push({ lowerBoundOffset: first, sortedOffsets: noKeys, unsortedOffsets: [] });
+    this.#buckets.push(emptyBucket(first));
     if (offsets.length > bucketKeysMax) this.#createBuckets(0, offsets);
     else this.#rebuildKeyHeads();
   }
@@ -183,6 +222,7 @@ export class MemtableOrder {
     sortOperations(this.#arena, newKeys);
     bucket.sortedOffsets = mergeOperations(this.#arena, bucket.sortedOffsets, newKeys);
     bucket.unsortedOffsets = [];
+    bucket.keyHeads = undefined;
     return 1;
   }
 
@@ -207,7 +247,7 @@ export class MemtableOrder {
     const newBuckets = Array.from({ length: bucketCount }, (_, i): Bucket => {
       const lowerBoundOffset =
         i === 0 ? this.#buckets[index]!.lowerBoundOffset : samples[i * samplesPerBucket]!;
-      return { lowerBoundOffset, sortedOffsets: noKeys, unsortedOffsets: [] };
+      return emptyBucket(lowerBoundOffset);
     });
     this.#buckets.splice(index, 1, ...newBuckets);
     this.#rebuildKeyHeads();
@@ -234,9 +274,7 @@ export class MemtableOrder {
     const last = this.#buckets.length - 1;
     if (last < 1) return last;
     const prefixLength = this.#prefixLength;
-    const comparedLength = length < prefixLength ? length : prefixLength;
-    const prefixAt = this.#keyOffset(this.#firstOperationOffset);
-    const comparison = compareBytes(key, at, comparedLength, this.#arena, prefixAt, prefixLength);
+    const comparison = this.#compareWithPrefix(key, at, length);
     if (comparison !== 0) return comparison < 0 ? 0 : last;
     return this.#searchBuckets(
       keyHead(key, at + prefixLength, length - prefixLength),
@@ -265,10 +303,14 @@ export class MemtableOrder {
   }
 
   #rebuildKeyHeads(): void {
-    this.#lowerBoundKeyHeads = Float64Array.from(this.#buckets, ({ lowerBoundOffset }) => {
-      const length = this.#keyLength(lowerBoundOffset) - this.#prefixLength;
-      return keyHead(this.#arena, this.#keyOffset(lowerBoundOffset) + this.#prefixLength, length);
-    });
+    this.#lowerBoundKeyHeads = Float64Array.from(this.#buckets, ({ lowerBoundOffset }) =>
+      this.#keyHead(lowerBoundOffset),
+    );
+  }
+
+  #keyHead(operation: number): number {
+    const length = this.#keyLength(operation) - this.#prefixLength;
+    return keyHead(this.#arena, this.#keyOffset(operation) + this.#prefixLength, length);
   }
 
   #updateCommonPrefix(operations: Int32Array): void {
@@ -283,6 +325,7 @@ export class MemtableOrder {
     }
     if (prefixLength === this.#prefixLength) return;
     this.#prefixLength = prefixLength;
+    for (const bucket of this.#buckets) bucket.keyHeads = undefined;
     this.#rebuildKeyHeads();
   }
 
@@ -298,6 +341,10 @@ export class MemtableOrder {
   #keyLength(operation: number): number {
     return this.#arenaWords[(operation >>> 2) + 1]! & keyLengthMask;
   }
+}
+
+function emptyBucket(lowerBoundOffset: number): Bucket {
+  return { lowerBoundOffset, sortedOffsets: noKeys, unsortedOffsets: [], keyHeads: undefined };
 }
 
 function bucketSize(bucket: Bucket): number {

@@ -77,6 +77,11 @@ export class Memtable {
   #keyCount = 0;
   /** One bit per 32 bytes of data, set if an entry that starts there has a newer version. */
   #overwrittenBitmap: Uint8Array;
+  /**
+   * A Bloom filter with one probe and four bits per hash slot. At 1/16 of the size of the hash
+   * index, it stays in the CPU cache, so most lookups of absent keys avoid a memory access.
+   */
+  #keyFilter: Int32Array;
   /** The sorted order of the keys. The first scan creates it. */
   #keyOrder: MemtableOrder | undefined;
   /** Number of scans and other readers using this memtable, possibly after it is flushed. */
@@ -95,6 +100,7 @@ export class Memtable {
     this.#nodeBuffer = Buffer.from(arena);
     this.#hashIndex = index;
     this.#hashSlotMask = index.length / 2 - 1;
+    this.#keyFilter = new Int32Array(index.length >>> 4);
     this.#keyOffsets = keys;
     this.#overwrittenBitmap = new Uint8Array((arena.byteLength >>> 8) + 1);
     writeFileHeader(this.#arena, 0, {
@@ -126,6 +132,11 @@ export class Memtable {
 
   get arena(): Uint8Array {
     return this.#arena;
+  }
+
+  /** The arena as 32-bit words. */
+  get arenaWords(): Int32Array {
+    return this.#arenaWords;
   }
 
   retain(): void {
@@ -244,6 +255,7 @@ export class Memtable {
       this.#overwrittenBitmap[newest >>> 8]! |= 1 << ((newest >>> 5) & 7);
     } else {
       this.#hashIndex[slot + 1] = hash;
+      addToFilter(this.#keyFilter, hash);
       this.#keyOffsets[this.#keyCount++] = at;
       if (this.#keyCount === this.#keyOffsets.length) this.#growIndex();
     }
@@ -258,7 +270,7 @@ export class Memtable {
     limit: number,
     result: LookupResult,
   ): boolean {
-    if (limit <= 0) return false;
+    if (limit <= 0 || !filterMayContain(this.#keyFilter, hash)) return false;
     let at = this.#hashIndex[this.#findSlot(key, 0, length, hash | 0)]!;
     while (at >= limit) at = this.#arenaWords[at >>> 2]!;
     if (at === 0) return false;
@@ -385,6 +397,7 @@ export class Memtable {
     const slots = nextSlotCount(this.#hashSlotMask + 1, this.#bytesMax);
     const { index, keys } = allocateIndex(slots);
     const mask = slots - 1;
+    this.#keyFilter = new Int32Array(index.length >>> 4);
     for (let i = 0; i < old.length; i += 2) {
       const at = old[i]!;
       if (at === 0) continue;
@@ -392,12 +405,22 @@ export class Memtable {
       while (index[2 * slot] !== 0) slot = (slot + 1) & mask;
       index[2 * slot] = at;
       index[2 * slot + 1] = old[i + 1]!;
+      addToFilter(this.#keyFilter, old[i + 1]!);
     }
     this.#hashIndex = index;
     this.#hashSlotMask = mask;
     keys.set(this.#keyOffsets);
     this.#keyOffsets = keys;
   }
+}
+
+/** The length of `filter` must be a power of two. */
+function addToFilter(filter: Int32Array, hash: number): void {
+  filter[(hash >>> 5) & (filter.length - 1)]! |= 1 << (hash & 31);
+}
+
+function filterMayContain(filter: Int32Array, hash: number): boolean {
+  return (filter[(hash >>> 5) & (filter.length - 1)]! & (1 << (hash & 31))) !== 0;
 }
 
 /** A memtable and its WAL file, which cover a contiguous range of sequence numbers. */
