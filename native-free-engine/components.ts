@@ -12,14 +12,15 @@ import { DiskSpaceMonitor } from "./env/disk-space.ts";
 import { EventLoopBudget } from "./env/event-loop-budget.ts";
 import { ReadLatencyMonitor } from "./env/read-latency.ts";
 import { EngineError, isResourceShortage, resourceShortageError } from "./errors.ts";
-import type { EngineScan } from "./iterator/scan.ts";
 import { RollingManifest } from "./manifest/manifest.ts";
 import { TableCache, TableSet } from "./manifest/table-set.ts";
 import type { ManifestState } from "./manifest/version.ts";
 import { SpareBuffers } from "./memtable/buffers.ts";
 import type { EngineSettings } from "./options.ts";
+import { CachePreloader } from "./read/cache-preloader.ts";
 import { EmptyRangeCache } from "./read/empty-range-cache.ts";
 import { PointReader } from "./read/point-reader.ts";
+import { ScanRegistry } from "./read/scan-registry.ts";
 import { SnapshotList } from "./read/snapshots.ts";
 import { LsmTree } from "./read/tree.ts";
 import type { DatabaseIdentity, RecoveryResult } from "./recovery/recovery.ts";
@@ -52,6 +53,7 @@ interface SharedState extends EngineEnv {
   readonly sealedLogs: RecoveryResult["sealedLogs"];
   readonly budget: EventLoopBudget;
   readonly cache: BlockCache;
+  readonly cachePreloader: CachePreloader;
   readonly readLatency: ReadLatencyMonitor;
   readonly tableCache: TableCache;
   readonly descriptorCache: DescriptorCache;
@@ -61,7 +63,7 @@ interface SharedState extends EngineEnv {
   readonly spareBuffers: SpareBuffers;
   readonly diskSpace: DiskSpaceMonitor;
   /** Open scans, which are closed together with the engine. */
-  readonly scans: Set<EngineScan>;
+  readonly scans: ScanRegistry;
   readonly allocateFileNumber: () => number;
   /** Returns the next unused file number without allocating it. */
   readonly nextFile: () => number;
@@ -171,6 +173,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     sealedLogs: recovered.sealedLogs,
     budget,
     cache,
+    cachePreloader: new CachePreloader({ clock, tree, cache }),
     readLatency,
     tableCache,
     tree,
@@ -178,7 +181,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     snapshots: new SnapshotList((mark) => emptyRanges.onSnapshot(mark)),
     spareBuffers: new SpareBuffers(),
     diskSpace: new DiskSpaceMonitor({ disk, directory, clock, budget, reserveBytes }),
-    scans: new Set(),
+    scans: new ScanRegistry(),
     allocateFileNumber: () => nextFile++,
     nextFile: () => nextFile,
     descriptorCache,
@@ -216,6 +219,7 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
     getGroupCommit: () => commit,
     manifest,
     onFlushed: (segment) => segments.onFlushed(segment),
+    onIdle: () => state.cachePreloader.start(),
     ...state,
     snapshots: () => snapshots.marks(),
   });
@@ -273,9 +277,10 @@ async function shutDown(
   try {
     scheduler.drain();
     const reclaimerStopped = components.reclaimer.stop();
+    const preloaderStopped = components.cachePreloader.stop();
     if (components.repair !== undefined) await components.repair.beforeClose();
-    for (const scan of [...scans]) await scan.close();
-    await Promise.allSettled([...calls, reclaimerStopped]);
+    for (const scan of scans.list()) await scan.close();
+    await Promise.allSettled([...calls, reclaimerStopped, preloaderStopped]);
     await commit.waitForWrites();
     while (commit.hasStalledWrites && scheduler.failure === undefined) {
       // If the flush fails, reject the queued writes. Writes already in the WAL are still synced.

@@ -73,6 +73,8 @@ export interface JobSchedulerDeps {
   readonly snapshots: () => SnapshotMark[];
   /** Called once a memtable has been flushed and its table is recorded in the manifest. */
   readonly onFlushed: (segment: Segment) => void;
+  /** Called when writes have stopped and no compaction remains. Never called after `drain`. */
+  readonly onIdle: () => void;
   /** Buffers of a flushed memtable, kept for reuse by a new memtable. */
   readonly spareBuffers: SpareBuffers;
   /** Returns the next unused file number without allocating it. */
@@ -325,8 +327,10 @@ export class JobScheduler {
     for (let attempts = 1; !this.#draining && this.#manualCompactionCount === 0; ) {
       const plan = this.#nextCompactionPlan();
       if (plan === undefined) {
-        // When idle, release the spare memtable buffers to the garbage collector.
-        if (this.#idleDetector.isIdle) this.#deps.spareBuffers.take();
+        if (!this.#idleDetector.isIdle) return;
+        // Release the spare memtable buffers to the garbage collector.
+        this.#deps.spareBuffers.take();
+        this.#deps.onIdle();
         return;
       }
       try {

@@ -23,6 +23,7 @@ import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import { SeekArena } from "../sstable/seek-arena.ts";
 import type { EmptyRangeCache } from "./empty-range-cache.ts";
+import type { ScanRegistry } from "./scan-registry.ts";
 import type { LsmTree, ReadView } from "./tree.ts";
 
 interface OpenScanDeps {
@@ -31,7 +32,7 @@ interface OpenScanDeps {
   readonly clock: Clock;
   readonly budget: EventLoopBudget;
   readonly readLatency: ReadLatencyMonitor;
-  readonly scans: Set<EngineScan>;
+  readonly scans: ScanRegistry;
 }
 
 export function openScan(
@@ -74,10 +75,10 @@ export function openScan(
       for (const cursor of cursors) cursor.close();
       arena.release();
       view.release();
-      deps.scans.delete(scan);
+      deps.scans.remove(slot);
     },
   });
-  deps.scans.add(scan);
+  const slot = deps.scans.add(scan);
   return scan;
 }
 

@@ -130,6 +130,12 @@ export class BlockCache {
       const chunk = this.#chunks[(slot - 1) >>> log2UnitsPerChunk]!;
       this.#evict(chunk, (slot - 1) & unitIndexMask);
     }
+    if (this.#usedBytes > 0) return;
+    // A compaction has replaced every cached table. Refill the cache from its start, so that
+    // prefetching resumes and allocated chunks are reused before new ones are added.
+    this.#clockHandChunk = 0;
+    this.#clockHandUnit = 0;
+    this.#hasFilledOnce = false;
   }
 
   /**

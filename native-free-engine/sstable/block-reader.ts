@@ -8,7 +8,7 @@ import { tableName } from "../base/file-names.ts";
 import { locationSeed } from "../base/hash.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
-import { corruptionError, type EngineError } from "../errors.ts";
+import { corruptionError, EngineError } from "../errors.ts";
 import { firstEntryOffset, malformed } from "./block.ts";
 import {
   allocateUninitialized,
@@ -106,6 +106,20 @@ export class BlockReader {
     return body;
   }
 
+  /**
+   * Caches the next uncached blocks at or after block `from`, with one read into `buffer`. Returns
+   * the block at which to continue, or undefined if no uncached block remains.
+   */
+  async preload(from: number, buffer: Uint8Array): Promise<number | undefined> {
+    let first = from;
+    while (first < this.blockCount && this.isCached(first)) first++;
+    if (first === this.blockCount) return undefined;
+    const range = await this.readRangeAsync(first, this.#prefetchEnd(first, buffer.length), buffer);
+    // Do not cache the blocks if the table was closed during the read.
+    if (this.#refCount > 0) this.#cachePrefetched(range, first);
+    return range.end;
+  }
+
   /** Reads blocks [first, end) into a private buffer, bypassing the cache. */
   readRange(first: number, end: number, buffers?: ReadBufferPool): BlockRange {
     const at = this.blockOffsets[first]!;
@@ -115,10 +129,11 @@ export class BlockReader {
     return { bytes, first, end };
   }
 
-  async readRangeAsync(first: number, end: number): Promise<BlockRange> {
+  /** Like `readRange`, but asynchronous. Reads into `buffer` if the blocks fit. */
+  async readRangeAsync(first: number, end: number, buffer?: Uint8Array): Promise<BlockRange> {
     const at = this.blockOffsets[first]!;
     const length = this.blockOffsets[end]! - at;
-    const bytes = allocateUninitialized(length);
+    const bytes = buffer && length <= buffer.length ? buffer : allocateUninitialized(length);
     this.retain();
     try {
       const read = () => readFully(this.#open(), bytes, length, at);
@@ -193,26 +208,28 @@ export class BlockReader {
   }
 
   #readIntoCache(wanted: number): BlockBody {
-    const end = this.#cache.hasRoom ? this.#prefetchEnd(wanted) : wanted + 1;
+    const end = this.#cache.hasRoom ? this.#prefetchEnd(wanted, prefetchBytes) : wanted + 1;
     const at = this.blockOffsets[wanted]!;
     const length = this.blockOffsets[end]! - at;
     if (length > sharedReadBuffer.length)
       return this.#decodeAndCache(this.readRange(wanted, end), wanted);
     this.#readSync(sharedReadBuffer, length, at);
     const range = { bytes: sharedReadBuffer, first: wanted, end };
-    for (let block = wanted + 1; block < end; block++) {
-      // Corruption in a prefetched block is reported only when that block is requested.
-      const seed = locationSeed(this.#options.number, this.blockOffsets[block]!);
-      const bytes = this.blockOffsets[block + 1]! - this.blockOffsets[block]!;
-      if (
-        validateBlock(sharedReadBuffer, this.blockOffsets[block]! - at, bytes, seed) !== undefined
-      )
-        break;
-      this.#decodeAndCache(range, block);
-    }
+    this.#cachePrefetched(range, wanted + 1);
     return this.#cache.shouldAdmit(this.#cacheSlotByBlock, wanted)
       ? this.#decodeAndCache(range, wanted)
       : this.decodeBody(range, wanted);
+  }
+
+  /** Caches the blocks of `range` that start at block `from`, while the cache has room. */
+  #cachePrefetched(range: BlockRange, from: number): void {
+    try {
+      for (let block = from; block < range.end && this.#cache.hasRoom; block++)
+        this.#decodeAndCache(range, block);
+    } catch (error) {
+      // Corruption in a prefetched block is reported only when that block is requested.
+      if (!(error instanceof EngineError && error.code === "CORRUPTION")) throw error;
+    }
   }
 
   #decodeAndCache(range: BlockRange, block: number): BlockBody {
@@ -226,8 +243,8 @@ export class BlockReader {
   }
 
   /** Returns the exclusive end of the block range to prefetch, starting at `block`. */
-  #prefetchEnd(block: number): number {
-    const limit = this.blockOffsets[block]! + prefetchBytes;
+  #prefetchEnd(block: number, bytesMax: number): number {
+    const limit = this.blockOffsets[block]! + bytesMax;
     let end = block + 1;
     while (end < this.blockCount && this.blockOffsets[end + 1]! <= limit && !this.isCached(end))
       end++;

@@ -34,6 +34,13 @@ export interface TableOptions extends Omit<BlockReaderOptions, "number"> {
   readonly hashSeed: number;
 }
 
+/**
+ * After this many consecutive lookups have found their key, `find` bypasses the Bloom filter until
+ * one does not. The filter's probes are CPU cache misses that only help for absent keys. At worst,
+ * the bypass adds one block read per 32 successful lookups.
+ */
+const hitsBeforeFilterBypass = 32;
+
 export class Table {
   readonly info: TableInfo;
   readonly #metadata: TableMetadata;
@@ -42,6 +49,7 @@ export class Table {
   readonly #filterBits: Uint8Array;
   readonly #filterBitCount: number;
   readonly #filterProbeCount: number;
+  #consecutiveHits = 0;
 
   private constructor(options: TableOptions, metadata: TableMetadata, file?: DiskFile) {
     checkAgainstManifest(metadata, options);
@@ -103,7 +111,9 @@ export class Table {
     found: LookupResult,
     mayRead: boolean,
   ): number {
-    if (!this.mayContain(hash)) {
+    const hits = this.#consecutiveHits;
+    this.#consecutiveHits = 0;
+    if (hits < hitsBeforeFilterBypass && !this.mayContain(hash)) {
       this.#cache.filterSkips++;
       return absent;
     }
@@ -115,9 +125,10 @@ export class Table {
     const status = searchBlock(bytes, reader.at, end, key, at, length, hash, sequence, found);
     if (status === malformed)
       throw reader.corruptionError(block, "an entry extends past the end of its block");
-    if (status === present && found.kind > kindExpiring)
-      this.#decompressValue(found, reader, block);
-    return status;
+    if (status === absent) return absent;
+    this.#consecutiveHits = Math.min(hits + 1, hitsBeforeFilterBypass);
+    if (found.kind > kindExpiring) this.#decompressValue(found, reader, block);
+    return present;
   }
 
   /** Like `find`, but reads asynchronously. `key` must not change until the promise settles. */
@@ -185,6 +196,11 @@ export class Table {
   approximateOffsetOf(key: Uint8Array, at: number, length: number): number {
     const block = this.#metadata.index.floor(key, at, length);
     return block < 0 ? 0 : this.#metadata.offsets[block]!;
+  }
+
+  /** Loads the next part of the table into the block cache. See `BlockReader.preload`. */
+  preload(fromBlock: number, buffer: Uint8Array): Promise<number | undefined> {
+    return this.#reader.preload(fromBlock, buffer);
   }
 
   sample(): Promise<EntrySample[]> {

@@ -53,6 +53,18 @@ function lookup(table: Table, key: Uint8Array, sequence = latestSequence) {
 }
 
 describe("a lookup", () => {
+  test("bypasses the Bloom filter after many hits, until one key is absent", () => {
+    const disk = newDisk();
+    const entries = Array.from({ length: 100 }, (_, i) => entry(`key ${100 + i}`));
+    const options = optionsFor(disk, buildTable(disk, entries));
+    const table = Table.open(options);
+    for (const stored of entries) expect(lookup(table, stored.key)).toEqual(stored);
+    for (const filterSkips of [0, 1, 2]) {
+      expect(lookup(table, text("key 150 absent"))).toBeUndefined();
+      expect(options.cache.filterSkips).toBe(filterSkips);
+    }
+  });
+
   for (const seed of [1, 2, 3, 4, 5, 6, 7, 8]) {
     const compression = codecs[Math.floor(seed / 3)] ?? "none";
     test(`finds every version at its sequence and nothing else (seed ${seed})`, () => {

@@ -1,0 +1,30 @@
+/**
+ * Tracks the open scans, which are closed together with the engine. It uses an array with reusable
+ * slots, because adding to and deleting from a `Set` took a seventh of the time of a one-entry scan.
+ */
+import type { EngineScan } from "../iterator/scan.ts";
+
+export class ScanRegistry {
+  readonly #slots: (EngineScan | undefined)[] = [];
+  readonly #freeSlots: number[] = [];
+
+  get size(): number {
+    return this.#slots.length - this.#freeSlots.length;
+  }
+
+  /** Returns the scan's slot, which must be passed to `remove` exactly once. */
+  add(scan: EngineScan): number {
+    const slot = this.#freeSlots.pop() ?? this.#slots.length;
+    this.#slots[slot] = scan;
+    return slot;
+  }
+
+  remove(slot: number): void {
+    this.#slots[slot] = undefined;
+    this.#freeSlots.push(slot);
+  }
+
+  list(): EngineScan[] {
+    return this.#slots.filter((scan) => scan !== undefined);
+  }
+}
