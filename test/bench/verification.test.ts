@@ -34,7 +34,7 @@ describe("result verification", () => {
     expect(measured?.cutShort).toBe(false);
   });
 
-  test.each(cases.filter(({ workload }) => workload.operation !== "missing"))(
+  test.each(cases.filter(({ workload }) => !workload.operation.startsWith("missing")))(
     "$name ×$callers fails if 20 percent of the keys are missing",
     async (row) => {
       await expect(run(mapTarget({ n, values, dropEvery: 5 }), row)).rejects.toThrow(/found/);
