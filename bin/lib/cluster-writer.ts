@@ -1,6 +1,7 @@
 /**
- * Imports entries into a cluster with bounded concurrency. Unless --blind is set, each put reads
- * the causal context first and replaces the existing values. Puts to the same key run in order.
+ * Imports entries into a cluster with bounded concurrency. Unless --blind is set, each entry
+ * replaces the existing values. Puts to the same key run in order, and puts that start together
+ * share one frame per node.
  */
 
 import type { Bucket, Client, PutOptions } from "../../src/client/api.ts";
@@ -147,13 +148,14 @@ export class ClusterWriter {
     const { key, value, expiries } = entry;
     const { isBlind, r, w, strict } = this.#options;
     const bucket = name === "" ? this.#client : this.#client.bucket(name);
-    const found = isBlind ? undefined : await bucket.get(key, { r, strict });
-    const options = { context: found?.context, w, strict };
     if (entry.siblings === undefined && typeof expiries?.[0] !== "number") {
       const ttlMs = expiries === undefined ? undefined : Number.POSITIVE_INFINITY;
-      await bucket.put(key, value, { ...options, ttlMs });
+      if (isBlind) await bucket.put(key, value, { w, strict, ttlMs });
+      else await bucket.set(key, value, { r, w, strict, ttlMs });
       return;
     }
+    const found = isBlind ? undefined : await bucket.get(key, { r, strict });
+    const options = { context: found?.context, w, strict };
     const settings = await this.#bucketSettings(name);
     const siblings = liveSiblings(entry, settings, Date.now());
     if (siblings.length === 0) {

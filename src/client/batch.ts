@@ -2,21 +2,23 @@
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { invalidType } from "../errors.ts";
 import type { BytesInput, PutOptions, Stored, WriteResult } from "./api.ts";
-import { mapConcurrently } from "./concurrency.ts";
 import { isOptionsObject } from "./input.ts";
 
 /** Limits the value bytes in flight, so that large writes do not time out in a send queue. */
 const inFlightBytesMax = 8 << 20;
 
+type WriteError = Extract<WriteResult, { ok: false }>["error"];
+
 interface BatchEntry {
   readonly key: BytesInput;
   readonly value?: unknown;
-  readonly options: object;
+  readonly options?: object | undefined;
 }
 
 /** A write whose key and value have been validated and copied. */
 export interface PreparedWrite {
   readonly valueBytes: number;
+  /** Starts the write. May throw synchronously. */
   send(): Promise<Stored>;
 }
 
@@ -24,7 +26,7 @@ export function* parseEntries(entries: Iterable<unknown>): Generator<BatchEntry>
   let index = 0;
   for (const entry of checkedIterable(entries, "entries")) {
     if (Array.isArray(entry) && (entry.length === 2 || entry.length === 3)) {
-      yield { key: entry[0], value: entry[1], options: entry[2] ?? {} };
+      yield { key: entry[0], value: entry[1], options: entry[2] ?? undefined };
     } else if (isOptionsObject(entry) && "key" in entry && "value" in entry) {
       const { key, value, ...options } = entry;
       // The key's type is checked when the write is prepared.
@@ -39,14 +41,15 @@ export function* parseEntries(entries: Iterable<unknown>): Generator<BatchEntry>
 }
 
 export function* parseKeys(keys: Iterable<BytesInput>): Generator<BatchEntry> {
-  for (const key of checkedIterable(keys, "keys")) yield { key, options: {} };
+  for (const key of checkedIterable(keys, "keys")) yield { key };
 }
 
 /** Combines a batch's options with an entry's. The entry's expiry overrides either expiry option. */
 export function entryOptions(defaults: PutOptions, own: PutOptions): PutOptions {
   const { ttlMs, expiresAt } =
     own.ttlMs === undefined && own.expiresAt === undefined ? defaults : own;
-  return { ...defaults, ...own, ttlMs, expiresAt };
+  // `Object.assign` reuses one V8 hidden class. A spread followed by more fields does not.
+  return Object.assign({}, defaults, own, { ttlMs, expiresAt });
 }
 
 /** Rejects strings and byte arrays, which are iterable but represent a single key. */
@@ -58,26 +61,39 @@ function checkedIterable<T>(input: Iterable<T>, label: string): Iterable<T> {
 
 /**
  * Prepares all writes, then starts them in input order. A malformed list therefore writes nothing,
- * and the caller can reuse its buffers as soon as the call returns.
+ * and the caller can reuse its buffers as soon as the call returns. Writes that start together
+ * share one frame per node.
  */
-export function runBatch(
+export async function runBatch(
   entries: Iterable<BatchEntry>,
   concurrencyMax: number,
   prepare: (entry: BatchEntry) => PreparedWrite,
 ): Promise<WriteResult[]> {
   const writes = Array.from(entries, (entry) => {
     try {
-      return { key: entry.key, ...prepare(entry) };
+      const { valueBytes, send } = prepare(entry);
+      return { key: entry.key, valueBytes, send };
     } catch (error) {
       return { key: entry.key, valueBytes: 0, send: () => Promise.reject(error) };
     }
   });
   const largest = writes.reduce((max, { valueBytes }) => Math.max(max, valueBytes), 1);
   const concurrency = Math.min(concurrencyMax, Math.ceil(inFlightBytesMax / largest));
-  return mapConcurrently(writes, concurrency, ({ key, send }) =>
-    send().then(
-      (stored): WriteResult => ({ key, ok: true, ...stored }),
-      (error): WriteResult => ({ key, ok: false, error }),
-    ),
-  );
+  const results: WriteResult[] = new Array(writes.length);
+  let nextIndex = 0;
+  const worker = async (): Promise<void> => {
+    while (nextIndex < writes.length) {
+      const index = nextIndex++;
+      const { key, send } = writes[index]!;
+      try {
+        const { context, acks, trace } = await send();
+        const result = { key, ok: true, context, acks } as const;
+        results[index] = trace === undefined ? result : { ...result, trace };
+      } catch (error) {
+        results[index] = { key, ok: false, error: error as WriteError };
+      }
+    }
+  };
+  await Promise.all(writes.slice(0, concurrency).map(worker));
+  return results;
 }

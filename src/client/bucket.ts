@@ -96,7 +96,8 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   put(key: BytesInput, value: unknown, rawOptions: WithEncoding<PutOptions> = {}): Promise<Stored> {
     try {
       const options = lenientOptions("put", rawOptions);
-      return this.#requests.put(key, this.#codecOf(options).encode(value, key), options);
+      const encoded = this.#codecOf(options).encode(value, key);
+      return this.#requests.put(this.#keyOf(key), checkedValue(encoded), options);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -272,12 +273,14 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     defaults: WithEncoding<PutOptions>,
   ): Promise<WriteResult[]> {
     checkOptions(`${method}Many`, defaults);
+    const shared = entryOptions(defaults, {});
     return runBatch(
       parseEntries(entries),
       this.#deps.calls.batchConcurrency,
       ({ key, value, options }) => {
+        if (options === undefined) return this.#prepareWrite(method, key, value, shared);
         checkOptions(method, options);
-        return this.#prepareWrite(method, key, value, entryOptions(defaults, options));
+        return this.#prepareWrite(method, key, value, entryOptions(shared, options));
       },
     );
   }
@@ -294,7 +297,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     const send = () =>
       method === "set"
         ? this.#overwrite(key, bytes, options)
-        : this.#requests.put(key.bytes, bytes, options);
+        : this.#requests.put(key, bytes, options);
     return { valueBytes: bytes.length, send };
   }
 

@@ -139,6 +139,7 @@ export function commandForAttempt(
         expiresAt,
         olderSiblings,
         writtenAt: command.writtenAt,
+        readFirst: command.readFirst,
         operation,
         w,
         strict,

@@ -1,9 +1,8 @@
 /** The single-request operations on a bucket: builds requests from bytes and converts replies. */
 
 import type { Key } from "../core/base/key.ts";
-import type { ExpiringValue } from "../core/commands.ts";
+import type { ExpiringValue, PutCommand } from "../core/commands.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
-import type { Operation } from "../core/versions/operations.ts";
 import { ClusterError } from "../errors.ts";
 import type {
   BytesInput,
@@ -29,6 +28,7 @@ import {
   toWireExpiry,
   toWireTtl,
 } from "./input.ts";
+import { newOperation } from "./operation-ids.ts";
 import { builtInResolver, isCustomResolver } from "./resolvers.ts";
 import {
   applyCustomResolver,
@@ -39,13 +39,16 @@ import {
 } from "./results.ts";
 import type { ClientDeps } from "./scan.ts";
 
-/** The options of a write, with the timestamp that `expire` preserves. */
-export type WriteOptions = PutOptions & { readonly writtenAt?: number | undefined };
+/** The options of a write, with the internal ones that `expire` and `set` use. */
+export type WriteOptions = PutOptions & Pick<PutCommand, "writtenAt" | "readFirst">;
 
 /** The operations from which all other key operations are built. Sessions implement them too. */
 export interface ReadWriter {
+  /** Whether a put may use `readFirst`, which leaves the read of the context to the node. */
+  readonly supportsReadFirst: boolean;
   get(key: BytesInput, options: GetOptions): Promise<Found>;
-  put(key: BytesInput, value: BytesInput, options: WriteOptions): Promise<Stored>;
+  /** Takes a validated key and value, and does not copy them. May throw synchronously. */
+  put(key: Key, value: Uint8Array, options: WriteOptions): Promise<Stored>;
   /** Deletes the values that `options.context` covers. */
   delete(key: BytesInput, options: DeleteOptions): Promise<Stored>;
   putSiblings(
@@ -64,6 +67,11 @@ export class KeyRequests implements ReadWriter {
     this.#deps = deps;
   }
 
+  get supportsReadFirst(): boolean {
+    const ring = this.#deps.ring();
+    return ring !== undefined && clusterProtocolOf(ring) >= 2;
+  }
+
   async get(key: BytesInput, options: GetOptions): Promise<Found> {
     const { resolve } = options;
     const request = this.#readRequest(checkedKey(this.#name, key), options);
@@ -74,9 +82,8 @@ export class KeyRequests implements ReadWriter {
     return applyResolver(found, builtInResolver(resolve));
   }
 
-  async put(key: BytesInput, value: BytesInput, options: PutOptions): Promise<Stored> {
-    const request = this.#writeRequest(checkedKey(this.#name, key), checkedValue(value), options);
-    return storedFromReply(await this.#deps.calls.run(request));
+  put(key: Key, value: Uint8Array, options: WriteOptions): Promise<Stored> {
+    return this.#deps.calls.run(this.#writeRequest(key, value, options)).then(storedFromReply);
   }
 
   async delete(key: BytesInput, options: DeleteOptions): Promise<Stored> {
@@ -131,6 +138,7 @@ export class KeyRequests implements ReadWriter {
         expiresAt: this.#checkedExpiresAt(options),
         olderSiblings,
         writtenAt: options.writtenAt,
+        readFirst: options.readFirst,
         operation: newOperation(),
         w: checkedQuorum("w", options.w),
         strict: options.strict === true,
@@ -157,9 +165,4 @@ export class KeyRequests implements ReadWriter {
   #timeoutMsOf({ timeoutMs }: CallOptions): number {
     return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
   }
-}
-
-/** Creates the operation ID that identifies a write across retries. */
-export function newOperation(): Operation {
-  return { at: Date.now(), nonce: Math.floor(Math.random() * 0x100000000), retried: false };
 }

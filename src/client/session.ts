@@ -4,6 +4,7 @@
  * read fails with SESSION_NOT_SATISFIED.
  */
 
+import type { Key } from "../core/base/key.ts";
 import { decodeUnverifiedContext } from "../core/protocol/context-token.ts";
 import { includesContext } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
@@ -33,6 +34,8 @@ export interface ClusterSessionDeps {
 }
 
 export class ClusterSession implements ReadWriter {
+  /** A session reads for itself, to check that the context includes the writes it has seen. */
+  readonly supportsReadFirst = false;
   readonly #deps: ClusterSessionDeps;
   /** The causal contexts seen so far, by hex key. Later reads must include the writes in them. */
   readonly #contextsByKey = new Map<string, readonly Context[]>();
@@ -64,9 +67,8 @@ export class ClusterSession implements ReadWriter {
     return this.#recordContext(hexKey, found);
   }
 
-  async put(key: BytesInput, object: BytesInput, options: PutOptions = {}): Promise<Stored> {
-    const bytes = copyInputBytes(key, "key");
-    return this.#recordContext(toHex(bytes), await this.#deps.bucket.put(bytes, object, options));
+  async put(key: Key, value: Uint8Array, options: PutOptions): Promise<Stored> {
+    return this.#recordContext(toHex(key.bytes), await this.#deps.bucket.put(key, value, options));
   }
 
   async delete(key: BytesInput, options: DeleteOptions): Promise<Stored> {

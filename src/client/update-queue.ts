@@ -44,7 +44,9 @@ export class UpdateQueue {
       queue.size++ === 0 ? action() : this.#waitForTurn(update, queue.drained).then(action);
     // The next update waits for all earlier updates too, because this update may time out or abort
     // while they are still running.
-    queue.drained = Promise.allSettled([queue.drained, result]).then(() => undefined);
+    const { drained } = queue;
+    const waitForEarlier = () => drained;
+    queue.drained = result.then(waitForEarlier, waitForEarlier);
     try {
       return await result;
     } finally {

@@ -10,7 +10,7 @@ import { type Crdt, fromSiblings } from "./crdt/crdt.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import { pnCounter } from "./crdt/pn-counter.ts";
-import { checkedSignal, checkedTimeout, checkedValue, deadlineAfter } from "./input.ts";
+import { checkedQuorum, checkedSignal, checkedTimeout, checkedValue, deadlineAfter } from "./input.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
 import { expiryOf, findBucketResolver, mergedValues, writtenValues } from "./results.ts";
@@ -96,7 +96,22 @@ export class Update {
   }
 
   /** Replaces the key's values and expiry. The caller must be at the head of the key's queue. */
-  overwrite(value: NewValue, expiry: Expiry): Promise<Stored> {
+  async overwrite(value: Uint8Array | undefined, expiry: Expiry): Promise<Stored> {
+    // A delete always reads first. A retry with `readFirst` may supersede nothing, and would then
+    // report success without deleting.
+    if (value !== undefined && this.#bucketOrSession.supportsReadFirst) {
+      const { r, w, strict, trace, signal } = this.#options;
+      const { ttlMs, expiresAt } = expiry;
+      const readFirst = { r: checkedQuorum("r", r) };
+      const timeoutMs = this.#remainingMs();
+      const options = { readFirst, w, strict, trace, signal, timeoutMs, ttlMs, expiresAt };
+      try {
+        return await this.#bucketOrSession.put(this.#key, value, options);
+      } catch (error) {
+        // After a contention error no attempt was applied, so a new operation is safe.
+        if (!isContentionError(error)) throw error;
+      }
+    }
     return this.#readThenWrite((found) => this.#write(value, found, expiry));
   }
 
@@ -114,7 +129,7 @@ export class Update {
       const siblings = values.map((value) => ({ value, expiresAt }));
       const stored =
         values.length === 1
-          ? await this.#bucketOrSession.put(this.#key.bytes, value, { ...options, ttlMs })
+          ? await this.#bucketOrSession.put(this.#key, value, { ...options, ttlMs })
           : await this.#bucketOrSession.putSiblings(this.#key.bytes, siblings, options);
       return { value, stored };
     };
@@ -214,7 +229,7 @@ export class Update {
       const found = await this.#read();
       const merged = ownValueHasSiblings(found) ? merge(found) : undefined;
       if (merged === undefined) break;
-      stored = await this.#write(merged, found);
+      stored = await this.#write(checkedValue(merged), found);
       ownValue = merged;
     }
     return stored;
@@ -234,11 +249,11 @@ export class Update {
   }
 
   /** Replaces the values in `found`. The default expiry is that of the options, or else the key's. */
-  async #write(value: NewValue, found: Found, expiry?: Expiry): Promise<Stored> {
+  async #write(value: Uint8Array | undefined, found: Found, expiry?: Expiry): Promise<Stored> {
     const { bytes } = this.#key;
     if (value === undefined) return this.#bucketOrSession.delete(bytes, this.#writeOptions(found));
     const { ttlMs, expiresAt } = expiry ?? (await this.#defaultExpiry(found));
-    return this.#bucketOrSession.put(bytes, value, {
+    return this.#bucketOrSession.put(this.#key, value, {
       ...this.#writeOptions(found),
       ttlMs,
       expiresAt,

@@ -32,6 +32,8 @@ export type Command =
       readonly olderSiblings?: readonly ExpiringValue[] | undefined;
       /** Last-write-wins timestamp to store if it is in the past. Not sent under protocol 1. */
       readonly writtenAt?: Millis | undefined;
+      /** Makes this put a set: the node reads the context with quorum `r`. Needs protocol 2. */
+      readonly readFirst?: { readonly r: number | undefined } | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
       readonly w: number | undefined;

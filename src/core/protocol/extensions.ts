@@ -19,6 +19,7 @@ const tags = {
   expiresAt: 4,
   writtenAt: 5,
   olderSiblings: 6,
+  readFirst: 8,
 } as const;
 
 /**
@@ -36,7 +37,7 @@ export function versionRequiredBy(message: Message): number {
 
 export function versionRequiredByCommand(command: Command): number {
   if (command.kind !== "put") return 1;
-  return command.expiresAt === undefined && command.olderSiblings === undefined ? 1 : 2;
+  return (command.expiresAt ?? command.olderSiblings ?? command.readFirst) === undefined ? 1 : 2;
 }
 
 export function writeExtensions(writer: WireWriter, message: Message): void {
@@ -51,6 +52,7 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
   if (put?.expiresAt !== undefined) writeNumbers(writer, tags.expiresAt, [put.expiresAt]);
   if (put?.writtenAt !== undefined) writeNumbers(writer, tags.writtenAt, [put.writtenAt]);
   if (put?.olderSiblings !== undefined) writeSiblings(writer, put.olderSiblings);
+  if (put?.readFirst !== undefined) writeNumbers(writer, tags.readFirst, [put.readFirst.r ?? 0]);
 }
 
 /** Reads the extension fields at the end of a message, and sets the known ones on `message`. */
@@ -89,6 +91,8 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
       expiresAt: reader.varint(),
       value: reader.block(),
     }));
+  } else if (tag === tags.readFirst && put !== undefined) {
+    mutable(put).readFirst = { r: reader.varint() || undefined };
   } else return false;
   return true;
 }

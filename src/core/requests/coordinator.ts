@@ -22,6 +22,7 @@ import { PlacementCache } from "./placement-cache.ts";
 import { PendingPut } from "./put.ts";
 import { PendingRelay, type RelayedWrite } from "./relay.ts";
 import { PendingScan } from "./scan.ts";
+import { coordinateSet, type SetDeps } from "./set.ts";
 import { TimerWheel } from "./timer-wheel.ts";
 import { type DataCommand, validateCommand } from "./validate.ts";
 
@@ -56,6 +57,10 @@ export class Coordinator {
   #lastRequestId: RequestId;
   #now: Millis = 0;
   readonly #onTimer = (id: RequestId): void => this.#fireTimer(id);
+  readonly #setDeps: SetDeps = {
+    now: () => this.#now,
+    run: (command, answer) => this.#routeRequest(this.#now, command, answer, true),
+  };
 
   constructor(deps: CoordinatorDeps) {
     const tuning = deps.tuning ?? quorumDefaults;
@@ -171,7 +176,13 @@ export class Coordinator {
     const error = validateCommand(command, { n: state.n, partitions });
     if (error !== undefined) answer(error);
     else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
-    else if (command.kind === "put" && mayForward && !this.#mayCoordinate(command)) {
+    else if (command.kind === "put" && command.readFirst !== undefined)
+      coordinateSet(this.#setDeps, command, answer);
+    else this.#routeRequest(now, command, answer, mayForward);
+  }
+
+  #routeRequest(now: Millis, command: DataCommand, answer: ResultCallback, mayForward: boolean): void {
+    if (command.kind === "put" && mayForward && !this.#mayCoordinate(command)) {
       this.#startRequest(
         now,
         new PendingForward(this.#deps, ++this.#lastRequestId, command, answer),

@@ -34,6 +34,7 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
     case "put":
       return (
         validateKey(command.key) ??
+        validateQuorum("r", command.readFirst?.r, limits.n) ??
         validateQuorum("w", command.w, limits.n) ??
         validateValue(command.value) ??
         validateTtl(command.ttlMs) ??

@@ -9,7 +9,7 @@ import { recentOperationsMax, retriedOperationsMax } from "../base/limits.ts";
 export interface Operation {
   /** When the operation started, in Unix milliseconds by the client's clock; 48 bits. */
   readonly at: Millis;
-  /** 32 random bits chosen by the client. */
+  /** 32 bits that distinguish the operations of one millisecond. */
   readonly nonce: number;
   /** The operation may have been attempted more than once, so its ID is kept longer. */
   readonly retried: boolean;
@@ -27,6 +27,12 @@ export function isSameOperation(a: Operation, b: Operation): boolean {
 export function containsOperation(operations: Operations, operation: Operation): boolean {
   for (const known of operations) if (isSameOperation(known, operation)) return true;
   return false;
+}
+
+/** Whether the operation is newer than every ID in the list, by start time and then nonce. */
+export function isNewerThanAll({ at, nonce }: Operation, operations: Operations): boolean {
+  const newest = operations[0];
+  return newest === undefined || (at - newest.at || nonce - newest.nonce) > 0;
 }
 
 /** Whether every ID marked `retried` in `others` is also marked `retried` in `operations`. */

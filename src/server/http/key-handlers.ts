@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders } from "node:http";
 import { Context } from "../../client/context.ts";
 import { checkedKey, deadlineAfter, toWireTtl } from "../../client/input.ts";
-import { newOperation } from "../../client/key-requests.ts";
+import { newOperation } from "../../client/operation-ids.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../client/results.ts";
 import type { Key } from "../../core/base/key.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";

@@ -1,0 +1,78 @@
+/**
+ * Coordinates a set: a quorum read, then a put with the context of that read.
+ *
+ * Each attempt of a retried or hedged set does its own read. If one attempt superseded a write that
+ * had superseded another attempt, both values would be lost. An attempt therefore uses the context
+ * only if the set's operation ID is newer than every ID in it. A write that superseded the set
+ * carries the set's ID, or the newer IDs that evicted it, so the check is safe under clock skew. It
+ * also prevents two retried sets from superseding each other.
+ */
+
+import { failed } from "../base/failure.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
+import type { PutCommand, Result, ResultCallback } from "../commands.ts";
+import { isNewerThanAll } from "../versions/operations.ts";
+import { type CausalContext, emptyContext } from "../versions/versions.ts";
+import type { DataCommand } from "./validate.ts";
+
+type Found = Result & { readonly kind: "found" };
+
+export interface SetDeps {
+  now(): Millis;
+  /** Starts a get or a put, without validation or load shedding. */
+  run(command: DataCommand, answer: ResultCallback): void;
+}
+
+export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCallback): void {
+  const { key, strict, operation } = set;
+  const deadlineAt = deps.now() + set.deadlineMs;
+  const remainingMs = (): Millis => Math.max(deadlineMsMin, Math.round(deadlineAt - deps.now()));
+  const read = (onFound: (found: Found) => void): void =>
+    deps.run(
+      { kind: "get", key, r: set.readFirst?.r, strict, deadlineMs: remainingMs(), trace: false },
+      (result) => (result.kind === "found" ? onFound(result) : answer(result)),
+    );
+  const write = (context: CausalContext, fastest: NodeId): void =>
+    deps.run(toPut(set, context, fastest, remainingMs()), answer);
+
+  read(({ context, fastest }) => {
+    // Tombstone GC removes operation IDs after clients stop retrying, so their absence proves
+    // nothing about an older set.
+    const isRecent = deps.now() - operation.at <= deadlineMsMax;
+    if (isRecent && isNewerThanAll(operation, context.operations)) write(context, fastest);
+    else if (operation.retried) {
+      // Another attempt may be stored, so write under the same ID and supersede nothing. The second
+      // read lets read repair deliver that attempt first, which makes this put a duplicate.
+      read((repaired) => write(emptyContext, repaired.fastest));
+    } else {
+      const problem = "the key may have been written after this set began";
+      answer(failed("CONFLICT", `${problem}; read the key and put with its context`));
+    }
+  });
+}
+
+/** Lists the fields explicitly, because a copy made with object spread is slower in V8. */
+function toPut(
+  set: PutCommand,
+  context: CausalContext,
+  fastest: NodeId,
+  deadlineMs: Millis,
+): PutCommand {
+  return {
+    kind: set.kind,
+    key: set.key,
+    context,
+    fastest,
+    value: set.value,
+    ttlMs: set.ttlMs,
+    expiresAt: set.expiresAt,
+    olderSiblings: set.olderSiblings,
+    writtenAt: set.writtenAt,
+    operation: set.operation,
+    w: set.w,
+    strict: set.strict,
+    deadlineMs,
+    trace: set.trace,
+  };
+}
