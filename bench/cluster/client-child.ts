@@ -9,12 +9,21 @@ import { keyAt, Permutation, ValuePool, Xorshift32 } from "../lib/keys.ts";
 import { diskBytes } from "../lib/resources.ts";
 import { closedLoop, type LoadResult, openLoop } from "./load-generator.ts";
 import { counterDeltas } from "./node-stats.ts";
-import type { ClientPlan, ClientResult, ClusterMeasurement, ClusterRow } from "./plan.ts";
+import {
+  batchCallers,
+  type ClientPlan,
+  type ClientResult,
+  type ClusterMeasurement,
+  type ClusterRow,
+  keysPerBatch,
+} from "./plan.ts";
 import { loopbackBytes, readProcessUsage } from "./process-usage.ts";
 import type { StoreClient } from "./store.ts";
 import { getStore } from "./stores/all.ts";
 
 const preloadConcurrency = 64;
+/** Keeps a preload batch under etcd's request limit of 1.5 MiB. */
+const preloadBatchBytes = 256 << 10;
 
 runChildTask(async (plan: ClientPlan) => {
   const { n, endpoints, rows } = plan;
@@ -22,7 +31,7 @@ runChildTask(async (plan: ClientPlan) => {
   const callers = Math.max(preloadConcurrency, ...rows.map((row) => row.callers));
   const client = await getStore(plan.store).connect({ endpoints, keys, callers });
   const values = new ValuePool(plan.valueBytes);
-  await preloadKeys(client, n, values);
+  await preloadKeys(client, plan, values);
   for (const row of rows) {
     try {
       const load = createWorkload(plan, row, { client, values });
@@ -40,15 +49,31 @@ runChildTask(async (plan: ClientPlan) => {
   process.exit();
 });
 
-async function preloadKeys(client: StoreClient, n: number, values: ValuePool): Promise<void> {
+/** Writes every key once, in batches if the store has them. */
+async function preloadKeys(
+  client: StoreClient,
+  { n, valueBytes }: ClientPlan,
+  values: ValuePool,
+): Promise<void> {
+  const batchSize = Math.min(keysPerBatch, Math.ceil(preloadBatchBytes / valueBytes));
   let next = 0;
+  const nextEntry = () => {
+    const index = next++;
+    return { index, value: values.valueAt(index) };
+  };
   const runCaller = async (caller: number): Promise<void> => {
     while (next < n) {
-      const index = next++;
-      await client.write({ index, caller }, values.valueAt(index));
+      if (client.writeMany === undefined) {
+        const { index, value } = nextEntry();
+        await client.write({ index, caller }, value);
+      } else {
+        const length = Math.min(batchSize, n - next);
+        await client.writeMany(Array.from({ length }, nextEntry), caller);
+      }
     }
   };
-  await Promise.all(Array.from({ length: preloadConcurrency }, (_, caller) => runCaller(caller)));
+  const callers = client.writeMany === undefined ? preloadConcurrency : batchCallers;
+  await Promise.all(Array.from({ length: callers }, (_, caller) => runCaller(caller)));
 }
 
 interface WorkloadDeps {
@@ -96,6 +121,23 @@ function createWorkload(
           operate: (caller) => client.read({ index: random.below(n), caller }, replicas),
         });
     }
+    case "putMany":
+      return batchLoop(callers, (caller) => {
+        const indexes = new Set<number>();
+        while (indexes.size < keysPerBatch) indexes.add(pickKeyForCaller(caller));
+        const entries = [...indexes].map((index) => ({
+          index,
+          value: values.valueAt(index, ++version),
+        }));
+        return client.writeMany!(entries, caller);
+      });
+    case "getMany":
+      return batchLoop(callers, async () => {
+        const answers = await client.readMany!(
+          Array.from({ length: keysPerBatch }, () => random.below(n)),
+        );
+        for (let i = 0; i < keysPerBatch; i++) checkRead(answers[i]);
+      });
     case "paced": {
       const shuffle = new Permutation(n, round);
       return (seconds) =>
@@ -112,6 +154,14 @@ function createWorkload(
         });
     }
   }
+}
+
+/** A closed loop of batch calls that counts each key as one operation. */
+function batchLoop(callers: number, operate: (caller: number) => Promise<unknown>) {
+  return async (seconds: number): Promise<LoadResult> => {
+    const result = await closedLoop({ callers, seconds, operate, onResult: () => undefined });
+    return { ...result, operations: result.operations * keysPerBatch };
+  };
 }
 
 async function measure(

@@ -12,7 +12,6 @@ import { everwriteName } from "../report/table.ts";
 import { messagesPerOperation } from "./node-stats.ts";
 import type { ClientPlan, ClientResult, ClusterMeasurement, ClusterRow } from "./plan.ts";
 import { type ProcessRole, readCpuBreakdown } from "./profile.ts";
-import { warmUpSeconds } from "./rounds.ts";
 import { pinnedStore } from "./stores/everwrite.ts";
 
 export interface CostsOptions {
@@ -20,6 +19,7 @@ export interface CostsOptions {
   readonly n: number;
   readonly valueBytes: number;
   readonly seconds: number;
+  readonly warmUpSeconds: number;
   readonly directory: string;
   readonly round: number;
   /** Also break CPU time down by component. Profiling adds a small overhead. */
@@ -76,7 +76,7 @@ async function runWorkloads(
     try {
       const { endpoints, pids } = running;
       const target = { store: pinnedStore.name, endpoints, pids, directory: servers };
-      const timing = { seconds, warmUpSeconds: warmUpSeconds(seconds), rate: 0 };
+      const timing = { seconds, warmUpSeconds: request.warmUpSeconds, rate: 0 };
       const plan: ClientPlan = { ...target, ...timing, n, valueBytes, round, rows: chosen };
       const profiling = ["--cpu-prof", `--cpu-prof-dir=${profiles}`];
       const exitStatus = await runChild<ClientResult>({

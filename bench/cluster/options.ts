@@ -5,6 +5,7 @@ import {
   parseIntegerList,
   UsageError,
 } from "../lib/arguments.ts";
+import { batchCallers, type ClusterWorkload, keysPerBatch, speedWorkloads } from "./plan.ts";
 import { allStores } from "./stores/all.ts";
 
 /** The benchmark groups that `bench cluster` accepts as arguments. */
@@ -14,14 +15,21 @@ export type ClusterBenchPart = (typeof partNames)[number];
 export interface ClusterBenchOptions {
   readonly parts: readonly ClusterBenchPart[];
   readonly stores: readonly string[];
-  /** Number of keys in the data set. */
+  readonly workloads: readonly ClusterWorkload[];
+  /** Package directory of another Everwrite build to compare with. */
+  readonly baselineDirectory: string | undefined;
+  /** Number of keys for `speed` and `paced`. */
   readonly n: number;
+  /** Number of keys for `costs` and `profile`. */
+  readonly costKeys: number;
   readonly valueBytes: number;
   /** Number of times to repeat each measurement. */
   readonly rounds: number;
   /** Concurrency levels to measure. */
   readonly callers: readonly number[];
   readonly seconds: number;
+  /** Unmeasured load before each workload, so that the JIT compiler has finished. */
+  readonly warmUpSeconds: number;
   readonly rate: number;
   /** Number of keys in fault scenarios. */
   readonly records: number;
@@ -49,11 +57,15 @@ bench cluster [PART…]  benchmark local clusters (default: every part except pr
 --stores a,b           any of ${storeNames.slice(0, 5).join(", ")},
                        ${storeNames.slice(5).join(", ")}
                        (default: all that are installed)
---n 20000              number of keys
+--baseline D           also run each selected Everwrite store with the build in package
+                       directory D, as baseline and baseline-sync
+--workloads a,b        for speed: any of ${speedWorkloads.join(", ")}
+--n 300000             number of keys (default for costs and profile: 20000)
 --value 100            value size in bytes
 --rounds 3             number of rounds; stores are interleaved
---callers 1,64         concurrent requests
+--callers 1,64         concurrent requests; putMany and getMany use ${batchCallers} calls of ${keysPerBatch} keys
 --seconds 5            duration of each workload and of each phase of a fault
+--warm-up S            seconds of load before each workload (default: twice --seconds)
 --rate 1000            requests per second for paced and faults
 --records 50000        number of keys for faults
 --faults a,b           run only the faults with these name prefixes
@@ -79,23 +91,43 @@ export function parseClusterOptions(argv: readonly string[]): ClusterBenchOption
       `--stores: unknown store ${unknown}; choose from ${storeNames.join(", ")}`,
     );
   }
+  const seconds = parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 });
+  const keyRange = { min: 1000, max: 10_000_000 };
   return {
     parts: parts.length === 0 ? defaultParts : parts,
     stores: allStores
       .filter(({ name }) => stores.includes(stripParentheses(name)))
       .map(({ name }) => name),
-    n: parseIntegerFlag("n", values.n, { min: 1000, max: 10_000_000 }),
+    workloads: parseWorkloads(values.workloads),
+    baselineDirectory: values.baseline,
+    n: parseIntegerFlag("n", values.n ?? "300000", keyRange),
+    costKeys: parseIntegerFlag("n", values.n ?? "20000", keyRange),
     valueBytes: parseIntegerFlag("value", values.value, { min: 1, max: 1 << 20 }),
     rounds: parseIntegerFlag("rounds", values.rounds, { min: 1, max: 100 }),
     callers: parseIntegerList("callers", values.callers, { min: 1, max: 1000 }),
-    seconds: parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 }),
+    seconds,
+    warmUpSeconds: parseIntegerFlag("warm-up", values["warm-up"] ?? `${2 * seconds}`, {
+      min: 0,
+      max: 7200,
+    }),
     rate: parseIntegerFlag("rate", values.rate, { min: 1, max: 1_000_000 }),
-    records: parseIntegerFlag("records", values.records, { min: 1000, max: 10_000_000 }),
+    records: parseIntegerFlag("records", values.records, keyRange),
     faults: values.faults?.split(",") ?? [],
     directory: values.dir,
     peersDirectory: values["peers-dir"],
     json: values.json,
   };
+}
+
+function parseWorkloads(list: string | undefined): readonly ClusterWorkload[] {
+  if (list === undefined) return speedWorkloads;
+  return [...new Set(list.split(","))].map((name) => {
+    const workload = speedWorkloads.find((candidate) => candidate === name);
+    if (workload !== undefined) return workload;
+    throw new UsageError(
+      `--workloads: unknown workload ${name}; choose from ${speedWorkloads.join(", ")}`,
+    );
+  });
 }
 
 /** Converts a store's display name, such as "(ws)", to its shell-safe name for --stores. */
@@ -107,7 +139,10 @@ function parseFlags(argv: readonly string[]) {
   const text = { type: "string" } as const;
   return parseBenchArguments(argv, {
     help: { type: "boolean", short: "h", default: false },
-    n: { ...text, default: "20000" },
+    n: text,
+    baseline: text,
+    workloads: text,
+    "warm-up": text,
     value: { ...text, default: "100" },
     rounds: { ...text, default: "3" },
     callers: { ...text, default: "1,64" },

@@ -1,8 +1,16 @@
 /** Input and output of the client process, which benchmarks one store for one round. */
 import type { Percentiles } from "../lib/latency.ts";
 
-export const workloadNames = ["write", "read", "read-one", "paced"] as const;
-export type ClusterWorkload = (typeof workloadNames)[number];
+export const speedWorkloads = ["write", "putMany", "read", "read-one", "getMany"] as const;
+export type ClusterWorkload = (typeof speedWorkloads)[number] | "paced";
+
+export const keysPerBatch = 100;
+/** Concurrent callers of the batch workloads and of the preload. */
+export const batchCallers = 8;
+
+export function isBatchWorkload(workload: ClusterWorkload): boolean {
+  return workload === "putMany" || workload === "getMany";
+}
 
 /** A workload at one concurrency level. Produces one row of the result table. */
 export interface ClusterRow {
@@ -59,5 +67,7 @@ export const workloadDescriptions: Readonly<Record<ClusterWorkload, string>> = {
   write: "overwrites, acknowledged by two of three replicas if the store supports it",
   read: "reads from two of three replicas if the store supports it",
   "read-one": "reads from one replica; same as read if the store has no read quorum",
+  putMany: `overwrites of ${keysPerBatch} keys per call; rate and costs per key, latency per call`,
+  getMany: `reads of ${keysPerBatch} keys per call; rate and costs per key, latency per call`,
   paced: "50 % reads, 50 % writes at a fixed rate; latency from the scheduled start",
 };

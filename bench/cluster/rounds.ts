@@ -8,7 +8,7 @@ import { runChild } from "../lib/child-process.ts";
 import { withTempDirectory } from "../lib/cleanup.ts";
 import { rowLabel } from "../lib/measurement.ts";
 import type { BenchProgress } from "../lib/output.ts";
-import type { ClientPlan, ClientResult, ClusterRow } from "./plan.ts";
+import { type ClientPlan, type ClientResult, type ClusterRow, isBatchWorkload } from "./plan.ts";
 import type { StoreAdapter } from "./store.ts";
 
 export interface RoundsOptions {
@@ -20,6 +20,7 @@ export interface RoundsOptions {
   readonly n: number;
   readonly valueBytes: number;
   readonly seconds: number;
+  readonly warmUpSeconds: number;
   readonly rate: number;
   readonly directory: string;
   readonly progress: BenchProgress;
@@ -36,7 +37,7 @@ const estimatedStartupSeconds = 4;
 const timeoutMarginMs = 60_000;
 /** Slowest expected preload rate, in writes per second. Sets the client process's timeout. */
 const loadRateMin = 500;
-const typicalPreloadKeysPerSecond = 8_000;
+const typicalPreloadKeysPerSecond = 30_000;
 
 export async function runRounds(request: RoundsOptions): Promise<RoundResult[]> {
   const { stores, rounds, progress, log, n, valueBytes } = request;
@@ -46,7 +47,7 @@ export async function runRounds(request: RoundsOptions): Promise<RoundResult[]> 
     for (const store of stores) {
       progress.beginStep(`round ${round} of ${rounds}: ${store.name}`);
       const rows = supportedRows(store, request.rows);
-      const results = await runStore(request, { store, rows, round });
+      const results = rows.length === 0 ? [] : await runStore(request, { store, rows, round });
       for (const row of results)
         log(`    ${rowLabel({ ...row, ...dataset })}: ${formatResult(row)}`);
       all.push(...results.map((row) => ({ ...row, store: store.name, round })));
@@ -64,30 +65,22 @@ export function estimateRoundsSeconds(request: Omit<RoundsOptions, "progress" | 
   return rounds * durations.reduce((sum, seconds) => sum + seconds, 0);
 }
 
-/**
- * Returns the warm-up time, which equals the measurement time. JIT compilation needs a long
- * warm-up: on a slow machine, a write cost 920 µs in the first 4 s and 200 µs after 16 s.
- */
-export function warmUpSeconds(seconds: number): number {
-  return seconds;
-}
-
 function estimateStoreSeconds(
-  { n, seconds }: { n: number; seconds: number },
+  { n, seconds, warmUpSeconds }: Pick<RoundsOptions, "n" | "seconds" | "warmUpSeconds">,
   rows: number,
 ): number {
   return (
-    estimatedStartupSeconds +
-    n / typicalPreloadKeysPerSecond +
-    rows * (seconds + warmUpSeconds(seconds))
+    estimatedStartupSeconds + n / typicalPreloadKeysPerSecond + rows * (seconds + warmUpSeconds)
   );
 }
 
 function supportedRows(
-  { unsupportedWorkloads = [] }: StoreAdapter,
+  { unsupportedWorkloads = [], supportsBatches }: StoreAdapter,
   rows: readonly ClusterRow[],
 ): readonly ClusterRow[] {
-  return rows.filter(({ workload }) => !unsupportedWorkloads.includes(workload));
+  return rows.filter(({ workload }) =>
+    isBatchWorkload(workload) ? supportsBatches : !unsupportedWorkloads.includes(workload),
+  );
 }
 
 interface StoreRun {
@@ -106,8 +99,8 @@ async function runStore(request: RoundsOptions, run: StoreRun): Promise<ClientRe
       mkdirSync(servers);
       const running = await run.store.start(servers, {});
       try {
-        const { n, valueBytes, seconds, rate } = request;
-        const dataset = { n, valueBytes, seconds, rate, warmUpSeconds: warmUpSeconds(seconds) };
+        const { n, valueBytes, seconds, rate, warmUpSeconds } = request;
+        const dataset = { n, valueBytes, seconds, rate, warmUpSeconds };
         const { endpoints, pids } = running;
         const { rows, round } = run;
         const target = { store: run.store.name, round, endpoints, pids, directory: servers };

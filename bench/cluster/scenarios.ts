@@ -52,21 +52,25 @@ export function planScenarios(options: ClusterBenchOptions, directory: string): 
 }
 
 function planCosts(options: ClusterBenchOptions, directory: string): PlannedScenario {
-  const { n, valueBytes, seconds, rounds, parts } = options;
+  const { costKeys: n, valueBytes, seconds, warmUpSeconds, rounds, parts } = options;
   const isProfiled = parts.includes("profile");
-  const request = { n, valueBytes, seconds, directory, isProfiled };
+  const request = { n, valueBytes, seconds, warmUpSeconds, directory, isProfiled };
   const starts = isProfiled ? 3 : 1;
   return {
     scene: "costs",
     n,
     rounds,
-    seconds: starts * (estimatedStartupSeconds + n / preloadKeysPerSecond) + 4 * seconds,
+    seconds:
+      starts * (estimatedStartupSeconds + n / preloadKeysPerSecond) + 3 * (seconds + warmUpSeconds),
     execute: (round) => measureCosts({ ...request, round }),
   };
 }
 
 /** Plans the version metadata measurement. One round is enough, because the size does not vary. */
-function planVersions({ n, valueBytes }: ClusterBenchOptions, directory: string): PlannedScenario {
+function planVersions(
+  { costKeys: n, valueBytes }: ClusterBenchOptions,
+  directory: string,
+): PlannedScenario {
   return {
     scene: "versions",
     n,

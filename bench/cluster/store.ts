@@ -3,6 +3,8 @@
  * result unchanged, because a wrapper promise would add overhead. The benchmark inspects read
  * results with `valueLength`.
  */
+import type { DurabilityClass } from "../lib/measurement.ts";
+
 export interface RunningStore {
   /** Client addresses as HOST:PORT. */
   readonly endpoints: readonly string[];
@@ -26,10 +28,20 @@ export interface StoreOperation {
   readonly caller: number;
 }
 
+export interface StoreEntry {
+  /** Index of the key. */
+  readonly index: number;
+  readonly value: Buffer;
+}
+
 export interface StoreClient {
   write(operation: StoreOperation, value: Buffer): unknown;
   /** Reads a key. `replicas` is the read quorum. A store without quorums ignores that argument. */
   read(operation: StoreOperation, replicas: number): unknown;
+  /** Writes distinct keys in one call. The preload also uses it. */
+  writeMany?(entries: readonly StoreEntry[], caller: number): Promise<unknown>;
+  /** Reads keys in one call, and returns one `read` result per key. */
+  readMany?(indexes: readonly number[]): Promise<readonly unknown[]>;
   /** Returns the length of the value in a `read` result, or -1 if the key was not found. */
   valueLength(answer: unknown): number;
   /** Returns the servers' cumulative counters. */
@@ -45,6 +57,10 @@ export interface StoreAdapter {
   readonly server?: { readonly command: string; readonly debian: string };
   /** Notes printed below the result tables. */
   readonly notes: readonly string[];
+  /** The failure that an acknowledged write survives. Absent if the servers store nothing. */
+  readonly durability?: DurabilityClass | undefined;
+  /** Whether the client has `writeMany` and `readMany`, which the batch workloads need. */
+  readonly supportsBatches?: boolean;
   readonly unsupportedWorkloads?: readonly string[];
   /** Starts the servers, with their data in the empty `directory`. The caller removes it later. */
   start(directory: string, options: StoreStartOptions): Promise<RunningStore>;

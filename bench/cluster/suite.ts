@@ -14,12 +14,14 @@ import {
 import { ReportWriter } from "../report/report.ts";
 import { everwriteName, metricsTable } from "../report/table.ts";
 import { type ClusterBenchOptions, clusterUsage, parseClusterOptions } from "./options.ts";
-import type { ClusterRow } from "./plan.ts";
+import { batchCallers, type ClusterRow, isBatchWorkload, keysPerBatch } from "./plan.ts";
 import { estimateRoundsSeconds, runRounds } from "./rounds.ts";
 import { planScenarios } from "./scenarios.ts";
 import { isInstalled } from "./servers.ts";
 import type { StoreAdapter } from "./store.ts";
 import { allStores } from "./stores/all.ts";
+import { baselineStores } from "./stores/everwrite.ts";
+import { useBaselineBuild } from "./stores/everwrite-build.ts";
 import { computePeerRatios, toReportRows } from "./summary.ts";
 import { clusterCostsTable, clusterLatencyTable, clusterThroughputTable } from "./tables.ts";
 
@@ -35,6 +37,7 @@ export async function runClusterSuite(
   }
   const { json, peersDirectory, directory = tmpdir() } = options;
   if (peersDirectory !== undefined) usePeersDirectory(peersDirectory);
+  if (options.baselineDirectory !== undefined) useBaselineBuild(options.baselineDirectory);
   mkdirSync(directory, { recursive: true });
   const run: RunContext = { options, directory, output, ...prepareStores(options, output.note) };
   const environment = captureEnvironment();
@@ -70,13 +73,18 @@ interface RunContext {
 
 /** Finds the selected stores whose server is installed, and installs their client libraries. */
 function prepareStores(
-  { parts, stores: names }: ClusterBenchOptions,
+  { parts, stores: names, baselineDirectory }: ClusterBenchOptions,
   note: (line: string) => void,
 ): Pick<RunContext, "stores" | "unavailable"> {
   if (!parts.includes("speed") && !parts.includes("paced")) {
     return { stores: [], unavailable: new Map() };
   }
-  const stores = allStores.filter(({ name }) => names.includes(name));
+  const stores = allStores
+    .filter(({ name }) => names.includes(name))
+    .flatMap((store) => {
+      const baseline = baselineDirectory === undefined ? undefined : baselineStores.get(store.name);
+      return baseline === undefined ? [store] : [baseline, store];
+    });
   const unavailable = new Map<string, string>();
   for (const { name, server } of stores) {
     if (server === undefined || isInstalled(server.command)) continue;
@@ -95,10 +103,12 @@ function prepareStores(
 }
 
 function buildNotes({ options, stores, unavailable }: RunContext): string[] {
-  const { rounds, rate, n, valueBytes } = options;
+  const { rounds, rate, n, valueBytes, seconds, warmUpSeconds } = options;
   return [
     `medians of ${rounds} interleaved rounds, each with new server and client processes`,
     `${n.toLocaleString("en-US")} preloaded keys of 16 B, values of ${valueBytes} B`,
+    `each workload is measured for ${seconds} s after a warm-up of ${warmUpSeconds} s`,
+    `putMany, getMany: ${keysPerBatch} keys per call; rates and costs per key, latency per call`,
     `paced: ${rate} requests/s, 50 % writes; latency from the scheduled start`,
     "µs: CPU time of all threads; wire: all loopback traffic; disk: dirtied pages",
     ...stores.flatMap(({ name, notes }) => notes.map((line) => `${name}: ${line}`)),
@@ -106,9 +116,12 @@ function buildNotes({ options, stores, unavailable }: RunContext): string[] {
   ];
 }
 
-function selectRows({ parts, callers }: ClusterBenchOptions): ClusterRow[] {
-  const closed = (["write", "read", "read-one"] as const).flatMap((workload) =>
-    callers.map((count) => ({ workload, callers: count })),
+function selectRows({ parts, callers, workloads }: ClusterBenchOptions): ClusterRow[] {
+  const closed = workloads.flatMap((workload) =>
+    (isBatchWorkload(workload) ? [batchCallers] : callers).map((count) => ({
+      workload,
+      callers: count,
+    })),
   );
   return [
     ...(parts.includes("speed") ? closed : []),
@@ -117,10 +130,20 @@ function selectRows({ parts, callers }: ClusterBenchOptions): ClusterRow[] {
 }
 
 function roundsOptions({ options, directory, stores, unavailable }: RunContext) {
-  const { rounds, n, valueBytes, seconds, rate } = options;
+  const { rounds, n, valueBytes, seconds, warmUpSeconds, rate } = options;
   const available = stores.filter(({ name }) => !unavailable.has(name));
   const rows = selectRows(options);
-  return { stores: available, rows, rounds, n, valueBytes, seconds, rate, directory };
+  return {
+    stores: available,
+    rows,
+    rounds,
+    n,
+    valueBytes,
+    seconds,
+    warmUpSeconds,
+    rate,
+    directory,
+  };
 }
 
 async function compareStores(

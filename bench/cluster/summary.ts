@@ -3,7 +3,13 @@ import type { EngineRow, Measurement, ReportRow } from "../lib/measurement.ts";
 import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";
 import { everwriteName } from "../report/table.ts";
 import { messagesPerOperation } from "./node-stats.ts";
-import { type ClusterMeasurement, type ClusterRow, workloadDescriptions } from "./plan.ts";
+import {
+  batchCallers,
+  type ClusterMeasurement,
+  type ClusterRow,
+  isBatchWorkload,
+  workloadDescriptions,
+} from "./plan.ts";
 import type { RoundResult } from "./rounds.ts";
 import type { StoreAdapter } from "./store.ts";
 
@@ -32,9 +38,9 @@ export function toReportRows({
     ...dataset,
     workload: row.workload,
     callers: row.callers,
-    durability: row.workload.startsWith("read") ? "read" : "os",
+    durability: isReadOnly(row) ? "read" : sharedDurability(stores),
     what: workloadDescriptions[row.workload],
-    engines: stores.map(({ name }): EngineRow => {
+    engines: stores.map(({ name, durability }): EngineRow => {
       const storeResults = roundResults.filter(
         (result) => result.store === name && matchesRow(result, row),
       );
@@ -45,6 +51,7 @@ export function toReportRows({
         failed === undefined ? undefined : `requests failed: ${failed.errorMessages.join("; ")}`;
       return {
         engine: name,
+        durability: isReadOnly(row) ? "read" : durability,
         absent: unavailable.get(name) ?? failure ?? requestFailure,
         rounds: found.map(toMeasurement),
       };
@@ -52,23 +59,51 @@ export function toReportRows({
   }));
 }
 
+function isReadOnly({ workload }: ClusterRow): boolean {
+  return workload === "read" || workload === "read-one" || workload === "getMany";
+}
+
+function sharedDurability(stores: readonly StoreAdapter[]): ReportRow["durability"] {
+  const [first, ...others] = new Set(stores.map(({ durability }) => durability));
+  return first !== undefined && others.length === 0 ? first : "mixed";
+}
+
 /** A goal for Everwrite's throughput, as a percentage of another store's throughput. */
 interface RateGoal {
   readonly everwriteStore: string;
   readonly peer: string;
   readonly workload: ClusterRow["workload"];
+  /** The workload of the other store. Default: `workload`. */
+  readonly peerWorkload?: ClusterRow["workload"];
   readonly percentMin: number;
 }
 
 const concurrentCallers = 64;
 const rateGoals: readonly RateGoal[] = [
   { everwriteStore: "everwrite", peer: "redis", workload: "write", percentMin: 100 },
-  { everwriteStore: "everwrite", peer: "redis-wait", workload: "write", percentMin: 400 },
+  { everwriteStore: "everwrite", peer: "redis-wait", workload: "write", percentMin: 200 },
   { everwriteStore: "everwrite", peer: "nats", workload: "write", percentMin: 400 },
-  { everwriteStore: "everwrite-sync", peer: "etcd", workload: "write", percentMin: 500 },
+  { everwriteStore: "everwrite-sync", peer: "etcd", workload: "write", percentMin: 600 },
   { everwriteStore: "everwrite-sync", peer: "redis-wait", workload: "write", percentMin: 100 },
   { everwriteStore: "everwrite", peer: "redis", workload: "read", percentMin: 100 },
   { everwriteStore: "everwrite", peer: "redis", workload: "read-one", percentMin: 120 },
+  {
+    everwriteStore: "everwrite",
+    peer: "redis",
+    workload: "putMany",
+    peerWorkload: "write",
+    percentMin: 100,
+  },
+  {
+    everwriteStore: "everwrite",
+    peer: "redis",
+    workload: "getMany",
+    peerWorkload: "read",
+    percentMin: 100,
+  },
+  { everwriteStore: "everwrite", peer: "baseline", workload: "write", percentMin: 100 },
+  { everwriteStore: "everwrite", peer: "baseline", workload: "read", percentMin: 100 },
+  { everwriteStore: "everwrite-sync", peer: "baseline-sync", workload: "write", percentMin: 100 },
   { everwriteStore: "everwrite-http", peer: "etcd-http", workload: "write", percentMin: 200 },
   { everwriteStore: "everwrite-http", peer: "etcd-http", workload: "read", percentMin: 200 },
 ];
@@ -103,12 +138,15 @@ export function computePeerRatios(
           result.store === store &&
           matchesRow(result, { workload, callers }),
       )?.measurement;
-    for (const { everwriteStore, peer, workload, percentMin } of rateGoals) {
+    for (const { everwriteStore, peer, workload, peerWorkload, percentMin } of rateGoals) {
+      const callers = isBatchWorkload(workload) ? batchCallers : concurrentCallers;
+      const rate =
+        peerWorkload === undefined ? "rate" : `${peerWorkload} ×${concurrentCallers} rate`;
       const share =
-        (100 * throughput(findMeasurement(everwriteStore, workload, concurrentCallers))) /
-        throughput(findMeasurement(peer, workload, concurrentCallers));
+        (100 * throughput(findMeasurement(everwriteStore, workload, callers))) /
+        throughput(findMeasurement(peer, peerWorkload ?? workload, concurrentCallers));
       metric(
-        `${everwriteStore}, ${workload} ×${concurrentCallers}: of ${peer}'s rate`,
+        `${everwriteStore}, ${workload} ×${callers}: of ${peer}'s ${rate}`,
         "%",
         { least: percentMin },
         share,

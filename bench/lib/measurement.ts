@@ -48,13 +48,16 @@ export const unsupportedReason = "has no such operation";
 /** One engine's measurements of one workload, with one entry per round. */
 export interface EngineRow {
   readonly engine: string;
+  /** Set in cluster results, where it differs by store. Absent for servers that store nothing. */
+  readonly durability?: DurabilityClass | undefined;
   /** Why the result is missing or invalid: `unsupportedReason` or an error message. */
   readonly absent: string | undefined;
   readonly rounds: readonly Measurement[];
 }
 
 export interface ReportRow extends RowKey {
-  readonly durability: DurabilityClass;
+  /** "mixed" means that the engines differ; see `EngineRow.durability`. */
+  readonly durability: DurabilityClass | "mixed";
   /** Description of the workload. */
   readonly what: string;
   readonly engines: readonly EngineRow[];

@@ -46,7 +46,7 @@ export function ratesTable({ rows }: BenchReport): string {
     const head = ["operations/s", "survives", ...engines, "vs best peer"];
     const lines = members.map((row) => [
       rowLabel(row),
-      row.durability === "read" ? "" : row.durability === "os" ? "kill -9" : "power cut",
+      row.durability === "read" ? "" : row.durability === "os" ? "kill -9" : row.durability,
       ...row.engines.map(rateCell),
       ratioCell(row),
     ]);

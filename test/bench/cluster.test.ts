@@ -9,7 +9,7 @@ import type { ClusterMeasurement } from "../../bench/cluster/plan.ts";
 import { cpuSharesByComponent, resolveSourceFile } from "../../bench/cluster/profile.ts";
 import type { RoundResult } from "../../bench/cluster/rounds.ts";
 import type { StoreAdapter } from "../../bench/cluster/store.ts";
-import { allStores } from "../../bench/cluster/stores/all.ts";
+import { allStores, getStore } from "../../bench/cluster/stores/all.ts";
 import { computePeerRatios, toReportRows } from "../../bench/cluster/summary.ts";
 import { clusterThroughputTable } from "../../bench/cluster/tables.ts";
 import { YcsbRecords } from "../../bench/cluster/ycsb.ts";
@@ -155,6 +155,18 @@ describe("rows", () => {
     expect(clusterThroughputTable(reportRows)).toMatch(/write ×64 +5000 +failed +—/);
   });
 
+  test("each store reports its own durability", () => {
+    const labels = (workload: "putMany" | "getMany", ...names: string[]) => {
+      const selection = { stores: names.map(getStore), rows: [{ workload, callers: 8 }] };
+      return toReportRows({ ...request, ...selection, unavailable: new Map(), roundResults: [] })
+        .flatMap((row) => [row, ...row.engines])
+        .map(({ durability }) => durability);
+    };
+    expect(labels("putMany", "redis", "baseline-sync")).toEqual(["mixed", "os", "power cut"]);
+    expect(labels("putMany", "etcd")).toEqual(["power cut", "power cut"]);
+    expect(labels("getMany", "everwrite")).toEqual(["read", "read"]);
+  });
+
   test("one failed round invalidates the row", () => {
     const lost: RoundResult = {
       store: "redis",
@@ -171,7 +183,7 @@ describe("rows", () => {
 
   test("Everwrite variants and baselines are recognized by name", () => {
     const names = allStores.map(({ name }: StoreAdapter) => name);
-    expect(names.filter(isEverwrite)).toEqual(["everwrite", "everwrite-sync"]);
+    expect(names.filter(isEverwrite)).toEqual(["everwrite", "everwrite-sync", "everwrite-http"]);
     expect(names.filter(isBaseline)).toEqual(["(ws)", "(ws-batched)"]);
   });
 });

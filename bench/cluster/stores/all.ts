@@ -2,7 +2,7 @@
 import type { StoreAdapter } from "../store.ts";
 import { echoStores } from "./echo.ts";
 import { etcdStore } from "./etcd.ts";
-import { everwriteStores, pinnedStore } from "./everwrite.ts";
+import { baselineStores, everwriteStores, pinnedStore } from "./everwrite.ts";
 import { httpStores } from "./http.ts";
 import { natsStore } from "./nats.ts";
 import { redisStores } from "./redis.ts";
@@ -17,7 +17,9 @@ export const allStores: readonly StoreAdapter[] = [
 ];
 
 export function getStore(name: string): StoreAdapter {
-  const found = [...allStores, pinnedStore].find((store) => store.name === name);
+  const found = [...allStores, ...baselineStores.values(), pinnedStore].find(
+    (store) => store.name === name,
+  );
   if (found === undefined) throw new Error(`unknown store ${name}`);
   return found;
 }

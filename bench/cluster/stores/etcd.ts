@@ -11,15 +11,21 @@ interface EtcdModule {
 interface Connection {
   put(key: string): { value(value: Buffer): Promise<unknown> };
   get(key: string): { buffer(): Promise<Buffer | null> };
+  readonly kv: { txn(request: { success: object[] }): Promise<{ responses: TxnResponse[] }> };
   close(): void;
+}
+
+interface TxnResponse {
+  readonly response_range?: { readonly kvs: readonly { readonly value: Buffer }[] };
 }
 
 const serverCount = 3;
 
 /** The server setup that the gRPC and HTTP adapters share. */
-export const etcdServers: Pick<StoreAdapter, "server" | "notes" | "start"> = {
+export const etcdServers: Pick<StoreAdapter, "server" | "notes" | "durability" | "start"> = {
   server: { command: "etcd", debian: "etcd-server" },
   notes: ["writes are synced on two of three nodes; reads are linearizable"],
+  durability: "power cut",
   start,
 };
 
@@ -27,14 +33,28 @@ export const etcdStore: StoreAdapter = {
   ...etcdServers,
   name: "etcd",
   package: "etcd3",
+  notes: [...etcdServers.notes, "a batch is one transaction"],
+  supportsBatches: true,
   connect: async ({ endpoints, keys }): Promise<StoreClient> => {
     const { Etcd3 } = await loadPeer<EtcdModule>("etcd3");
     const hosts = endpoints.map((endpoint) => `http://${endpoint}`);
     const connection = new Etcd3({ hosts });
+    const keyBytes = (index: number) => Buffer.from(keys[index] ?? "");
     return {
       // The put builder is a lazy thenable: it sends the request only when awaited.
       write: ({ index }, value) => connection.put(keys[index] ?? "").value(value),
       read: ({ index }) => connection.get(keys[index] ?? "").buffer(),
+      writeMany: (entries) => {
+        const success = entries.map(({ index, value }) => ({
+          request_put: { key: keyBytes(index), value },
+        }));
+        return connection.kv.txn({ success });
+      },
+      readMany: async (indexes) => {
+        const success = indexes.map((index) => ({ request_range: { key: keyBytes(index) } }));
+        const { responses } = await connection.kv.txn({ success });
+        return responses.map((response) => response.response_range?.kvs[0]?.value);
+      },
       valueLength: (answer) => (answer as Buffer | null)?.length ?? -1,
       close: async () => connection.close(),
     };

@@ -1,11 +1,17 @@
 /** Adapter for Everwrite: three `kvctl serve` processes with n = 3, r = 2 and w = 2. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { type Client, type Context, connect, type Found } from "../../../src/index.ts";
 import { fetchNodeStats, sumCounters } from "../node-stats.ts";
 import { type ServerProcess, startServer, stopAll } from "../servers.ts";
-import type { StoreAdapter, StoreClient, StoreConnectOptions, StoreOperation } from "../store.ts";
+import type {
+  StoreAdapter,
+  StoreClient,
+  StoreConnectOptions,
+  StoreEntry,
+  StoreOperation,
+} from "../store.ts";
+import { baselineBuild, currentBuild, type EverwriteBuild } from "./everwrite-build.ts";
 
 export type NodeDurability = "os" | "sync";
 
@@ -17,6 +23,7 @@ export interface BenchNodesOptions {
   readonly profiles?: string | undefined;
   /** Contents of each node's `--config` file. */
   readonly settings?: object;
+  readonly build?: EverwriteBuild;
 }
 
 export interface StartedNode {
@@ -26,13 +33,18 @@ export interface StartedNode {
   readonly data: string;
 }
 
-const kvctl = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
 const stableTimeoutMs = 60_000;
 const stablePollMs = 100;
 const contextReadConcurrency = 64;
 
 export const syncStore = createStore("everwrite-sync", "sync");
 export const everwriteStores: readonly StoreAdapter[] = [createStore("everwrite", "os"), syncStore];
+
+/** The `--baseline` counterpart of each Everwrite store, by that store's name. */
+export const baselineStores: ReadonlyMap<string, StoreAdapter> = new Map([
+  ["everwrite", createStore("baseline", "os", baselineBuild)],
+  ["everwrite-sync", createStore("baseline-sync", "sync", baselineBuild)],
+]);
 
 /** Sends all requests to one node, so that coordinator and replica costs can be separated. */
 export const pinnedStore: StoreAdapter = {
@@ -44,16 +56,18 @@ export const pinnedStore: StoreAdapter = {
   },
 };
 
-function createStore(name: string, durability: NodeDurability): StoreAdapter {
+function createStore(name: string, durability: NodeDurability, build = currentBuild): StoreAdapter {
   const ackCondition =
     durability === "os"
       ? "two nodes have written it to the WAL, without fsync"
       : "two nodes have synced it";
   return {
     name,
+    durability: durability === "os" ? "os" : "power cut",
+    supportsBatches: true,
     notes: [`durability ${durability}: a write is acknowledged once ${ackCondition}`],
     start: async (directory, { profiles }) => {
-      const nodes = await spawnBenchCluster({ directory, nodes: 3, durability, profiles });
+      const nodes = await spawnBenchCluster({ directory, nodes: 3, durability, profiles, build });
       const servers = nodes.map(({ server }) => server);
       return {
         endpoints: nodes.map(({ address }) => address),
@@ -61,7 +75,8 @@ function createStore(name: string, durability: NodeDurability): StoreAdapter {
         stop: () => stopAll(servers),
       };
     },
-    connect: (request) => connectEverwrite(request, "aware"),
+    connect: async (request) =>
+      new EverwriteClient(await build.connect(request.endpoints), request),
   };
 }
 
@@ -85,7 +100,13 @@ export async function spawnBenchCluster(request: BenchNodesOptions): Promise<Sta
 
 /** Starts one node process. Uses a free port unless `listen` gives an address. */
 export async function spawnBenchNode(
-  { directory, durability, profiles, settings = {} }: Omit<BenchNodesOptions, "nodes">,
+  {
+    directory,
+    durability,
+    profiles,
+    settings = {},
+    build = currentBuild,
+  }: Omit<BenchNodesOptions, "nodes">,
   { number, join: seed, listen }: { number: number; join?: string | undefined; listen?: string },
 ): Promise<StartedNode> {
   const data = join(directory, `n${number}`);
@@ -97,7 +118,7 @@ export async function spawnBenchNode(
       ? []
       : ["--cpu-prof", `--cpu-prof-dir=${profiles}`, `--cpu-prof-name=node-${number}.cpuprofile`];
   const args = [
-    ...[...profiled, kvctl, "serve", "--json", "--data", data, "--config", config],
+    ...[...profiled, build.kvctlPath(), "serve", "--json", "--data", data, "--config", config],
     ...["--listen", listen ?? "127.0.0.1:0", "--durability", durability],
     ...["--log-level", "error", ...(seed === undefined ? [] : ["--join", seed])],
   ];
@@ -181,6 +202,28 @@ export class EverwriteClient implements StoreClient {
 
   read({ index }: Pick<StoreOperation, "index">, replicas: number): Promise<Found> {
     return this.#client.get(this.#key(index), { r: replicas });
+  }
+
+  async writeMany(entries: readonly StoreEntry[]): Promise<void> {
+    // Release 0.1.0 has no `putMany`.
+    if (this.#client.putMany === undefined) {
+      await Promise.all(entries.map((entry) => this.write(entry, entry.value)));
+      return;
+    }
+    const results = await this.#client.putMany(
+      entries.map(
+        ({ index, value }) =>
+          [this.#key(index), value, { context: this.#contexts[index] }] as const,
+      ),
+    );
+    for (const [i, result] of results.entries()) {
+      if (!result.ok) throw result.error;
+      this.#contexts[entries[i]!.index] = result.context;
+    }
+  }
+
+  readMany(indexes: readonly number[]): Promise<Found[]> {
+    return this.#client.getMany(indexes.map((index) => this.#key(index)));
   }
 
   valueLength(answer: unknown): number {

@@ -13,6 +13,7 @@ export const httpStores: readonly StoreAdapter[] = [
     name: "everwrite-http",
     notes: [...syncStore.notes, "each PUT sends the key's last causal context"],
     unsupportedWorkloads: ["paced"],
+    durability: syncStore.durability,
     start: syncStore.start,
     connect: connectEverwriteHttp,
   },
@@ -56,6 +57,12 @@ async function connectEtcdGateway(options: StoreConnectOptions): Promise<StoreCl
   return {
     write: ({ index, caller }, value) =>
       post(caller, "/v3/kv/put", { key: keys[index], value: value.toString("base64") }),
+    writeMany: (entries, caller) => {
+      const success = entries.map(({ index, value }) => ({
+        requestPut: { key: keys[index], value: value.toString("base64") },
+      }));
+      return post(caller, "/v3/kv/txn", { success });
+    },
     read: ({ index, caller }) => post(caller, "/v3/kv/range", { key: keys[index] }),
     valueLength: (answer) => {
       const range: { kvs?: [{ value: string }] } = JSON.parse(`${(answer as HttpResponse).body}`);

@@ -24,6 +24,7 @@ const bucketName = "bench";
 
 export const natsStore: StoreAdapter = {
   name: "nats",
+  durability: "os",
   package: "nats",
   server: { command: "nats-server", debian: "nats-server" },
   notes: ["JetStream KV, three replicas, file storage; syncs every two minutes (the default)"],

@@ -7,7 +7,13 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { loadPeer } from "../../lib/peers.ts";
 import { freePorts, sendLine, startServer, stopAll, waitUntilReady } from "../servers.ts";
-import type { RunningStore, StoreAdapter, StoreClient, StoreConnectOptions } from "../store.ts";
+import type {
+  RunningStore,
+  StoreAdapter,
+  StoreClient,
+  StoreConnectOptions,
+  StoreEntry,
+} from "../store.ts";
 
 interface RedisModule {
   createClient(options: object): Connection;
@@ -18,6 +24,8 @@ interface Connection {
   on(event: "error", listener: (error: Error) => void): void;
   set(key: string, value: Buffer): Promise<unknown>;
   get(key: string): Promise<string | null>;
+  mSet(pairs: [string, Buffer][]): Promise<unknown>;
+  mGet(keys: string[]): Promise<(string | null)[]>;
   wait(replicas: number, msMax: number): Promise<number>;
   destroy(): void;
 }
@@ -27,6 +35,8 @@ const waitMsMax = 5_000;
 const sharedAdapterFields = {
   package: "redis",
   server: { command: "redis-server", debian: "redis-server" },
+  durability: "os",
+  supportsBatches: true,
   start,
 } as const;
 
@@ -34,12 +44,16 @@ export const redisStores: readonly StoreAdapter[] = [
   {
     ...sharedAdapterFields,
     name: "redis",
-    notes: ["appendfsync everysec; asynchronous replication; one connection"],
+    notes: [
+      "appendfsync everysec; asynchronous replication; one connection",
+      "no client command timeout; batches use MSET and MGET",
+    ],
     connect: async ({ endpoints, keys }) => {
       const primary = await openConnection(endpoints);
       return {
         ...readMethods(keys, () => primary),
         write: ({ index }, value) => primary.set(keys[index] ?? "", value),
+        writeMany: (entries) => primary.mSet(toPairs(keys, entries)),
         close: async () => primary.destroy(),
       };
     },
@@ -64,13 +78,13 @@ async function connectWithWait({
   if (first === undefined) throw new Error("at least one caller is required");
   return {
     ...readMethods(keys, () => first),
-    write: async ({ index, caller }, value) => {
+    write: ({ index, caller }, value) => {
       const connection = connections[caller] ?? first;
-      const [, acks] = await Promise.all([
-        connection.set(keys[index] ?? "", value),
-        connection.wait(1, waitMsMax),
-      ]);
-      if (acks < 1) throw new Error(`no replica acknowledged the write within ${waitMsMax} ms`);
+      return waitForReplica(connection, connection.set(keys[index] ?? "", value));
+    },
+    writeMany: (entries, caller) => {
+      const connection = connections[caller] ?? first;
+      return waitForReplica(connection, connection.mSet(toPairs(keys, entries)));
     },
     close: async () => {
       for (const connection of connections) connection.destroy();
@@ -78,13 +92,23 @@ async function connectWithWait({
   };
 }
 
+async function waitForReplica(connection: Connection, write: Promise<unknown>): Promise<void> {
+  const [, acks] = await Promise.all([write, connection.wait(1, waitMsMax)]);
+  if (acks < 1) throw new Error(`no replica acknowledged the write within ${waitMsMax} ms`);
+}
+
+function toPairs(keys: readonly string[], entries: readonly StoreEntry[]): [string, Buffer][] {
+  return entries.map(({ index, value }) => [keys[index] ?? "", value]);
+}
+
 /** All reads share one connection, which pipelines them automatically. */
 function readMethods(
   keys: readonly string[],
   connection: () => Connection,
-): Pick<StoreClient, "read" | "valueLength"> {
+): Pick<StoreClient, "read" | "readMany" | "valueLength"> {
   return {
     read: ({ index }) => connection().get(keys[index] ?? ""),
+    readMany: (indexes) => connection().mGet(indexes.map((index) => keys[index] ?? "")),
     valueLength: (answer) => (typeof answer === "string" ? answer.length : -1),
   };
 }
@@ -92,7 +116,12 @@ function readMethods(
 async function openConnection([primary = ""]: readonly string[]): Promise<Connection> {
   const { createClient } = await loadPeer<RedisModule>("redis");
   const [host, port] = primary.split(":");
-  const connection = createClient({ socket: { host, port: Number(port) } });
+  const connection = createClient({
+    socket: { host, port: Number(port) },
+    // The default timeout of 5 s creates an AbortSignal and a timer for every command.
+    commandOptions: { timeout: 0 },
+    maintNotifications: "disabled",
+  });
   // Ignore error events, which would otherwise crash the process. Failed commands still reject.
   connection.on("error", () => undefined);
   await connection.connect();
