@@ -24,7 +24,6 @@ import {
   checkedSiblings,
   checkedSignal,
   checkedTimeout,
-  checkedValue,
   toWireExpiry,
   toWireTtl,
 } from "./input.ts";

@@ -1,6 +1,6 @@
 /** Read-modify-write of one key. It implements `update`, `set`, `delete` and `expire`. */
 
-import type { Key } from "../core/base/key.ts";
+import { type Key, toMapKey } from "../core/base/key.ts";
 import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
@@ -10,7 +10,13 @@ import { type Crdt, fromSiblings } from "./crdt/crdt.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import { pnCounter } from "./crdt/pn-counter.ts";
-import { checkedQuorum, checkedSignal, checkedTimeout, checkedValue, deadlineAfter } from "./input.ts";
+import {
+  checkedQuorum,
+  checkedSignal,
+  checkedTimeout,
+  checkedValue,
+  deadlineAfter,
+} from "./input.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
 import { expiryOf, findBucketResolver, mergedValues, writtenValues } from "./results.ts";
@@ -47,7 +53,7 @@ export class Update {
   #backoffCount = 0;
 
   constructor(deps: UpdateDeps, target: ReadWriter, key: Key, options: GetOptions & PutOptions) {
-    this.name = `${key.bucket}\0${Buffer.from(key.bytes).toString("latin1")}`;
+    this.name = toMapKey(key);
     this.#deps = deps;
     this.#bucketOrSession = target;
     this.#key = key;

@@ -101,8 +101,8 @@ test.each([1, 5])("restores data and empty buckets into one node with n=%i", asy
 test("rerunning a failed restore adds no siblings and does not double counters", async () => {
   const [file, target] = [await createBackup(), await newTarget()];
   const failure = new ClusterError("WRITE_TIMEOUT", "injected");
-  const put = vi.spyOn(ClusterBucket.prototype, "put").mockRejectedValueOnce(failure);
-  onTestFinished(() => put.mockRestore());
+  const set = vi.spyOn(ClusterBucket.prototype, "set").mockRejectedValueOnce(failure);
+  onTestFinished(() => set.mockRestore());
   expect(outcome(await target.restore(file))).toEqual([7, "QUORUM_LOWERED", "WRITE_TIMEOUT"]);
   for (let run = 0; run < 2; run++) {
     expect(outcome(await target.restore(file))).toEqual([0, "TARGET_NOT_EMPTY"]);

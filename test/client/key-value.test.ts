@@ -16,6 +16,7 @@ const fixture = new NodeFixture();
 const hourMs = 3_600_000;
 let client: Client<unknown>;
 let other: Client<unknown>;
+let unhedged: Client<unknown>;
 let bucketCount = 0;
 
 const newBucket = () => client.bucket(`bucket-${bucketCount++}`);
@@ -38,11 +39,13 @@ beforeAll(async () => {
   const isSettled = async () => (await client.admin("status")).transfers === 0;
   await vi.waitUntil(isSettled, { timeout: 120_000, interval: 50 });
   other = await first.client({ ...options, requestsMax: 16 });
+  unhedged = await connect(first.address, { ...options, routing: "any" });
 });
 
 afterAll(async () => {
   await client.close();
   await other.close();
+  await unhedged.close();
   await fixture.close();
 });
 
@@ -335,4 +338,38 @@ test("nodes send no values for keys-only scans and clear", async () => {
   const replies = await Promise.all(run.mock.results.map(({ value }) => value));
   const entries = replies.flatMap(({ result }) => result.entries ?? []);
   expect(entries.map(({ versions }) => versions.siblings)).toEqual([[], [], []]);
+});
+
+describe("round trips of set", () => {
+  function spyOnRequests(): () => string[] {
+    const run = vi.spyOn(CallDispatcher.prototype, "run");
+    onTestFinished(() => run.mockRestore());
+    return () => run.mock.calls.map(([{ command }]) => command.kind);
+  }
+
+  function freezeClock(offsetMs: number) {
+    const time = Date.now() + offsetMs;
+    const now = vi.spyOn(Date, "now").mockReturnValue(time);
+    onTestFinished(() => now.mockRestore());
+    return now;
+  }
+
+  test("each set is one request", async () => {
+    const bucket = newBucket();
+    const requests = spyOnRequests();
+    for (const i of range(20)) await bucket.set("key", i);
+    expect(requests()).toEqual(range(20).map(() => "put"));
+    expect((await bucket.get("key", { r: 3 })).values).toEqual([19]);
+  });
+
+  test("set reads separately after a write from a clock that is ahead", async () => {
+    const now = freezeClock(hourMs);
+    const written = unhedged.put("skewed", "old");
+    now.mockRestore();
+    await written;
+    const requests = spyOnRequests();
+    await unhedged.set("skewed", "new");
+    expect(requests()).toEqual(["put", "get", "put"]);
+    expect((await unhedged.get("skewed")).values).toEqual(["new"]);
+  });
 });

@@ -26,6 +26,8 @@ test("a cluster switches to protocol 2 when its last released node is upgraded",
   const client = await owned(connect(old.address, { timeoutMs: 30_000 }));
   await client.put("session", "1", { ttlMs: 600_000 });
   await client.update("session", () => "2");
+  for (const value of ["old", "new"]) await client.set("name", value);
+  expect((await client.get("name", { valueEncoding: "utf8" })).values).toEqual(["new"]);
   const unsupported = { code: "PROTOCOL_UNSUPPORTED" };
   await expect(client.putSiblings("k", [{ value: "v" }])).rejects.toMatchObject(unsupported);
 

@@ -3,8 +3,9 @@
  * has seen or fail, and a superseded value must never reappear.
  */
 import { expect, test } from "vitest";
-import type { Bucket, Found } from "../../src/client/api.ts";
+import type { Found } from "../../src/client/api.ts";
 import { Context } from "../../src/client/context.ts";
+import type { ReadWriter } from "../../src/client/key-requests.ts";
 import { ClusterSession } from "../../src/client/session.ts";
 import type { Key } from "../../src/core/base/key.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
@@ -28,10 +29,10 @@ const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
 const common = { strict: false, deadlineMs: 600, trace: false };
 
 /**
- * Creates a `Bucket` backed by the simulated cluster. Each request goes to a random node, because
+ * Creates a bucket backed by the simulated cluster. Each request goes to a random node, because
  * reads from a single node would be monotonic even without a session.
  */
-function createSimBucket(cluster: SimCluster, random: Random): Bucket {
+function createSimBucket(cluster: SimCluster, random: Random): ReadWriter {
   const send = async (command: Command): Promise<Result & { context: CausalContext }> => {
     const node = cluster.serving[random.below(Math.max(1, cluster.serving.length))] ?? 1;
     const result = await cluster.request(node, command);
@@ -60,12 +61,10 @@ function createSimBucket(cluster: SimCluster, random: Random): Bucket {
       const values = found.kind === "found" ? [...found.values] : [];
       return { values, context: sign(key, found.context) } as unknown as Found;
     },
-    put: (name, value, options) =>
-      write(textOf(name as Uint8Array), Buffer.from(value as string), options?.context),
+    put: (key, value, options) => write(textOf(key.bytes), value, options.context),
     delete: (name, options) => write(textOf(name as Uint8Array), undefined, options?.context),
-    update: unsupported,
-    getMany: unsupported,
-    scan: unsupported,
+    putSiblings: unsupported,
+    supportsReadFirst: false,
   };
 }
 
@@ -94,7 +93,7 @@ class SessionClient {
       this.#checkMonotonic(key, decodeUnverifiedContext(context.bytes), values.map(textOf));
       if (this.#random.below(3) === 0) return;
       const value = `${this.#name}.${this.counts.read}`;
-      const stored = await this.#session.put(key, value, { context });
+      const stored = await this.#session.put(keyFrom(key), Buffer.from(value), { context });
       this.counts.wrote += 1;
       this.#checkMonotonic(key, decodeUnverifiedContext(stored.context.bytes), undefined);
     } catch (error) {

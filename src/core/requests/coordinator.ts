@@ -181,7 +181,12 @@ export class Coordinator {
     else this.#routeRequest(now, command, answer, mayForward);
   }
 
-  #routeRequest(now: Millis, command: DataCommand, answer: ResultCallback, mayForward: boolean): void {
+  #routeRequest(
+    now: Millis,
+    command: DataCommand,
+    answer: ResultCallback,
+    mayForward: boolean,
+  ): void {
     if (command.kind === "put" && mayForward && !this.#mayCoordinate(command)) {
       this.#startRequest(
         now,
