@@ -15,6 +15,7 @@ import {
   replayUnflushedLogs,
 } from "../recovery/recovery.ts";
 import { BlockCache } from "../sstable/block-cache.ts";
+import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
@@ -49,7 +50,7 @@ const attemptsMax = 20;
 const readOnlySettings = resolveEngineSettings({ readOnly: true }, { memoryBytes: 0 });
 
 export async function verifyDatabase(disk: Disk, directory: string): Promise<VerifyReport> {
-  await loadHash();
+  await Promise.all([loadHash(), loadFilterPackage()]);
   /** Entry count of each verified table, by file number. */
   const verifiedTables = new Map<number, number>();
   for (let attempts = 1; ; attempts++) {

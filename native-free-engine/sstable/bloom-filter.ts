@@ -1,16 +1,13 @@
 /**
- * Per-table Bloom filter. The bloom-filters package computes the filter size. The engine uses its
- * own hash function, because the package's hash takes 9 µs per key. The engine also sets and probes
- * the bits itself, in 17 ns per key instead of 193. A test checks that the engine and the package
- * set the same bits. Only threads that build tables load the package. They import just the Bloom
- * filter module, which takes 27 ms instead of 87.
+ * Per-table Bloom filter. The bloom-filters package builds and verifies filters, using the engine's
+ * key hash because its default hash takes 9 µs per key. Reads probe the stored bits directly with
+ * `mayContain`; docs/architecture.md gives the measured gain.
  *
  * On disk: u32 bits | u32 probes | u32 keys | bit array. Bit i is `1 << (i & 7)` of byte `i >> 3`.
  */
-import type { BloomFilter } from "bloom-filters";
+import type { BloomFilter, Hashing } from "bloom-filters";
 import { assert } from "../base/assert.ts";
 import { readU32, writeU32 } from "../base/bytes.ts";
-import { hash32 } from "../base/hash.ts";
 
 export const filterHeaderBytes = 12;
 export const falsePositiveRate = 0.01;
@@ -26,47 +23,72 @@ export interface TableFilter {
   readonly keys: number;
 }
 
-let filterClass: typeof BloomFilter | undefined;
-
-/** Loads the bloom-filters package. Each thread must await this before it builds a table. */
-export async function loadFilterPackage(): Promise<void> {
-  if (filterClass !== undefined) return;
-  // Bundlers need the import path to be a string literal. Depending on the module loader, the class
-  // is either the default export or nested inside it.
-  const { default: file } = await import("bloom-filters/dist/bloom/bloom-filter.js");
-  filterClass = "default" in file ? file.default : file;
+/** The format of the package's `saveAsJSON` and `fromJSON`. `content` is the bits in base64. */
+interface ExportedFilter {
+  readonly type: "BloomFilter";
+  readonly _seed: number;
+  readonly _size: number;
+  readonly _nbHashes: number;
+  readonly _filter: { readonly size: number; readonly content: string };
 }
 
-/**
- * Creates an empty `BloomFilter` (npm bloom-filters) for `keys` keys, using the engine's hash.
- * `buildFilter` fills its bit array directly. Tests use it as the reference implementation.
- */
-export function createPackageFilter(keys: number, hashSeed: number): BloomFilter {
-  assert(filterClass !== undefined, "loadFilterPackage was not awaited in this thread");
-  const filter = filterClass.create(Math.max(1, keys), falsePositiveRate);
-  filter._hashing.getIndexes = (element, size, count) => {
-    const bytes = new Uint8Array(Buffer.from(element as Buffer));
-    return probePositions(hash32(bytes, 0, bytes.length, hashSeed), size, count);
-  };
+let loaded: { readonly Filter: typeof BloomFilter; readonly hashing: Hashing } | undefined;
+
+/** Loads bloom-filters. Each thread must await this before it builds or verifies a table. */
+export async function loadFilterPackage(): Promise<void> {
+  if (loaded !== undefined) return;
+  // Importing only these modules takes 27 ms instead of 87. Bundlers need literal paths. Depending
+  // on the module loader, a class is either the default export or nested inside it.
+  const { default: filterFile } = await import("bloom-filters/dist/bloom/bloom-filter.js");
+  const { default: hashingFile } = await import("bloom-filters/dist/hashing/hashing.js");
+  const BaseHashing: typeof Hashing = "default" in hashingFile ? hashingFile.default : hashingFile;
+  class TableHashing extends BaseHashing {
+    override getIndexes(element: Buffer, size: number, count: number): number[] {
+      return probePositions(element.readUInt32LE(0), size, count);
+    }
+  }
+  const Filter = "default" in filterFile ? filterFile.default : filterFile;
+  loaded ??= { Filter, hashing: new TableHashing() };
+}
+
+/** Creates a package filter whose elements are key hashes, encoded by `toElement`. */
+function packageFilter(create: (Filter: typeof BloomFilter) => BloomFilter): BloomFilter {
+  assert(loaded !== undefined, "loadFilterPackage was not awaited in this thread");
+  const filter = create(loaded.Filter);
+  // The package's README documents this assignment as the way to use a custom hash function.
+  filter._hashing = loaded.hashing;
   return filter;
 }
 
+const elementBuffer = Buffer.alloc(4);
+
+/** Encodes a key hash for the package. The result is valid until the next call. */
+function toElement(hash: number): Buffer {
+  elementBuffer.writeInt32LE(hash | 0);
+  return elementBuffer;
+}
+
 /** Builds a filter from the first `keys` elements of `hashes`. */
-export function buildFilter(hashes: Int32Array, keys: number, hashSeed: number): TableFilter {
-  const filter = createPackageFilter(keys, hashSeed);
-  const bits = filter._filter.array;
-  const bitCount = filter.size >>> 0;
-  const probes = filter._nbHashes;
-  for (let i = 0; i < keys; i++) {
-    let hash = hashes[i]! >>> 0;
-    const step = probeStep(hash);
-    for (let p = 0; p < probes; p++) {
-      const bit = hash % bitCount;
-      bits[bit >>> 3]! |= 1 << (bit & 7);
-      hash = (hash + step) >>> 0;
-    }
-  }
-  return { bits, bitCount, probes, keys };
+export function buildFilter(hashes: Int32Array, keys: number): TableFilter {
+  const filter = packageFilter((Filter) => Filter.create(Math.max(1, keys), falsePositiveRate));
+  for (let i = 0; i < keys; i++) filter.add(toElement(hashes[i]!));
+  const exported: ExportedFilter = filter.saveAsJSON();
+  const bits = new Uint8Array(Buffer.from(exported._filter.content, "base64"));
+  return { bits, bitCount: filter.size, probes: exported._nbHashes, keys };
+}
+
+/** Copies a stored filter into the package, and returns its `has` method for key hashes. */
+export function importFilter({ bits, bitCount, probes }: TableFilter): (hash: number) => boolean {
+  const exported: ExportedFilter = {
+    type: "BloomFilter",
+    _seed: 0,
+    _size: bitCount,
+    _nbHashes: probes,
+    _filter: { size: bitCount, content: Buffer.from(bits).toString("base64") },
+  };
+  // The package declares the parameter with the type of the global `JSON` object.
+  const filter = packageFilter((Filter) => Filter.fromJSON(exported as unknown as JSON));
+  return (hash) => filter.has(toElement(hash));
 }
 
 /** Returns false only if the key is definitely absent. */
@@ -117,8 +139,8 @@ function probeStep(hash: number): number {
 
 /** Returns the filter bits for one key, in the form that the bloom-filters package expects. */
 function probePositions(hash: number, size: number, count: number): number[] {
-  const bits: number[] = [];
+  const bits = new Array<number>(count);
   const step = probeStep(hash);
-  for (let p = 0, next = hash; p < count; p++, next = (next + step) >>> 0) bits.push(next % size);
+  for (let p = 0, next = hash; p < count; p++, next = (next + step) >>> 0) bits[p] = next % size;
   return bits;
 }

@@ -6,7 +6,7 @@ import { hash32 } from "../base/hash.ts";
 import { corruptionError } from "../errors.ts";
 import { BlockColumns } from "./block-columns.ts";
 import type { BlockRange, BlockReader } from "./block-reader.ts";
-import { mayContain } from "./bloom-filter.ts";
+import { importFilter } from "./bloom-filter.ts";
 import { codecDeflate } from "./format.ts";
 import type { TableMetadata } from "./metadata.ts";
 import { emptyTableCounts } from "./properties.ts";
@@ -49,11 +49,13 @@ class BlockVerifier {
   readonly #metadata: TableMetadata;
   readonly #reader: BlockReader;
   readonly #decodedBlock = new BlockColumns();
+  readonly #filterHas: (hash: number) => boolean;
   #lastSequence = 0;
 
   constructor(metadata: TableMetadata, reader: BlockReader) {
     this.#metadata = metadata;
     this.#reader = reader;
+    this.#filterHas = importFilter(metadata.filter);
   }
 
   verifyBlock(range: BlockRange, block: number): void {
@@ -89,11 +91,11 @@ class BlockVerifier {
   }
 
   #checkHashTagAndFilter(block: number, key: Uint8Array, tag: number): void {
-    const { filter, hashSeed } = this.#metadata;
+    const { hashSeed } = this.#metadata;
     const hash = hash32(key, 0, key.length, hashSeed);
     if (tag !== hash >>> 24)
       throw this.#reader.corruptionError(block, "an entry's hash tag does not match its key");
-    if (!mayContain(filter.bits, filter.bitCount, filter.probes, hash)) {
+    if (!this.#filterHas(hash)) {
       throw this.#reader.corruptionError(block, "a stored key is missing from the Bloom filter");
     }
   }

@@ -164,7 +164,7 @@ export class TableWriter {
       hashSeed: this.#format.hashSeed,
       offsets: this.#blockOffsets,
       firstKeys: this.#firstKeys,
-      filter: buildFilter(this.#keyHashes, this.#counts.keys, this.#format.hashSeed),
+      filter: buildFilter(this.#keyHashes, this.#counts.keys),
       properties,
     });
     this.#flush();

@@ -115,7 +115,7 @@ async function bloomFilterCases(): Promise<MicroCase[]> {
   await loadFilterPackage();
   const keys = 250_000;
   const hashes = Int32Array.from({ length: keys }, (_, i) => hashKey(toUint8Array(keyAt(i))));
-  const { bits, bitCount, probes } = buildFilter(hashes, keys, seed);
+  const { bits, bitCount, probes } = buildFilter(hashes, keys);
   const present = Int32Array.from(
     { length: operationsPerCall },
     (_, i) => hashes[hashToRange(i, keys)]!,
@@ -131,7 +131,7 @@ async function bloomFilterCases(): Promise<MicroCase[]> {
       name: "build, a key",
       operationsPerCall: keys,
       run: () => {
-        sink[0]! += buildFilter(hashes, keys, seed).bits[0]!;
+        sink[0]! += buildFilter(hashes, keys).bits[0]!;
       },
     },
   ];

@@ -1,6 +1,13 @@
-/** Tests that checksums of long inputs are stable and do not grow WebAssembly memory. */
+/** Tests that hashes match xxhash-wasm and released files, and do not grow WebAssembly memory. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { checksum, checksumChunkBytes, loadHash } from "../../../native-free-engine/base/hash.ts";
+import xxhash from "xxhash-wasm";
+import {
+  checksum,
+  checksumChunkBytes,
+  hash32,
+  loadHash,
+  xxh32BytesMax,
+} from "../../../native-free-engine/base/hash.ts";
 
 const bytes = new Uint8Array(3 * checksumChunkBytes);
 const grow = vi.spyOn(wasmMemoryPrototype(), "grow");
@@ -14,6 +21,17 @@ beforeAll(async () => {
     bytes[i] = x >>> 16;
   }
 });
+
+test.each([0, 7, 0x80000000, 0xffffffff])(
+  "XXH32 matches xxhash-wasm with seed %i",
+  async (seed) => {
+    const { h32Raw } = await xxhash();
+    for (let length = 0; length <= xxh32BytesMax; length++) {
+      const at = length % 7;
+      expect(hash32(bytes, at, length, seed)).toBe(h32Raw(bytes.subarray(at, at + length), seed));
+    }
+  },
+);
 
 test.each([
   [1025, 186237243],

@@ -1,10 +1,10 @@
-/** Tests that the inlined Bloom filter is bit-identical to the library implementation. */
+/** Tests that the engine's Bloom filter probe agrees with bloom-filters, and the stored format. */
 import { beforeAll, expect, test } from "vitest";
 import { hash32 } from "../../../native-free-engine/base/hash.ts";
 import {
   buildFilter,
-  createPackageFilter,
   filterHeaderBytes,
+  importFilter,
   loadFilterPackage,
   mayContain,
   readFilter,
@@ -16,21 +16,18 @@ const hashSeed = 0xabcdef01;
 
 beforeAll(loadFilterPackage);
 
-test("filter bits and lookup results match the library", () => {
+test("mayContain agrees with the package's has", () => {
   const random = seededIntegers(42);
   for (const count of [1, 2, 3, 10, 257, 3000]) {
     const keys = Array.from({ length: count }, () => randomBytes(random, random(40)));
     const hashes = Int32Array.from(keys, (key) => hash32(key, 0, key.length, hashSeed));
-    const inlined = buildFilter(hashes, count, hashSeed);
-    const reference = createPackageFilter(count, hashSeed);
-    for (const key of keys) reference.add(Buffer.from(key));
-    expect(inlined.bits).toEqual(reference._filter.array);
-    expect(inlined.bitCount).toBe(reference.size);
+    const filter = buildFilter(hashes, count);
+    const packageHas = importFilter(filter);
     for (let i = 0; i < 2000; i++) {
       const key = keys[i] ?? randomBytes(random, random(40));
       const hash = hash32(key, 0, key.length, hashSeed);
-      const answer = mayContain(inlined.bits, inlined.bitCount, inlined.probes, hash);
-      expect(answer).toBe(reference.has(Buffer.from(key)));
+      const answer = mayContain(filter.bits, filter.bitCount, filter.probes, hash);
+      expect(answer).toBe(packageHas(hash));
       if (i < count) expect(answer).toBe(true);
     }
   }
@@ -48,7 +45,6 @@ test("the false positive rate is about 1%", () => {
   const filter = buildFilter(
     Int32Array.from({ length: count }, (_, i) => hashOf(i)),
     count,
-    hashSeed,
   );
   let falsePositives = 0;
   for (let i = count; i < 10 * count; i++) {
@@ -59,7 +55,7 @@ test("the false positive rate is about 1%", () => {
 });
 
 test("a filter round-trips, and a malformed filter is rejected", () => {
-  const filter = buildFilter(Int32Array.of(1, 2, 3), 3, hashSeed);
+  const filter = buildFilter(Int32Array.of(1, 2, 3), 3);
   const length = filterHeaderBytes + filter.bits.length;
   const bytes = new Uint8Array(length + 5);
   writeFilter(bytes, 5, filter);
