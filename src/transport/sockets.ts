@@ -21,7 +21,7 @@ import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 // Load `ws` with `require`, because `import` makes Node.js scan CommonJS source for exports. This
 // saves 38 ms of CPU time at every kvctl start.
 const load = createRequire(import.meta.url);
-// Bun resolves "ws" to its own implementation, which does not expose the underlying socket.
+// Bun resolves "ws" to its own implementation, so load the npm package by its path.
 const { WebSocket, WebSocketServer } = (
   process.versions["bun"] === undefined
     ? load("ws")
@@ -106,9 +106,6 @@ const closeHandshakeMsMax = 2_000;
 /** Maximum WebSocket fragments per received message. Everwrite itself never fragments messages. */
 const fragmentsMax = 4;
 
-/** Payloads up to this size share a socket write with their header. Must be below 65,536. */
-const singleWriteBytesMax = 16 << 10;
-
 /** Returns the `ws` limits for one received frame: maximum bytes and maximum network chunks. */
 function receiveLimits({ protocol, version }: Subprotocol): Record<string, number> {
   if (protocol === "peer") return { maxPayload: frameBytesMax, maxBufferedChunks: 1 << 16 };
@@ -129,9 +126,10 @@ export function dial(options: DialOptions): Socket {
     handshakeTimeout: handshakeMsMax,
     maxPayload: frameBytesMax,
     followRedirects: false,
-    // Use an all-zero WebSocket masking key to avoid XORing the payload. Masking only protects
-    // proxies from browser scripts.
-    generateMask: (mask) => void mask.fill(0),
+    // RFC 6455 requires random masking keys to protect HTTP proxies, and clients comply. Nodes
+    // connect directly and use a zero key, for which `ws` skips its byte-by-byte XOR at both ends.
+    // docs/architecture.md gives the measured cost of masking.
+    ...(protocol === "peer" ? { generateMask: (mask: Buffer) => void mask.fill(0) } : {}),
   });
   let upgradeResponse: IncomingMessage | undefined;
   const classifyError = (error: Error): DialFailure =>
@@ -139,7 +137,6 @@ export function dial(options: DialOptions): Socket {
   const connection = new WebSocketConnection(socket, address, options, classifyError);
   socket.on("upgrade", (response) => {
     upgradeResponse = response;
-    connection.attachStream(response.socket, { isMasked: true });
   });
   socket.on("open", () => options.onOpen(upgradeResponse?.headers ?? {}));
   socket.on("unexpected-response", (_request, response) => {
@@ -194,7 +191,6 @@ export class UpgradeHandler {
           events?.onClose(reason, code);
         },
       });
-      connection.attachStream(socket, { isMasked: false });
       this.#openConnections.add(connection);
       events = admitted.attach(connection);
     });
@@ -212,10 +208,6 @@ function genericFailure(error: Error): DialFailure {
 class WebSocketConnection implements Socket {
   readonly #socket: Ws.WebSocket;
   readonly #events: SocketEvents;
-  /** The underlying TCP or TLS stream, once the connection is open. */
-  #stream: Duplex | undefined;
-  /** True on outbound connections, because WebSocket clients must mask their frames. */
-  #isMasked = false;
   #isCloseReported = false;
   #isClosing = false;
   #receivedSinceProbe = true;
@@ -258,15 +250,8 @@ class WebSocketConnection implements Socket {
     return this.#socket.bufferedAmount;
   }
 
-  attachStream(stream: Duplex, { isMasked }: { readonly isMasked: boolean }): void {
-    this.#stream = stream;
-    this.#isMasked = isMasked;
-  }
-
   send(bytes: Uint8Array): void {
-    if (this.#socket.readyState !== WebSocket.OPEN) return;
-    if (this.#stream === undefined || bytes.length > singleWriteBytesMax) this.#socket.send(bytes);
-    else this.#stream.write(encodeWebSocketFrame(bytes, this.#isMasked));
+    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(bytes);
   }
 
   pause(): void {
@@ -305,24 +290,4 @@ class WebSocketConnection implements Socket {
     this.#isCloseReported = true;
     this.#events.onClose(reason, code, clock);
   }
-}
-
-/**
- * Encodes a binary WebSocket frame (RFC 6455, section 5.2) of up to 65,535 bytes. The mask, if any,
- * is all zeros. Copying a small payload is faster than the two writes that `ws` would make.
- */
-function encodeWebSocketFrame(bytes: Uint8Array, isMasked: boolean): Buffer {
-  const { length } = bytes;
-  const lengthBytes = length < 126 ? 1 : 3;
-  const start = 1 + lengthBytes + (isMasked ? 4 : 0);
-  const frame = Buffer.allocUnsafe(start + length);
-  frame[0] = 0x82;
-  frame[1] = (isMasked ? 0x80 : 0) | (length < 126 ? length : 126);
-  if (lengthBytes === 3) {
-    frame[2] = length >>> 8;
-    frame[3] = length;
-  }
-  if (isMasked) frame.fill(0, start - 4, start);
-  frame.set(bytes, start);
-  return frame;
 }

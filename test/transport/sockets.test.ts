@@ -9,7 +9,12 @@ import {
   listen,
 } from "../../src/server/listener/listener.ts";
 import { formatAddress } from "../../src/transport/address.ts";
-import { dial, requestFrameBytesMax, type Socket } from "../../src/transport/sockets.ts";
+import {
+  dial,
+  type Protocol,
+  requestFrameBytesMax,
+  type Socket,
+} from "../../src/transport/sockets.ts";
 
 const closers: (() => unknown)[] = [];
 
@@ -58,7 +63,11 @@ interface TestClient {
   readonly received: Uint8Array[];
 }
 
-function dialClient(address: string, headers: Record<string, string> = {}): TestClient {
+function dialClient(
+  address: string,
+  headers: Record<string, string> = {},
+  protocol: Protocol = "client",
+): TestClient {
   const received: Uint8Array[] = [];
   let onOpen = (_headers: Readonly<Record<string, unknown>>): void => undefined;
   let onClose = (_end: { why: string; code: string | undefined }): void => undefined;
@@ -70,7 +79,7 @@ function dialClient(address: string, headers: Record<string, string> = {}): Test
   });
   const socket = dial({
     address,
-    protocol: "client",
+    protocol,
     headers,
     onOpen: (answer) => onOpen(answer),
     onMessage: (bytes) => received.push(bytes.slice()),
@@ -135,9 +144,8 @@ test("frames of boundary lengths arrive intact and in order between probes", asy
   const node = await startServer();
   const client = dialClient(node.address);
   await client.opened;
-  // Test lengths around the limits of WebSocket's 7-bit and 16-bit length fields, and around the 16
-  // KiB limit for sending a frame in one socket write.
-  const lengths = [0, 1, 125, 126, 255, 256, 16_383, 16_384, 16_385, 65_535, 65_536, 3];
+  // Test lengths around the limits of WebSocket's 7-bit and 16-bit length fields.
+  const lengths = [0, 1, 125, 126, 255, 256, 65_535, 65_536, 3];
   const sent = lengths.map((length) => Uint8Array.from({ length }, (_, i) => i * 7 + length));
   const directions = [
     [client.socket, node.received],
@@ -155,28 +163,38 @@ test("frames of boundary lengths arrive intact and in order between probes", asy
   expect(node.closeReasons).toEqual([]);
 });
 
-test("a small frame is one write, and only the client adds a zero mask", async () => {
-  const chunks: Buffer[] = [];
-  const node = await startServer();
-  const proxy = createServer((downstream) => {
-    const [host = "", port = ""] = node.address.split(":");
-    const upstream = connectTcp(Number(port), host);
-    downstream.on("data", (chunk) => chunks.push(chunk));
-    upstream.on("data", (chunk) => chunks.push(chunk));
-    downstream.pipe(upstream).pipe(downstream);
-    for (const end of [downstream, upstream]) end.on("error", () => end.destroy());
-  });
-  await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve));
-  closers.push(() => proxy.close());
-  const client = dialClient(`127.0.0.1:${(proxy.address() as AddressInfo).port}`);
-  await client.opened;
-  chunks.length = 0;
-  client.socket.send(Uint8Array.of(1, 2, 3));
-  await until(() => node.received.length === 1);
-  node.sockets[0]?.send(Uint8Array.of(4));
-  await until(() => client.received.length === 1);
-  expect(chunks.map((chunk) => chunk.toString("hex"))).toEqual(["828300000000010203", "820104"]);
-});
+test.each([
+  ["client", "random"],
+  ["peer", "zero"],
+] as const)(
+  "a %s connection delivers payloads intact with %s masking keys",
+  async (protocol, keys) => {
+    const chunks: Buffer[] = [];
+    const node = await startServer();
+    const proxy = createServer((downstream) => {
+      const [host = "", port = ""] = node.address.split(":");
+      const upstream = connectTcp(Number(port), host);
+      downstream.on("data", (chunk) => chunks.push(chunk));
+      downstream.pipe(upstream).pipe(downstream);
+      for (const end of [downstream, upstream]) end.on("error", () => end.destroy());
+    });
+    await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve));
+    closers.push(() => proxy.close());
+    const client = dialClient(`127.0.0.1:${(proxy.address() as AddressInfo).port}`, {}, protocol);
+    await client.opened;
+    chunks.length = 0;
+    const payload = Uint8Array.of(1, 2, 3);
+    client.socket.send(payload);
+    client.socket.send(payload);
+    await until(() => node.received.length === 2);
+    for (const bytes of [payload, ...node.received]) expect(bytes).toEqual(Uint8Array.of(1, 2, 3));
+    // Each frame has a 2-byte header, a 4-byte masking key and the payload.
+    const frames = Buffer.concat(chunks);
+    expect(frames.toString("hex")).toMatch(/^(8283.{14}){2}$/);
+    if (keys === "zero") expect(frames.toString("hex")).toBe("828300000000010203".repeat(2));
+    else expect(frames.subarray(2, 6)).not.toEqual(frames.subarray(11, 15));
+  },
+);
 
 test("upgrades with an Origin header are refused", async () => {
   const node = await startServer();

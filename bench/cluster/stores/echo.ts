@@ -52,7 +52,6 @@ async function connect(
   const { WebSocket } = createRequire(import.meta.url)("ws") as WsModule;
   const socket = new WebSocket(`ws://${endpoint}`, {
     perMessageDeflate: false,
-    generateMask: (mask: Buffer) => void mask.fill(0),
   });
   await new Promise<void>((resolve, reject) => {
     socket.on("open", resolve);
