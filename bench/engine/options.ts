@@ -45,7 +45,7 @@ export const benchUsage = `\
 bench [all]                  micro; engine with values of 100, 1024 and 4096 bytes; then engine and
                              growth to cold with ten times the keys (takes hours)
 bench engine                 compare storage engines on db_bench and YCSB workloads
-bench micro [SUITE…]         microbenchmarks: ${microSuiteNames.join(", ")}
+bench micro [SUITE…]         suites: ${microSuiteNames.join(", ")}
 bench growth                 load rate, and read rates with 10 % and 100 % of the keys
 bench loop                   event-loop delay while loading a database
 bench paced                  latency at 50,000 puts per second

@@ -99,7 +99,7 @@ async function runSchedule(
   const { note, print } = output;
   const { suites, sizes, scenarios } = schedule;
   if (suites.length > 0) {
-    results.add({ micro: await runMicro(suites, progress) });
+    results.add({ micro: await runMicro(suites, directory, progress) });
     print(`\n${microTable(results.report.micro)}`.trimEnd());
   }
   if (sizes.length > 0) {
@@ -155,7 +155,7 @@ function installDependencies(
 function checkDiskSpace({ sizes, scenarios }: BenchSchedule, directory: string): string {
   const needed = estimateDiskBytes([...sizes, ...scenarios]);
   const text = `up to ${formatSize(needed)} of disk in ${directory}`;
-  if (sizes.length + scenarios.length === 0) return "no disk space needed";
+  if (sizes.length + scenarios.length === 0) return `temporary files in ${directory}`;
   const { bavail, bsize } = statfsSync(directory);
   if (bavail * bsize < needed) {
     throw new Error(

@@ -104,3 +104,15 @@ function countNodeProcesses(directory: string): number {
   const data = commands.filter((_, i) => commands[i - 1] === "--data");
   return data.filter((path) => path.startsWith(directory)).length;
 }
+
+test.runIf(isLongRun)(
+  "bench micro reports engine and cluster throughput and cleans up",
+  async () => {
+    const directory = scratch();
+    const ran = await kvctl(["bench", "micro", "engine", "cluster", "--dir", directory]);
+    expect(ran.code).toBe(0);
+    expect(ran.stdout.match(/^(engine|cluster): \w+ (get|put) +[1-9]/gm)).toHaveLength(4);
+    expect(readdirSync(directory)).toEqual([]);
+    expect(countNodeProcesses(directory)).toBe(0);
+  },
+);

@@ -1,6 +1,6 @@
 /**
- * Runs a microbenchmark suite with the benny library. benny calls each case once during
- * registration, so cases must tolerate an extra call. benny's reporters are not used, because they
+ * Runs a microbenchmark suite with the benny library. benny calls each case during
+ * registration, so cases must tolerate extra calls. benny's reporters are not used, because they
  * write terminal escape codes even to pipes.
  */
 import { loadTool } from "../../lib/peers.ts";
@@ -10,32 +10,48 @@ export interface MicroCase {
   readonly name: string;
   /** Fast operations are repeated within one call to amortize the call overhead. */
   readonly operationsPerCall: number;
-  readonly run: () => void;
+  readonly run: () => void | Promise<void>;
 }
+
+/** The input of the child process that runs one suite. */
+export interface MicroTask {
+  readonly name: string;
+  /** A temporary directory, which the parent removes. */
+  readonly directory: string;
+  /** Node addresses. Empty except for the cluster suite. */
+  readonly endpoints: readonly string[];
+}
+
+type Cleanup = () => Promise<void>;
 
 export interface MicroSuite {
   readonly name: string;
-  readonly prepare: () => Promise<readonly MicroCase[]> | readonly MicroCase[];
+  readonly prepare: (
+    task: MicroTask,
+    onFinish: (cleanup: Cleanup) => void,
+  ) => Promise<readonly MicroCase[]> | readonly MicroCase[];
 }
 
 type BennyModule = typeof import("benny");
 
 export const microPackage = "benny";
 
-export async function runMicroSuite(suite: MicroSuite): Promise<MicroResult[]> {
+export async function runMicroSuite(suite: MicroSuite, task: MicroTask): Promise<MicroResult[]> {
   const benny = await loadTool<BennyModule>(microPackage, () => import("benny"));
-  const cases = await suite.prepare();
+  const cleanups: Cleanup[] = [];
+  const cases = await suite.prepare(task, (cleanup) => cleanups.push(cleanup));
   const summary = await benny.suite(
     suite.name,
     ...cases.map(({ name, run }) => benny.add(name, run, { minSamples: 20, maxTime: 1 })),
   );
-  return summary.results.map(({ name, ops, margin }): MicroResult => {
+  for (const cleanup of cleanups) await cleanup();
+  return summary.results.map(({ name, details, margin }): MicroResult => {
     const operationsPerCall =
       cases.find((candidate) => candidate.name === name)?.operationsPerCall ?? 1;
     return {
       suite: suite.name,
       name,
-      nanoseconds: 1e9 / (ops * operationsPerCall),
+      nanoseconds: (1e9 * details.mean) / operationsPerCall,
       marginPercent: margin,
     };
   });

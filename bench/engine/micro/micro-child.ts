@@ -1,11 +1,13 @@
 /** Child process that runs one microbenchmark suite and sends the results to the parent. */
 
 import { runChildTask, sendToParent } from "../../lib/child-process.ts";
-import { runMicroSuite } from "./harness.ts";
+import { type MicroTask, runMicroSuite } from "./harness.ts";
 import { microSuites } from "./suites.ts";
+import { throughputSuites } from "./throughput.ts";
 
-runChildTask(async (name: string) => {
-  const suite = microSuites.find((candidate) => candidate.name === name);
+runChildTask(async (task: MicroTask) => {
+  const { name } = task;
+  const suite = [...microSuites, ...throughputSuites].find((candidate) => candidate.name === name);
   if (suite === undefined) throw new Error(`unknown microbenchmark suite ${name}`);
-  await sendToParent(await runMicroSuite(suite));
+  await sendToParent(await runMicroSuite(suite, task));
 });

@@ -1,9 +1,13 @@
 /** `bench micro`: runs each microbenchmark suite in a separate process. */
 
+import { stopAll } from "../../cluster/servers.ts";
+import { spawnBenchCluster } from "../../cluster/stores/everwrite.ts";
 import { runChildForResult } from "../../lib/child-process.ts";
+import { withTempDirectory } from "../../lib/cleanup.ts";
 import type { BenchProgress } from "../../lib/output.ts";
 import type { MicroResult } from "../../report/report.ts";
 import { alignColumns } from "../../report/table.ts";
+import type { MicroTask } from "./harness.ts";
 
 const suiteTimeoutMinutes = 5;
 /** Estimated duration of a suite: setup, plus a few cases of about one second. */
@@ -14,26 +18,38 @@ export const microSuiteNames = [
   "memtable",
   "record",
   "checksum",
+  "engine",
+  "cluster",
 ] as const;
 
 export async function runMicro(
   names: readonly string[],
+  parentDirectory: string,
   progress: BenchProgress,
 ): Promise<MicroResult[]> {
   const results: MicroResult[] = [];
   for (const name of names) {
     progress.beginStep(`micro: ${name}`);
-    const argument = JSON.stringify(name);
-    results.push(
-      ...(await runChildForResult<MicroResult[]>({
-        script: "micro-child",
-        argument,
-        minutesMax: suiteTimeoutMinutes,
-      })),
-    );
+    results.push(...(await withTempDirectory(parentDirectory, (path) => runSuite(name, path))));
     progress.endStep(suiteSeconds);
   }
   return results;
+}
+
+async function runSuite(name: string, directory: string): Promise<MicroResult[]> {
+  // The parent starts the nodes, so that it can stop them even if the child is killed.
+  const nodes =
+    name === "cluster" ? await spawnBenchCluster({ directory, nodes: 3, durability: "os" }) : [];
+  const task: MicroTask = { name, directory, endpoints: nodes.map(({ address }) => address) };
+  try {
+    return await runChildForResult<MicroResult[]>({
+      script: "micro-child",
+      argument: JSON.stringify(task),
+      minutesMax: suiteTimeoutMinutes,
+    });
+  } finally {
+    await stopAll(nodes.map(({ server }) => server));
+  }
 }
 
 export function estimateMicroSeconds(names: readonly string[]): number {
