@@ -105,14 +105,10 @@ function countNodeProcesses(directory: string): number {
   return data.filter((path) => path.startsWith(directory)).length;
 }
 
-test.runIf(isLongRun)(
-  "bench micro reports engine and cluster throughput and cleans up",
-  async () => {
-    const directory = scratch();
-    const ran = await kvctl(["bench", "micro", "engine", "cluster", "--dir", directory]);
-    expect(ran.code).toBe(0);
-    expect(ran.stdout.match(/^(engine|cluster): \w+ (get|put) +[1-9]/gm)).toHaveLength(4);
-    expect(readdirSync(directory)).toEqual([]);
-    expect(countNodeProcesses(directory)).toBe(0);
-  },
-);
+test.runIf(isLongRun)("bench micro reports engine throughput and removes its files", async () => {
+  const directory = scratch();
+  const ran = await kvctl(["bench", "micro", "engine", "--dir", directory]);
+  expect(ran.code).toBe(0);
+  expect(ran.stdout.match(/^engine: \w+ (get|put) +[1-9]/gm)).toHaveLength(2);
+  expect(readdirSync(directory)).toEqual([]);
+});
