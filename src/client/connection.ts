@@ -16,6 +16,7 @@ import type { RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
 import { type DialTls, dial, type Socket } from "../transport/sockets.ts";
 import { RequestWindow } from "./request-window.ts";
+import { routingCostOf } from "./routing.ts";
 
 export interface NodeReply {
   readonly result: Result;
@@ -53,7 +54,8 @@ export class Connection {
   readonly #socket: Socket;
   readonly #inFlightLimit = new RequestWindow();
   #lastRequestId = 0;
-  #isFlushScheduled = false;
+  /** Messages that wait for the flush at the end of this event-loop turn. */
+  #unsentCount = 0;
   #isOpen = false;
   #isClosed = false;
   #hasRing = false;
@@ -114,7 +116,7 @@ export class Connection {
   expectedLatencyMs(now: number): number {
     const age = Math.max(0, now - this.#lastSampleAt) / latencyHalfLifeMs;
     const latencyMs = age < 1 ? this.#latencyMs : this.#latencyMs * 2 ** -age;
-    return latencyMs * (1 + this.#pendingRequests.size);
+    return routingCostOf(latencyMs, this.#pendingRequests.size, this.#unsentCount);
   }
 
   /** Sends a command and returns its request ID. `token` is the signed causal context. */
@@ -173,13 +175,12 @@ export class Connection {
   #enqueue(message: ClientMessage): void {
     const isAdded = this.#frameWriter.add(message);
     assert(isAdded, "a validated request must fit in a frame");
-    if (this.#isFlushScheduled) return;
-    this.#isFlushScheduled = true;
-    setImmediate(() => this.#flush());
+    this.#unsentCount += 1;
+    if (this.#unsentCount === 1) setImmediate(() => this.#flush());
   }
 
   #flush(): void {
-    this.#isFlushScheduled = false;
+    this.#unsentCount = 0;
     if (this.#isClosed || !this.#isOpen) return;
     for (const bytes of this.#frameWriter.take()) this.#socket.send(bytes);
   }

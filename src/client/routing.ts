@@ -49,6 +49,21 @@ export function rankOwners(view: OwnersView): RankedOwners {
 /** Added to the routing cost of owners in other data centres, so that they always rank last. */
 const remotePenalty = 1e12;
 
+/**
+ * Routing fills a frame to this many requests before it starts one for another owner. Each frame
+ * costs a socket write and a wake-up at every hop, but one large frame would leave owners idle.
+ */
+const requestsPerFrameTarget = 32;
+/** A request joins a partly filled frame unless another owner is this many times faster. */
+const sharedFrameDiscount = 4;
+
+/** The cost of one more request on a connection. `pending` includes the `unsent` requests. */
+export function routingCostOf(latencyMs: number, pending: number, unsent: number): number {
+  if (unsent === 0 || unsent >= requestsPerFrameTarget) return latencyMs * (1 + pending);
+  // A request that is cancelled before the flush is unsent but no longer pending.
+  return (latencyMs * (1 + Math.max(0, pending - unsent))) / sharedFrameDiscount;
+}
+
 interface CandidateConnection {
   readonly avoidUntil: number;
 }

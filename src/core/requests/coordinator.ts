@@ -20,6 +20,7 @@ import {
 } from "./pending-request.ts";
 import { PlacementCache } from "./placement-cache.ts";
 import { PendingPut } from "./put.ts";
+import { ReadRotation } from "./read-rotation.ts";
 import { PendingRelay, type RelayedWrite } from "./relay.ts";
 import { PendingScan } from "./scan.ts";
 import { coordinateSet, type SetDeps } from "./set.ts";
@@ -71,6 +72,7 @@ export class Coordinator {
       placements: new PlacementCache(deps.liveness),
       ...deps,
       tuning,
+      readRotation: new ReadRotation(),
       table: {
         onAnswered: () => this.#onAnswered(),
         remove: (id) => void this.#pendingRequests.take(id),

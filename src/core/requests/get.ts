@@ -77,7 +77,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const r = this.command.r ?? requestDefaultsOf(this.deps, key.bucket).r;
     this.#quorumSize = Math.min(r, owners.length);
     const isSelfLast = replicaState.of(partition) === "rebuilding";
-    const options = { ring, partition, liveness, strict, isSelfLast, keyHash: key.low };
+    const rotation = this.deps.readRotation.at(now, key);
+    const options = { ring, partition, liveness, strict, isSelfLast, rotation };
     this.#candidates = readCandidatesOf(options);
     if (trace) this.#trace = new Trace(now);
     const location = `partition ${partition}, owners ${owners.join(" ")}`;

@@ -10,6 +10,7 @@ import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { Resolver } from "../ring/ring-state.ts";
 import type { PlacementCache, VersionedLiveness } from "./placement-cache.ts";
+import type { ReadRotation } from "./read-rotation.ts";
 import type { DataCommand } from "./validate.ts";
 
 export const quorumDefaults = {
@@ -47,6 +48,7 @@ export interface RequestDeps extends CoordinatorDeps {
   readonly tuning: QuorumTuning;
   readonly hedgeBudget: HedgeBudget;
   readonly placements: PlacementCache;
+  readonly readRotation: ReadRotation;
   readonly table: RequestTable;
 }
 

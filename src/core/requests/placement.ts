@@ -59,8 +59,8 @@ export interface PlacementOptions {
 interface ReadPlacementOptions extends PlacementOptions {
   /** Query this node after the other owners, because its replica is rebuilding. */
   readonly isSelfLast?: boolean;
-  /** A hash of the key, used to spread reads over owners with similar latency. */
-  readonly keyHash?: number;
+  /** Selects among owners with similar latency. See `ReadRotation`. */
+  readonly rotation?: number;
 }
 
 /** Two latencies are similar if they differ by at most this factor or by `similarLatencyMs`. */
@@ -218,11 +218,11 @@ export interface ReadCandidates {
 }
 
 export function readCandidatesOf(options: ReadPlacementOptions): ReadCandidates {
-  const { ring, partition, liveness, strict, isSelfLast = false, keyHash = 0 } = options;
+  const { ring, partition, liveness, strict, isSelfLast = false, rotation = 0 } = options;
   const { self } = ring;
   const owners = ring.localOwners(partition);
   const nodes = liveByLatency(owners, self, liveness);
-  rotateEquallyFastPeers(nodes, options, keyHash);
+  rotateEquallyFastPeers(nodes, options, rotation);
   // Move this node from the front of the list to the end if its replica is rebuilding.
   if (isSelfLast && nodes[0] === self) nodes.push(...nodes.splice(0, 1));
   const live = nodes.length;
@@ -261,18 +261,21 @@ function liveByLatency(nodes: readonly NodeId[], self: NodeId, liveness: Livenes
   return live;
 }
 
-/** Rotates the fastest peers by key hash, so that no owner serves all reads of a partition. */
-function rotateEquallyFastPeers(nodes: NodeId[], options: PlacementOptions, keyHash: number): void {
+/** Rotates the fastest peers, so that no owner serves all reads of a partition. */
+function rotateEquallyFastPeers(nodes: NodeId[], options: PlacementOptions, rotation: number): void {
   const { ring, liveness } = options;
   const from = nodes[0] === ring.self ? 1 : 0;
   const first = nodes[from];
-  if (first === undefined || keyHash === 0) return;
+  if (first === undefined || rotation === 0) return;
   const fastestMs = liveness.latencyMs(first);
   const limitMs = Math.max(fastestMs * similarLatencyFactor, fastestMs + similarLatencyMs);
   let to = from + 1;
   while (to < nodes.length && liveness.latencyMs(nodes[to]!) <= limitMs) to += 1;
-  const rotation = keyHash % (to - from);
-  if (rotation > 0) nodes.splice(to - rotation, 0, ...nodes.splice(from, rotation));
+  for (let steps = rotation % (to - from); steps > 0; steps--) {
+    const head = nodes[from]!;
+    for (let at = from + 1; at < to; at++) nodes[at - 1] = nodes[at]!;
+    nodes[to - 1] = head;
+  }
 }
 
 function ranksBefore(node: NodeId, other: NodeId, self: NodeId, liveness: LivenessView): boolean {

@@ -144,7 +144,7 @@ describe("placement", () => {
     const readOrders = (latencies: readonly number[]): readonly (readonly NodeId[])[] => {
       const liveness = livenessOf(new Set(), (node) => latencies[node] ?? 1);
       const of = { ring, partition: 0, liveness, strict: true };
-      return [6, 7, 8].map((keyHash) => readCandidatesOf({ ...of, keyHash }).nodes);
+      return [6, 7, 8].map((rotation) => readCandidatesOf({ ...of, rotation }).nodes);
     };
     const alike = [0, 3, 2, 0, 3, 1];
     expect(readOrders(alike)).toEqual([
