@@ -84,10 +84,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     rawOptions: WithEncoding<GetOptions<unknown>> = {},
   ): Promise<Found<unknown>> {
     try {
-      const options = lenientOptions("get", rawOptions);
-      const codec = this.#codecOf(options);
-      const found = this.#requests.get(key, withByteResolver(options, codec, key));
-      return codec === viewCodec ? found : found.then((bytes) => decodeFound(bytes, codec, key));
+      return this.#get(key, lenientOptions("get", rawOptions));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -187,11 +184,15 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     keys: readonly BytesInput[],
     rawOptions: WithEncoding<GetOptions<unknown>> = {},
   ): Promise<Found<unknown>[]> {
-    const options = lenientOptions("getMany", rawOptions);
+    const options = { ...lenientOptions("getMany", rawOptions) };
     const copies = checkedKeyList(keys).map((key) => checkedKeyBytes(key));
     const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
-    return mapConcurrently(copies, this.#deps.calls.batchConcurrency, (key) =>
-      this.get(key, { ...options, timeoutMs: remainingMs() }),
+    const { batchConcurrency } = this.#deps.calls;
+    // Reads that all start now have the same timeout, so they can share the options.
+    if (copies.length <= batchConcurrency)
+      return Promise.all(copies.map((key) => this.#get(key, options)));
+    return mapConcurrently(copies, batchConcurrency, (key) =>
+      this.#get(key, { ...options, timeoutMs: remainingMs() }),
     );
   }
 
@@ -265,6 +266,12 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     const n = (): number => ring()?.n ?? 1;
     const session = new ClusterSession({ bucket: this.#requests, timeoutMs, n }, token);
     return new SessionBucket(this.#name, this.#deps, this.#codec, session);
+  }
+
+  #get(key: BytesInput, options: WithEncoding<GetOptions<unknown>>): Promise<Found<unknown>> {
+    const codec = this.#codecOf(options);
+    const found = this.#requests.get(key, withByteResolver(options, codec, key));
+    return codec === viewCodec ? found : found.then((bytes) => decodeFound(bytes, codec, key));
   }
 
   async #writeMany(

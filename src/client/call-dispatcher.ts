@@ -34,6 +34,7 @@ const attemptsMax = 12;
 const failoversMax = 2;
 const backoffMsMin = 20;
 const backoffMsMax = 500;
+const none: readonly never[] = [];
 
 export class CallDispatcher {
   readonly #connections: ConnectionSource;
@@ -81,8 +82,8 @@ export class CallDispatcher {
         deadline: now + timeoutMs,
         resolve,
         reject,
-        attempts: [],
-        triedConnections: [],
+        attempts: none,
+        triedConnections: none,
         index: this.#calls.length,
         attemptCount: 0,
         failoverCount: 0,
@@ -113,7 +114,7 @@ export class CallDispatcher {
 
   /** Sends an attempt of the call. Returns false if the call must wait for a connection. */
   #tryDispatch(call: Call, now: number): boolean {
-    const connection = this.#connections.choose(call.request, call.triedConnections);
+    const connection = this.#connections.choose(call.request, call.triedConnections, now);
     if (connection === undefined) {
       call.nextAttemptAt = 0;
       if (this.#connections.describeFailures()?.isPermanent !== true) {
@@ -123,14 +124,14 @@ export class CallDispatcher {
       this.#fail(call, this.#timeoutError(call));
       return true;
     }
-    this.#waitingCalls.delete(call);
+    if (this.#waitingCalls.size > 0) this.#waitingCalls.delete(call);
     this.#send(call, connection, now);
     return true;
   }
 
   #send(call: Call, connection: NodeConnection, now: number): void {
     const command = commandForAttempt(call, call.deadline - now);
-    call.triedConnections.push(connection);
+    call.triedConnections = withItem(call.triedConnections, connection);
     call.attemptCount += 1;
     const attempt: CallAttempt = {
       connection,
@@ -140,14 +141,14 @@ export class CallDispatcher {
         onDisconnect: (reason) => this.#onDisconnect(call, attempt, reason),
       }),
     };
-    call.attempts.push(attempt);
+    call.attempts = withItem(call.attempts, attempt);
   }
 
   #onReply(call: Call, attempt: CallAttempt, reply: NodeReply): void {
-    const now = performance.now();
+    const now = attempt.connection.lastReceivedAt;
     const waitedMs = now - attempt.sentAt;
     attempt.connection.recordLatency(waitedMs);
-    remove(call.attempts, attempt);
+    call.attempts = withoutItem(call.attempts, attempt);
     const { result } = reply;
     if (result.kind === "failed") this.#onFailure(call, result, now);
     else {
@@ -163,7 +164,7 @@ export class CallDispatcher {
     if (call.attempts.length > 0) return;
     const policy = retryPolicyOf(failed, call.deadline - now);
     const connection =
-      policy === "none" ? undefined : this.#connections.choose(call.request, call.triedConnections);
+      policy === "none" ? undefined : this.#connections.choose(call.request, call.triedConnections, now);
     const isUntried = connection !== undefined && !call.triedConnections.includes(connection);
     if (policy === "elsewhere" && isUntried && call.failoverCount < failoversMax) {
       call.failoverCount += 1;
@@ -181,7 +182,7 @@ export class CallDispatcher {
   }
 
   #onDisconnect(call: Call, attempt: CallAttempt, reason: string): void {
-    remove(call.attempts, attempt);
+    call.attempts = withoutItem(call.attempts, attempt);
     const failed = connectionLostFailure(call, reason);
     call.lastFailure = failed;
     if (hasSideEffects(call)) call.mayBeApplied = true;
@@ -202,8 +203,8 @@ export class CallDispatcher {
       this.#calls[call.index] = last;
       last.index = call.index;
     }
-    this.#waitingCalls.delete(call);
-    this.#callsInBackoff.delete(call);
+    if (this.#waitingCalls.size > 0) this.#waitingCalls.delete(call);
+    if (this.#callsInBackoff.size > 0) this.#callsInBackoff.delete(call);
     for (const { connection, requestId } of call.attempts) connection.cancel(requestId);
     const { signal } = call.request;
     if (signal !== undefined) this.#abortWatch.delete(signal, call);
@@ -273,11 +274,11 @@ function shouldShed({ attemptCount, deadline, request }: Call, now: number): boo
   return attemptCount === 0 && !isLate(deadline - now, request.timeoutMs);
 }
 
-function remove<T>(from: T[], item: T): void {
-  if (from.length === 1 && from[0] === item) {
-    from.pop();
-    return;
-  }
-  const at = from.indexOf(item);
-  if (at >= 0) from.splice(at, 1);
+/** Most calls have one attempt. A `push` onto an empty array would allocate room for 17. */
+function withItem<T>(items: readonly T[], item: T): readonly T[] {
+  return items.length === 0 ? [item] : [...items, item];
+}
+
+function withoutItem<T>(items: readonly T[], item: T): readonly T[] {
+  return items.length === 1 && items[0] === item ? none : items.filter((one) => one !== item);
 }

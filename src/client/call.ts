@@ -27,6 +27,7 @@ export interface CallRequest {
 export interface NodeConnection {
   /** Moving average of the reply latency. */
   readonly latencyMs: number;
+  /** Arrival time of the latest frame. During `onReply`, it is the time of that reply. */
   readonly lastReceivedAt: number;
   /** Routing prefers other nodes until this time, because a request on this connection was slow. */
   avoidUntil: number;
@@ -39,7 +40,7 @@ export interface NodeConnection {
 
 export interface ConnectionSource {
   /** Picks the best usable connection, preferring untried ones. Undefined if none is usable. */
-  choose(request: CallRequest, tried: readonly NodeConnection[]): NodeConnection | undefined;
+  choose(request: CallRequest, tried: readonly NodeConnection[], now: number): NodeConnection | undefined;
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
 }
@@ -66,9 +67,9 @@ export interface Call {
   readonly resolve: (answer: NodeReply) => void;
   readonly reject: (error: unknown) => void;
   /** Attempts that await a reply, oldest first. */
-  readonly attempts: CallAttempt[];
+  attempts: readonly CallAttempt[];
   /** The connections used so far. A short array is cheaper than a Set. */
-  readonly triedConnections: NodeConnection[];
+  triedConnections: readonly NodeConnection[];
   /** Position in the dispatcher's array of pending calls. */
   index: number;
   attemptCount: number;

@@ -129,7 +129,10 @@ export class Connection {
       // The node's protocol is too old for this command, because the node was downgraded during a
       // cluster upgrade. Fail the attempt with NOT_READY, so that the call tries another node.
       const result = failed("NOT_READY", `${this.address} runs an older Everwrite; upgrade it`);
-      setImmediate(() => this.#onMessage({ kind: "result", request, result, token: undefined }));
+      setImmediate(() => {
+        this.lastReceivedAt = performance.now();
+        this.#onMessage({ kind: "result", request, result, token: undefined });
+      });
     }
     this.#pendingRequests.add(request, listener);
     return request;
@@ -147,7 +150,7 @@ export class Connection {
   recordLatency(ms: number): void {
     this.#latencyMs += 0.1 * (Math.min(ms, deadlineMsMax) - this.#latencyMs);
     this.#minRoundTripMs = Math.min(this.#minRoundTripMs, ms);
-    this.#lastSampleAt = performance.now();
+    this.#lastSampleAt = this.lastReceivedAt;
   }
 
   /** Stops accepting requests and closes after the pending ones finish. */

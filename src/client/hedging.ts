@@ -50,7 +50,7 @@ export class Hedging {
     if (now - sentAt < delayMs || !(mayHedge || isSilent)) return undefined;
 
     call.nextAttemptAt = now + hedgeDelayMsMin;
-    const target = this.#connections.choose(call.request, call.triedConnections);
+    const target = this.#connections.choose(call.request, call.triedConnections, now);
     if (target === undefined || call.triedConnections.includes(target)) return undefined;
     // If the original node is silent but `target` is responsive, fail over without a rate limit. In
     // all other cases the cluster may be overloaded, so rate-limit the extra requests.

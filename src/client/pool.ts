@@ -88,8 +88,8 @@ export class ConnectionPool implements ConnectionSource {
   choose(
     { position, preferred }: Pick<CallRequest, "position" | "preferred">,
     tried: readonly NodeConnection[],
+    now = performance.now(),
   ): Connection | undefined {
-    const now = performance.now();
     const ring = this.#ring;
     if (!this.#options.isAware || ring === undefined || position === undefined) {
       return pickCandidate(this.#roundRobinConnections(), tried, now);

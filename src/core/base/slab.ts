@@ -10,16 +10,23 @@ export const slabAllocationBytesMax = 2 << 10;
 
 /** The current slab. `reserveInSlab` replaces it when it is full. */
 export let slab = new Uint8Array(slabBytes);
+/** Caches `slab.buffer`, whose getter is a call into the V8 runtime. */
+export let slabBuffer = slab.buffer;
 let usedBytes = 0;
 
 /** Copies the first `length` bytes. The caller owns the copy. */
 export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array {
-  // Avoid `slice`, which returns a view when `bytes` is a Buffer.
-  const source = new Uint8Array(bytes.buffer, bytes.byteOffset, length);
-  if (length > slabAllocationBytesMax) return new Uint8Array(source);
-  const copy = allocate(length);
-  copy.set(source);
+  const copy = length > slabAllocationBytesMax ? new Uint8Array(length) : allocate(length);
+  copyRange(bytes, 0, length, copy, 0);
   return copy;
+}
+
+/** Copies `length` bytes from offset `from` of `source` to offset `to` of `target`. */
+export function copyRange(source: Uint8Array, from: number, length: number, target: Uint8Array, to: number): void {
+  // For a short range, a loop is faster than creating the view that `set` needs.
+  if (length <= 64) for (let i = 0; i < length; i++) target[to + i] = source[from + i]!;
+  else if (length === source.length) target.set(source, to);
+  else target.set(new Uint8Array(source.buffer, source.byteOffset + from, length), to);
 }
 
 /** Encodes text into the slab. Returns undefined if the text is not ASCII or is too long. */
@@ -37,13 +44,14 @@ export function tryEncodeAscii(text: string): Uint8Array | undefined {
 
 function allocate(length: number): Uint8Array {
   const at = reserveInSlab(length);
-  return new Uint8Array(slab.buffer, at, length);
+  return new Uint8Array(slabBuffer, at, length);
 }
 
 /** Reserves `length` bytes, at most `slabAllocationBytesMax`. Returns their offset in `slab`. */
 export function reserveInSlab(length: number): number {
   if (usedBytes + length > slabBytes) {
     slab = new Uint8Array(slabBytes);
+    slabBuffer = slab.buffer;
     usedBytes = 0;
   }
   usedBytes += length;

@@ -119,7 +119,8 @@ function writeSiblings(writer: WireWriter, siblings: readonly ExpiringValue[]): 
 
 function writeField(writer: WireWriter, tag: number, field: WireWriter): void {
   writer.varint(tag);
-  writer.block(field.bytes.subarray(0, field.at));
+  writer.varint(field.at);
+  writer.raw(field.bytes, field.at);
 }
 
 function putCommandOf(message: Message): PutCommand | undefined {

@@ -8,7 +8,7 @@
  */
 import { readU32 } from "../../../native-free-engine/base/bytes.ts";
 import { hexOf, wordToHex } from "../base/ids.ts";
-import { reserveInSlab, slab, slabAllocationBytesMax } from "../base/slab.ts";
+import { copyRange, reserveInSlab, slab, slabAllocationBytesMax, slabBuffer } from "../base/slab.ts";
 import { listLengthMax } from "./writer.ts";
 
 export class MalformedError extends Error {
@@ -46,7 +46,8 @@ export class WireReader {
   end: number;
   /** Add to an offset in `bytes` to get the offset in the original input. */
   #inputOffsetDelta = 0;
-  #isMessageCopied = false;
+  /** The buffer behind `bytes`, once the current message has been copied out of the frame. */
+  #copyBuffer: ArrayBuffer | undefined;
 
   constructor(bytes: Uint8Array) {
     this.bytes = bytes;
@@ -74,7 +75,7 @@ export class WireReader {
     this.at = at;
     this.end = end;
     this.#inputOffsetDelta = 0;
-    this.#isMessageCopied = false;
+    this.#copyBuffer = undefined;
   }
 
   u8(): number {
@@ -171,10 +172,9 @@ export class WireReader {
   block(): Uint8Array {
     const length = this.length();
     if (length === 0) return emptyBytes;
-    if (!this.#isMessageCopied) this.#copyRemaining();
-    const { bytes, at } = this;
-    this.at = at + length;
-    return new Uint8Array(bytes.buffer, bytes.byteOffset + at, length);
+    this.#copyBuffer ??= this.#copyRemaining();
+    this.at += length;
+    return new Uint8Array(this.#copyBuffer, this.at - length, length);
   }
 
   text(): string {
@@ -204,21 +204,18 @@ export class WireReader {
     if (this.end - this.at < length) this.fail("unexpected end of message");
   }
 
-  #copyRemaining(): void {
-    const start = this.at;
-    const { buffer, byteOffset } = this.bytes;
-    const rest = new Uint8Array(buffer, byteOffset + start, this.end - start);
-    if (rest.length > slabAllocationBytesMax) {
-      this.bytes = new Uint8Array(rest);
-      this.at = 0;
-    } else {
-      this.at = reserveInSlab(rest.length);
-      this.bytes = slab;
-      slab.set(rest, this.at);
-    }
-    this.end = this.at + rest.length;
+  /** Moves the reader to a copy of the rest of the message. Returns the copy's buffer. */
+  #copyRemaining(): ArrayBuffer {
+    const { bytes, at: start } = this;
+    const length = this.end - start;
+    const isSmall = length <= slabAllocationBytesMax;
+    this.at = isSmall ? reserveInSlab(length) : 0;
+    const copy = isSmall ? slab : new Uint8Array(length);
+    copyRange(bytes, start, length, copy, this.at);
+    this.bytes = copy;
+    this.end = this.at + length;
     this.#inputOffsetDelta += start - this.at;
-    this.#isMessageCopied = true;
+    return isSmall ? slabBuffer : copy.buffer;
   }
 }
 

@@ -6,6 +6,7 @@
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { writeU32 } from "../../../native-free-engine/base/bytes.ts";
 import { frameBytesMax } from "../base/limits.ts";
+import { copyRange } from "../base/slab.ts";
 
 /** Maximum elements per list. Far above normal use; it bounds a decoder's allocations. */
 export const listLengthMax = 1 << 16;
@@ -58,7 +59,7 @@ export class WireWriter {
     let rest = value;
     if (value >= 0x10000000) {
       // Bitwise operators truncate to 32 bits, so split off the low 28 bits (four LEB128 bytes).
-      const low = value % 0x10000000;
+      const low = value & 0xfffffff;
       bytes[at] = (low & 0x7f) | 0x80;
       bytes[at + 1] = ((low >>> 7) & 0x7f) | 0x80;
       bytes[at + 2] = ((low >>> 14) & 0x7f) | 0x80;
@@ -122,15 +123,11 @@ export class WireWriter {
     this.raw(float64ScratchBytes);
   }
 
-  /** Writes bytes without a length prefix. */
-  raw(value: Uint8Array): void {
-    const { length } = value;
+  /** Writes the first `length` bytes of `value` without a length prefix. */
+  raw(value: Uint8Array, length = value.length): void {
     this.reserve(length);
-    const { bytes, at } = this;
-    // A loop is faster than `set` for short arrays.
-    if (length < 48) for (let i = 0; i < length; i++) bytes[at + i] = value[i]!;
-    else bytes.set(value, at);
-    this.at = at + length;
+    copyRange(value, 0, length, this.bytes, this.at);
+    this.at += length;
   }
 
   /** Writes length-prefixed bytes. */

@@ -42,12 +42,13 @@ type ReadReply = MessageOf<"read-reply">;
 /** After replying to the client, a read waits this long for slow replicas, to repair them too. */
 const repairWaitMs = 1_000;
 const noNodes: readonly NodeId[] = [];
+const noCandidates: ReadCandidates = { nodes: noNodes, owners: 0, remoteOwners: 0, reachable: 0 };
 
 export class PendingGet extends PendingCommand<GetCommand> {
   readonly #reads: ReplicaRead[] = [];
   /** The ring that was used to choose the replicas for this read. */
   #ring: RingView | undefined;
-  #candidates: ReadCandidates = { nodes: [], owners: 0, remoteOwners: 0, reachable: 0 };
+  #candidates: ReadCandidates = noCandidates;
   #nextCandidateIndex = 0;
   #quorumSize = 0;
   #owners = noNodes;
@@ -80,9 +81,11 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const rotation = this.deps.readRotation.at(now, key);
     const options = { ring, partition, liveness, strict, isSelfLast, rotation };
     this.#candidates = readCandidatesOf(options);
-    if (trace) this.#trace = new Trace(now);
-    const location = `partition ${partition}, owners ${owners.join(" ")}`;
-    this.#trace?.add(now, ring.self, `coordinates: ${location}, r=${this.#quorumSize}`);
+    if (trace) {
+      const location = `partition ${partition}, owners ${owners.join(" ")}`;
+      this.#trace = new Trace(now);
+      this.#trace.add(now, ring.self, `coordinates: ${location}, r=${this.#quorumSize}`);
+    }
     if (this.#candidates.reachable < this.#quorumSize) {
       this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", owners);
       return now;
@@ -239,9 +242,9 @@ export class PendingGet extends PendingCommand<GetCommand> {
 
   /** Requests full data from each replica whose digest matches none of the data received so far. */
   #fetchMismatches(now: Millis): void {
-    const hasFullReply = this.#reads.some(({ versions }) => versions !== undefined);
     for (const read of this.#reads) {
       if (read.state !== "answered" || isDigestResolved(read, this.#reads)) continue;
+      const hasFullReply = this.#reads.some(({ versions }) => versions !== undefined);
       // Wait for the outstanding full read first, because its versions may match this digest.
       if (!hasFullReply && this.#hasFullRead()) continue;
       read.wantsFull = true;

@@ -255,8 +255,8 @@ function liveByLatency(nodes: readonly NodeId[], self: NodeId, liveness: Livenes
     if (!liveness.isLive(node)) continue;
     // Insertion sort, because the list is short.
     let at = live.length;
-    while (at > 0 && ranksBefore(node, live[at - 1]!, self, liveness)) at -= 1;
-    live.splice(at, 0, node);
+    for (; at > 0 && ranksBefore(node, live[at - 1]!, self, liveness); at--) live[at] = live[at - 1]!;
+    live[at] = node;
   }
   return live;
 }
