@@ -164,7 +164,9 @@ export class CallDispatcher {
     if (call.attempts.length > 0) return;
     const policy = retryPolicyOf(failed, call.deadline - now);
     const connection =
-      policy === "none" ? undefined : this.#connections.choose(call.request, call.triedConnections, now);
+      policy === "none"
+        ? undefined
+        : this.#connections.choose(call.request, call.triedConnections, now);
     const isUntried = connection !== undefined && !call.triedConnections.includes(connection);
     if (policy === "elsewhere" && isUntried && call.failoverCount < failoversMax) {
       call.failoverCount += 1;

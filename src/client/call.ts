@@ -40,7 +40,11 @@ export interface NodeConnection {
 
 export interface ConnectionSource {
   /** Picks the best usable connection, preferring untried ones. Undefined if none is usable. */
-  choose(request: CallRequest, tried: readonly NodeConnection[], now: number): NodeConnection | undefined;
+  choose(
+    request: CallRequest,
+    tried: readonly NodeConnection[],
+    now: number,
+  ): NodeConnection | undefined;
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
 }

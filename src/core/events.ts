@@ -53,7 +53,7 @@ export type Effect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: Message }
   | { readonly kind: "store"; readonly ticket: Ticket; readonly work: StoreWork }
   | { readonly kind: "reply"; readonly id: RequestId; readonly result: Result }
-  /** Requests a `flush` event at the end of this event-loop turn, to send batched writes. */
+  /** Requests a `flush` event at the end of this event-loop turn, to send batched requests. */
   | { readonly kind: "schedule-flush" }
   /** The node has switched to a new ring: update peer addresses and notify clients. */
   | { readonly kind: "ring"; readonly state: RingState }
@@ -76,6 +76,8 @@ export interface EffectSink {
 export type StoreWork =
   /** Reads a key's versions. With `targets`, reads the hints stored for those nodes instead. */
   | { readonly kind: "read"; readonly key: Key; readonly targets: readonly NodeId[] }
+  /** Like `read`, for one or more keys. Outcome: `read-results`. */
+  | { readonly kind: "read-batch"; readonly reads: readonly KeyRead[] }
   /**
    * Applies a client write as a new version. The store reports `written` when replication can
    * start, and `durable` later. If `targets` is not empty, it stores hints for those nodes.
@@ -213,7 +215,14 @@ export interface PartitionGcState {
   readonly isSweeping: boolean;
 }
 
+export interface KeyRead {
+  readonly key: Key;
+  readonly targets: readonly NodeId[];
+}
+
 export type StoreOutcome =
+  /** A `versions` or `failed` outcome for each key of a `read-batch`, in order. */
+  | { readonly kind: "read-results"; readonly results: readonly StoreOutcome[] }
   | { readonly kind: "versions"; readonly versions: Versions; readonly round: number }
   | {
       readonly kind: "written";

@@ -89,6 +89,17 @@ export type WriteBatchMessage =
   /** Lists the durable writes of a batch. Each failed write gets its own `write-reply`. */
   | { readonly kind: "write-batch-reply"; readonly stored: readonly RequestId[] };
 
+/** Batched forms of `read` and `read-reply`. They require protocol 2. */
+export type ReadBatchMessage =
+  | {
+      readonly kind: "read-batch";
+      readonly reads: readonly Extract<ReplicaMessage, { kind: "read" }>[];
+    }
+  | {
+      readonly kind: "read-batch-reply";
+      readonly replies: readonly Extract<ReplicaMessage, { kind: "read-reply" }>[];
+    };
+
 /** Hinted handoff. If `keepFor` is set, the receiver stores the entries as hints for that node. */
 export type HintMessage =
   | {
@@ -260,6 +271,7 @@ export type ClientMessage =
 export type Message =
   | ReplicaMessage
   | WriteBatchMessage
+  | ReadBatchMessage
   | HintMessage
   | TreeMessage
   | GcMessage

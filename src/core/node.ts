@@ -31,13 +31,20 @@ import { Incarnations } from "./failure-detector/incarnations.ts";
 import { Liveness } from "./failure-detector/liveness.ts";
 import { StartupContact } from "./failure-detector/startup-contact.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
-import type { Heartbeat, Message, ReplicaMessage, WriteBatchMessage } from "./messages.ts";
+import type {
+  Heartbeat,
+  Message,
+  ReadBatchMessage,
+  ReplicaMessage,
+  WriteBatchMessage,
+} from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
 import { versionRequiredByCommand } from "./protocol/extensions.ts";
 import { isInGroup } from "./protocol/kinds.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
+import { ReadBatcher } from "./requests/read-batcher.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
 import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
 import { storedReply } from "./requests/write-replies.ts";
@@ -86,6 +93,7 @@ export class Node implements EffectSink {
   readonly #admin: Admin;
   readonly #tombstoneGc: TombstoneGc;
   readonly #backgroundBudget = new BackgroundBudget();
+  readonly #readBatcher = new ReadBatcher((effect) => this.#effects.push(effect));
   readonly #writeBatcher = new WriteBatcher((effect) => this.#effects.push(effect));
 
   constructor({ self, started, ring, random, r, w, gcTuning }: NodeOptions) {
@@ -231,6 +239,7 @@ export class Node implements EffectSink {
         this.#onRequest(event);
         break;
       case "flush":
+        this.#readBatcher.flush();
         this.#writeBatcher.flush();
         break;
       case "tick":
@@ -263,8 +272,9 @@ export class Node implements EffectSink {
   }
 
   send(to: NodeId, message: Message): void {
-    if (isBatchable(message) && clusterProtocolOf(this.#ring.state) >= 2)
-      this.#writeBatcher.add(to, message);
+    const mayBatch = clusterProtocolOf(this.#ring.state) >= 2;
+    if (mayBatch && message.kind === "read") this.#readBatcher.add(to, message);
+    else if (mayBatch && isBatchable(message)) this.#writeBatcher.add(to, message);
     else this.#effects.push({ kind: "send", to, message });
   }
 
@@ -313,6 +323,7 @@ export class Node implements EffectSink {
     if (from !== this.#self) this.#liveness.onMessage(from, now);
     if (isInGroup(message, "replica")) this.#onReplicaMessage(now, from, message, epoch);
     else if (isInGroup(message, "batch")) this.#onBatchMessage(now, from, message, epoch);
+    else if (isInGroup(message, "reads")) this.#onReadBatchMessage(now, from, message, epoch);
     else this.#dispatch(now, from, message);
   }
 
@@ -346,6 +357,11 @@ export class Node implements EffectSink {
     }
   }
 
+  #onReadBatchMessage(now: Millis, from: NodeId, message: ReadBatchMessage, epoch: number): void {
+    if (message.kind === "read-batch") this.#replicaHandler.read(now, from, message.reads);
+    else for (const reply of message.replies) this.#onReplicaReply(now, from, reply, epoch);
+  }
+
   #onReplicaReply(now: Millis, from: NodeId, message: ReplicaMessage, epoch: number): void {
     // If the sender has a newer ring, fetch that ring before counting the reply towards a strict
     // quorum.
@@ -357,7 +373,7 @@ export class Node implements EffectSink {
   #dispatch(
     now: Millis,
     from: NodeId,
-    message: Exclude<Message, ReplicaMessage | WriteBatchMessage>,
+    message: Exclude<Message, ReplicaMessage | ReadBatchMessage | WriteBatchMessage>,
   ): void {
     // The server layer handles context signing keys, so the core ignores this message.
     if (message.kind === "context-keys") return;
@@ -385,6 +401,7 @@ export class Node implements EffectSink {
 
   #tick(now: Millis, everyMs: Millis): void {
     // If an exception made the driver skip `schedule-flush`, no `flush` event would ever arrive.
+    this.#readBatcher.flush();
     this.#writeBatcher.flush();
     this.#backgroundBudget.tick(now, everyMs);
     this.#gossip.tick(now);

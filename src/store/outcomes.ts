@@ -33,7 +33,10 @@ export class OutcomeQueue {
 
   deliver(done: OutcomeCallback, outcome: StoreOutcome): void {
     if (outcome.kind === "failed") this.#reportIfCorrupt(outcome);
-    else if (outcome.kind === "replicated") {
+    else if (outcome.kind === "read-results") {
+      for (const result of outcome.results)
+        if (result.kind === "failed") this.#reportIfCorrupt(result);
+    } else if (outcome.kind === "replicated") {
       for (const { reason } of outcome.rejected)
         if (reason.kind === "failed") this.#reportIfCorrupt(reason);
     }

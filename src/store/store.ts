@@ -12,7 +12,7 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
+import type { KeyRead, StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
 import { applyWatermark } from "../core/versions/gc-watermark.ts";
 import { merge, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -63,7 +63,7 @@ export interface StoreOptions {
 
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
-  | ("read" | "write" | "merge" | "replicate" | "store-hints" | "drop-hints")
+  | ("read" | "read-batch" | "write" | "merge" | "replicate" | "store-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
 const hintBytesMaxDefault = 1 << 30;
@@ -170,7 +170,14 @@ export class Store {
     const { trees, watermarks } = this.#context;
     switch (work.kind) {
       case "read":
-        this.#read(work.key, work.targets, done);
+        this.#read(work.key, work.targets, (outcome) => this.#outcomes.deliver(done, outcome));
+        return;
+      case "read-batch":
+        // Start in a microtask, so that a coordinator first writes its requests to the peers. Their
+        // reads then overlap with this one.
+        Promise.resolve()
+          .then(() => this.#readBatch(work.reads, done))
+          .catch((error: unknown) => this.#outcomes.deliver(done, toFailedOutcome(error)));
         return;
       case "write":
         this.#writer.write(work, done);
@@ -267,10 +274,24 @@ export class Store {
     found.then(
       (stored) => {
         const versions = isOwn ? applyWatermark(stored, watermark) : stored;
-        this.#outcomes.deliver(done, { kind: "versions", versions, round });
+        done({ kind: "versions", versions, round });
       },
-      (error: unknown) => this.#outcomes.deliver(done, toFailedOutcome(error)),
+      (error: unknown) => done(toFailedOutcome(error)),
     );
+  }
+
+  /** Starts all reads at once, so that those that wait for a slow disk overlap. */
+  #readBatch(reads: readonly KeyRead[], done: OutcomeCallback): void {
+    assert(reads.length > 0, "a read batch must have at least one key");
+    const results: StoreOutcome[] = new Array(reads.length);
+    let remaining = reads.length;
+    reads.forEach(({ key, targets }, index) => {
+      this.#read(key, targets, (result) => {
+        results[index] = result;
+        remaining -= 1;
+        if (remaining === 0) this.#outcomes.deliver(done, { kind: "read-results", results });
+      });
+    });
   }
 
   async #readHints(key: Key, targets: readonly NodeId[]): Promise<Versions> {

@@ -5,6 +5,7 @@ import {
   pickCandidate,
   pickPreferringLive,
   rankOwners,
+  routingCostOf,
 } from "../../src/client/routing.ts";
 
 function order(options: {
@@ -98,4 +99,30 @@ test("a node is down if a majority of reports says so", () => {
   // so only node 1 is down by majority.
   expect([...downByMajority([[2, 3, 4, 5], [1], [1]])]).toEqual([1]);
   expect([...downByMajority([])]).toEqual([]);
+});
+
+describe("the requests of one event-loop turn", () => {
+  /** Routes `count` requests to idle owners. Returns the number that each owner gets. */
+  function distribute(count: number, latencies: readonly number[]): number[] {
+    const owners = latencies.map((latencyMs) => ({ latencyMs, unsent: 0 }));
+    for (let i = 0; i < count; i++) {
+      const costs = owners.map(({ latencyMs, unsent }) => routingCostOf(latencyMs, unsent, unsent));
+      owners[costs.indexOf(Math.min(...costs))]!.unsent += 1;
+    }
+    return owners.map(({ unsent }) => unsent);
+  }
+
+  test("fill the fastest owner's frame before they start another", () => {
+    expect(distribute(40, [1.2, 1, 1.1])).toEqual([0, 32, 8]);
+  });
+
+  test("spread evenly once every frame is full", () => {
+    expect(distribute(300, [1, 1, 1])).toEqual([100, 100, 100]);
+  });
+
+  test("do not join the frame of a slow or busy owner", () => {
+    const idle = routingCostOf(1, 0, 0);
+    expect(routingCostOf(10, 1, 1)).toBeGreaterThan(idle);
+    expect(routingCostOf(1, 50, 1)).toBeGreaterThan(idle);
+  });
 });

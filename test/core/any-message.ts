@@ -234,15 +234,33 @@ type Fields<K extends MessageKind> = {
   >;
 };
 
+const readFields: Fields<"read"> = {
+  request: safeInteger,
+  key: anyKey,
+  full: fc.boolean(),
+  deadlineMs: safeInteger,
+};
+const readReplyFields: Fields<"read-reply"> = {
+  request: safeInteger,
+  replicaState,
+  round: safeInteger,
+  digest: hash,
+  versions: fc.option(versions, { nil: undefined }),
+  failure,
+};
+
 const fields: { readonly [K in MessageKind]: Fields<K> } = {
-  read: { request: safeInteger, key: anyKey, full: fc.boolean(), deadlineMs: safeInteger },
-  "read-reply": {
-    request: safeInteger,
-    replicaState,
-    round: safeInteger,
-    digest: hash,
-    versions: fc.option(versions, { nil: undefined }),
-    failure,
+  read: readFields,
+  "read-reply": readReplyFields,
+  "read-batch": {
+    reads: fc.array(fc.record({ kind: fc.constant("read" as const), ...readFields }), {
+      maxLength: 3,
+    }),
+  },
+  "read-batch-reply": {
+    replies: fc.array(fc.record({ kind: fc.constant("read-reply" as const), ...readReplyFields }), {
+      maxLength: 3,
+    }),
   },
   write: {
     request: safeInteger,

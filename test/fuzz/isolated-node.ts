@@ -103,6 +103,15 @@ export class IsolatedNode {
     }
     const watermark = { round: 0, expiredBefore: 0, events: [] };
     switch (work.kind) {
+      case "read-batch":
+        return {
+          kind: "read-results",
+          results: work.reads.map(({ key }) => ({
+            kind: "versions",
+            versions: this.#store.versionsOf(key),
+            round: 0,
+          })),
+        };
       case "read":
         return { kind: "versions", versions: this.#store.versionsOf(work.key), round: 0 };
       case "write":

@@ -26,7 +26,7 @@ export interface SimDriverDeps {
   post(from: NodeId, to: NodeId, message: Message): void;
 }
 
-/** Length of a simulated event-loop turn. Writes within one turn are replicated as a batch. */
+/** Length of a simulated event-loop turn. Replica requests within one turn are batched. */
 const turnMs = 0.2;
 
 export class SimDriver {

@@ -98,6 +98,10 @@ export class InvariantMonitor {
 
   onSend(from: NodeId, to: NodeId, message: Message): void {
     count(this.messageCounts, message.kind);
+    if (message.kind === "read-batch")
+      for (const read of message.reads) this.onSend(from, to, read);
+    if (message.kind === "read-batch-reply")
+      for (const reply of message.replies) this.onSend(from, to, reply);
     if (message.kind === "write-batch")
       for (const write of message.writes) this.onSend(from, to, write);
     if (message.kind === "write-batch-reply")

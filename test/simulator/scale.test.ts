@@ -2,6 +2,7 @@
  * Effects of cluster size, quorum size and partition-aware routing (Dynamo, sections 2.3, 6.1 and
  * 6.4). Measurements use virtual time, so they do not depend on the machine.
  */
+
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -9,6 +10,7 @@ import { sized } from "../support/test-size.ts";
 import { SimCluster } from "./cluster.ts";
 import { healthyNetwork } from "./network.ts";
 import { ScaleBenchmark } from "./scale/measure.ts";
+import { keyCountOf } from "./scale/observer.ts";
 import { get, ownersOf, put } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 240 }, (_, i) => `key ${i}`);
@@ -36,11 +38,7 @@ async function measurePeakLoad(cluster: SimCluster): Promise<number> {
   const storeOperations = new Map<NodeId, number>();
   cluster.beforeEffect = (node, effect) => {
     if (effect.kind !== "store") return;
-    const { kind } = effect.work;
-    if (kind === "read" || kind === "write" || kind === "merge" || kind === "replicate") {
-      const count = effect.work.kind === "replicate" ? effect.work.writes.length : 1;
-      storeOperations.set(node, (storeOperations.get(node) ?? 0) + count);
-    }
+    storeOperations.set(node, (storeOperations.get(node) ?? 0) + keyCountOf(effect.work));
   };
   await putAndGetAll(cluster);
   return Math.max(...storeOperations.values()) / (2 * keys.length);

@@ -44,6 +44,10 @@ describe("a corrupt record", () => {
     for (const work of works) {
       expect(await runWork(store, work)).toMatchObject({ kind: "failed", code: "CORRUPTION" });
     }
+    const reads = [cart, other].map((key) => ({ key, targets: [] }));
+    expect(await runWork(store, { kind: "read-batch", reads })).toMatchObject({
+      results: [{ code: "CORRUPTION" }, { kind: "versions" }],
+    });
     const writes = [other, cart].map((key) => ({ key, versions: remoteWrite("jam"), round: 0 }));
     expect(await runWork(store, { kind: "replicate", writes })).toMatchObject({
       rejected: [{ index: 1, reason: { code: "CORRUPTION" } }],

@@ -74,8 +74,15 @@ export class QuorumStore {
       return;
     }
     switch (work.kind) {
-      case "read":
-        done({ kind: "versions", versions: this.#find(work.key, work.targets), round: 0 });
+      case "read-batch":
+        done({
+          kind: "read-results",
+          results: work.reads.map(({ key, targets }) => ({
+            kind: "versions",
+            versions: this.#find(key, targets),
+            round: 0,
+          })),
+        });
         break;
       case "write":
         this.#write(work, done);

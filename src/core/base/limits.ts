@@ -30,6 +30,8 @@ export const frameBytesTarget = 64 << 10;
 export const pageBytesTarget = 64 << 10;
 /** Maximum replica writes in one `write-batch` message. */
 export const writesPerBatchMax = 256;
+/** Maximum replica reads in one `read-batch` message. */
+export const readsPerBatchMax = 256;
 export const membersMax = 1000;
 /** Limit on buckets per cluster, because every node and client holds all bucket settings. */
 export const bucketsMax = 1000;

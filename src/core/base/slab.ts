@@ -22,7 +22,13 @@ export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array
 }
 
 /** Copies `length` bytes from offset `from` of `source` to offset `to` of `target`. */
-export function copyRange(source: Uint8Array, from: number, length: number, target: Uint8Array, to: number): void {
+export function copyRange(
+  source: Uint8Array,
+  from: number,
+  length: number,
+  target: Uint8Array,
+  to: number,
+): void {
   // For a short range, a loop is faster than creating the view that `set` needs.
   if (length <= 64) for (let i = 0; i < length; i++) target[to + i] = source[from + i]!;
   else if (length === source.length) target.set(source, to);

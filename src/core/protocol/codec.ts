@@ -14,7 +14,8 @@ import { readEpochMessage, writeEpochMessage } from "./epoch.ts";
 import { readExtensions, versionRequiredBy, writeExtensions } from "./extensions.ts";
 import { readGossip, readSurvey, writeGossip, writeSurvey } from "./gossip.ts";
 import { readHintMessage, writeHintMessage } from "./hint.ts";
-import { isInGroup, kinds } from "./kinds.ts";
+import { kinds } from "./kinds.ts";
+import { decodeReadBatch, encodeReadBatch } from "./read-batch.ts";
 import { MalformedError, UnsupportedError, WireReader } from "./reader.ts";
 import { readReplicaMessage, writeReplicaMessage } from "./replica.ts";
 import { readGcMessage, writeGcMessage } from "./tombstone-gc.ts";
@@ -177,7 +178,7 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
       try {
         const message = readMessage(reader, code);
         if (version > 1) readExtensions(reader, message);
-        else if (isInGroup(message, "batch"))
+        else if (versionRequiredBy(message) > 1)
           reader.fail(`${message.kind} needs protocol 2`, start);
         reader.finish();
         messages.push(message);
@@ -227,6 +228,7 @@ const codecs: readonly MessageGroupCodec[] = [
   { write: writeTransfer, read: readTransfer },
   { write: writeGcMessage, read: readGcMessage },
   { write: writeBatchMessage, read: readBatchMessage },
+  { write: encodeReadBatch, read: decodeReadBatch },
 ];
 
 function writeMessage(writer: WireWriter, message: Message): void {

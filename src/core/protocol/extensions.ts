@@ -29,6 +29,7 @@ const tags = {
  */
 export function versionRequiredBy(message: Message): number {
   if (message.kind === "write-batch" || message.kind === "write-batch-reply") return 2;
+  if (message.kind === "read-batch" || message.kind === "read-batch-reply") return 2;
   const put = putCommandOf(message);
   if (put !== undefined) return versionRequiredByCommand(put);
   const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);

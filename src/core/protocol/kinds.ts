@@ -61,6 +61,8 @@ export const kinds = {
   rounds: 0x87,
   "write-batch": 0x90,
   "write-batch-reply": 0x91,
+  "read-batch": 0xa0,
+  "read-batch-reply": 0xa1,
 } as const satisfies Record<MessageKind, number>;
 
 /** Message groups in wire code order. `lane` selects one of the three connections to a peer. */
@@ -75,6 +77,7 @@ const groups = [
   { name: "transfer", lane: "bulk" },
   { name: "gc", lane: "bulk" },
   { name: "batch", lane: "data" },
+  { name: "reads", lane: "data" },
 ] as const;
 
 interface MessagesByGroup {
@@ -88,6 +91,7 @@ interface MessagesByGroup {
   transfer: messages.TransferMessage;
   gc: messages.GcMessage;
   batch: messages.WriteBatchMessage;
+  reads: messages.ReadBatchMessage;
 }
 
 export function isInGroup<G extends keyof MessagesByGroup>(

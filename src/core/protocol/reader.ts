@@ -8,7 +8,13 @@
  */
 import { readU32 } from "../../../native-free-engine/base/bytes.ts";
 import { hexOf, wordToHex } from "../base/ids.ts";
-import { copyRange, reserveInSlab, slab, slabAllocationBytesMax, slabBuffer } from "../base/slab.ts";
+import {
+  copyRange,
+  reserveInSlab,
+  slab,
+  slabAllocationBytesMax,
+  slabBuffer,
+} from "../base/slab.ts";
 import { listLengthMax } from "./writer.ts";
 
 export class MalformedError extends Error {

@@ -65,10 +65,8 @@ export function writeReplicaMessage(writer: WireWriter, message: ReplicaMessage)
 export function readReplicaMessage(reader: WireReader, code: number): ReplicaMessage {
   const request = reader.varint();
   switch (code) {
-    case kinds.read: {
-      const full = reader.u8Below(2, "read flags") === 1;
-      return { kind: "read", request, key: readKey(reader), full, deadlineMs: reader.varint() };
-    }
+    case kinds.read:
+      return readReadRequest(reader, request);
     case kinds["read-reply"]:
       return readReadReply(reader, request);
     case kinds.write: {
@@ -145,7 +143,12 @@ function writeReadReply(writer: WireWriter, message: MessageOf<"read-reply">): v
   if (failure !== undefined) writer.text(failure);
 }
 
-function readReadReply(reader: WireReader, request: number): ReplicaMessage {
+export function readReadRequest(reader: WireReader, request: number): MessageOf<"read"> {
+  const full = reader.u8Below(2, "read flags") === 1;
+  return { kind: "read", request, key: readKey(reader), full, deadlineMs: reader.varint() };
+}
+
+export function readReadReply(reader: WireReader, request: number): MessageOf<"read-reply"> {
   const flags = reader.u8Below(16, "read-reply flags");
   const replicaState = replicaStates[flags & 3];
   if (replicaState === undefined) return reader.fail("invalid replica state: 3");

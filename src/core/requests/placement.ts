@@ -255,14 +255,19 @@ function liveByLatency(nodes: readonly NodeId[], self: NodeId, liveness: Livenes
     if (!liveness.isLive(node)) continue;
     // Insertion sort, because the list is short.
     let at = live.length;
-    for (; at > 0 && ranksBefore(node, live[at - 1]!, self, liveness); at--) live[at] = live[at - 1]!;
+    for (; at > 0 && ranksBefore(node, live[at - 1]!, self, liveness); at--)
+      live[at] = live[at - 1]!;
     live[at] = node;
   }
   return live;
 }
 
 /** Rotates the fastest peers, so that no owner serves all reads of a partition. */
-function rotateEquallyFastPeers(nodes: NodeId[], options: PlacementOptions, rotation: number): void {
+function rotateEquallyFastPeers(
+  nodes: NodeId[],
+  options: PlacementOptions,
+  rotation: number,
+): void {
   const { ring, liveness } = options;
   const from = nodes[0] === ring.self ? 1 : 0;
   const first = nodes[from];

@@ -5,7 +5,7 @@
 
 import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.ts";
 import { pageBytesTarget } from "../base/limits.ts";
-import type { StoreOutcome } from "../events.ts";
+import type { KeyRead, StoreOutcome } from "../events.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
@@ -30,6 +30,15 @@ const notReadyReply = {
   failure: "NOT_READY",
 } as const;
 
+const noNodes: readonly NodeId[] = [];
+
+interface AcceptedRead extends KeyRead {
+  readonly message: Read;
+  readonly partition: Partition;
+}
+
+type Read = MessageOf<"read">;
+type ReadReply = MessageOf<"read-reply">;
 type Write = MessageOf<"write">;
 
 export interface ReplicaDeps extends NodeContext {
@@ -58,38 +67,71 @@ export class ReplicaHandler {
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
     if (this.#isDraining) return;
-    if (message.kind === "read" && message.deadlineMs > 0) this.#read(now, from, message);
+    if (message.kind === "read") this.read(now, from, [message]);
     else if (message.kind === "write") this.write(from, [message]);
     else if (message.kind === "list") this.#serveScanPage(from, message);
   }
 
-  #read(now: Millis, from: NodeId, { key, request, full, deadlineMs }: MessageOf<"read">): void {
-    const { effects, self, replicaState, tombstoneGc } = this.#deps;
+  /** Serves a batch of reads: from data for this node's partitions, and otherwise from hints. */
+  read(now: Millis, from: NodeId, batch: readonly Read[]): void {
+    if (this.#isDraining) return;
+    const { effects, self, tombstoneGc } = this.#deps;
     const ring = this.#deps.ring();
-    const partition = ring.partitionOf(key);
-    const replicas = ring.replicas(partition);
-    const isReplica = replicas.includes(self);
-    if (isReplica && !tombstoneGc.isWatermarkCurrent(partition)) {
-      effects.send(from, { ...notReadyReply, request });
-      return;
+    const reads: AcceptedRead[] = [];
+    for (const message of batch) {
+      const { key, request, deadlineMs } = message;
+      if (deadlineMs <= 0) continue;
+      const partition = ring.partitionOf(key);
+      const replicas = ring.replicas(partition);
+      const isReplica = replicas.includes(self);
+      if (isReplica && !tombstoneGc.isWatermarkCurrent(partition)) {
+        effects.send(from, { ...notReadyReply, request });
+      } else reads.push({ key, targets: isReplica ? noNodes : replicas, message, partition });
     }
-    this.#pendingStoreOps += 1;
-    effects.store({ kind: "read", key, targets: isReplica ? [] : replicas }, (outcome, at) => {
-      this.#pendingStoreOps -= 1;
-      // Send no reply if the coordinator's deadline has passed.
-      if (at - now > deadlineMs) return;
-      const isFound = outcome.kind === "versions";
-      effects.send(from, {
-        kind: "read-reply",
-        request,
-        // A fallback node has only hints, so its "not found" is not authoritative.
-        replicaState: isReplica ? replicaState.of(partition) : "rebuilding",
-        round: isFound ? outcome.round : 0,
-        digest: isFound ? digestOf(outcome.versions) : zeroHash,
-        versions: isFound && full ? outcome.versions : undefined,
-        failure: isFound ? undefined : errorCodeOf(outcome),
-      });
+    if (reads.length === 0) return;
+    this.#pendingStoreOps += reads.length;
+    effects.store({ kind: "read-batch", reads }, (outcome, at) => {
+      this.#pendingStoreOps -= reads.length;
+      this.#sendReadReplies(from, reads, outcome, at - now);
     });
+  }
+
+  #sendReadReplies(
+    to: NodeId,
+    reads: readonly AcceptedRead[],
+    outcome: StoreOutcome,
+    tookMs: Millis,
+  ): void {
+    const { effects, self } = this.#deps;
+    const replies: ReadReply[] = [];
+    reads.forEach((read, i) => {
+      // Send no reply if the coordinator's deadline has passed.
+      if (tookMs > read.message.deadlineMs) return;
+      const reply = this.#readReplyOf(
+        read,
+        outcome.kind === "read-results" ? outcome.results[i]! : outcome,
+      );
+      // Send values to a peer separately, because a batch of them could exceed the frame limit.
+      if (reply.versions !== undefined && to !== self) effects.send(to, reply);
+      else replies.push(reply);
+    });
+    // A single read gets a plain reply, which a protocol 1 coordinator requires.
+    if (replies.length === 1) effects.send(to, replies[0]!);
+    else if (replies.length > 1) effects.send(to, { kind: "read-batch-reply", replies });
+  }
+
+  #readReplyOf({ message, partition, targets }: AcceptedRead, result: StoreOutcome): ReadReply {
+    const isFound = result.kind === "versions";
+    return {
+      kind: "read-reply",
+      request: message.request,
+      // A fallback node has only hints, so its "not found" is not authoritative.
+      replicaState: targets.length === 0 ? this.#deps.replicaState.of(partition) : "rebuilding",
+      round: isFound ? result.round : 0,
+      digest: isFound ? digestOf(result.versions) : zeroHash,
+      versions: isFound && message.full ? result.versions : undefined,
+      failure: isFound ? undefined : errorCodeOf(result),
+    };
   }
 
   /** Stores a batch of writes: as data for this node's partitions, and as hints where requested. */

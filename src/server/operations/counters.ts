@@ -21,9 +21,12 @@ export class NodeCounters {
   /** Hints that their target acknowledged. `notices` counts only the batches. */
   hintsDelivered = 0;
 
-  /** Counts a message. The entries of a batch also count as `write` or `write-reply`. */
+  /** Counts a message. The entries of a batch also count under their own kind. */
   recordSent(message: Message): void {
     this.sent.increment(message.kind);
+    if (message.kind === "read-batch") this.sent.increment("read", message.reads.length);
+    if (message.kind === "read-batch-reply")
+      this.sent.increment("read-reply", message.replies.length);
     if (message.kind === "write-batch") this.sent.increment("write", message.writes.length);
     if (message.kind === "write-batch-reply")
       this.sent.increment("write-reply", message.stored.length);

@@ -1,19 +1,17 @@
 /** Records a cluster's traffic, suspicions, epoch changes and gossip propagation. */
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import type { Effect } from "../../../src/core/events.ts";
+import type { Effect, StoreWork } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import type { SimCluster } from "../cluster.ts";
 import { Traffic } from "./traffic.ts";
 
-/** The kinds of store operation that serve client requests, on both owners and fallback nodes. */
-const keyOperations: ReadonlySet<string> = new Set([
-  "read",
-  "write",
-  "merge",
-  "replicate",
-  "store-hints",
-]);
+/** Counts the keys of a store operation that serves client requests. Returns 0 for other work. */
+export function keyCountOf(work: StoreWork): number {
+  if (work.kind === "read-batch") return work.reads.length;
+  if (work.kind === "replicate") return work.writes.length;
+  return Number(["write", "merge", "store-hints"].includes(work.kind));
+}
 
 export class Observer {
   readonly traffic = new Traffic();
@@ -59,9 +57,8 @@ export class Observer {
       const { epoch } = effect.state;
       this.epochInstalls.push({ node, epoch, at: this.#cluster.timeline.now });
     } else if (effect.kind === "store") {
-      const { kind } = effect.work;
-      if (!keyOperations.has(kind)) return;
-      const keys = effect.work.kind === "replicate" ? effect.work.writes.length : 1;
+      const keys = keyCountOf(effect.work);
+      if (keys === 0) return;
       this.storeOperations.set(node, (this.storeOperations.get(node) ?? 0) + keys);
     }
   }

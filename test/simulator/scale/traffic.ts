@@ -13,6 +13,7 @@ type Kind = Message["kind"];
 export const requestKinds: readonly Kind[] = [
   ...(["read", "read-reply", "write", "write-reply", "forward", "forward-reply"] as const),
   ...(["list", "list-reply", "hints", "hints-reply", "write-batch", "write-batch-reply"] as const),
+  ...(["read-batch", "read-batch-reply"] as const),
 ];
 
 /** Messages of failure detection and rollback detection. */
