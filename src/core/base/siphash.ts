@@ -34,26 +34,27 @@ export function sipHash(key: Uint8Array, bytes: Uint8Array, length = bytes.lengt
     }
     d1 ^= high;
     d0 ^= low;
+    // `Number` computes each carry without a branch, which would be mispredicted half the time.
     for (; rounds > 0; rounds--) {
       a0 = (a0 + b0) | 0;
-      a1 = (a1 + b1 + (a0 >>> 0 < b0 >>> 0 ? 1 : 0)) | 0;
+      a1 = (a1 + b1 + Number(a0 >>> 0 < b0 >>> 0)) | 0;
       let temp = (b1 << 13) | (b0 >>> 19);
       b0 = ((b0 << 13) | (b1 >>> 19)) ^ a0;
       b1 = temp ^ a1;
       c0 = (c0 + d0) | 0;
-      c1 = (c1 + d1 + (c0 >>> 0 < d0 >>> 0 ? 1 : 0)) | 0;
+      c1 = (c1 + d1 + Number(c0 >>> 0 < d0 >>> 0)) | 0;
       temp = (d1 << 16) | (d0 >>> 16);
       d0 = ((d0 << 16) | (d1 >>> 16)) ^ c0;
       d1 = temp ^ c1;
       // A rotation by 32 bits swaps the halves.
       temp = (a1 + d0) | 0;
-      a1 = (a0 + d1 + (temp >>> 0 < d0 >>> 0 ? 1 : 0)) | 0;
+      a1 = (a0 + d1 + Number(temp >>> 0 < d0 >>> 0)) | 0;
       a0 = temp;
       temp = (d1 << 21) | (d0 >>> 11);
       d0 = ((d0 << 21) | (d1 >>> 11)) ^ a0;
       d1 = temp ^ a1;
       c0 = (c0 + b0) | 0;
-      c1 = (c1 + b1 + (c0 >>> 0 < b0 >>> 0 ? 1 : 0)) | 0;
+      c1 = (c1 + b1 + Number(c0 >>> 0 < b0 >>> 0)) | 0;
       temp = (b1 << 17) | (b0 >>> 15);
       b0 = ((b0 << 17) | (b1 >>> 15)) ^ c0;
       b1 = temp ^ c1;
