@@ -147,7 +147,8 @@ describe("target selection", () => {
   test.each([
     [unreachable, "NO_ENDPOINT", 5],
     ["127.0.0.1:70000", "INVALID_ARGUMENT", 2],
-    ["http://127.0.0.1:7400", "INVALID_ARGUMENT", 2],
+    [`http://${unreachable}`, "NO_ENDPOINT", 5],
+    [`ftp://${unreachable}`, "INVALID_ARGUMENT", 2],
     [",", "INVALID_ARGUMENT", 2],
   ])("-e %s fails with %s, exit %i", async (endpoints, code, exit) => {
     const result = await kvctl(["-e", endpoints, "get", "k", "--timeout", "2s", "--json"]);

@@ -35,7 +35,8 @@ function repliesToHint(state: Member["state"], moves: readonly Move[]): readonly
     self: 3,
     effects: {
       send: (_to, message) => sent.push(message),
-      store: (_work, then) => then({ kind: "durable" }, 0),
+      store: ({ kind }, then) =>
+        then(kind === "replicate" ? { kind: "replicated", rejected: [] } : { kind: "durable" }, 0),
       notice: () => {},
     },
     ring: () => ring,

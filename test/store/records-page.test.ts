@@ -95,7 +95,7 @@ test("every metadata record is documented", () => {
   const text = textOfPage(path);
   const sources = readSources(["src"]);
   const names = sources.flatMap(({ text: code }) =>
-    [...code.matchAll(/(?:const \w+Name = |"save-meta", name: )"([a-z-]+)"/g)].map(
+    [...code.matchAll(/(?:const \w+RecordName = |"save-meta", name: )"([a-z-]+)"/g)].map(
       ([, name]) => name,
     ),
   );

@@ -159,6 +159,7 @@ describe.runIf(isLinux)("takeover", () => {
     const original = directory;
     expect(findNonRegularFile(original)).toBeUndefined();
     directory = join(scratch, "copy");
+    fs.mkdirSync(directory);
     await copyFiles(original, directory);
     await expectLockable();
   });
