@@ -16,6 +16,8 @@ import { memberOf } from "../support/replica-cluster.ts";
  */
 function repliesToHint(state: Member["state"], moves: readonly Move[]): readonly Message[] {
   const sent: Message[] = [];
+  // As in a real node, store operations complete after the message has been handled.
+  const completions: (() => void)[] = [];
   const ring = new Ring(
     {
       clusterId: "5eed".repeat(8),
@@ -36,7 +38,12 @@ function repliesToHint(state: Member["state"], moves: readonly Move[]): readonly
     effects: {
       send: (_to, message) => sent.push(message),
       store: ({ kind }, then) =>
-        then(kind === "replicate" ? { kind: "replicated", rejected: [] } : { kind: "durable" }, 0),
+        completions.push(() =>
+          then(
+            kind === "replicate" ? { kind: "replicated", rejected: [] } : { kind: "durable" },
+            0,
+          ),
+        ),
       notice: () => {},
     },
     ring: () => ring,
@@ -55,6 +62,7 @@ function repliesToHint(state: Member["state"], moves: readonly Move[]): readonly
     repair: false,
     deadlineMs: 1_000,
   });
+  for (const complete of completions) complete();
   return sent;
 }
 
