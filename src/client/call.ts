@@ -119,10 +119,8 @@ const replyMarginMsMax = 50;
  * marked so that replicas deduplicate it. Fields are listed explicitly, because object spread would
  * create a new V8 hidden class per request.
  */
-export function commandForAttempt(
-  { request: { command }, attemptCount }: Call,
-  remainingMs: number,
-): Command {
+export function commandForAttempt(call: Call, remainingMs: number): Command {
+  const { command } = call.request;
   const nodeMs = Math.floor(remainingMs - Math.min(replyMarginMsMax, remainingMs / 10));
   const deadlineMs = Math.min(deadlineMsMax, Math.max(deadlineMsMin, nodeMs));
   switch (command.kind) {
@@ -134,7 +132,10 @@ export function commandForAttempt(
       const { kind, key, context, value, ttlMs, expiresAt, olderSiblings, w, strict, trace } =
         command;
       const { at, nonce, retried } = command.operation;
-      const operation = { at, nonce, retried: retried || attemptCount > 0 };
+      // A set marked `retried` may leave the old value as a sibling, so mark it only if an earlier
+      // attempt may be stored.
+      const isRetry = command.readFirst ? appliedStatusOf(call) !== "no" : call.attemptCount > 0;
+      const operation = { at, nonce, retried: retried || isRetry };
       return {
         kind,
         key,

@@ -111,6 +111,23 @@ describe("a retried write", () => {
     expect(outcome.result).toEqual(stored);
   });
 
+  test.each([
+    { first: "rejected", retried: false },
+    { first: "timed out", retried: true },
+    { first: "disconnected", retried: true },
+    { first: "unanswered", retried: true },
+  ])("a set whose first attempt is $first has retried: $retried", async ({ first, retried }) => {
+    const { calls, connections } = createDispatcher(2);
+    const set = { ...putCommand, readFirst: { r: undefined } };
+    trackOutcome(calls.run(requestFor(set)));
+    if (first === "rejected") connections[0].answer(refusal("OVERLOADED"));
+    if (first === "timed out")
+      connections[0].answer(refusal("WRITE_TIMEOUT", { applied: "maybe" }));
+    if (first === "disconnected") connections[0].disconnect();
+    await advanceTime(25);
+    expect(connections[1].sent[0]?.command).toMatchObject({ operation: { nonce: 6, retried } });
+  });
+
   test("reports applied: maybe after a lost attempt, even if the next node rejects it", async () => {
     const { calls, connections } = createDispatcher(2);
     const outcome = trackOutcome(calls.run(requestFor(putCommand)));
