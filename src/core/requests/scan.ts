@@ -35,6 +35,9 @@ interface ReplicaScan {
   reply: ListReply | undefined;
 }
 
+/** A replica that does not reply is queried up to this many times before the deadline. */
+const requestsPerReplicaMax = 3;
+
 export class PendingScan extends PendingCommand<ScanCommand> {
   readonly #scans: ReplicaScan[] = [];
   #owners: readonly NodeId[] = [];
@@ -74,7 +77,13 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     const { liveness, tuning } = this.deps;
     const timeoutMs = Math.min(tuning.replicaTimeoutMs, deadlineMs / 2);
     for (const scan of this.#scans) {
-      if (scan.reply !== undefined || scan.isUnresponsive) continue;
+      if (scan.reply !== undefined) continue;
+      if (scan.isUnresponsive) {
+        // A restart or a full send queue may have dropped the request or its reply.
+        const isResendDue = now - scan.sentAt > deadlineMs / requestsPerReplicaMax;
+        if (isResendDue && liveness.isLive(scan.node)) this.#query(now, scan);
+        continue;
+      }
       if (scan.isStarting && now - scan.sentAt >= tuning.notReadyRetryMs) this.#query(now, scan);
       const isDead = !liveness.isLive(scan.node);
       if (!isDead && now - scan.sentAt < timeoutMs) continue;

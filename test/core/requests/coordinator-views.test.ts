@@ -72,6 +72,18 @@ describe("a scan", () => {
     }
   }
 
+  test("queries a replica again if the request was lost and no other owner is live", () => {
+    const cluster = new QuorumCluster(threeNodes);
+    cluster.request(1, cluster.put(cart, "milk"));
+    cluster.down(3);
+    cluster.link(1, 2, "lost");
+    const everything = { partition: 0, limit: 10, bucket: "", prefix: new Uint8Array(0) };
+    cluster.request(1, { kind: "scan", ...everything, after: undefined, deadlineMs: 5_000 });
+    cluster.link(1, 2, "open");
+    cluster.wait(5_000);
+    expect(cluster.results.at(-1)).toMatchObject({ kind: "page", entries: [{ key: cart }] });
+  });
+
   test("returns every key once, including keys that one replica lacks", () => {
     const cluster = new QuorumCluster({ ...threeNodes, w: 1 });
     for (const [i, name] of all.entries()) {
