@@ -54,7 +54,10 @@ async function backup(invocation: Invocation): Promise<number> {
   process.once("SIGTERM", abort);
   const started = performance.now();
   try {
-    const summary = await runAction(verb, job).finally(() => job.clearProgress());
+    const { withSmallHeap } = await import("../backup/heap-growth.ts");
+    const summary = await withSmallHeap(() => runAction(verb, job)).finally(() =>
+      job.clearProgress(),
+    );
     await printSummary(verb, job, summary, Math.round(performance.now() - started));
     return verb === "create" && summary.degraded ? exitCodes.partial : exitCodes.ok;
   } catch (error) {
