@@ -267,6 +267,8 @@ export class DurabilityChecker {
     tracked.locations.delete(node);
     const isDelivered = slot !== "own" && tracked.locations.get(slot)?.has("own") === true;
     if (tracked.requiredCopies === 0 && isDelivered) tracked.delivered += 1;
+    // Removing lost nodes can leave fewer owners than the write had acknowledgements.
+    tracked.requiredCopies = Math.min(tracked.requiredCopies, this.#ownersOf(tracked.partition));
     if (tracked.locations.size + tracked.lost >= tracked.requiredCopies) return;
     const { value, requiredCopies } = tracked;
     // Do not report a retried write, because it may survive under the dot of another attempt.

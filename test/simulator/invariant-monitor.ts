@@ -43,7 +43,12 @@ export class InvariantMonitor {
   constructor(options: MonitorOptions) {
     this.#options = options;
     this.durability = new DurabilityChecker(options.partitions, (partition) => {
-      const rows = [...this.#rings.values()].map(({ owners }) => owners[partition]?.length ?? 0);
+      // Ignore the rings that `ring force` replaced. Their owners may no longer exist.
+      const rings = [...this.#rings.values()];
+      const newest = Math.max(...rings.map(({ generation }) => generation));
+      const rows = rings
+        .filter(({ generation }) => generation === newest)
+        .map(({ owners }) => owners[partition]?.length ?? 0);
       return rows.length === 0 ? Number.POSITIVE_INFINITY : Math.max(...rows);
     });
     this.replies = new ReplyChecker(this.durability, options.isCrossDc);
