@@ -1,7 +1,7 @@
 /**
- * Per-table Bloom filter. The bloom-filters package builds and verifies filters, using the engine's
- * key hash because its default hash takes 9 µs per key. Reads probe the stored bits directly with
- * `mayContain`; docs/architecture.md gives the measured gain.
+ * Per-table Bloom filter. The bloom-filters package sizes and verifies filters, using the engine's
+ * key hash because its default hash takes 9 µs per key. The engine sets and probes the bits
+ * itself; docs/architecture.md gives the measured gain.
  *
  * On disk: u32 bits | u32 probes | u32 keys | bit array. Bit i is `1 << (i & 7)` of byte `i >> 3`.
  */
@@ -71,10 +71,20 @@ function toElement(hash: number): Buffer {
 /** Builds a filter from the first `keys` elements of `hashes`. */
 export function buildFilter(hashes: Int32Array, keys: number): TableFilter {
   const filter = packageFilter((Filter) => Filter.create(Math.max(1, keys), falsePositiveRate));
-  for (let i = 0; i < keys; i++) filter.add(toElement(hashes[i]!));
-  const exported: ExportedFilter = filter.saveAsJSON();
-  const bits = new Uint8Array(Buffer.from(exported._filter.content, "base64"));
-  return { bits, bitCount: filter.size, probes: exported._nbHashes, keys };
+  const bitCount = filter.size >>> 0;
+  // The number of probes that minimizes false positives.
+  const probes = Math.ceil((bitCount / Math.max(1, keys)) * Math.LN2);
+  const bits = new Uint8Array(Math.ceil(bitCount / 8));
+  for (let i = 0; i < keys; i++) {
+    let hash = hashes[i]! >>> 0;
+    const step = probeStep(hash);
+    for (let p = 0; p < probes; p++) {
+      const bit = hash % bitCount;
+      bits[bit >>> 3]! |= 1 << (bit & 7);
+      hash = (hash + step) >>> 0;
+    }
+  }
+  return { bits, bitCount, probes, keys };
 }
 
 /** Copies a stored filter into the package, and returns its `has` method for key hashes. */
