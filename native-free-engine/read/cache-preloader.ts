@@ -11,6 +11,8 @@ import type { LsmTree } from "./tree.ts";
 
 const bytesPerStep = 256 << 10;
 const stepDelayMs = 1;
+/** Preloading stops once this many bytes have been written, because it would slow the writes. */
+const writtenBytesMax = 64 << 10;
 /** Reads cache a smaller database within milliseconds, so preloading would only cost memory. */
 const databaseBytesMin = 4 << 20;
 /** In a database over this multiple of the cache size, most reads would miss the cache anyway. */
@@ -27,6 +29,8 @@ export class CachePreloader {
   #pendingTables: { readonly handle: TableHandle; nextBlock: number }[] = [];
   /** Defined while a step is scheduled or running. */
   #cancelTimer: (() => void) | undefined;
+  /** The WAL position at which preloading started. */
+  #startSequence = 0;
   #runningStep: Promise<void> | undefined;
 
   constructor(deps: CachePreloaderDeps) {
@@ -41,6 +45,7 @@ export class CachePreloader {
     this.#pendingTables = [...tree.tableSet.handles]
       .filter((handle) => handle.isOpen)
       .map((handle) => ({ handle, nextBlock: 0 }));
+    this.#startSequence = tree.sequence;
     if (this.#cancelTimer === undefined) this.#scheduleStep();
   }
 
@@ -52,7 +57,8 @@ export class CachePreloader {
   }
 
   #scheduleStep(previousBuffer?: Uint8Array): void {
-    const { clock, cache } = this.#deps;
+    const { clock, cache, tree } = this.#deps;
+    if (tree.sequence - this.#startSequence > writtenBytesMax) this.#pendingTables = [];
     this.#cancelTimer = undefined;
     if (this.#pendingTables.length === 0 || !cache.hasRoom) return;
     const buffer = previousBuffer ?? new Uint8Array(bytesPerStep);

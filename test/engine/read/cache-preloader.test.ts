@@ -62,3 +62,14 @@ test("closing the engine ends a preload", async () => {
   await idle();
   expect(db.stats().cacheBytes).toBe(0);
 });
+
+test("preloading stops when writes resume", async () => {
+  const { db, idle } = await load(8 << 20);
+  await idle(4);
+  await db.put("new", value + value);
+  await idle(1);
+  const cachedBytes = db.stats().cacheBytes;
+  expect(cachedBytes).toBeGreaterThan(0);
+  await idle(3);
+  expect(db.stats().cacheBytes).toBe(cachedBytes);
+});
