@@ -53,7 +53,7 @@ export class Workload {
   }
 
   /** Alternates inserts and overwrites, and reads each key back after writing it. */
-  async runMixed(cities: readonly City[], count: number): Promise<void> {
+  async runMixed(cities: readonly City[], count: number, onWritten: () => void): Promise<void> {
     await runConcurrently(count, async (i) => {
       // A prime stride visits the cities in scattered order.
       const old = cities[(i * 70_001) % cities.length]!;
@@ -65,6 +65,7 @@ export class Workload {
         await this.#client.put(key, value, { context });
       });
       if (!isWritten) return;
+      onWritten();
       this.#expectedValues.set(key, value);
       await this.#verifyKey(key);
       // Also read a city that has not changed since the import.
