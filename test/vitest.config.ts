@@ -15,7 +15,9 @@ const isolated = [
   "test/package.test.ts",
   "test/{bench,crash,fuzz,mutants}/**/*.test.ts",
   "test/nemesis/nemesis.test.ts",
-  "test/**/{bootstrap-option,commit,data-directory,hash,mixed-versions,determinism-guard}.test.ts",
+  "test/**/{bootstrap-option,commit,data-directory,hash,mixed-versions}.test.ts",
+  // The determinism guard would also trap the timers of engines that other files left open.
+  "test/simulator/{corpus,determinism,determinism-guard,sim}.test.ts",
   "test/**/{adversary-f*,fairness,level-process,lock,threads}.test.ts",
 ];
 
