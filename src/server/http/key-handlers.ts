@@ -84,7 +84,7 @@ export async function writeKey(
     context = (await execute(backend, caller, getCommand(key, query)).catch(rethrowFailedRead))
       .context;
   const put = putCommand(key, isDelete ? undefined : body, query, Math.round(remainingMs()));
-  const stored = await execute(backend, caller, put, context);
+  const stored = await execute(backend, caller, put, context).catch(rethrowWithHttpRemedy);
   const headers = {
     "Everwrite-Context": formatContext(stored.context),
     "Everwrite-Acks": `${stored.result.acks}`,
@@ -97,6 +97,15 @@ function rethrowFailedRead(error: ClusterError): never {
   if (error.code !== "QUORUM_UNAVAILABLE" && error.code !== "READ_TIMEOUT") throw error;
   const problem = `the read before the write failed: ${error.message}`;
   throw new ClusterError(error.code, `${problem}; retry, lower r, or send Everwrite-Context`);
+}
+
+/** Replaces the remedy of TOO_MANY_SIBLINGS, which names a method of the JavaScript client. */
+function rethrowWithHttpRemedy(error: ClusterError): never {
+  if (error.code !== "TOO_MANY_SIBLINGS") throw error;
+  const [problem] = error.message.split("; ");
+  const remedy =
+    "send the Everwrite-Context of a new GET, or overwrite all siblings by omitting both that header and blind=true";
+  throw new ClusterError(error.code, `${problem}; ${remedy}`, { applied: error.applied });
 }
 
 /** The key may come in a header, because browsers cannot send "." or ".." as a path segment. */

@@ -76,7 +76,11 @@ test("writes with one context become siblings, and their context resolves them",
 test("blind writes stop at the sibling limit", async () => {
   const put = (body: string) => send(a, "PUT /v1/kv/many?blind=true&w=3", { body });
   for (let i = 0; i < 64; i++) await put(`${i}`);
-  expect((await put("last")).outcome).toBe("409 TOO_MANY_SIBLINGS");
+  const refused = await put("last");
+  expect(refused.outcome).toBe("409 TOO_MANY_SIBLINGS");
+  expect(refused.text).toMatch(/65 siblings[^;]*; send the Everwrite-Context[^;]*blind=true"/);
+  await send(a, "PUT /v1/kv/many", { body: "only" });
+  expect((await send(a, "GET /v1/kv/many")).text).toBe("only");
 });
 
 test("a bucket's resolver and TTL apply, and ttlMs overrides the TTL", async () => {
