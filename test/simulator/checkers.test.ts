@@ -387,3 +387,31 @@ describe("the quiescence check", () => {
     expect(reasons).toMatch(/the trees of partition 0 differ/);
   });
 });
+
+describe("sets in the history", () => {
+  const acked = (value: string): ObservedWrite => ({
+    key: "cart",
+    value,
+    knew: [],
+    outcome: "acked",
+  });
+  const check = (history: readonly ObservedWrite[], values: readonly string[]): string[] =>
+    checkHistory(history, new Map([["cart", [{ values, versions: "" }]]]));
+
+  test("a value that only some attempts superseded may remain or disappear", () => {
+    const history = [acked("a"), { ...acked("b"), maySupersede: ["a"] }];
+    expect(check(history, ["a", "b"])).toEqual([]);
+    expect(check(history, ["b"])).toEqual([]);
+  });
+
+  test("two writes that superseded each other are reported as lost", () => {
+    const history = [
+      { ...acked("a"), maySupersede: ["b"] },
+      { ...acked("b"), knew: ["a"] },
+    ];
+    expect(check(history, [])).toEqual([
+      "cart: a was acknowledged but lost",
+      "cart: b was acknowledged but lost",
+    ]);
+  });
+});

@@ -12,6 +12,8 @@ export interface ObservedWrite {
   readonly value: string | undefined;
   /** Values that the client had read before this write, and that the write therefore supersedes. */
   readonly knew: readonly string[];
+  /** For a set, the values that at least one attempt superseded. They may remain or disappear. */
+  readonly maySupersede?: readonly string[];
   /**
    * The result that the client saw. An error counts as `failed` only if the cluster reported
    * `applied: "no"`.
@@ -76,7 +78,6 @@ class KeyHistory {
   readonly #isApplied: IsApplied;
   readonly #byValue: ReadonlyMap<string, ObservedWrite>;
   readonly #ancestors = new Map<ObservedWrite, ReadonlySet<string>>();
-  readonly #accountedFor = new Map<string, boolean>();
 
   constructor(
     writes: readonly ObservedWrite[],
@@ -108,8 +109,9 @@ class KeyHistory {
           violations.push(`${key}: ${value} supersedes ${other}, but both are stored`);
       }
     }
+    const accountedFor = this.#accountedForValues();
     for (const { value, outcome } of this.#writes) {
-      if (value === undefined || outcome !== "acked" || this.#isAccountedFor(value)) continue;
+      if (value === undefined || outcome !== "acked" || accountedFor.has(value)) continue;
       violations.push(`${key}: ${value} was acknowledged but lost`);
     }
     return violations;
@@ -123,24 +125,25 @@ class KeyHistory {
   }
 
   /**
-   * Whether the final state explains what happened to the value. The value must be stored, expired,
-   * deleted or overwritten. An overwriting value must pass the same check.
+   * Returns the values that are stored or expired, or were superseded, directly or indirectly, by
+   * such a value or by a delete. Two values that only superseded each other are lost.
    */
-  #isAccountedFor(value: string): boolean {
-    const known = this.#accountedFor.get(value);
-    if (known !== undefined) return known;
-    this.#accountedFor.set(value, false);
-    const isAccountedFor =
-      this.#values.has(value) ||
-      this.#byValue.get(value)?.expiresAt !== undefined ||
-      this.#writes.some(
-        (write) =>
-          this.#mayBeApplied(write) &&
-          this.#ancestorsOf(write).has(value) &&
-          (write.value === undefined || this.#isAccountedFor(write.value)),
-      );
-    this.#accountedFor.set(value, isAccountedFor);
-    return isAccountedFor;
+  #accountedForValues(): ReadonlySet<string> {
+    const roots = this.#writes.filter(
+      ({ value, expiresAt }) =>
+        value === undefined || expiresAt !== undefined || this.#values.has(value),
+    );
+    const values = new Set(roots.flatMap(({ value }) => value ?? []));
+    const reached = new Set(roots.filter((write) => this.#mayBeApplied(write)));
+    // The loop also visits the writes that it adds.
+    for (const { knew, maySupersede = [] } of reached) {
+      for (const value of [...knew, ...maySupersede]) {
+        values.add(value);
+        const earlier = this.#byValue.get(value);
+        if (earlier !== undefined) reached.add(earlier);
+      }
+    }
+    return values;
   }
 
   #ancestorsOf(write: ObservedWrite): ReadonlySet<string> {

@@ -1,7 +1,7 @@
 /**
  * Watches messages and store results to check two invariants that must hold under any fault. Each
  * dot identifies only one write, and all nodes install the same ring for an epoch. The monitor also
- * passes events to `DurabilityChecker` and `ReplyChecker`.
+ * passes events to `DurabilityChecker`, `ReplyChecker` and `SetObserver`.
  */
 
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
@@ -14,6 +14,7 @@ import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
 import { DurabilityChecker } from "./durability-checker.ts";
 import { ReplyChecker } from "./reply-checker.ts";
+import { SetObserver } from "./set-observer.ts";
 
 export interface MonitorOptions {
   readonly partitions: number;
@@ -23,9 +24,12 @@ export interface MonitorOptions {
 export class InvariantMonitor {
   readonly durability: DurabilityChecker;
   readonly replies: ReplyChecker;
+  readonly sets = new SetObserver();
   readonly #violations: string[] = [];
   readonly messageCounts = new Map<Message["kind"], number>();
   readonly crossDcMessageCounts = new Map<Message["kind"], number>();
+  /** Number of batch messages that carried at least two different keys. */
+  readonly multiKeyBatches = { reads: 0, writes: 0 };
   /** Entries sent in replication batches. An entry counts each time it is sent. */
   entriesSent = 0;
   /** Entries sent between data centres, in any kind of message. */
@@ -68,6 +72,7 @@ export class InvariantMonitor {
     command: Command,
     onReply: (result: Result) => void,
   ): (result: Result) => void {
+    if (command.kind === "put") this.sets.onRequest(command);
     const checkReply = this.replies.onRequest(node, command);
     return (result) => {
       checkReply(result);
@@ -88,6 +93,7 @@ export class InvariantMonitor {
     if (work.kind === "write" && outcome.kind === "written") {
       this.#checkDots(work.key, outcome.versions, `node ${node} writes`);
     }
+    this.sets.onStoreResult(work, outcome);
     this.replies.onStoreResult(node, work, outcome);
     this.durability.onStoreResult(node, work, outcome);
     if (work.kind !== "drop-partition" || outcome.kind !== "durable") return;
@@ -103,6 +109,10 @@ export class InvariantMonitor {
 
   onSend(from: NodeId, to: NodeId, message: Message): void {
     count(this.messageCounts, message.kind);
+    if (message.kind === "read-batch" && hasSeveralKeys(message.reads))
+      this.multiKeyBatches.reads += 1;
+    if (message.kind === "write-batch" && hasSeveralKeys(message.writes))
+      this.multiKeyBatches.writes += 1;
     if (message.kind === "read-batch")
       for (const read of message.reads) this.onSend(from, to, read);
     if (message.kind === "read-batch-reply")
@@ -189,6 +199,10 @@ export class InvariantMonitor {
 function hasSmallDataCentre({ members, owners, n }: RingState): boolean {
   const dcs = new Set(members.map(({ dc }) => dc));
   return owners.some((row) => row.length < n * dcs.size);
+}
+
+function hasSeveralKeys(requests: readonly { readonly key: Key }[]): boolean {
+  return new Set(requests.map(({ key }) => toMapKey(key))).size > 1;
 }
 
 function count<T>(counts: Map<T, number>, item: T): void {

@@ -16,6 +16,7 @@ const { values } = parseArgs({
     nodes: { type: "string" },
     seconds: { type: "string", default: "60" },
     clients: { type: "string" },
+    "basic-workload": { type: "boolean" },
     without: { type: "string" },
     script: { type: "string" },
     "until-event": { type: "string" },
@@ -67,6 +68,7 @@ function optionsOf(one: number): RunOptions {
     nodes: parseNumber(values.nodes),
     seconds: Number(values.seconds),
     clients: parseNumber(values.clients),
+    basicWorkload: values["basic-workload"],
     without,
     script: parseList(values.script),
     eventsMax: parseNumber(values["until-event"]),
@@ -87,6 +89,8 @@ async function runAndReport(options: RunOptions): Promise<SimResult> {
   for (const violation of violations) print(`VIOLATION ${violation}`);
   const acked = history.filter(({ outcome: how }) => how === "acked").length;
   const answered = clients.reduce((sum, client) => sum + client.answered, 0);
+  const sets = clients.reduce((sum, client) => sum + client.acknowledgedSets, 0);
+  const batches = cluster.monitor.multiKeyBatches;
   print(
     [
       `seed ${options.seed}: ${violations.length === 0 ? "ok" : "FAILED"}`,
@@ -94,6 +98,8 @@ async function runAndReport(options: RunOptions): Promise<SimResult> {
       `${injected.length} faults, ${cluster.timeline.eventCount} events`,
       `${simulatedSeconds.toFixed(0)} s simulated in ${cpuSeconds.toFixed(1)} s of CPU time`,
       `${answered} operations answered, ${acked} of ${history.length} writes acknowledged`,
+      `${sets} sets acknowledged`,
+      `${batches.reads} read and ${batches.writes} write batches with several keys`,
       `converged after ${((convergedMs ?? Number.NaN) / 1_000).toFixed(1)} s`,
       `trace ${cluster.trace.digest()}`,
     ].join(", "),

@@ -6,6 +6,7 @@ export function reproCommand(options: RunOptions): string {
   const args = [`npm run sim -- --seed ${seed}`, `--seconds ${seconds}`];
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (clients !== undefined) args.push(`--clients ${clients}`);
+  if (options.basicWorkload) args.push("--basic-workload");
   if (without.length > 0) args.push(`--without ${without.join(",")}`);
   if (script !== undefined) args.push(`--script "${script.join(",")}"`);
   return args.join(" ");

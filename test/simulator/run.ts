@@ -25,6 +25,8 @@ export interface RunOptions {
   /** Duration of the fault phase. */
   readonly seconds?: number | undefined;
   readonly clients?: number | undefined;
+  /** Limits the clients to single gets, puts and deletes, without sets or bursts. */
+  readonly basicWorkload?: boolean | undefined;
   /** Names of disabled fault kinds. */
   readonly without?: readonly string[] | undefined;
   /**
@@ -52,7 +54,6 @@ export interface SimResult {
 }
 
 export const secondsDefault = 20;
-/** Default number of clients. Without faults, ten clients send about 50 operations per second. */
 const clientsDefault = 10;
 
 const keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
@@ -97,11 +98,13 @@ async function simulate(cluster: SimCluster, options: RunOptions): Promise<SimRe
     await healAndSettle(cluster, settleMs, (id) => operator.start(cluster, id));
     if (!(await operator.finish(cluster))) violations.push("the ring did not stabilize");
     else {
-      const converged = await converge(cluster, keys);
+      const allKeys = new Set([...keys, ...history.map(({ key }) => key)]);
+      const converged = await converge(cluster, [...allKeys]);
       convergedMs = converged.tookMs;
       const isApplied = (operation: string): boolean =>
         cluster.monitor.replies.isApplied(operation);
-      const found = checkHistory(history, converged.replicas, isApplied);
+      const writes = history.map((write) => cluster.monitor.sets.withSupersededValues(write));
+      const found = checkHistory(writes, converged.replicas, isApplied);
       violations.push(
         ...converged.violations,
         ...found.filter((violation) => !allowsDataLoss || !dataLossPattern.test(violation)),
@@ -132,7 +135,7 @@ function createCluster({ seed, nodes }: RunOptions): SimCluster {
 /** Starts closed-loop clients that run until the fault phase ends. */
 function startClients(
   cluster: SimCluster,
-  { seed, clients = clientsDefault, seconds = secondsDefault }: RunOptions,
+  { seed, clients = clientsDefault, seconds = secondsDefault, basicWorkload }: RunOptions,
   history: ObservedWrite[],
 ): readonly SimClient[] {
   const until = cluster.timeline.now + seconds * 1_000;
@@ -142,7 +145,7 @@ function startClients(
     const client = new SimClient({ cluster, random, keys, history, name, deadlineMs: 600 });
     const loop = async (): Promise<void> => {
       while (cluster.timeline.now < until) {
-        await client.step();
+        await (basicWorkload ? client.step() : client.mixedStep());
         await cluster.pause(5 + random.below(pauseMsMax));
       }
     };

@@ -15,10 +15,16 @@ describe("invariants hold under random network, process, disk and membership fau
 });
 
 async function checkSeed(seed: number): Promise<void> {
-  const { violations, report, history, cluster } = await runSeed({ seed });
+  const { violations, report, history, cluster, clients } = await runSeed({ seed });
   const why = `${reproCommand({ seed })}\n${report}`;
   expect(violations, why).toEqual([]);
   expect(history.filter(({ outcome }) => outcome === "acked").length, why).toBeGreaterThan(20);
+  expect(
+    clients.some((client) => client.acknowledgedSets > 0),
+    why,
+  ).toBe(true);
+  expect(cluster.monitor.multiKeyBatches.reads, why).toBeGreaterThan(0);
+  expect(cluster.monitor.multiKeyBatches.writes, why).toBeGreaterThan(0);
   if (seed % 10 !== 0) return;
   const again = await runSeed({ seed });
   expect(again.cluster.trace.digest(), why).toBe(cluster.trace.digest());

@@ -1,12 +1,13 @@
 /**
- * A simulated client that reads, overwrites, blindly writes and deletes keys, and records its
+ * A simulated client that reads, overwrites, sets, blindly writes and deletes keys, and records its
  * writes for the history checker. Like the real client, it retries with the same operation ID.
  */
 
+import { retryPolicyOf } from "../../src/client/call.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Random } from "../../src/core/base/random.ts";
-import type { Command, Result } from "../../src/core/commands.ts";
+import type { Command, PutCommand, Result } from "../../src/core/commands.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import type { SimCluster } from "./cluster.ts";
 import { guaranteesWCopies } from "./disk-loss-budget.ts";
@@ -33,7 +34,18 @@ interface ReadResult {
   readonly values: readonly string[];
 }
 
+interface SetOutcome {
+  readonly result: Result | undefined;
+  /** False if the cluster refused every attempt with `applied: "no"`. */
+  readonly mayBeApplied: boolean;
+}
+
 const avoidMs = 2_000;
+const attemptsMax = 3;
+const burstKeys = 4;
+const raceGapMsMax = 40;
+/** Shortest wait before a hedged attempt, as in the real client. */
+const hedgeDelayMsMin = 25;
 
 export class SimClient {
   readonly #options: SimClientOptions;
@@ -46,6 +58,7 @@ export class SimClient {
   #indexedCount = 0;
   #writes = 0;
   answered = 0;
+  acknowledgedSets = 0;
   failedAttempts = 0;
   /** One message per failed attempt. */
   readonly failures: string[] = [];
@@ -55,7 +68,7 @@ export class SimClient {
     this.#options = options;
   }
 
-  /** Performs one random operation. */
+  /** Performs one random get, put or delete. */
   async step(): Promise<void> {
     const { random, keys } = this.#options;
     const key = keys[random.below(keys.length)]!;
@@ -68,10 +81,50 @@ export class SimClient {
     }
   }
 
-  async read(key: string): Promise<ReadResult | undefined> {
+  /** Like `step`, but 10 % of the steps are bursts, 20 % racing sets and 20 % single sets. */
+  async mixedStep(): Promise<void> {
+    const { random, keys } = this.#options;
+    const choice = random.below(10);
+    if (choice < 1) await this.#burst();
+    else if (choice < 3) await this.#raceSets();
+    else if (choice < 5) await this.#set(keys[random.below(keys.length)]!);
+    else await this.step();
+  }
+
+  /**
+   * Sends requests for several keys to one node at once, so that the node batches its replica
+   * requests. Models either `setMany`, or `getMany` followed by `putMany`.
+   */
+  async #burst(): Promise<void> {
+    const { random, keys } = this.#options;
+    const start = random.below(keys.length);
+    const chosen = [...keys.slice(start), ...keys.slice(0, start)].slice(0, burstKeys);
+    const via = this.#chooseNode();
+    if (random.below(3) === 0) await Promise.all(chosen.map((key) => this.#set(key, via)));
+    else {
+      const seen = await Promise.all(chosen.map((key) => this.read(key, via)));
+      await Promise.all(chosen.map((key, i) => seen[i] && this.write(key, seen[i], via)));
+    }
+  }
+
+  /**
+   * Sends two overlapping sets for a new key, as two clients would. The key is never written again,
+   * because a later write could hide that the sets superseded each other.
+   */
+  async #raceSets(): Promise<void> {
+    const { cluster, random, name } = this.#options;
+    const key = `race-${name}-${this.#writes}`;
+    await Promise.all([
+      this.#set(key),
+      cluster.pause(random.below(raceGapMsMax)).then(() => this.#set(key)),
+    ]);
+  }
+
+  /** `via` is the node for the first attempt. Default: a random node. */
+  async read(key: string, via?: NodeId): Promise<ReadResult | undefined> {
     const { r, deadlineMs } = this.#options;
     const startedAt = this.#options.cluster.timeline.now;
-    const result = await this.#sendWithRetries(() => ({
+    const result = await this.#sendWithRetries(via, () => ({
       kind: "get",
       key: keyFrom(key),
       r,
@@ -87,8 +140,8 @@ export class SimClient {
   }
 
   /**
-   * Checks that each value was written to the key, was not rejected and has not expired. Retried
-   * writes are exempt from the expiry check, because each attempt restarts the TTL.
+   * Checks that each value appears once, was written to the key, was not rejected and has not
+   * expired. Retried writes are exempt from the expiry check, because each attempt restarts the TTL.
    */
   #checkRead(
     key: string,
@@ -102,7 +155,8 @@ export class SimClient {
       const others = this.#writesByValue.get(write.value) ?? [];
       this.#writesByValue.set(write.value, [...others, write]);
     }
-    for (const value of values) {
+    for (const [i, value] of values.entries()) {
+      if (values.indexOf(value) < i) this.violations.push(`${key}: ${value} was applied twice`);
       const writes = this.#writesByValue.get(value) ?? [];
       const isKnown = writes.some((write) => write.key === key && write.outcome !== "failed");
       if (!isKnown) this.violations.push(`${key}: ${value} was read and never written`);
@@ -118,9 +172,8 @@ export class SimClient {
    * Writes a new value that supersedes the values in `seen`. If `seen` is undefined, writes without
    * a causal context.
    */
-  async write(key: string, seen: ReadResult | undefined): Promise<ObservedWrite> {
-    const value = `${this.#options.name}.${++this.#writes}`;
-    return this.#put(key, value, seen);
+  async write(key: string, seen: ReadResult | undefined, via?: NodeId): Promise<ObservedWrite> {
+    return this.#put(key, this.#nextValue(), seen, via);
   }
 
   async delete(key: string, seen: ReadResult): Promise<ObservedWrite> {
@@ -131,6 +184,7 @@ export class SimClient {
     key: string,
     value: string | undefined,
     seen: ReadResult | undefined,
+    via?: NodeId,
   ): Promise<ObservedWrite> {
     const { history, cluster, random, deadlineMs, w } = this.#options;
     const write: ObservedWrite = { key, value, knew: seen?.values ?? [], outcome: "maybe" };
@@ -142,7 +196,7 @@ export class SimClient {
     // The expiry time is unknown until the write is acknowledged.
     if (ttlMs > 0) write.expiresAt = Number.POSITIVE_INFINITY;
     let attempts = 0;
-    const result = await this.#sendWithRetries(() => ({
+    const result = await this.#sendWithRetries(via, () => ({
       kind: "put",
       key: keyFrom(key),
       context: seen?.context,
@@ -159,9 +213,7 @@ export class SimClient {
       // Record the expiry time only if there was no retry. After a retry, a frozen node may still
       // apply the first attempt later, which restarts the TTL.
       if (ttlMs > 0 && attempts === 1) write.expiresAt = Math.ceil(cluster.timeline.now + ttlMs);
-      if (result.acks < (w ?? cluster.w) && guaranteesWCopies(cluster)) {
-        this.violations.push(`${key}: ${value} was acknowledged with ${result.acks} copies`);
-      }
+      this.#checkAcks(write, result.acks);
     }
     // Mark the write as failed only if it had a single attempt. After a retry, an earlier attempt
     // may have been applied.
@@ -171,31 +223,128 @@ export class SimClient {
     return write;
   }
 
-  /** Makes up to three attempts, each at a random node. */
-  async #sendWithRetries(command: () => Command): Promise<Result | undefined> {
+  /** Overwrites a key in one round trip. `SetObserver` determines which values it superseded. */
+  async #set(key: string, via?: NodeId): Promise<void> {
+    const { history, cluster, random, deadlineMs, r, w } = this.#options;
+    const value = this.#nextValue();
+    const at = Math.floor(cluster.timeline.now);
+    const operation = { at, nonce: random.below(2 ** 32), retried: false };
+    const write: ObservedWrite = { key, value, knew: [], outcome: "maybe" };
+    write.operation = formatOperationId(operation);
+    history.push(write);
+    const { result, mayBeApplied } = await this.#sendSet(via, {
+      kind: "put",
+      key: keyFrom(key),
+      context: undefined,
+      readFirst: { r },
+      value: Buffer.from(value),
+      ttlMs: 0,
+      operation,
+      w,
+      strict: false,
+      deadlineMs,
+      trace: false,
+    });
+    if (result?.kind === "stored") {
+      write.outcome = "acked";
+      this.acknowledgedSets += 1;
+      this.#checkAcks(write, result.acks);
+    }
+    if (result?.kind !== "failed" || mayBeApplied) return;
+    write.outcome = "failed";
+    if (result.code !== "CONFLICT" && result.code !== "TOO_MANY_SIBLINGS") return;
+    // Like the real client, fall back to a get and a put with a new operation ID.
+    const seen = await this.read(key);
+    if (seen !== undefined) await this.write(key, seen);
+  }
+
+  /**
+   * Retries and hedges a set as the real client does. An attempt is marked `retried` only if an
+   * earlier one may be stored, and a failure is ignored while another attempt is pending.
+   */
+  #sendSet(via: NodeId | undefined, set: PutCommand): Promise<SetOutcome> {
     const { cluster, random } = this.#options;
+    const tried: NodeId[] = [];
+    let pending = 0;
+    let refused = 0;
+    let isDone = false;
+    return new Promise((resolve) => {
+      const finish = (result: Result | undefined): void => {
+        isDone = true;
+        resolve({ result, mayBeApplied: refused < tried.length });
+      };
+      const onResult = (result: Result | undefined): void => {
+        pending -= 1;
+        if (result !== undefined && result.kind !== "failed") finish(result);
+        else {
+          if (result?.applied === "no") refused += 1;
+          if (isDone || pending > 0) return;
+          const isFinal = result !== undefined && retryPolicyOf(result, set.deadlineMs) === "none";
+          if (isFinal || !tryAttempt()) finish(result);
+        }
+      };
+      const tryAttempt = (node = this.#chooseNode(tried)): boolean => {
+        if (isDone || node === undefined || tried.length === attemptsMax) return false;
+        const operation = { ...set.operation, retried: refused < tried.length };
+        tried.push(node);
+        pending += 1;
+        void cluster.request(node, { ...set, operation }).then((result) => {
+          if (!isDone) this.#recordAttempt(node, result);
+          onResult(result);
+        });
+        return true;
+      };
+      if (!tryAttempt(via)) finish(undefined);
+      else if (random.below(4) > 0)
+        void cluster.pause(hedgeDelayMsMin + random.below(100)).then(() => tryAttempt());
+    });
+  }
+
+  /** Makes up to `attemptsMax` attempts: the first at `via` if given, the others at random nodes. */
+  async #sendWithRetries(
+    via: NodeId | undefined,
+    command: () => Command,
+  ): Promise<Result | undefined> {
     let last: Result | undefined;
-    for (let attempt = 0; attempt < 3; attempt++) {
-      const live = cluster.serving.filter((id) =>
-        (this.#options.nodes ?? cluster.ids).includes(id),
-      );
-      // Like the real client, avoid nodes that recently timed out.
-      const now = cluster.timeline.now;
-      const responsive = live.filter((id) => (this.#avoidUntil.get(id) ?? 0) <= now);
-      const choice = responsive.length > 0 ? responsive : live;
-      if (choice.length === 0) return last;
-      const node = choice[random.below(choice.length)]!;
-      last = await cluster.request(node, command());
-      if (last === undefined) this.#avoidUntil.set(node, cluster.timeline.now + avoidMs);
-      if (last !== undefined && last.kind !== "failed") {
-        this.answered += 1;
-        return last;
-      }
-      this.failedAttempts += 1;
-      const why = last === undefined ? "no answer" : `${last.code}: ${last.message}`;
-      this.failures.push(`${Math.round(cluster.timeline.now)} node ${node}: ${why}`);
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      const node = attempt === 0 && via !== undefined ? via : this.#chooseNode();
+      if (node === undefined) return last;
+      last = await this.#options.cluster.request(node, command());
+      this.#recordAttempt(node, last);
+      if (last !== undefined && last.kind !== "failed") return last;
     }
     return last;
+  }
+
+  /** Picks a random node. Like the real client, avoids nodes that recently timed out. */
+  #chooseNode(excluded: readonly NodeId[] = []): NodeId | undefined {
+    const { cluster, random, nodes = cluster.ids } = this.#options;
+    const live = cluster.serving.filter((id) => nodes.includes(id) && !excluded.includes(id));
+    const responsive = live.filter((id) => (this.#avoidUntil.get(id) ?? 0) <= cluster.timeline.now);
+    const choice = responsive.length > 0 ? responsive : live;
+    return choice.length === 0 ? undefined : choice[random.below(choice.length)];
+  }
+
+  #recordAttempt(node: NodeId, result: Result | undefined): void {
+    const { now } = this.#options.cluster.timeline;
+    if (result === undefined) this.#avoidUntil.set(node, now + avoidMs);
+    else if (result.kind !== "failed") {
+      this.answered += 1;
+      return;
+    }
+    this.failedAttempts += 1;
+    const why = result === undefined ? "no answer" : `${result.code}: ${result.message}`;
+    this.failures.push(`${Math.round(now)} node ${node}: ${why}`);
+  }
+
+  #checkAcks({ key, value }: ObservedWrite, acks: number): void {
+    const { cluster, w = cluster.w } = this.#options;
+    if (acks < w && guaranteesWCopies(cluster))
+      this.violations.push(`${key}: ${value} was acknowledged with ${acks} copies`);
+  }
+
+  #nextValue(): string {
+    return `${this.#options.name}.${++this.#writes}`;
   }
 }
 
