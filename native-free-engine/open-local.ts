@@ -9,6 +9,7 @@ import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
 import { openWithEnv } from "./open.ts";
+import type { EngineTuning } from "./options.ts";
 import type { DatabaseIdentity } from "./recovery/recovery.ts";
 import type { TableRepair } from "./repair/table-repair.ts";
 import { loadFilterPackage } from "./sstable/bloom-filter.ts";
@@ -17,6 +18,7 @@ export async function openLocalEngine(
   location: string,
   options: EngineOptions<unknown>,
   repair?: TableRepair,
+  tuning: Partial<EngineTuning> = {},
 ): Promise<Engine> {
   const directory = absolutePath(location);
   const disk = nodeDisk();
@@ -26,6 +28,7 @@ export async function openLocalEngine(
     memoryBytes: process.constrainedMemory?.() || totalmem(),
     newIdentity,
     repair,
+    tuning,
   });
   // Import the modules that flushes need in advance. A later import could fail for lack of file
   // descriptors, and Node caches failed imports. If this import fails, the first flush reports it.

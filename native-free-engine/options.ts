@@ -55,6 +55,8 @@ export interface EngineTuning {
   readonly sealedMax: number;
   /** After this much idle time, level 0 is compacted even with fewer than `l0Trigger` tables. */
   readonly idleMs: number;
+  /** Consecutive periods of `idleMs` that must pass before the database counts as idle. */
+  readonly idlePeriods: number;
   /** Puts are rejected when free disk space falls below this. */
   readonly reserveBytes: number;
   /** Size above which the manifest may be rewritten as a new file. */
@@ -102,6 +104,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
     },
     sealedMax: 2,
     idleMs: 100,
+    idlePeriods: 1,
     reserveBytes: Math.min(64 << 20, 4 * memtableBytes),
     manifestRollBytes: 1 << 20,
   };

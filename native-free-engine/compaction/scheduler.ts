@@ -515,8 +515,11 @@ function updatedThroughputAverage(rate: number, bytes: number, ms: number): numb
   return Math.max(1, rate + (bytes / ms - rate) * throughputSampleWeight);
 }
 
-/** The database is idle if less than this fraction of a memtable is written within `idleMs`. */
-const idleWriteFraction = 1 / 64;
+/**
+ * An idle period ends once this fraction of a memtable is written. Keep it small: a steady load that
+ * counts as idle rewrites level 1 after every flush, instead of after every eighth.
+ */
+const idleWriteFraction = 1 / 1024;
 
 /** Detects periods with few writes, which the scheduler uses for extra compaction work. */
 class IdleDetector {
@@ -530,7 +533,7 @@ class IdleDetector {
   }
 
   /**
-   * True after `idleMs` with few writes and no pending flush. An empty flush queue is not enough,
+   * True after a period with few writes and no pending flush. An empty flush queue is not enough,
    * because flushes can be 0.5 s apart under full load. Treating those gaps as idle time made puts
    * 30% slower, and raised the write amplification of sequential puts from 3.2 to 4.8.
    */
@@ -542,7 +545,7 @@ class IdleDetector {
       this.#periodStartSequence = tree.sequence;
       this.#periodStartMs = now;
     }
-    return now - this.#periodStartMs >= settings.tuning.idleMs;
+    return now - this.#periodStartMs >= settings.tuning.idleMs * settings.tuning.idlePeriods;
   }
 }
 

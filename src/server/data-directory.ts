@@ -25,6 +25,9 @@ const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   OPTION_INVALID: "CONFIG_INVALID",
 };
 
+/** A node is idle after 2 s without writes. A slow peer or client can pause them for less. */
+const nodeTuning = { idlePeriods: 20 };
+
 export async function openNodeEngine(settings: Settings, healer?: Healer): Promise<Engine> {
   checkOpenFileLimit();
   const directory = prepareDirectory(settings.data);
@@ -40,7 +43,7 @@ export async function openNodeEngine(settings: Settings, healer?: Healer): Promi
       ...(memtableBytes === undefined ? {} : { memtableBytes }),
       ...(cacheBytes === undefined ? {} : { cacheBytes }),
     };
-    const engine = await openLocalEngine(directory, options, healer?.repair);
+    const engine = await openLocalEngine(directory, options, healer?.repair, nodeTuning);
     await healer?.recover(engine).catch(async (error: unknown) => {
       await engine.close();
       throw error;

@@ -43,6 +43,21 @@ test("idle compaction starts after writes stop, not in the gap between two flush
   await engine.close();
 });
 
+test.each([
+  { load: "a steady load that fills a memtable in 10 s", idlePeriods: 1, bytes: 300, gapMs: 50 },
+  { load: "a load with pauses below `idlePeriods`", idlePeriods: 20, bytes: 3000, gapMs: 1500 },
+])("$load does not count as idle", async ({ idlePeriods, bytes, gapMs }) => {
+  const clock = new ModelClock();
+  const engine = await open(new MemoryDisk(), clock, { idlePeriods });
+  for (let i = 0; engine.stats().flushes < 3; i++) {
+    await engine.put(`key-${i}`, new Uint8Array(bytes));
+    await clock.sleep(gapMs);
+  }
+  expect(engine.stats().levels[0]?.tables).toBe(3);
+  while (engine.stats().levels[0]?.tables !== 0) await clock.sleep(idleMs);
+  await engine.close();
+});
+
 for (const [mode, isParallel, concurrency] of [
   ["with inline workers", false, 1],
   ["with worker threads", true, 2],
