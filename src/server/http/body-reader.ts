@@ -1,24 +1,28 @@
 /** Reads request bodies, and limits the size of each body and the memory that all of them use. */
+
 import type { IncomingMessage, ServerResponse } from "node:http";
+import type { RequestId } from "../../core/base/ids.ts";
 import { valueBytesMax } from "../../core/base/limits.ts";
+import { NumberTable } from "../../core/base/number-table.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 
 const bufferedBytesMax = 64 << 20;
 const noBytes = new Uint8Array(0);
 
 interface Body {
+  readonly message: IncomingMessage;
   buffer: Uint8Array;
   length: number;
   abort(error: ClusterError): void;
 }
 
 export class BodyReader {
-  /** The bodies that count towards `bufferedBytesMax`, oldest first. */
-  readonly #bodies = new Map<IncomingMessage, Body>();
+  /** The bodies that count towards `bufferedBytesMax`, by request ID. */
+  readonly #bodies = new NumberTable<Body>();
   #bufferedBytes = 0;
 
   /** Reads a whole body. Its memory counts towards the limit until `release` is called. */
-  read(message: IncomingMessage, response: ServerResponse): Promise<Uint8Array> {
+  read(id: RequestId, message: IncomingMessage, response: ServerResponse): Promise<Uint8Array> {
     if (message.destroyed) return Promise.reject(truncatedError());
     const { "content-length": declared, expect } = message.headers;
     const lengthMax = declared === undefined ? valueBytesMax : Number(declared);
@@ -30,11 +34,11 @@ export class BodyReader {
       const abort = (error: ClusterError): void => {
         // The stream keeps flowing, which discards the rest of the body.
         message.off("data", onData);
-        this.release(message);
+        this.release(id);
         reject(error);
       };
-      const body: Body = { buffer: noBytes, length: 0, abort };
-      this.#bodies.set(message, body);
+      const body: Body = { message, buffer: noBytes, length: 0, abort };
+      this.#bodies.add(id, body);
       message.on("data", onData);
       message.on("end", () => resolve(body.buffer.subarray(0, body.length)));
       message.on("close", () => {
@@ -43,10 +47,9 @@ export class BodyReader {
     });
   }
 
-  release(message: IncomingMessage): void {
-    const body = this.#bodies.get(message);
+  release(id: RequestId): void {
+    const body = this.#bodies.take(id);
     if (body === undefined) return;
-    this.#bodies.delete(message);
     this.#bufferedBytes -= body.buffer.length;
     body.buffer = noBytes;
   }
@@ -72,9 +75,10 @@ export class BodyReader {
   /** Aborts the oldest unfinished uploads, so that stalled clients cannot block other writes. */
   #shed(): void {
     const problem = `request bodies fill the node's ${bufferedBytesMax >> 20} MiB buffer`;
-    for (const [message, body] of this.#bodies) {
+    for (const id of this.#bodies.keys()) {
       if (this.#bufferedBytes <= bufferedBytesMax) return;
-      if (message.readableEnded || body.length === 0) continue;
+      const body = this.#bodies.get(id)!;
+      if (body.message.readableEnded || body.length === 0) continue;
       body.abort(new ClusterError("OVERLOADED", `${problem}; retry with fewer concurrent uploads`));
     }
   }

@@ -40,6 +40,7 @@ export class Router {
   readonly #byPath = new Map<string, Route[]>();
   readonly #byPrefix = new Map<string, Route[]>();
   readonly #bodies = new BodyReader();
+  #lastRequestId = 0;
   #inFlightCount = 0;
   /** Set once shutdown has begun. */
   #onDrained: (() => void) | undefined;
@@ -65,16 +66,18 @@ export class Router {
   ): Promise<void> {
     const startedAt = performance.now();
     const match = this.#match(message);
+    const id = ++this.#lastRequestId;
+    const readBody = () => this.#bodies.read(id, message, response);
     this.#inFlightCount += 1;
     let result: HttpResponse;
     try {
-      result = await this.#dispatch(match, message, response, connection);
+      result = await this.#dispatch(match, message, readBody, connection);
     } catch (error) {
       result = problemResponse(
         isClusterError(error) ? error : new ClusterError("INTERNAL", messageOf(error)),
       );
     }
-    this.#bodies.release(message);
+    this.#bodies.release(id);
     this.#send(response, result);
     const op = match.route?.op;
     if (op) this.onRequestDone?.(op, result.code ?? "OK", performance.now() - startedAt);
@@ -114,7 +117,7 @@ export class Router {
   #dispatch(
     match: Match,
     message: IncomingMessage,
-    response: ServerResponse,
+    readBody: () => Promise<Uint8Array>,
     connection: HttpConnection,
   ): HttpResponse | Promise<HttpResponse> {
     const { auth, insecure, advertisedName } = this.#deps;
@@ -139,7 +142,6 @@ export class Router {
     if (this.#onDrained !== undefined && route.op !== undefined)
       throw new ClusterError("NOT_READY", "the node is shutting down; use another node");
     const caller = { principal: grant.principal, by: auditName(grant.principal, remote) };
-    const readBody = () => this.#bodies.read(message, response);
     return route.handle({ message, rest, query, caller, readBody });
   }
 
