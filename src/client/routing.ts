@@ -59,9 +59,11 @@ const sharedFrameDiscount = 4;
 
 /** The cost of one more request on a connection. `pending` includes the `unsent` requests. */
 export function routingCostOf(latencyMs: number, pending: number, unsent: number): number {
-  if (unsent === 0 || unsent >= requestsPerFrameTarget) return latencyMs * (1 + pending);
   // A request that is cancelled before the flush is unsent but no longer pending.
-  return (latencyMs * (1 + Math.max(0, pending - unsent))) / sharedFrameDiscount;
+  const sent = Math.max(0, pending - unsent);
+  // If the best owner has a backlog, no owner is idle, so the frame may grow as large as the backlog.
+  const hasRoom = unsent > 0 && unsent < Math.max(requestsPerFrameTarget, sent);
+  return hasRoom ? (latencyMs * (1 + sent)) / sharedFrameDiscount : latencyMs * (1 + pending);
 }
 
 interface CandidateConnection {

@@ -120,6 +120,12 @@ describe("the requests of one event-loop turn", () => {
     expect(distribute(300, [1, 1, 1])).toEqual([100, 100, 100]);
   });
 
+  test("share one large frame when every owner has a backlog", () => {
+    const other = routingCostOf(1, 200, 0);
+    expect(routingCostOf(1, 200 + 99, 99)).toBeLessThan(other);
+    expect(routingCostOf(1, 200 + 200, 200)).toBeGreaterThan(other);
+  });
+
   test("do not join the frame of a slow or busy owner", () => {
     const idle = routingCostOf(1, 0, 0);
     expect(routingCostOf(10, 1, 1)).toBeGreaterThan(idle);
