@@ -6,9 +6,10 @@ import type { Failed } from "../core/base/failure.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {
+  type AttemptObserver,
   abortedError,
-  type Call,
-  type CallAttempt,
+  Call,
+  CallAttempt,
   type CallRequest,
   type ConnectionSource,
   callAbortedError,
@@ -34,7 +35,6 @@ const attemptsMax = 12;
 const failoversMax = 2;
 const backoffMsMin = 20;
 const backoffMsMax = 500;
-const none: readonly never[] = [];
 
 export class CallDispatcher {
   readonly #connections: ConnectionSource;
@@ -46,6 +46,10 @@ export class CallDispatcher {
   readonly #waitingCalls = new Set<Call>();
   readonly #callsInBackoff = new Set<Call>();
   readonly #abortWatch = new AbortWatch<Call>((call) => this.#fail(call, callAbortedError(call)));
+  readonly #attemptObserver: AttemptObserver = {
+    onReply: (call, attempt, reply) => this.#onReply(call, attempt, reply),
+    onDisconnect: (call, attempt, reason) => this.#onDisconnect(call, attempt, reason),
+  };
   #timer: NodeJS.Timeout | undefined;
   #lastTickAt = 0;
   #skippedLastTick = false;
@@ -68,7 +72,7 @@ export class CallDispatcher {
   }
 
   run(request: CallRequest): Promise<NodeReply> {
-    const { signal, timeoutMs } = request;
+    const { signal } = request;
     if (this.#isClosed) return Promise.reject(new ClusterError("CLOSED", "the client was closed"));
     if (signal?.aborted) return Promise.reject(abortedError(signal, "no"));
     if (this.#calls.length >= this.#callsMax) {
@@ -77,20 +81,8 @@ export class CallDispatcher {
     }
     return new Promise((resolve, reject) => {
       const now = performance.now();
-      const call: Call = {
-        request,
-        deadline: now + timeoutMs,
-        resolve,
-        reject,
-        attempts: none,
-        triedConnections: none,
-        index: this.#calls.length,
-        attemptCount: 0,
-        failoverCount: 0,
-        nextAttemptAt: 0,
-        mayBeApplied: false,
-        lastFailure: undefined,
-      };
+      const call = new Call(request, now, resolve, reject);
+      call.index = this.#calls.length;
       this.#calls.push(call);
       if (signal !== undefined) this.#abortWatch.add(signal, call);
       this.#startTimer(now);
@@ -131,24 +123,16 @@ export class CallDispatcher {
 
   #send(call: Call, connection: NodeConnection, now: number): void {
     const command = commandForAttempt(call, call.deadline - now);
-    call.triedConnections = withItem(call.triedConnections, connection);
-    call.attemptCount += 1;
-    const attempt: CallAttempt = {
-      connection,
-      sentAt: now,
-      requestId: connection.send(command, call.request.token, {
-        onReply: (reply) => this.#onReply(call, attempt, reply),
-        onDisconnect: (reason) => this.#onDisconnect(call, attempt, reason),
-      }),
-    };
-    call.attempts = withItem(call.attempts, attempt);
+    const attempt = new CallAttempt(call, connection, now, this.#attemptObserver);
+    attempt.requestId = connection.send(command, call.request.token, attempt);
+    call.addAttempt(attempt);
   }
 
   #onReply(call: Call, attempt: CallAttempt, reply: NodeReply): void {
     const now = attempt.connection.lastReceivedAt;
     const waitedMs = now - attempt.sentAt;
     attempt.connection.recordLatency(waitedMs);
-    call.attempts = withoutItem(call.attempts, attempt);
+    call.removeAttempt(attempt);
     const { result } = reply;
     if (result.kind === "failed") this.#onFailure(call, result, now);
     else {
@@ -184,7 +168,7 @@ export class CallDispatcher {
   }
 
   #onDisconnect(call: Call, attempt: CallAttempt, reason: string): void {
-    call.attempts = withoutItem(call.attempts, attempt);
+    call.removeAttempt(attempt);
     const failed = connectionLostFailure(call, reason);
     call.lastFailure = failed;
     if (hasSideEffects(call)) call.mayBeApplied = true;
@@ -274,13 +258,4 @@ function backoffDelayMs(tries: number): number {
 /** Load shedding: true if a call was never sent and has at most a quarter of its timeout left. */
 function shouldShed({ attemptCount, deadline, request }: Call, now: number): boolean {
   return attemptCount === 0 && !isLate(deadline - now, request.timeoutMs);
-}
-
-/** Most calls have one attempt. A `push` onto an empty array would allocate room for 17. */
-function withItem<T>(items: readonly T[], item: T): readonly T[] {
-  return items.length === 0 ? [item] : [...items, item];
-}
-
-function withoutItem<T>(items: readonly T[], item: T): readonly T[] {
-  return items.length === 1 && items[0] === item ? none : items.filter((one) => one !== item);
 }

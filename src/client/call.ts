@@ -57,33 +57,86 @@ export interface ConnectFailure {
   readonly isPermanent: boolean;
 }
 
-export interface CallAttempt {
-  readonly connection: NodeConnection;
-  readonly requestId: number;
-  readonly sentAt: number;
+/** Receives the outcome of every attempt. */
+export interface AttemptObserver {
+  onReply(call: Call, attempt: CallAttempt, reply: NodeReply): void;
+  onDisconnect(call: Call, attempt: CallAttempt, reason: string): void;
 }
 
-/** A pending client request and the state of its attempts (first send, retries and hedges). */
-export interface Call {
+/** One transmission of a call to a node. */
+export class CallAttempt implements ReplyListener {
+  readonly #call: Call;
+  readonly #observer: AttemptObserver;
+  readonly connection: NodeConnection;
+  readonly sentAt: number;
+  requestId = 0;
+
+  constructor(call: Call, connection: NodeConnection, sentAt: number, observer: AttemptObserver) {
+    this.#call = call;
+    this.#observer = observer;
+    this.connection = connection;
+    this.sentAt = sentAt;
+  }
+
+  onReply(reply: NodeReply): void {
+    this.#observer.onReply(this.#call, this, reply);
+  }
+
+  onDisconnect(reason: string): void {
+    this.#observer.onDisconnect(this.#call, this, reason);
+  }
+}
+
+const none: readonly never[] = [];
+
+/**
+ * A pending client request and the state of its attempts (first send, retries and hedges).
+ *
+ * Do not keep a call's state in object or array literals. After a burst of calls, V8 may allocate
+ * such literals in the old generation, where they keep each result alive until a major collection.
+ */
+export class Call {
   readonly request: CallRequest;
   /** When the call times out, on the `performance.now()` clock. */
   readonly deadline: number;
   readonly resolve: (answer: NodeReply) => void;
   readonly reject: (error: unknown) => void;
   /** Attempts that await a reply, oldest first. */
-  attempts: readonly CallAttempt[];
+  attempts: readonly CallAttempt[] = none;
   /** The connections used so far. A short array is cheaper than a Set. */
-  triedConnections: readonly NodeConnection[];
+  triedConnections: readonly NodeConnection[] = none;
   /** Position in the dispatcher's array of pending calls. */
-  index: number;
-  attemptCount: number;
+  index = 0;
+  attemptCount = 0;
   /** The number of retries on another node after a node-specific error, such as DISK_FULL. */
-  failoverCount: number;
+  failoverCount = 0;
   /** The earliest time of the next retry or hedged request, or 0 if none is set. */
-  nextAttemptAt: number;
+  nextAttemptAt = 0;
   /** True if an earlier attempt failed but may still have taken effect. */
-  mayBeApplied: boolean;
+  mayBeApplied = false;
   lastFailure: Failed | undefined;
+
+  constructor(request: CallRequest, now: number, resolve: Call["resolve"], reject: Call["reject"]) {
+    this.request = request;
+    this.deadline = now + request.timeoutMs;
+    this.resolve = resolve;
+    this.reject = reject;
+  }
+
+  addAttempt(attempt: CallAttempt): void {
+    this.attempts = withItem(this.attempts, attempt);
+    this.triedConnections = withItem(this.triedConnections, attempt.connection);
+    this.attemptCount += 1;
+  }
+
+  removeAttempt(attempt: CallAttempt): void {
+    const isOnly = this.attempts.length === 1 && this.attempts[0] === attempt;
+    this.attempts = isOnly ? none : this.attempts.filter((other) => other !== attempt);
+  }
+}
+
+function withItem<T>(items: readonly T[], item: T): readonly T[] {
+  return items.toSpliced(items.length, 0, item);
 }
 
 /** `later`: retry with backoff. `elsewhere`: retry on another node. `none`: fail the call. */
