@@ -143,7 +143,8 @@ export function verifyContext(
   if (!macMatches(token, length - macBytes, expected))
     return invalidContext("the context's signature does not match");
   const payload = decodePayload(token);
-  return payload ? { kind: "context", ...payload } : invalidContext("the context is malformed");
+  if (payload === undefined) return invalidContext("the context is malformed");
+  return { kind: "context", context: payload.context, fastest: payload.fastest };
 }
 
 /** Decodes a signed context without verifying it. Returns an empty context if it is malformed. */

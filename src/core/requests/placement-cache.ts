@@ -3,7 +3,7 @@
 import type { Partition } from "../base/ids.ts";
 import type { LivenessView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
-import { placeWrite, type WritePlacement } from "./placement.ts";
+import { placeWrite, type ReplicaWrite, type WritePlacement } from "./placement.ts";
 
 export interface VersionedLiveness extends LivenessView {
   /** Changes whenever `isLive` changes for any node. */
@@ -35,11 +35,22 @@ export class PlacementCache {
   }
 }
 
-/** Copies the state that a write modifies. The lists of hint targets never change and are shared. */
+/**
+ * Copies the state that a write modifies. The lists of hint targets never change and are shared.
+ * A spread or `map` would vary the V8 hidden classes of the copies and deoptimize the write path.
+ */
 function copyOf(placement: WritePlacement): WritePlacement {
+  const writes: ReplicaWrite[] = [];
+  for (const { node, isReplica, hintFor, ownerSets, state, isReplaced } of placement.writes)
+    writes.push({ node, isReplica, hintFor, ownerSets, state, isReplaced });
   return {
-    ...placement,
-    writes: placement.writes.map((write) => ({ ...write })),
+    writes,
+    localHintTargets: placement.localHintTargets,
+    localHintSets: placement.localHintSets,
     unusedFallbacks: placement.unusedFallbacks?.slice(),
+    isAnyOwnerDown: placement.isAnyOwnerDown,
+    options: placement.options,
+    currentOwners: placement.currentOwners,
+    pendingOwners: placement.pendingOwners,
   };
 }

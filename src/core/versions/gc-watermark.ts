@@ -20,6 +20,7 @@ import {
   siblingAt,
   type Versions,
   vectorBelow,
+  withOperation,
 } from "./versions.ts";
 
 export interface GcWatermark {
@@ -97,15 +98,12 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
   if (!isChanged) return versions;
   const remaining = siblings
     .filter((sibling) => !isCollectable(sibling))
-    .map((sibling) => (sibling.operation === undefined ? sibling : withoutOperation(sibling)));
+    .map((sibling) =>
+      sibling.operation === undefined ? sibling : withOperation(sibling, undefined),
+    );
   if (remaining.length === 0) return noVersions;
   const { vector: none, dots: noDots, operations } = noVersions;
   return { vector: none, dots: noDots, operations, siblings: remaining };
-}
-
-/** Copies a sibling without its operation ID. Avoids a spread, to keep one V8 hidden class. */
-function withoutOperation({ dot, time, expiresAt, value }: Sibling): Sibling {
-  return { dot, operation: undefined, time, expiresAt, value };
 }
 
 /**

@@ -268,7 +268,7 @@ function normalize(
     // Reading index -1 would be a slow property lookup.
     if (match < 0) continue;
     const first = siblings[match]!;
-    const known = operation?.retried ? { ...first, operation } : first;
+    const known = operation?.retried ? withOperation(first, operation) : first;
     siblings[match] = withEarlierExpiry(known, sibling);
   }
   const extra = concat(dots, supersededDots);
@@ -304,7 +304,12 @@ function markRetried(versions: Versions, operation: Operation): Versions {
     return { vector, dots, operations: joinOperations(operations, [operation]), siblings };
   }
   if (sibling.operation?.retried) return versions;
-  return { vector, dots, operations, siblings: siblings.with(index, { ...sibling, operation }) };
+  return {
+    vector,
+    dots,
+    operations,
+    siblings: siblings.with(index, withOperation(sibling, operation)),
+  };
 }
 
 /** Whether the operation must be added to the context: its ID is new, or it is marked `retried`. */
@@ -384,7 +389,15 @@ function mergeSameDot(kept: Sibling[], match: Sibling, other: Sibling): void {
 /** Keeps the earlier expiry of two copies of a write, so a late copy cannot revive the value. */
 function withEarlierExpiry(sibling: Sibling, { expiresAt }: Sibling): Sibling {
   const isSooner = expiresAt !== 0 && (sibling.expiresAt === 0 || expiresAt < sibling.expiresAt);
-  return isSooner ? { ...sibling, expiresAt } : sibling;
+  if (!isSooner) return sibling;
+  const { dot, operation, time, value } = sibling;
+  return { dot, operation, time, expiresAt, value };
+}
+
+/** Avoids a spread: a second V8 hidden class would deoptimize all code that handles siblings. */
+export function withOperation(sibling: Sibling, operation: Operation | undefined): Sibling {
+  const { dot, time, expiresAt, value } = sibling;
+  return { dot, operation, time, expiresAt, value };
 }
 
 function isOperationOf(sibling: Sibling, operation: Operation): boolean {
