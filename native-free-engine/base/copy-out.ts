@@ -40,8 +40,11 @@ export class ScanValueCopier {
 }
 
 export function copyRangeForCaller(bytes: Uint8Array, at: number, length: number): Uint8Array {
-  const copy = allocateResultBytes(length);
-  copy.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length));
+  const source = new Uint8Array(bytes.buffer, bytes.byteOffset + at, length);
+  // The constructor allocates and copies in one step, without an intermediate Buffer.
+  if (length >= dedicatedBufferBytesMin) return new Uint8Array(source);
+  const copy = allocateInSlab(length);
+  copy.set(source);
   return copy;
 }
 

@@ -9,7 +9,7 @@
 import { readVarint, skipVarint, varintBytes, writeVarint } from "../base/bytes.ts";
 import { packableBytesMax } from "./format.ts";
 
-/** Padding for copy loops, which move 4 bytes at a time and may overrun their end. */
+/** Padding for copy loops, which move up to 8 bytes at a time and may overrun their end. */
 const overrunBytes = 16;
 /** Uncompressed data: a block, or one value and its compression dictionary. */
 export const rawBuffer = new Uint8Array(packableBytesMax + overrunBytes);
@@ -165,10 +165,12 @@ export function decompressValue(
     if (source + 4 > next) {
       if (source === next) return -1;
       for (let i = 0; i < matchLength; i++) rawBuffer[next + i] = rawBuffer[source + i]!;
-    } else {
+    } else if (source + 8 > next) {
       for (let i = 0; i < matchLength; i += 4) {
         rawView.setInt32(next + i, rawView.getInt32(source + i, true), true);
       }
+    } else {
+      copyWordsToRaw(rawView, source, next, matchLength);
     }
     next += matchLength;
   }
@@ -182,10 +184,24 @@ export function copyToPacked(from: number, to: number, length: number): void {
   }
 }
 
-/** Copies from `packedBuffer` to `rawBuffer`. May write up to 3 extra bytes. */
+/** Copies from `packedBuffer` to `rawBuffer`. May write up to 7 extra bytes. */
 export function copyToRaw(from: number, to: number, length: number): void {
-  for (let i = 0; i < length; i += 4) {
-    rawView.setInt32(to + i, packedView.getInt32(from + i, true), true);
+  copyWordsToRaw(packedView, from, to, length);
+}
+
+/**
+ * Copies 8 bytes at a time as doubles, because BigInt access is slow on Node 20. A double keeps its
+ * exact bits unless it is a NaN, so those words are copied as two integers.
+ */
+function copyWordsToRaw(source: DataView, from: number, to: number, length: number): void {
+  for (let i = 0; i < length; i = (i + 8) | 0) {
+    const word = source.getFloat64((from + i) | 0, true);
+    if (Number.isNaN(word)) {
+      rawView.setInt32(to + i, source.getInt32(from + i, true), true);
+      rawView.setInt32(to + i + 4, source.getInt32(from + i + 4, true), true);
+    } else {
+      rawView.setFloat64((to + i) | 0, word, true);
+    }
   }
 }
 
