@@ -26,6 +26,7 @@ const typicalRates: Readonly<Record<WorkloadOperation, number>> = {
   missingPastEnd: 200_000,
   scan: 500_000,
   seek: 20_000,
+  seekMissing: 20_000,
 };
 const writtenBytesPerSecond = 60e6;
 const readBytesPerSecond = 300e6;

@@ -180,6 +180,7 @@ function createOperation(
       };
     case "scan":
     case "seek":
+    case "seekMissing":
       return scanOperation(request, counters, indexOf);
     default:
       return readOperation(request, counters, indexOf);
@@ -221,8 +222,10 @@ function scanOperation(
       },
     };
   }
+  const keyBefore = (index: number) => (index === 0 ? keyAt(0) : missingKeyAt(index - 1));
+  const startKey = workload.operation === "seek" ? keyAt : keyBefore;
   return {
-    operate: (i) => target.scan({ from: keyAt(indexOf(i)), count: 1 }),
+    operate: (i) => target.scan({ from: startKey(indexOf(i)), count: 1 }),
     onResult: (entries) => {
       counters.lookupCount += 1;
       counters.hitCount += Number(entries);

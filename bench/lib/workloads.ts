@@ -18,6 +18,7 @@ export type WorkloadOperation =
   | "missingPastEnd"
   | "scan"
   | "seek"
+  | "seekMissing"
   | "delete"
   | "queue"
   | "mix";
@@ -190,6 +191,14 @@ export const workloads: readonly Workload[] = [
     name: "seekrandom",
     what: "open a scan at a random key, read one entry, close",
     operation: "seek",
+    share: 0.1,
+  },
+  {
+    ...read,
+    name: "seekmissing",
+    what: "like seekrandom, but the scan starts between two keys",
+    operation: "seekMissing",
+    callers: singleCaller,
     share: 0.1,
   },
   { ...updateDefaults, name: "overwrite", what: "puts of random present keys", operation: "put" },
