@@ -294,25 +294,34 @@ export interface EncodedScanOptions extends ScanOptions {
 /**
  * Checks the names of scan options and copies them to an object with a fixed shape. On Node 20, an
  * object such as `{ ...range, limit }` has a new hidden class each time, so every ordinary property
- * read is a slow inline cache miss. `Reflect.get` does not use inline caches.
+ * read is a slow inline cache miss. Reads inside `for … in` do not use inline caches.
  */
 export function readScanOptions(options: EncodedScanOptions): EncodedScanOptions {
   rejectUnknownOptions(options, scanOptionNames);
-  const source: EncodedScanOptions = Object(options);
-  return {
-    gt: Reflect.get(source, "gt"),
-    gte: Reflect.get(source, "gte"),
-    lt: Reflect.get(source, "lt"),
-    lte: Reflect.get(source, "lte"),
-    prefix: Reflect.get(source, "prefix"),
-    reverse: Reflect.get(source, "reverse"),
-    limit: Reflect.get(source, "limit"),
-    values: Reflect.get(source, "values"),
-    expiries: Reflect.get(source, "expiries"),
-    lowPriority: Reflect.get(source, "lowPriority"),
-    patient: Reflect.get(source, "patient"),
-    snapshot: Reflect.get(source, "snapshot"),
-    keyEncoding: Reflect.get(source, "keyEncoding"),
-    valueEncoding: Reflect.get(source, "valueEncoding"),
+  const copy: Record<string, unknown> = {
+    gt: undefined,
+    gte: undefined,
+    lt: undefined,
+    lte: undefined,
+    prefix: undefined,
+    reverse: undefined,
+    limit: undefined,
+    values: undefined,
+    expiries: undefined,
+    lowPriority: undefined,
+    patient: undefined,
+    snapshot: undefined,
+    keyEncoding: undefined,
+    valueEncoding: undefined,
   } satisfies Record<keyof EncodedScanOptions, unknown>;
+  let count = 0;
+  for (const name in options) {
+    copy[name] = options[name as keyof EncodedScanOptions];
+    count++;
+  }
+  // The loop misses non-enumerable options, such as the getters of a class.
+  const isComplete =
+    Object.getPrototypeOf(options) === Object.prototype &&
+    Object.getOwnPropertyNames(options).length === count;
+  return isComplete ? copy : options;
 }

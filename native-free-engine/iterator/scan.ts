@@ -14,6 +14,9 @@ import type { MergingIterator } from "./merging-iterator.ts";
 
 /** CPU cost of starting a batch, as a multiple of one get(). Used to decide when to yield. */
 const workUnitsPerBatch = 8;
+/** The same cost for a scan with `limit: 1`, which adds one unit per 4 KiB of its value. */
+const workUnitsPerSeek = 2;
+const bytesPerWorkUnit = 4 << 10;
 /** Passing this many work units to `shouldYield` forces it to check the elapsed time. */
 const unitsPerClockCheck = 16;
 const entriesPerClockCheck = 64;
@@ -28,9 +31,7 @@ export interface ScanBounds {
   readonly high: Uint8Array | undefined;
 }
 
-export interface EngineScanOptions {
-  /** Returns undefined while a memtable is still being sorted. Call again to continue. */
-  createIterator(): MergingIterator | undefined;
+export interface ScanSettings {
   readonly bounds: ScanBounds;
   readonly reverse: boolean;
   readonly limit: number;
@@ -40,12 +41,21 @@ export interface EngineScanOptions {
   /** Decides when the scan must yield to the event loop. */
   readonly budget: EventLoopBudget;
   readonly isLowPriority: boolean;
+}
+
+/** The data that a scan reads. */
+export interface ScanSource {
+  /** Returns the range's first entry, if any. Returns undefined if that needs an iterator. */
+  findFirstEntry(): Pair[] | undefined;
+  /** Returns undefined while a memtable is still being sorted. Call again to continue. */
+  createIterator(): MergingIterator | undefined;
   /** Releases the scan's memtables and tables. Called once. */
-  readonly onClose: () => void;
+  close(): void;
 }
 
 export class EngineScan implements Scan {
-  readonly #options: EngineScanOptions;
+  readonly #options: ScanSettings;
+  readonly #source: ScanSource;
   #iterator: MergingIterator | undefined;
   /** Target of a `seek` made before the iterator was created. */
   #pendingSeekKey: Uint8Array | undefined;
@@ -60,7 +70,8 @@ export class EngineScan implements Scan {
   /** The last read error. A failed read may skip entries, so reads rethrow it until a seek. */
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(options: EngineScanOptions) {
+  constructor(options: ScanSettings, source: ScanSource) {
+    this.#source = source;
     this.#options = options;
     this.#remainingEntryCount = options.limit;
     this.#emptyValue = options.values ? undefined : allocateResultBytes(0);
@@ -84,13 +95,16 @@ export class EngineScan implements Scan {
       // Yield to the event loop before reading, so that waiting scans hold no results in memory.
       // With 128 concurrent scans, yielding after the read caused enough garbage collection to slow
       // a 50-entry scan from 25 to 60 µs.
-      const { budget, isLowPriority } = this.#options;
-      if (budget.shouldYield(workUnitsPerBatch)) await budget.waitForBudget();
-      this.#iterator ??= this.#options.createIterator();
+      const { budget, isLowPriority, limit } = this.#options;
+      if (budget.shouldYield(limit === 1 ? workUnitsPerSeek : workUnitsPerBatch))
+        await budget.waitForBudget();
+      const result = this.#readWithoutIterator();
+      if (result !== undefined) return result;
+      this.#iterator ??= this.#source.createIterator();
       while (this.#iterator === undefined && !this.#closed) {
         if (isLowPriority) await budget.throttle();
         else if (budget.shouldYield(unitsPerClockCheck)) await budget.resolveNextTurn(undefined);
-        this.#iterator = this.#options.createIterator();
+        this.#iterator = this.#source.createIterator();
       }
       const iterator = this.#iterator;
       if (this.#closed || iterator === undefined) {
@@ -113,8 +127,20 @@ export class EngineScan implements Scan {
       throw error;
     } finally {
       this.#isReading = false;
-      if (this.#closed) this.#options.onClose();
+      if (this.#closed) this.#source.close();
     }
+  }
+
+  /** Answers a scan with `limit: 1` directly, because setting up an iterator would dominate it. */
+  #readWithoutIterator(): Pair[] | undefined {
+    if (this.#closed || this.#iterator !== undefined) return undefined;
+    if (this.#remainingEntryCount === 0) return [];
+    if (this.#remainingEntryCount > 1 || this.#pendingSeekKey !== undefined) return undefined;
+    const pairs = this.#source.findFirstEntry();
+    if (pairs === undefined || pairs.length === 0) return pairs;
+    this.#remainingEntryCount = 0;
+    this.#options.budget.shouldYield(Math.floor(pairs[0]![1].length / bytesPerWorkUnit));
+    return pairs;
   }
 
   seek(key: string | Uint8Array): void {
@@ -149,7 +175,7 @@ export class EngineScan implements Scan {
     if (this.#closed) return;
     this.#closed = true;
     this.#hasReachedEnd = true;
-    if (!this.#isReading) this.#options.onClose();
+    if (!this.#isReading) this.#source.close();
   }
 
   #seek(iterator: MergingIterator, key: Uint8Array, length: number): void {
@@ -278,6 +304,6 @@ function boundKey(from?: BytesInput, above?: BytesInput): Uint8Array | undefined
   if (above === undefined) return undefined;
   const length = loadKey(above);
   const successor = new Uint8Array(length + 1);
-  successor.set(keyBuffer.subarray(0, length));
+  for (let i = 0; i < length; i++) successor[i] = keyBuffer[i]!;
   return successor;
 }

@@ -1,20 +1,26 @@
 /** Opens a scan by merging cursors over the memtables and SSTables that overlap its range. */
 
-import type { Range, Scan, ScanOptions } from "../api.ts";
+import type { Pair, Range, Scan, ScanOptions } from "../api.ts";
 import { commonPrefixLength, compare } from "../base/bytes.ts";
 import type { Cursor } from "../base/cursor.ts";
 import { describeType } from "../base/text.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
-import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { argumentError } from "../errors.ts";
+import type { EmptyRangeSet } from "../iterator/empty-ranges.ts";
 import { LevelIterator } from "../iterator/level-iterator.ts";
 import {
   ForwardMergingIterator,
   type MergingIterator,
   ReverseMergingIterator,
 } from "../iterator/merging-iterator.ts";
-import { EngineScan, type ScanBounds, toScanBounds } from "../iterator/scan.ts";
+import {
+  EngineScan,
+  type ScanBounds,
+  type ScanSettings,
+  type ScanSource,
+  toScanBounds,
+} from "../iterator/scan.ts";
 import { TombstoneSkipper } from "../iterator/tombstone-skipper.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import type { TableHandle } from "../manifest/table-set.ts";
@@ -23,15 +29,15 @@ import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import { SeekArena } from "../sstable/seek-arena.ts";
 import type { EmptyRangeCache } from "./empty-range-cache.ts";
+import { type FirstEntryDeps, FirstEntrySearch } from "./first-entry.ts";
 import type { ScanRegistry } from "./scan-registry.ts";
-import type { LsmTree, ReadView } from "./tree.ts";
+import { type LsmTree, type ReadView, visibleEndOffset } from "./tree.ts";
 
-interface OpenScanDeps {
+interface OpenScanDeps extends FirstEntryDeps {
   readonly tree: LsmTree;
   readonly emptyRanges: EmptyRangeCache;
   readonly clock: Clock;
   readonly budget: EventLoopBudget;
-  readonly readLatency: ReadLatencyMonitor;
   readonly scans: ScanRegistry;
 }
 
@@ -40,46 +46,75 @@ export function openScan(
   options: ScanOptions,
   mark: SnapshotMark | undefined,
 ): Scan {
-  const bounds = toScanBounds(options);
-  const limit = parseLimit(options.limit);
-  const view = deps.tree.acquireView();
-  const readPoint = mark ?? { sequence: view.sequence - 1, time: deps.clock.now() };
-  const reverse = options.reverse === true;
-  const skipper = new TombstoneSkipper({
-    ranges: deps.emptyRanges.rangesFor(mark),
-    time: readPoint.time,
-    reverse,
-    endKey: reverse ? bounds.low : bounds.high,
-    onEmptyRange: (range, cost) => deps.emptyRanges.add(range, readPoint, cost),
-  });
-  const arena = new SeekArena();
-  let cursors: readonly Cursor[] = [];
-  const createIterator = (): MergingIterator | undefined => {
-    if (!sortMemtablesOneStep(view.memtables, readPoint.sequence)) return undefined;
-    cursors = createCursors(deps, view, bounds, readPoint.sequence, arena);
-    return reverse
-      ? new ReverseMergingIterator(cursors, readPoint, skipper)
-      : new ForwardMergingIterator(cursors, readPoint, skipper);
-  };
-  const scan: EngineScan = new EngineScan({
-    createIterator,
-    bounds,
-    limit,
-    reverse,
+  const settings: ScanSettings = {
+    bounds: toScanBounds(options),
+    limit: parseLimit(options.limit),
+    reverse: options.reverse === true,
     values: options.values !== false,
     expiries: options.expiries === true,
     budget: deps.budget,
     isLowPriority: (options.lowPriority ?? options.patient) === true,
-    onClose: () => {
+  };
+  const source = new TreeScanSource(deps, settings, mark);
+  const scan = new EngineScan(settings, source);
+  source.registrySlot = deps.scans.add(scan);
+  return scan;
+}
+
+/** Pins the memtables and tables that a scan reads, and owns its cursors. */
+class TreeScanSource implements ScanSource {
+  registrySlot = 0;
+  readonly #deps: OpenScanDeps;
+  readonly #settings: ScanSettings;
+  readonly #view: ReadView;
+  readonly #readPoint: SnapshotMark;
+  readonly #emptyRanges: EmptyRangeSet;
+  #closeIterator: (() => void) | undefined;
+
+  constructor(deps: OpenScanDeps, settings: ScanSettings, mark: SnapshotMark | undefined) {
+    this.#deps = deps;
+    this.#settings = settings;
+    this.#view = deps.tree.acquireView();
+    this.#readPoint = mark ?? { sequence: this.#view.sequence - 1, time: deps.clock.now() };
+    this.#emptyRanges = deps.emptyRanges.rangesFor(mark);
+  }
+
+  findFirstEntry(): Pair[] | undefined {
+    const { reverse, bounds } = this.#settings;
+    const start = reverse ? bounds.high : bounds.low;
+    if (start === undefined) return undefined;
+    return new FirstEntrySearch(this.#deps, this.#settings, this.#readPoint, start).run(this.#view);
+  }
+
+  createIterator(): MergingIterator | undefined {
+    const deps = this.#deps;
+    const readPoint = this.#readPoint;
+    const { reverse, bounds } = this.#settings;
+    if (!sortMemtablesOneStep(this.#view.memtables, readPoint.sequence)) return undefined;
+    const skipper = new TombstoneSkipper({
+      ranges: this.#emptyRanges,
+      time: readPoint.time,
+      reverse,
+      endKey: reverse ? bounds.low : bounds.high,
+      onEmptyRange: (range, cost) => deps.emptyRanges.add(range, readPoint, cost),
+    });
+    const arena = new SeekArena();
+    const cursors = createCursors(deps, this.#view, bounds, readPoint.sequence, arena);
+    this.#closeIterator = () => {
       skipper.endRun();
       for (const cursor of cursors) cursor.close();
       arena.release();
-      view.release();
-      deps.scans.remove(slot);
-    },
-  });
-  const slot = deps.scans.add(scan);
-  return scan;
+    };
+    return reverse
+      ? new ReverseMergingIterator(cursors, readPoint, skipper)
+      : new ForwardMergingIterator(cursors, readPoint, skipper);
+  }
+
+  close(): void {
+    this.#closeIterator?.();
+    this.#view.release();
+    this.#deps.scans.remove(this.registrySlot);
+  }
 }
 
 /** Estimates the table and memtable bytes within the range. */
@@ -118,11 +153,6 @@ function sortMemtablesOneStep(memtables: readonly Memtable[], sequence: number):
   return memtables.every((memtable) =>
     memtable.sortNextBatch(visibleEndOffset(memtable, sequence)),
   );
-}
-
-/** Converts `sequence` to a memtable offset. A scan sees only the operations below that offset. */
-function visibleEndOffset(memtable: Memtable, sequence: number): number {
-  return sequence + 1 - memtable.firstSequence;
 }
 
 /**

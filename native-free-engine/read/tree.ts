@@ -4,13 +4,34 @@ import type { TableSet } from "../manifest/table-set.ts";
 import type { Memtable, Segment } from "../memtable/memtable.ts";
 
 /** A point-in-time set of memtables and tables, which stay readable until `release` is called. */
-export interface ReadView {
+export class ReadView {
   /** The active and immutable memtables, newest first. */
   readonly memtables: readonly Memtable[];
   readonly tableSet: TableSet;
   /** Operations below this sequence are visible. */
   readonly sequence: number;
-  release(): void;
+  #isPinned = true;
+
+  constructor(tree: LsmTree) {
+    const memtables = [tree.activeSegment.memtable];
+    for (const { memtable } of tree.sealedSegments) memtables.push(memtable);
+    for (const memtable of memtables) memtable.retain();
+    this.memtables = memtables;
+    this.tableSet = tree.tableSet.retain();
+    this.sequence = tree.sequence;
+  }
+
+  release(): void {
+    if (!this.#isPinned) return;
+    this.#isPinned = false;
+    this.tableSet.release();
+    for (const memtable of this.memtables) memtable.release();
+  }
+}
+
+/** Converts `sequence` to a memtable offset. A scan sees only the operations below that offset. */
+export function visibleEndOffset(memtable: Memtable, sequence: number): number {
+  return sequence + 1 - memtable.firstSequence;
 }
 
 export class LsmTree {
@@ -35,20 +56,7 @@ export class LsmTree {
   }
 
   acquireView(): ReadView {
-    const tableSet = this.tableSet.retain();
-    const memtables = [
-      this.activeSegment.memtable,
-      ...this.sealedSegments.map((segment) => segment.memtable),
-    ];
-    for (const memtable of memtables) memtable.retain();
-    let isPinned = true;
-    const release = (): void => {
-      if (!isPinned) return;
-      isPinned = false;
-      tableSet.release();
-      for (const memtable of memtables) memtable.release();
-    };
-    return { memtables, tableSet, sequence: this.sequence, release };
+    return new ReadView(this);
   }
 
   replaceTableSet(tableSet: TableSet): void {

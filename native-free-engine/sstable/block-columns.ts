@@ -4,6 +4,7 @@
  */
 import { compareBytes, keyHead, readU16, readU32 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
+import type { LookupResult } from "../base/lookup-result.ts";
 import {
   bodyHeaderBytes,
   emptyEntryView,
@@ -100,6 +101,18 @@ export class BlockColumns {
     return isNew || i < this.from
       ? this.#decode(0, this.entryCount)
       : this.#decode(this.to, this.entryCount);
+  }
+
+  /** Decodes only entry `i`, and stores it in `found`. Returns an error message if it is invalid. */
+  decodeEntry(i: number, found: LookupResult): string | undefined {
+    const problem = this.#decode(i, i + 1);
+    found.bytes = this.bytes;
+    found.at = this.valueAt[i]!;
+    found.length = this.valueLength[i]!;
+    found.kind = this.kind[i]!;
+    found.expiry = this.expiry[i]!;
+    found.sequence = this.sequence[i]!;
+    return problem;
   }
 
   /**

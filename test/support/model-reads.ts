@@ -65,7 +65,7 @@ export async function getWhileWriting(driver: ModelDriver, random: Random): Prom
 export async function scan(driver: ModelDriver, random: Random): Promise<void> {
   const { snapshot, view } = randomView(driver, random);
   const bounds = randomBounds(driver, random);
-  const limit = pick(random, 3) === 0 ? pick(random, 20) : -1;
+  const limit = randomLimit(random, 20);
   const expected = pairsIn(view, bounds).slice(0, limit < 0 ? undefined : limit);
   const values = pick(random, 4) > 0;
   const { reverse } = bounds;
@@ -80,7 +80,7 @@ export function openScan(driver: ModelDriver, random: Random): void {
   if (!driver.hasCapacity(driver.scans)) return;
   const { snapshot, view } = randomView(driver, random);
   const bounds = randomBounds(driver, random);
-  const limit = pick(random, 3) === 0 ? pick(random, 40) : -1;
+  const limit = randomLimit(random, 40);
   const all = pairsIn(view, bounds);
   const { reverse } = bounds;
   const opened = driver.engine.scan({ ...rangeOf(bounds), reverse, limit, snapshot });
@@ -127,6 +127,13 @@ export function takeSnapshot(driver: ModelDriver): void {
 export async function closeSnapshot(driver: ModelDriver, random: Random): Promise<void> {
   const [open] = driver.snapshots.splice(pick(random, driver.snapshots.length), 1);
   await open?.snapshot.close();
+}
+
+/** Often returns 1, because such scans have their own read path. -1 means no limit. */
+function randomLimit(random: Random, bound: number): number {
+  if (pick(random, 3) > 0) return -1;
+  const limit = pick(random, 2 * bound);
+  return limit < bound ? limit : 1;
 }
 
 /** Picks the current state or an open snapshot. */
