@@ -20,7 +20,11 @@ export function loadKey(key: string | Uint8Array): number {
 
 /** Validates a key and returns its bytes in a new buffer. */
 export function copyKey(key: string | Uint8Array): Uint8Array {
-  return keyBuffer.slice(0, loadKey(key));
+  const length = loadKey(key);
+  if (length > copyLoopBytesMax) return keyBuffer.slice(0, length);
+  const copy = new Uint8Array(length);
+  for (let i = 0; i < length; i++) copy[i] = keyBuffer[i]!;
+  return copy;
 }
 
 export function keyTooLargeError(bytes: number): EngineError {

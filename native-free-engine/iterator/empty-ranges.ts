@@ -56,6 +56,13 @@ export class EmptyRangeSet {
     return range;
   }
 
+  /** Whether any range overlaps [low, high). An undefined bound is unlimited. */
+  overlaps(low: Uint8Array | undefined, high: Uint8Array | undefined): boolean {
+    const index = low === undefined ? 0 : this.#firstEndingAfter(low, 0, low.length);
+    if (index === this.#ranges.length) return false;
+    return high === undefined || compare(this.#ranges[index]!.low, high) < 0;
+  }
+
   /** Adds a range and merges it with the ranges that it overlaps. */
   add({ low, high, expiry }: EmptyRange): void {
     const lastUse = ++useCounter;

@@ -164,7 +164,8 @@ export class EngineScan implements Scan {
       for (let size = 16; ; size = Math.min(size * 2, batchEntriesMax)) {
         const pairs = await this.#nextBatch(size, batchBytesMax);
         if (pairs.length === 0) return;
-        yield* pairs;
+        // `yield*` would wrap the array in an async iterator, at the cost of more promises.
+        for (const pair of pairs) yield pair;
       }
     } finally {
       await this.close();

@@ -35,8 +35,8 @@ export class FirstEntrySearch {
   /** The inclusive lower bound, or the exclusive upper bound in reverse. */
   readonly #start: SeekKey;
   /**
-   * The nearest key so far. If it is the start key, no key can be nearer, so Bloom filters and the
-   * memtables' hash indexes can rule out the remaining data.
+   * The nearest key so far. If it is the start key, no key can be nearer, so Bloom filters can
+   * rule out the remaining tables.
    */
   #candidateKey: Uint8Array | undefined;
   /** Undefined if the candidate is deleted, expired or newer than the scan. */
@@ -52,23 +52,44 @@ export class FirstEntrySearch {
     this.#settings = settings;
     this.#readPoint = readPoint;
     const hash = hash32(start, 0, start.length, deps.identity.hashSeed);
-    this.#start = { key: start, hash, reverse: settings.reverse };
+    this.#start = { key: start, hash, reverse: settings.reverse, sequence: readPoint.sequence };
   }
 
   /**
    * Returns the first entry, or no entries if the range is empty. Returns undefined if the scan
    * needs an iterator: to skip a key that is not live, or to wait for a disk read or a sort.
    */
-  run({ tableSet: { runs, level0 }, memtables }: ReadView): Pair[] | undefined {
-    for (let i = runs.length - 1; i >= 0; i--) if (!this.#searchRun(runs[i]!)) return undefined;
-    for (let i = level0.length - 1; i >= 0; i--) {
-      const handle = level0[i]!;
-      if (this.#reachesStart(handle) && !this.#searchTable(handle)) return undefined;
-    }
-    for (let i = memtables.length - 1; i >= 0; i--)
-      if (!this.#searchMemtable(memtables[i]!)) return undefined;
+  run(view: ReadView): Pair[] | undefined {
+    if (!this.#findStartInMemtables(view.memtables) && !this.#searchAll(view)) return undefined;
     if (this.#candidateKey === undefined) return [];
     return this.#candidate && [this.#candidate];
+  }
+
+  /** Looks up the start key in the memtables' hash indexes. A match needs no further search. */
+  #findStartInMemtables(memtables: readonly Memtable[]): boolean {
+    const { key, hash, reverse, sequence } = this.#start;
+    if (reverse || this.#isTooFar(key, 0, key.length)) return false;
+    for (const memtable of memtables) {
+      if (!memtable.find(key, key.length, hash, visibleEndOffset(memtable, sequence), found))
+        continue;
+      this.#setCandidate(key);
+      return true;
+    }
+    return false;
+  }
+
+  /** Returns false if the search needs an asynchronous read or more sorting. */
+  #searchAll({ tableSet: { runs, level0 }, memtables }: ReadView): boolean {
+    for (let i = runs.length - 1; i >= 0; i--) if (!this.#searchRun(runs[i]!)) return false;
+    for (let i = level0.length - 1; i >= 0; i--) {
+      const handle = level0[i]!;
+      if (this.#reachesStart(handle) && !this.#searchTable(handle)) return false;
+    }
+    // The memtables do not have the start key, so they cannot replace an exact match.
+    if (this.#candidateKey === this.#start.key) return true;
+    for (let i = memtables.length - 1; i >= 0; i--)
+      if (!this.#searchMemtable(memtables[i]!)) return false;
+    return true;
   }
 
   /** Returns false if the search needs an asynchronous read. */
@@ -104,14 +125,8 @@ export class FirstEntrySearch {
 
   /** Returns false if the memtable needs more sorting. */
   #searchMemtable(memtable: Memtable): boolean {
-    const start = this.#start.key;
     const limit = visibleEndOffset(memtable, this.#readPoint.sequence);
     if (limit <= 0 || memtable.keyCount === 0) return true;
-    if (this.#candidateKey === start) {
-      if (memtable.find(start, start.length, this.#start.hash, limit, found))
-        this.#setCandidate(start);
-      return true;
-    }
     if (!memtable.sortNextBatch(limit)) return false;
     this.#seekInMemtable(memtable, limit);
     return true;

@@ -107,11 +107,11 @@ export class BlockColumns {
   decodeEntry(i: number, found: LookupResult): string | undefined {
     const problem = this.#decode(i, i + 1);
     found.bytes = this.bytes;
-    found.at = this.valueAt[i]!;
-    found.length = this.valueLength[i]!;
-    found.kind = this.kind[i]!;
-    found.expiry = this.expiry[i]!;
-    found.sequence = this.sequence[i]!;
+    found.at = scratchEntry.valueAt;
+    found.length = scratchEntry.valueLength;
+    found.kind = scratchEntry.kind;
+    found.expiry = scratchEntry.expiry;
+    found.sequence = scratchEntry.sequence;
     return problem;
   }
 

@@ -10,10 +10,11 @@ export interface SeekKey {
   readonly key: Uint8Array;
   readonly hash: number;
   readonly reverse: boolean;
+  /** An exact match prefers the newest version at or below this sequence number. */
+  readonly sequence: number;
 }
 
 const columns = new BlockColumns();
-const anySequence = Number.MAX_SAFE_INTEGER;
 const malformedEntry = "an entry extends past the end of its block";
 
 /**
@@ -25,11 +26,11 @@ export function findNearestInBlock(
   start: SeekKey,
   found: LookupResult,
 ): Uint8Array | string | undefined {
-  const { key, hash, reverse } = start;
+  const { key, hash, reverse, sequence } = start;
   // The hash tags find an exact match with fewer CPU cache misses than a binary search.
   if (
     !reverse &&
-    searchBlock(bytes, at, end, key, 0, key.length, hash, anySequence, found) === present
+    searchBlock(bytes, at, end, key, 0, key.length, hash, sequence, found) === present
   )
     return key;
   const mayHaveVersions = (bytes[at + 6]! & flagHasSequences) !== 0;
