@@ -59,8 +59,11 @@ function mapTarget(options: { n: number; values: ValuePool; dropEvery?: number }
     get: async (key) => get(key),
     getSync: get,
     getMany: async (keys) => keys.map(get),
-    scan: async ({ from, count = n }) =>
-      from === undefined ? entries.size : get(from) === undefined ? 0 : count,
+    scan: async ({ from, count = n }) => {
+      if (from === undefined) return entries.size;
+      // Stored keys are multiples of 10, so round up to the next one.
+      return get(keyAt(Math.ceil(Number(from.toString()) / 10))) === undefined ? 0 : count;
+    },
     close: async () => {},
   };
 }
