@@ -315,5 +315,20 @@ export function compareEntryKeys(a: CursorEntry, b: CursorEntry): number {
 }
 
 export function isSameKey(a: CursorEntry, b: CursorEntry): boolean {
-  return a.head === b.head && compareEntryKeys(a, b) === 0;
+  return a.head === b.head && hasSameKeyBytes(a, b);
+}
+
+function hasSameKeyBytes(a: CursorEntry, b: CursorEntry): boolean {
+  const length = a.prefixLength + a.suffixLength;
+  if (length !== b.prefixLength + b.suffixLength) return false;
+  const aBytes = a.bytes;
+  const bBytes = b.bytes;
+  checkAttached(aBytes, length);
+  checkAttached(bBytes, length);
+  // Adjacent keys often share a long prefix, so compare their suffixes from the end first.
+  const aEnd = a.suffixAt + a.suffixLength;
+  const bEnd = b.suffixAt + b.suffixLength;
+  const count = Math.min(a.suffixLength, b.suffixLength);
+  for (let i = 1; i <= count; i++) if (aBytes[aEnd - i] !== bBytes[bEnd - i]) return false;
+  return compareEntryKeys(a, b) === 0;
 }
