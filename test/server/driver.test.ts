@@ -59,17 +59,29 @@ const ping = (to: number): Effect => ({
   message: { kind: "ping", sequence: to },
 });
 
-test("a message to self is delivered after the current event", () => {
+test("a message to self is delivered after the current event", async () => {
   const { driver, events, done } = createDriver((event) =>
     event.kind === "request" ? [ping(1), ping(2)] : event.kind === "message" ? [ping(3)] : [],
   );
   driver.onRequest(9, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
+  await Promise.resolve();
   expect(events.map(({ kind }) => kind)).toEqual(["request", "message"]);
   expect(events[1]).toMatchObject({ from: 1, message: { kind: "ping", sequence: 1 } });
   expect(done).toEqual(["ping to 2", "ping to 3"]);
 });
 
-test("requests, messages to others and notices are counted by kind", () => {
+test("a later event and its effects do not overtake a waiting batch of requests", () => {
+  const { driver, events, done } = createDriver((event) => [
+    ping(event.kind === "request" ? event.id : 9),
+  ]);
+  const command = { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 } as const;
+  for (const id of [2, 3]) driver.onRequest(id, command, "ada");
+  driver.drain("coordinator");
+  expect(events.map(({ kind }) => kind)).toEqual(["request", "request", "drain"]);
+  expect(done).toEqual(["ping to 2", "ping to 3", "ping to 9"]);
+});
+
+test("requests, messages to others and notices are counted by kind", async () => {
   const { driver, counts } = createDriver((event) =>
     event.kind === "request"
       ? [ping(1), ping(2), ping(3), { kind: "notice", notice: { kind: "hedged", node: 2 } }]
@@ -77,6 +89,7 @@ test("requests, messages to others and notices are counted by kind", () => {
   );
   const command = { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 } as const;
   for (const id of [1, 2]) driver.onRequest(id, command, "ada");
+  await Promise.resolve();
   expect(counts.snapshot()).toEqual({
     requests: { admin: 2 },
     sent: { ping: 4 },
@@ -84,7 +97,7 @@ test("requests, messages to others and notices are counted by kind", () => {
   });
 });
 
-test("every store outcome, synchronous or not, is delivered with its ticket", () => {
+test("every store outcome, synchronous or not, is delivered with its ticket", async () => {
   const answers: ((outcome: StoreOutcome) => void)[] = [];
   const { driver, events } = createDriver(
     (event) =>
@@ -103,6 +116,7 @@ test("every store outcome, synchronous or not, is delivered with its ticket", ()
   driver.onLinkChanged(2, true);
   answers[1]?.({ kind: "durable" });
   answers[1]?.({ kind: "durable" });
+  await Promise.resolve();
   const stored = events.filter((event) => event.kind === "stored");
   expect(stored.map(({ ticket }) => ticket)).toEqual([5, 6, 6]);
 });
@@ -141,7 +155,7 @@ test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
   expect(ticksWithin(1_000)).toBe(0);
 });
 
-test("an exception in the core fails only the current request", () => {
+test("an exception in the core fails only the current request", async () => {
   const errors: string[] = [];
   const log = { ...silentLog, error: (event: string) => errors.push(event) };
   const { driver, done } = createDriver(
@@ -156,6 +170,7 @@ test("an exception in the core fails only the current request", () => {
   for (const id of [1, 2]) {
     driver.onRequest(id, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
   }
+  await Promise.resolve();
   expect(done).toEqual(["reply 1 failed", "reply 2 answer"]);
   expect(errors).toEqual(["core.failed"]);
 });
