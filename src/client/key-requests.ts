@@ -71,10 +71,19 @@ export class KeyRequests implements ReadWriter {
     return ring !== undefined && clusterProtocolOf(ring) >= 2;
   }
 
-  async get(key: BytesInput, options: GetOptions): Promise<Found> {
-    const { resolve } = options;
-    const request = this.#readRequest(checkedKey(this.#name, key), options);
-    const found = foundFromReply(await this.#deps.calls.run(request));
+  get(key: BytesInput, options: GetOptions): Promise<Found> {
+    try {
+      const { resolve } = options;
+      const request = this.#readRequest(checkedKey(this.#name, key), options);
+      return this.#deps.calls
+        .run(request)
+        .then((reply) => this.#resolve(foundFromReply(reply), resolve));
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  #resolve(found: Found, resolve: GetOptions["resolve"]): Found {
     if (resolve === undefined)
       return applyResolver(found, findBucketResolver(this.#deps.ring(), this.#name));
     if (isCustomResolver(resolve)) return applyCustomResolver(found, resolve);

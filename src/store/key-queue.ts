@@ -4,6 +4,7 @@
  * disk.
  */
 
+import { append } from "../core/base/append.ts";
 import type { Hash, NodeId } from "../core/base/ids.ts";
 import { isSameKey, type Key } from "../core/base/key.ts";
 import { NumberTable } from "../core/base/number-table.ts";
@@ -193,13 +194,6 @@ function unlink(head: KeyState | undefined, state: KeyState): KeyState | undefin
     if (other.next === state) other.next = state.next;
   }
   return head;
-}
-
-/** Appends an item. Most lists hold only one, and `push` on an empty array allocates 17 slots. */
-function append<T>(items: T[], item: T): T[] {
-  if (items.length === 0) return [item];
-  items.push(item);
-  return items;
 }
 
 /** The cached records and queued tasks of a key that is being written. */

@@ -14,6 +14,7 @@
  * The header is 0x40 plus the flags defined below. After tombstone GC, a record with one sibling
  * has about 12 bytes of overhead.
  */
+import { append } from "../core/base/append.ts";
 import { noOperations, type Operation, type Operations } from "../core/versions/operations.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
 import type { Dot, Sibling, Versions } from "../core/versions/versions.ts";
@@ -152,11 +153,11 @@ function readVector(actors: ActorIndex): Vector {
   const packed = reader.varint();
   const hasTimes = (packed & 1) === 1;
   const count = reader.checkCount(Math.floor(packed / 2));
-  const vector: VectorEntry[] = [];
+  let vector: VectorEntry[] = [];
   for (let i = 0; i < count; i++) {
     const actor = readActor(actors);
     const counter = reader.varint();
-    vector.push({ actor, counter, time: hasTimes ? reader.varint() : 0 });
+    vector = append(vector, { actor, counter, time: hasTimes ? reader.varint() : 0 });
   }
   return vector;
 }

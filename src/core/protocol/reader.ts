@@ -34,6 +34,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const float64Scratch = new Float64Array(1);
 const float64ScratchBytes = new Uint8Array(float64Scratch.buffer);
 const emptyBytes = new Uint8Array(0);
+const invalidVarint = "varint exceeds 53 bits or is not minimally encoded";
 
 /**
  * A direct-mapped cache of actor IDs, which avoids formatting the same hex string repeatedly. Each
@@ -120,7 +121,19 @@ export class WireReader {
     if (first < 0x80) return first;
     const start = this.offset - 1;
     let value = first & 0x7f;
-    let scale = 128;
+    // Decode the first 28 bits with integer operators, so that V8 does not box small results.
+    for (let shift = 7; shift < 28; shift += 7) {
+      const byte = this.u8();
+      if (byte === 0) this.fail(invalidVarint, start);
+      value |= (byte & 0x7f) << shift;
+      if (byte < 0x80) return value;
+    }
+    return this.#finishLongVarint(value, start);
+  }
+
+  #finishLongVarint(low28Bits: number, start: number): number {
+    let value = low28Bits;
+    let scale = 2 ** 28;
     for (;;) {
       const byte = this.u8();
       value += (byte & 0x7f) * scale;
@@ -131,7 +144,7 @@ export class WireReader {
       scale *= 128;
       if (scale > 2 ** 49) break;
     }
-    return this.fail("varint exceeds 53 bits or is not minimally encoded", start);
+    return this.fail(invalidVarint, start);
   }
 
   /** Reads a list length and checks that the elements, at `bytesMin` each, fit in the message. */

@@ -1,5 +1,7 @@
 /** Encodes and decodes the results of client commands. */
+
 import { assert, unreachable } from "../../../native-free-engine/base/assert.ts";
+import { append } from "../base/append.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
@@ -99,11 +101,11 @@ function readGetResult(reader: WireReader): Result {
   const flags = reader.u8Below(4, "get result flags");
   const context = readContext(reader);
   const fastest = reader.varint();
-  const values: Uint8Array[] = [];
-  const written: { readonly time: Millis; readonly actor: Actor }[] = [];
+  let values: Uint8Array[] = [];
+  let written: { readonly time: Millis; readonly actor: Actor }[] = [];
   for (let left = reader.count(encodedValueBytesMin); left > 0; left--) {
-    written.push({ time: reader.varint(), actor: reader.actor() });
-    values.push(reader.block());
+    written = append(written, { time: reader.varint(), actor: reader.actor() });
+    values = append(values, reader.block());
   }
   const trace = (flags & traceFlag) === 0 ? undefined : reader.text();
   const degraded = (flags & degradedFlag) !== 0;

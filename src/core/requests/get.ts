@@ -308,7 +308,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
 
   #sendRead(to: NodeId, full: boolean, now: Millis): void {
     const { key } = this.command;
-    const deadlineMs = Math.max(1, this.startedAt + this.command.deadlineMs - now);
+    const deadlineMs = Math.max(1, Math.ceil(this.command.deadlineMs - (now - this.startedAt)));
     this.deps.effects.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
   }
 

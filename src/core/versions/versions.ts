@@ -5,6 +5,7 @@
  * A write is known if its dot is covered by the vector, listed in `dots`, or held by a sibling.
  */
 
+import { append } from "../base/append.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import {
@@ -181,10 +182,10 @@ export function isExpired({ expiresAt }: Sibling, now: Millis): boolean {
 export function contextOf(versions: Versions): CausalContext {
   const { vector, siblings } = versions;
   const dots: Dot[] = [];
-  const operations: Operation[] = [];
+  let operations: Operation[] = [];
   for (const { dot, operation } of siblings) {
     if (!vectorCovers(vector, dot)) dots.push(dot);
-    if (operation !== undefined) operations.push(operation);
+    if (operation !== undefined) operations = append(operations, operation);
   }
   return {
     vector,
@@ -255,7 +256,7 @@ function normalize(
   operations: Operations,
   found: readonly Sibling[],
 ): Versions {
-  const siblings: Sibling[] = [];
+  let siblings: Sibling[] = [];
   const supersededDots: Dot[] = [];
   const sorted = found.length < 2 ? found : [...found].sort((a, b) => compareDots(a.dot, b.dot));
   for (const sibling of sorted) {
@@ -264,7 +265,7 @@ function normalize(
     // If two siblings share an operation ID, every replica keeps the one with the smaller dot.
     const match = operation ? siblings.findIndex((s) => isOperationOf(s, operation)) : -1;
     if (isSuperseded || match >= 0) supersededDots.push(sibling.dot);
-    else siblings.push(sibling);
+    else siblings = append(siblings, sibling);
     // Reading index -1 would be a slow property lookup.
     if (match < 0) continue;
     const first = siblings[match]!;
