@@ -294,7 +294,8 @@ export interface EncodedScanOptions extends ScanOptions {
 /**
  * Checks the names of scan options and copies them to an object with a fixed shape. On Node 20, an
  * object such as `{ ...range, limit }` has a new hidden class each time, so every ordinary property
- * read is a slow inline cache miss. Reads inside `for … in` do not use inline caches.
+ * read is a slow inline cache miss. Reads inside `for … in` do not use inline caches. Returns
+ * `options` itself if it may have non-enumerable properties.
  */
 export function readScanOptions(options: EncodedScanOptions): EncodedScanOptions {
   rejectUnknownOptions(options, scanOptionNames);

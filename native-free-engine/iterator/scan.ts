@@ -131,7 +131,10 @@ export class EngineScan implements Scan {
     }
   }
 
-  /** Answers a scan with `limit: 1` directly, because setting up an iterator would dominate it. */
+  /**
+   * Answers a scan with a `limit` of 0 or 1 without the cost of creating an iterator. Returns
+   * undefined if the scan needs one.
+   */
   #readWithoutIterator(): Pair[] | undefined {
     if (this.#closed || this.#iterator !== undefined) return undefined;
     if (this.#remainingEntryCount === 0) return [];

@@ -150,7 +150,7 @@ export class MemtableOrder {
     const next = this.#countBelow(bucket, low, 0, low.length, 0);
     if (next === bucket.sortedOffsets.length || this.#compareWithPrefix(high, 0, high.length) !== 0)
       return true;
-    // The search has cached the head of the first key at or after `low`. If not, 0 is a safe guess.
+    // `next` is the first key at or after `low`. An uncached key head is 0, which returns true.
     return (
       (bucket.keyHeads?.[next] ?? 0) <=
       keyHead(high, this.#prefixLength, high.length - this.#prefixLength)

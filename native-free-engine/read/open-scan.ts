@@ -83,7 +83,8 @@ class TreeScanSource implements ScanSource {
     const { reverse, bounds } = this.#settings;
     const start = reverse ? bounds.high : bounds.low;
     if (start === undefined) return undefined;
-    // A range with runs of tombstones, such as a queue, probably starts with one.
+    // A range with known runs of tombstones, such as a queue, probably starts with a tombstone.
+    // Only an iterator can skip those.
     if (this.#emptyRanges.overlaps(bounds.low, bounds.high)) return undefined;
     return new FirstEntrySearch(this.#deps, this.#settings, this.#readPoint, start).run(this.#view);
   }

@@ -19,6 +19,7 @@ const malformedEntry = "an entry extends past the end of its block";
 
 /**
  * Returns the block's key that is nearest to `start`, and fills `found` with its newest version.
+ * An exact forward match prefers the version visible at `start.sequence`, and returns `start.key`.
  * Returns undefined if there is no such key, or an error message if the block is malformed.
  */
 export function findNearestInBlock(

@@ -165,9 +165,9 @@ export class Table {
   }
 
   /**
-   * Returns the table's key that is nearest to `start`, and fills `found` with its newest version.
-   * The table must have such a key. Returns `start.key` itself on an exact match, and undefined if
-   * a block is not cached and `mayRead` is false.
+   * Returns the table's key that is nearest to `start`, and fills `found` with its entry (see
+   * `findNearestInBlock`). The table must have such a key. Returns undefined if a block is not
+   * cached and `mayRead` is false.
    */
   findNearest(start: SeekKey, found: LookupResult, mayRead: boolean): Uint8Array | undefined {
     const reader = this.#reader;

@@ -25,7 +25,7 @@ const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   OPTION_INVALID: "CONFIG_INVALID",
 };
 
-/** A node is idle after 2 s without writes. A slow peer or client can pause them for less. */
+/** Delays idle compaction by 2 s (20 × 100 ms), so that a brief pause in writes cannot start it. */
 const nodeTuning = { idlePeriods: 20 };
 
 export async function openNodeEngine(settings: Settings, healer?: Healer): Promise<Engine> {

@@ -42,7 +42,7 @@ const resolvedPromise = Promise.resolve();
 
 export class Driver {
   readonly #deps: DriverDeps;
-  /** Events that wait for their batch to start, or for the current one: `core.step` is not reentrant. */
+  /** The next batch of events. Effects queue their events here too: `core.step` is not reentrant. */
   #eventQueue: Event[] = [];
   #isHandlingEvent = false;
   readonly #logRefusal: (refused: { readonly what: string; readonly why: string }) => void;
@@ -119,7 +119,7 @@ export class Driver {
     this.#isTimeCached = false;
   };
 
-  /** Handles the event now, after any that are queued. */
+  /** Queues the event and drains the queue synchronously, unless a drain is already running. */
   #dispatch(event: Event): void {
     this.#eventQueue.push(event);
     if (!this.#isHandlingEvent) this.#drainEventQueue();
