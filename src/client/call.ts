@@ -103,11 +103,10 @@ export class Call {
   readonly reject: (error: unknown) => void;
   /** Attempts that await a reply, oldest first. */
   attempts: readonly CallAttempt[] = none;
-  /** The connections used so far. A short array is cheaper than a Set. */
+  /** The connection of each attempt so far. A short array is cheaper than a Set. */
   triedConnections: readonly NodeConnection[] = none;
   /** Position in the dispatcher's array of pending calls. */
   index = 0;
-  attemptCount = 0;
   /** The number of retries on another node after a node-specific error, such as DISK_FULL. */
   failoverCount = 0;
   /** The earliest time of the next retry or hedged request, or 0 if none is set. */
@@ -123,10 +122,13 @@ export class Call {
     this.reject = reject;
   }
 
+  get attemptCount(): number {
+    return this.triedConnections.length;
+  }
+
   addAttempt(attempt: CallAttempt): void {
     this.attempts = withItem(this.attempts, attempt);
     this.triedConnections = withItem(this.triedConnections, attempt.connection);
-    this.attemptCount += 1;
   }
 
   removeAttempt(attempt: CallAttempt): void {
