@@ -133,7 +133,7 @@ export class Driver {
 
   /**
    * Steps the core through all queued events, then performs their effects in order. Running one stage
-   * at a time makes `getMany` and `putMany` about 5 % faster.
+   * at a time saves CPU time on large batches, such as those of `getMany` and `putMany`.
    */
   #drainEventQueue(): void {
     this.#isHandlingEvent = true;
