@@ -2,7 +2,7 @@
 name: everwrite
 
 x-node: &node
-  image: everwrite:0.2.0
+  image: everwrite:0.3.0
   command:
     - serve
     - --listen=0.0.0.0:7400

@@ -59,7 +59,7 @@ spec:
               app: everwrite
       containers:
         - name: everwrite
-          image: everwrite:0.2.0
+          image: everwrite:0.3.0
           env:
             - name: POD
               valueFrom:

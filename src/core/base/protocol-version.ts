@@ -1,7 +1,7 @@
 /** The release and protocol versions of this build. */
 
 /** Equals `version` in package.json; a test checks it. */
-export const releaseVersion = "0.2.0";
+export const releaseVersion = "0.3.0";
 
 /** The newest protocol version. Every version from 1 up to this one is supported. */
 export const protocolVersionMax = 2;
