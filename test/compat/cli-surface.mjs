@@ -127,7 +127,7 @@ export const collectEmbedded = collector("embedded", async (scenario) => {
   for (const file of files.filter((name) => /^(\d+\.|MANIFEST-)/.test(name))) {
     await scenario.observe(`dump db/${file}`, `dump ${file.replace(/\d+/, "N")}`);
   }
-  cpSync(join(import.meta.dirname, "fixtures/engine-killed"), scenario.path("killed"), {
+  cpSync(join(import.meta.dirname, "fixtures/0.1.0/engine-killed"), scenario.path("killed"), {
     recursive: true,
   });
   const wal = readdirSync(scenario.path("killed")).find((name) => name.endsWith(".log"));

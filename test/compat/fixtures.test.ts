@@ -13,7 +13,7 @@ import { freePorts } from "./ports.mjs";
 
 const build = new Build();
 const everwrite = await build.import();
-const fixtures = join(import.meta.dirname, "fixtures");
+const fixtures = join(import.meta.dirname, "fixtures/0.1.0");
 const binary = "\x00\xff\n\x80";
 
 // The fixtures were written just after midnight on 2020-01-01, with TTLs of one day.

@@ -33,7 +33,7 @@ if (process.argv[2] === "--kill") {
   process.chdir(scratch);
   await writeEngines();
   await writeCluster();
-  const fixtures = join(import.meta.dirname, "fixtures");
+  const fixtures = join(import.meta.dirname, "fixtures/0.1.0");
   rmSync(fixtures, { recursive: true, force: true });
   // Leave lock files out of the fixtures, because they identify this machine and process.
   const filter = (path) => !basename(path).startsWith("LOCK");
