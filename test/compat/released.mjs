@@ -1,24 +1,33 @@
-/**
- * Builds release 0.1.0 from the Git history, so that tests can run it alongside the current code.
- */
+/** Builds releases from the Git history, so that tests can run them alongside the current code. */
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-const releasedCommit = "29279353b3f0fe89986fac443a7cc0c6d68049fd";
+/** Each release's commit and newest protocol version, oldest release first. */
+export const releases = {
+  "0.1.0": { commit: "29279353b3f0fe89986fac443a7cc0c6d68049fd", protocol: 1 },
+  "0.2.0": { commit: "a6195c7dbc5659b0edbcf938afd014d8d84d1039", protocol: 2 },
+};
+
+export const releasedVersions = Object.keys(releases);
+
 const repository = join(import.meta.dirname, "../..");
 
 /**
- * Builds release 0.1.0 and returns the path of the checkout. The checkout has its own dependencies
+ * Builds a release and returns the path of the checkout. The checkout has its own dependencies
  * and no type declarations. It is cached in the temporary directory, so do not modify it.
  * Concurrent callers build in separate directories, and the first finished build is kept.
  */
-export function buildReleased() {
-  const name = `everwrite-released-${releasedCommit.slice(0, 12)}-${process.getuid?.() ?? "user"}`;
+export function buildReleased(version = releasedVersions[0]) {
+  if (!releasedVersions.includes(version)) {
+    throw new Error(`unknown release ${version}; choose from ${releasedVersions.join(", ")}`);
+  }
+  const { commit } = releases[version];
+  const name = `everwrite-released-${commit.slice(0, 12)}-${process.getuid?.() ?? "user"}`;
   const checkout = join(tmpdir(), name);
   if (isBuilt(checkout)) return checkout;
-  const archive = archiveRelease();
+  const archive = archiveRelease(commit);
   const staging = mkdtempSync(`${checkout}-`);
   try {
     const options = { cwd: staging, stdio: "pipe" };
@@ -37,13 +46,13 @@ function isBuilt(checkout) {
   return existsSync(join(checkout, "dist/bin/kvctl.js"));
 }
 
-function archiveRelease() {
+function archiveRelease(commit) {
   try {
     const options = { cwd: repository, stdio: "pipe", maxBuffer: 256 << 20 };
-    return execFileSync("git", ["archive", "--format=tar", releasedCommit], options);
+    return execFileSync("git", ["archive", "--format=tar", commit], options);
   } catch (cause) {
     throw new Error(
-      `cannot read the released commit ${releasedCommit} from git; ` +
+      `cannot read the released commit ${commit} from git; ` +
         "use a full clone, or run `git fetch --unshallow` in a shallow one",
       { cause },
     );
