@@ -5,6 +5,7 @@ import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts
 import type { Result } from "../core/commands.ts";
 import { findBucket } from "../core/ring/buckets.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
+import { areAllEqual } from "../core/versions/equal-siblings.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -20,7 +21,13 @@ export function foundFromReply({ result, token }: NodeReply): Found {
   if (result.kind !== "found") throw unexpectedReplyError(result);
   const context = new Context(copyForCaller(token ?? noBytes), result.fastest);
   // Copy the values, because they are unaligned views of a buffer that other replies share.
-  return new FoundValues(result, result.values.map(copyForCaller), context);
+  return new FoundValues(
+    result,
+    result.values.map(copyForCaller),
+    context,
+    undefined,
+    result.values,
+  );
 }
 
 /** Converts a scanned key's versions to a read result. Scans return an empty causal context. */
@@ -28,7 +35,8 @@ export function foundFromScan({ siblings }: Versions): Found {
   const values = siblings.map(({ value }) => copyForCaller(value));
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
-  return new FoundValues({ written, expiries }, values, new Context(copyForCaller(noBytes)));
+  const context = new Context(copyForCaller(noBytes));
+  return new FoundValues({ written, expiries }, values, context, undefined, values);
 }
 
 export function applyCustomResolver(
@@ -37,23 +45,26 @@ export function applyCustomResolver(
 ): Found {
   if (found.values.length < 2) return found;
   const merged = copyInputBytes(resolve([...found.values]), "resolved value");
-  return new FoundValues(found, found.values, found.context, copyForCaller(merged));
+  return withMergedValue(found, merged);
 }
 
 /** Merges siblings with a built-in resolver. Returns `found` unchanged if the merge fails. */
 export function applyResolver(found: Found, resolver: Resolver | undefined): Found {
   if (resolver === undefined || found.values.length < 2) return found;
   const merged = resolver(writtenValues(found));
-  return merged === undefined
-    ? found
-    : new FoundValues(found, found.values, found.context, copyForCaller(merged));
+  return merged === undefined ? found : withMergedValue(found, merged);
+}
+
+function withMergedValue(found: Found, merged: Uint8Array): Found {
+  return new FoundValues(found, found.values, found.context, copyForCaller(merged), found.values);
 }
 
 /** Decodes the siblings and the resolved value. `key` is used in error messages. */
 export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): Found<unknown> {
   const values = found.values.map((value) => codec.decode(value, key));
   const merged: Uint8Array | undefined = found instanceof FoundValues ? found.merged : undefined;
-  return new FoundValues(found, values, found.context, merged && codec.decode(merged, key));
+  const decoded = merged && codec.decode(merged, key);
+  return new FoundValues(found, values, found.context, decoded, found.values);
 }
 
 /** Pairs each sibling value with its write time and writer ID. */
@@ -103,12 +114,15 @@ class FoundValues<V> implements Found<V> {
   readonly trace: string | undefined;
   readonly #expiries: Found["expiries"];
   readonly #mergedValue: V | undefined;
+  readonly #hasConflict: boolean;
 
+  /** `bytes` are the stored forms of `values`, which decide whether siblings are equal. */
   constructor(
     fields: Omit<Found, "context" | "value" | "values">,
     values: readonly V[],
     context: Context,
-    merged?: V,
+    merged: V | undefined,
+    bytes: readonly Uint8Array[],
   ) {
     this.values = values;
     this.written = fields.written;
@@ -117,6 +131,7 @@ class FoundValues<V> implements Found<V> {
     this.context = context;
     this.#expiries = fields.expiries;
     this.#mergedValue = merged;
+    this.#hasConflict = merged === undefined && !areAllEqual(bytes);
   }
 
   get expiries(): Found["expiries"] {
@@ -129,7 +144,7 @@ class FoundValues<V> implements Found<V> {
 
   get value(): V | undefined {
     if (this.#mergedValue !== undefined) return this.#mergedValue;
-    if (this.values.length < 2) return this.values[0];
+    if (!this.#hasConflict) return this.values[0];
     throw new ClusterError(
       "CONFLICT",
       `the key has ${this.values.length} values from concurrent writes; ` +
