@@ -59,15 +59,10 @@ async function del(invocation: Invocation): Promise<void> {
 async function delOnCluster(invocation: Invocation): Promise<void> {
   const key = parseKeyArgument(invocation);
   const { r, w, strict } = parseQuorumOptions(invocation);
-  const explicitContext = await parseContextOption(invocation);
-  const stored = await withClient(invocation, async (client) => {
-    const bucket = selectBucket(client, invocation);
-    // Without a causal context, delete() reads the key first, using the default read quorum. To
-    // honour --r, read the context here instead.
-    const readsFirst = explicitContext === undefined && r !== undefined;
-    const context = readsFirst ? (await bucket.get(key, { r, strict })).context : explicitContext;
-    return bucket.delete(key, { context, w, strict });
-  });
+  const context = await parseContextOption(invocation);
+  const stored = await withClient(invocation, (client) =>
+    selectBucket(client, invocation).delete(key, { context, r, w, strict }),
+  );
   await printWriteResult(invocation.output, { deleted: true, keyBytes: key.length }, stored);
 }
 

@@ -75,11 +75,11 @@ async function putOnCluster(invocation: Invocation): Promise<void> {
   if (explicitContext !== undefined && isBlind) {
     throw usageError("--context and --blind are mutually exclusive");
   }
-  const stored = await withClient(invocation, async (client) => {
+  const stored = await withClient(invocation, (client) => {
     const bucket = selectBucket(client, invocation);
-    const context =
-      explicitContext ?? (isBlind ? undefined : (await bucket.get(key, { r, strict })).context);
-    return bucket.put(key, value, { context, w, strict, ttlMs });
+    if (explicitContext === undefined && !isBlind)
+      return bucket.set(key, value, { r, w, strict, ttlMs });
+    return bucket.put(key, value, { context: explicitContext, w, strict, ttlMs });
   });
   const lengths = { keyBytes: key.length, valueBytes: value.length };
   await printWriteResult(output, { put: true, ...lengths }, stored);

@@ -7,7 +7,7 @@ import { parseKeyArgument, parseKeyOption, parseLimit } from "./arguments.ts";
 import type { Invocation } from "./command.ts";
 import { CommandError, usageError } from "./exit.ts";
 import { readSecret, readText } from "./files.ts";
-import type { Output } from "./output.ts";
+import { type Output, warn } from "./output.ts";
 import { parseTimeout } from "./units.ts";
 
 /**
@@ -77,8 +77,17 @@ export async function adminKeyArguments(invocation: Invocation): Promise<object>
  * Prints the acknowledgement count and causal context of a write. Prints nothing unless --json is
  * set or stdout is a terminal.
  */
-export async function printWriteResult(output: Output, fields: object, { acks, context }: Stored) {
-  await output.result({ ...fields, acks, context }, "");
+export async function printWriteResult(output: Output, fields: object, stored: Stored) {
+  const { acks, context, degraded } = stored;
+  if (degraded) {
+    const problem =
+      "degraded write: too few of the key's owners replied, so an older value may return";
+    warn(output, {
+      code: "WRITE_DEGRADED",
+      message: `${problem}; repeat the command when they are up`,
+    });
+  }
+  await output.result({ ...fields, acks, context, degraded }, "");
   if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  context=${context}`);
 }
 

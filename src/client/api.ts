@@ -197,6 +197,8 @@ export type PutSiblingsOptions = Omit<PutOptions, "ttlMs" | "expiresAt">;
 export interface DeleteOptions extends CallOptions {
   /** The causal context of the values to delete. Default: read the key and delete all values. */
   readonly context?: Context | undefined;
+  /** Quorum of the read that precedes a delete without a context, as in `GetOptions.r`. */
+  readonly r?: number | undefined;
   /** Write quorum, as in `PutOptions.w`. */
   readonly w?: number | undefined;
 }
@@ -208,13 +210,13 @@ export interface Found<V = Uint8Array> {
   /** The causal context to pass to the next write of this key. Set even if the key is absent. */
   readonly context: Context;
   /**
-   * The single or resolved value, or undefined if the key is absent. Accessing it throws CONFLICT
-   * if there are siblings that no resolver merged.
+   * The single or resolved value, or undefined if the key is absent. Siblings with equal bytes count
+   * as one value. Accessing it throws CONFLICT if siblings differ and no resolver merged them.
    */
   readonly value: V | undefined;
   /**
-   * True if the read found nothing, but may have missed values because too few of the replies came
-   * from replicas with complete data.
+   * True if the read may have missed values: it found none and fewer than r owners with complete
+   * data replied, or no such owner replied at all.
    */
   readonly degraded?: boolean | undefined;
   /** The write time and the writer ID of each value. Times come from the coordinator's clock. */
@@ -236,6 +238,12 @@ export interface Stored {
   readonly context: Context;
   /** The number of replicas that had acknowledged the write when the coordinator replied. */
   readonly acks: number;
+  /**
+   * True if the call read the key first and that read was degraded. The write is stored, but values
+   * on unreachable owners were not replaced or deleted, and will return with those owners. Repeat
+   * the call then, or pass `strict` to fail while owners are down.
+   */
+  readonly degraded?: boolean | undefined;
   /** The request's timeline as JSON, if the `trace` option was set. */
   readonly trace?: string | undefined;
 }

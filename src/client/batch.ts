@@ -86,9 +86,7 @@ export async function runBatch(
       const index = nextIndex++;
       const { key, send } = writes[index]!;
       try {
-        const { context, acks, trace } = await send();
-        const result = { key, ok: true, context, acks } as const;
-        results[index] = trace === undefined ? result : { ...result, trace };
+        results[index] = { key, ok: true, ...(await send()) };
       } catch (error) {
         results[index] = { key, ok: false, error: error as WriteError };
       }

@@ -1,12 +1,13 @@
 /** Implements `clear`: deletes the keys of a scan in batches, so that memory use is bounded. */
 import type { Key } from "../core/base/key.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
+import type { Stored } from "./api.ts";
 
 /** Returns the number of keys deleted. After a failure, it waits for the deletes in flight. */
 export async function deleteScannedKeys(
   keys: AsyncIterable<Key>,
   batchSize: number,
-  deleteKey: (key: Key) => Promise<unknown>,
+  deleteKey: (key: Key) => Promise<Stored>,
 ): Promise<number> {
   const batch: Key[] = [];
   let deleted = 0;
@@ -19,6 +20,11 @@ export async function deleteScannedKeys(
     deleted += results.length - errors.length;
     mayBeApplied = deleted > 0 || errors.some((one) => isClusterError(one) && one.applied !== "no");
     if (errors.length > 0) throw errors[0];
+    // The count cannot report a degraded delete, and the scan has shown that the key exists.
+    if (results.some((one) => one.status === "fulfilled" && one.value.degraded)) {
+      const problem = "too few owners of a key replied, so its value may return";
+      throw new ClusterError("QUORUM_UNAVAILABLE", problem);
+    }
   };
   try {
     for await (const key of keys) if (batch.push(key) === batchSize) await flush();

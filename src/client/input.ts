@@ -53,13 +53,10 @@ const callOptionNames: OptionNames<CallOptions> = {
   trace: true,
 };
 const getOptionNames: OptionNames<GetOptions> = { ...callOptionNames, r: true, resolve: true };
-const deleteOptionNames: OptionNames<DeleteOptions> = {
-  ...callOptionNames,
-  context: true,
-  w: true,
-};
+const writeOptionNames = { ...callOptionNames, context: true, w: true } as const;
+const deleteOptionNames: OptionNames<DeleteOptions> = { ...writeOptionNames, r: true };
 const putOptionNames: OptionNames<PutOptions> = {
-  ...deleteOptionNames,
+  ...writeOptionNames,
   ttlMs: true,
   expiresAt: true,
 };
@@ -97,7 +94,7 @@ const optionNamesByMethod = {
   delete: deleteOptionNames,
   deleteMany: readWriteOptionNames,
   clear: { prefix: true, ...readWriteOptionNames },
-  putSiblings: { ...deleteOptionNames, valueEncoding: true },
+  putSiblings: { ...writeOptionNames, valueEncoding: true },
   update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
   increment: { ...getOptionNames, ...putOptionNames },
   scan: { ...keysOptionNames, values: true, valueEncoding: true },

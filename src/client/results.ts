@@ -99,7 +99,12 @@ export function storedFromReply({ result, token }: NodeReply): Stored {
   if (result.kind !== "stored") throw unexpectedReplyError(result);
   const context = new Context(copyForCaller(token ?? noBytes), result.fastest);
   const { acks, trace } = result;
-  return trace ? { context, acks, trace } : { context, acks };
+  return withDegraded(trace ? { context, acks, trace } : { context, acks }, result);
+}
+
+/** Marks a write as degraded if the read that supplied its context was. */
+export function withDegraded(stored: Stored, read: Pick<Found, "degraded">): Stored {
+  return read.degraded ? { ...stored, degraded: true } : stored;
 }
 
 export function unexpectedReplyError(result: Result): ClusterError {

@@ -19,7 +19,13 @@ import {
 } from "./input.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
-import { expiryOf, findBucketResolver, mergedValues, writtenValues } from "./results.ts";
+import {
+  expiryOf,
+  findBucketResolver,
+  mergedValues,
+  withDegraded,
+  writtenValues,
+} from "./results.ts";
 import { type ClientDeps, scanForKey } from "./scan.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
@@ -257,13 +263,14 @@ export class Update {
   /** Replaces the values in `found`. The default expiry is that of the options, or else the key's. */
   async #write(value: Uint8Array | undefined, found: Found, expiry?: Expiry): Promise<Stored> {
     const { bytes } = this.#key;
-    if (value === undefined) return this.#bucketOrSession.delete(bytes, this.#writeOptions(found));
+    if (value === undefined)
+      return withDegraded(
+        await this.#bucketOrSession.delete(bytes, this.#writeOptions(found)),
+        found,
+      );
     const { ttlMs, expiresAt } = expiry ?? (await this.#defaultExpiry(found));
-    return this.#bucketOrSession.put(this.#key, value, {
-      ...this.#writeOptions(found),
-      ttlMs,
-      expiresAt,
-    });
+    const options = { ...this.#writeOptions(found), ttlMs, expiresAt };
+    return withDegraded(await this.#bucketOrSession.put(this.#key, value, options), found);
   }
 
   #writeOptions({ context }: Found): PutOptions {

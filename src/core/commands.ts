@@ -73,7 +73,7 @@ export type Result =
       readonly context: CausalContext;
       /** The owner that replied first: the preferred coordinator for the next put. */
       readonly fastest: NodeId;
-      /** Too few up-to-date replicas replied, so an empty result may be wrong. */
+      /** Too few up-to-date owners replied, so values may be missing. */
       readonly degraded: boolean;
       /** The write time (by the coordinator's clock) and actor of each value. */
       readonly written: readonly { readonly time: Millis; readonly actor: Actor }[];
@@ -86,6 +86,8 @@ export type Result =
       readonly context: CausalContext;
       readonly fastest: NodeId;
       readonly acks: number;
+      /** The read of a set was degraded, so the write may not supersede every value. */
+      readonly degraded?: true | undefined;
       readonly trace: string | undefined;
     }
   | {

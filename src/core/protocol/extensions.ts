@@ -20,6 +20,7 @@ const tags = {
   writtenAt: 5,
   olderSiblings: 6,
   readFirst: 8,
+  degraded: 9,
 } as const;
 
 /**
@@ -44,6 +45,10 @@ export function versionRequiredByCommand(command: Command): number {
 export function writeExtensions(writer: WireWriter, message: Message): void {
   if (message.kind === "result" && message.result.kind === "found") {
     writeNumbers(writer, tags.expiries, message.result.expiries);
+    return;
+  }
+  if (message.kind === "result" && message.result.kind === "stored") {
+    if (message.result.degraded) writeNumbers(writer, tags.degraded, []);
     return;
   }
   const protocol = ringStateOf(message)?.protocol;
@@ -94,6 +99,12 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
     }));
   } else if (tag === tags.readFirst && put !== undefined) {
     mutable(put).readFirst = { r: reader.varint() || undefined };
+  } else if (
+    tag === tags.degraded &&
+    message.kind === "result" &&
+    message.result.kind === "stored"
+  ) {
+    mutable(message.result).degraded = true;
   } else return false;
   return true;
 }

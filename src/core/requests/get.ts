@@ -26,6 +26,7 @@ import {
   countStrictVotes,
   countVotes,
   emptyDigest,
+  isDegradedRead,
   isDigestResolved,
   mergedDigestOf,
   mergeReplies,
@@ -205,7 +206,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     this.#fetchMismatches(now);
     let count = this.#countVotes();
     if (count.strong >= this.#quorumSize && this.#hasPendingOwnerQuorum()) {
-      this.#succeed(now, false);
+      this.#succeed(now);
       return;
     }
     while (count.strong + count.expected < this.#quorumSize) {
@@ -222,7 +223,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
    */
   #finishWithWeakVotes(now: Millis, count: VoteCount, code: string, condition: string): void {
     if (count.strong + count.weak < this.#quorumSize) this.#failQuorum(code, condition, []);
-    else if (this.#hasPendingOwnerQuorum()) this.#succeed(now, true);
+    else if (this.#hasPendingOwnerQuorum()) this.#succeed(now);
     else
       this.#failPendingOwnerQuorum(
         now,
@@ -368,7 +369,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     return isAny;
   }
 
-  #succeed(now: Millis, mayBeStale: boolean): void {
+  #succeed(now: Millis): void {
     const { self } = this.deps;
     this.#mergedVersions = mergeReplies(this.#reads);
     this.#mergedDigest = mergedDigestOf(this.#reads, this.#mergedVersions);
@@ -376,7 +377,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     for (const { node } of stale) this.#trace?.add(now, node, "is stale: read repair scheduled");
     this.#trace?.add(now, self, `answers: ${this.#mergedVersions.siblings.length} values`);
     const fastest = this.#fastestOwner ?? self;
-    const degraded = mayBeStale && isEmpty(this.#mergedVersions);
+    const degraded = isDegradedRead(this.#reads, this.#mergedVersions, this.#quorumSize);
     const trace = this.#trace?.text();
     const { resolver } = requestDefaultsOf(this.deps, this.command.key.bucket);
     this.#replyToClient(

@@ -44,6 +44,22 @@ export function voteOf({ isOwner, isRemote, replicaState, digest }: ReplicaRead)
   return hasData ? "weak" : "none";
 }
 
+/**
+ * Whether a successful read may have missed values that the key's owners hold. Data on a fallback
+ * node counts towards the quorum, but says nothing about writes from before the owners went down.
+ */
+export function isDegradedRead(
+  reads: readonly ReplicaRead[],
+  merged: Versions,
+  quorumSize: number,
+): boolean {
+  let owners = 0;
+  for (const read of reads) {
+    if (read.isOwner && read.state === "answered" && voteOf(read) === "strong") owners += 1;
+  }
+  return owners < (merged.siblings.length === 0 ? quorumSize : 1);
+}
+
 export interface VoteCount {
   /** Number of replies that always count towards the read quorum. */
   readonly strong: number;

@@ -33,10 +33,12 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       { kind: "get", key, r: set.readFirst?.r, strict, deadlineMs: remainingMs(), trace: false },
       (result) => (result.kind === "found" ? onFound(result) : answer(result)),
     );
-  const write = (context: CausalContext, fastest: NodeId): void =>
-    deps.run(toPut(set, context, fastest, remainingMs()), answer);
 
-  read(({ context, fastest }) => {
+  read(({ context, fastest, degraded }) => {
+    const onWritten: ResultCallback = (result) =>
+      answer(degraded && result.kind === "stored" ? { ...result, degraded } : result);
+    const write = (seen: CausalContext, coordinator: NodeId): void =>
+      deps.run(toPut(set, seen, coordinator, remainingMs()), onWritten);
     // Tombstone GC removes operation IDs after clients stop retrying, so their absence proves
     // nothing about an older set.
     const isRecent = deps.now() - operation.at <= deadlineMsMax;

@@ -376,7 +376,8 @@ function recordRequest({ stats, receivedAt }: ClientReplyTarget, result: Result)
 function withoutContext(result: Found | Stored): Result {
   const { kind, fastest, trace } = result;
   const context = emptyContext;
-  if (kind === "stored") return { kind, context, fastest, acks: result.acks, trace };
+  if (kind === "stored")
+    return { kind, context, fastest, acks: result.acks, degraded: result.degraded, trace };
   const { values, degraded, written, expiries } = result;
   return { kind, values, context, fastest, degraded, written, expiries, trace };
 }

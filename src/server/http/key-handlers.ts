@@ -80,14 +80,17 @@ export async function writeKey(
   // A DELETE also waits for its body, so that a truncated request has no effect.
   const body = await request.readBody();
   const remainingMs = deadlineAfter(query.timeoutMs ?? deadlineMsDefault);
-  if (context === undefined && !query.blind)
-    context = (await execute(backend, caller, getCommand(key, query)).catch(rethrowFailedRead))
-      .context;
+  const readsFirst = context === undefined && !query.blind;
+  const read = readsFirst
+    ? await execute(backend, caller, getCommand(key, query)).catch(rethrowFailedRead)
+    : undefined;
+  context ??= read?.context;
   const put = putCommand(key, isDelete ? undefined : body, query, Math.round(remainingMs()));
   const stored = await execute(backend, caller, put, context).catch(rethrowWithHttpRemedy);
   const headers = {
     "Everwrite-Context": formatContext(stored.context),
     "Everwrite-Acks": `${stored.result.acks}`,
+    ...(read?.result.degraded && { "Everwrite-Degraded": "true" }),
   };
   return { status: 204, headers };
 }

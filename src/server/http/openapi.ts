@@ -56,6 +56,10 @@ const writeHeaders = {
     required: true,
     schema: integer,
   },
+  "Everwrite-Degraded": {
+    description: "Set if the read before the write was degraded, so older values may return.",
+    schema: boolean,
+  },
 };
 const member = { id: integer, address: string, state: string, dc: string };
 
