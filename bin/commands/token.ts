@@ -102,7 +102,9 @@ async function listTokens(invocation: Invocation): Promise<void> {
     name,
     role,
     certificate,
-    prefixes: scopes?.map(({ bucket, prefix }) => `${bucket}:${new TextDecoder().decode(prefix)}`),
+    prefixes: scopes?.map(
+      ({ bucket, prefix }) => `${bucket}:${Buffer.from(prefix).toString("utf8")}`,
+    ),
     expires: Number.isFinite(expires) ? new Date(expires).toISOString() : undefined,
   }));
   const table = formatTable(tokens, {

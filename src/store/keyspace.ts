@@ -37,7 +37,8 @@ const userKeyBytesMax = 9 + bucketBytesMax + keyBytesMax;
 const afterAllBuckets = 0xff;
 const encoder = new TextEncoder();
 const encodeBucketName = memoize((bucket) => encoder.encode(bucket));
-const decoder = new TextDecoder("utf-8", { fatal: true });
+// Without `ignoreBOM`, the decoder would remove a leading U+FEFF and return another bucket's name.
+const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 // All keys are encoded into this buffer, and one view is cached per key length. Allocating an array
 // for each key would take longer than the engine takes to copy the key.

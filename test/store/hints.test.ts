@@ -52,6 +52,18 @@ test("hints for the same key are merged, and paging returns each key once", asyn
   await closeStore(opened);
 });
 
+test("a hint in a bucket whose name starts with U+FEFF is read and deleted", async () => {
+  const opened = await openStore();
+  const { store } = opened;
+  const key = keyFrom("cart", "\ufefforders");
+  await runWork(store, keepHintWork({ key, versions: remoteWrite("milk") }));
+  const { entries } = await nextHints(store, 1000);
+  expect(entries.map((entry) => entry.key.bucket)).toEqual([key.bucket]);
+  await runWork(store, dropHintsWork(entries));
+  expect(await countsOf(store)).toEqual([]);
+  await closeStore(opened);
+});
+
 test("the next page includes a new hint that sorts before the delivered ones", async () => {
   const opened = await openStore();
   const { store } = opened;

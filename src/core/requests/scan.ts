@@ -6,7 +6,7 @@
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Key } from "../base/key.ts";
+import { type Key, keyOf } from "../base/key.ts";
 import type { Command, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { type Entry, merge, noVersions } from "../versions/versions.ts";
@@ -226,7 +226,11 @@ export function mergePages(lists: readonly ReplicaPage[], options: MergePagesOpt
     last = first.key;
     const resolver = options.resolverOf?.(first.key.bucket) ?? options.resolver;
     const visible = withoutHidden(versions, { now: options.now, resolver });
-    if (visible.siblings.length > 0 && matchesFilter(first.key, options)) {
+    if (
+      visible.siblings.length > 0 &&
+      matchesFilter(first.key, options) &&
+      hasOwnToken(first.key)
+    ) {
       merged.push({ key: first.key, versions: options.keysOnly ? noVersions : visible });
     }
   }
@@ -245,6 +249,15 @@ function matchesFilter({ bucket, bytes }: Key, options: MergePagesOptions): bool
   if (options.resolverOf === undefined && bucket !== options.bucket) return false;
   if (bytes.length < options.prefix.length) return false;
   return options.prefix.every((byte, at) => bytes[at] === byte);
+}
+
+/**
+ * Releases before 0.3.0 removed a leading U+FEFF from the bucket name when they copied a record to
+ * another node, but kept its token. No request can read or delete such a copy, so scans omit it.
+ */
+function hasOwnToken({ bucket, bytes, high, low }: Key): boolean {
+  const expected = keyOf(bucket, bytes);
+  return expected.high === high && expected.low === low;
 }
 
 const encoder = new TextEncoder();

@@ -7,6 +7,7 @@
  *                "prefixes": ["carts:user/"], "expires": "2030-01-01T00:00:00Z" }] }
  */
 
+import { isUtf8 } from "node:buffer";
 import { createHash, timingSafeEqual } from "node:crypto";
 import { bucketBytesMax } from "../../core/base/limits.ts";
 import { invalidConfig, parseSettingsJson } from "../config/config.ts";
@@ -100,11 +101,7 @@ export function parseScope(text: string): Scope | undefined {
   if (bucket === undefined || prefix === undefined || bucket.length > bucketBytesMax) {
     return undefined;
   }
-  try {
-    return { bucket: new TextDecoder("utf-8", { fatal: true }).decode(bucket), prefix };
-  } catch {
-    return undefined;
-  }
+  return isUtf8(bucket) ? { bucket: bucket.toString("utf8"), prefix } : undefined;
 }
 
 /** Returns the entry, or a list of its problems. */
@@ -184,7 +181,7 @@ function parseDate(value: unknown): number {
 }
 
 /** Decodes %hh escapes. Returns undefined if a % is not followed by two hex digits. */
-function percentDecode(text: string): Uint8Array | undefined {
+function percentDecode(text: string): Buffer | undefined {
   if (/%(?![0-9A-Fa-f]{2})/.test(text)) return undefined;
   const parts = text.split(/%([0-9A-Fa-f]{2})/);
   return Buffer.concat(parts.map((part, i) => Buffer.from(part, i % 2 === 1 ? "hex" : "utf8")));

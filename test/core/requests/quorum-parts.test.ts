@@ -246,6 +246,16 @@ describe("scan pages", () => {
     expect(seen).toEqual(keys.map((key) => name({ key })));
   });
 
+  test("omit a copy that an older release stored without the U+FEFF of its bucket name", () => {
+    const { bytes } = keyNamed("k1");
+    const [marked, plain] = [keyOf("\ufefforders", bytes), keyOf("orders", bytes)];
+    const stored = [marked, plain, { ...marked, bucket: "orders" }].sort(compareKeys);
+    for (const key of [marked, plain]) {
+      const page = mergePages([listReply(stored, true)], { ...spec, bucket: key.bucket });
+      expect(page.entries.map((entry) => entry.key)).toEqual([key]);
+    }
+  });
+
   test("merge versions and omit deleted, expired and non-matching keys", () => {
     const [one, two, three] = [keyNamed("a1"), keyNamed("a2"), keyNamed("b1")];
     const other = keyOf("bucket", one.bytes);

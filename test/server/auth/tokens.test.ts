@@ -91,6 +91,8 @@ test("a scope parses into a bucket and a key prefix with %hh escapes", () => {
   expect(scope("carts:")).toEqual({ bucket: "carts", prefix: bytes("") });
   expect(scope("a%3ab:%00%ff")).toEqual({ bucket: "a:b", prefix: Uint8Array.of(0, 255) });
   expect(scope("Körbe:ü")).toEqual({ bucket: "Körbe", prefix: bytes("ü") });
+  for (const text of ["\ufefforders:", "%EF%BB%BForders:"])
+    expect(scope(text)?.bucket).toBe("\ufefforders");
 });
 
 test("strict JSON matches JSON.parse but rejects duplicate fields", () => {
