@@ -4,7 +4,8 @@
  *
  * Each unreachable owner is replaced by a fallback node, which stores a hint and counts towards the
  * quorum. If fallback nodes are scarce, one covers several owners. If there are none, the
- * coordinator stores the hint, which does not count as an extra replica.
+ * coordinator stores the hint, which does not count as an extra replica. An owner that acknowledges
+ * late and its fallback node count once.
  */
 import type { NodeId, Partition } from "../base/ids.ts";
 import type { LivenessView } from "../node-context.ts";
@@ -103,7 +104,7 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
   }
   if (!local.isReplica) for (const node of dead) local.ownerSets |= ownerSetsOf(placement, node);
   for (const node of local.isReplica ? dead : dead.slice(1)) {
-    const write = assignFallback(placement, node) ?? addHintToExistingWrite(placement, node);
+    const write = assignFallback(placement, [node]) ?? addHintToExistingWrite(placement, node);
     if (write === undefined && local.isReplica) {
       placement.localHintTargets.push(node);
       placement.localHintSets |= ownerSetsOf(placement, node);
@@ -147,16 +148,19 @@ export function addOwners(placement: WritePlacement, nodes: readonly NodeId[]): 
   }
 }
 
-/** Assigns the owner's write to the next live fallback node. Returns undefined if there is none. */
-export function assignFallback(placement: WritePlacement, owner: NodeId): ReplicaWrite | undefined {
+/** Assigns the writes of `owners` to the next live fallback node, if there is one. */
+export function assignFallback(
+  placement: WritePlacement,
+  owners: readonly NodeId[],
+): ReplicaWrite | undefined {
   placement.unusedFallbacks ??= fallbackCandidatesOf(placement);
   for (;;) {
     const node = placement.unusedFallbacks.shift();
     if (node === undefined) return undefined;
     if (!placement.options.liveness.isLive(node)) continue;
     const write = newReplicaWrite(placement, node, false);
-    write.hintFor.push(owner);
-    write.ownerSets = ownerSetsOf(placement, owner);
+    write.hintFor.push(...owners);
+    for (const owner of owners) write.ownerSets |= ownerSetsOf(placement, owner);
     placement.writes.push(write);
     return write;
   }
@@ -187,21 +191,75 @@ export function tallyOf(
   w: number,
 ): QuorumTally | undefined {
   const { writes, localHintSets, currentOwners, pendingOwners } = placement;
-  const size = set === currentOwnersBit ? currentOwners.length : pendingOwners.length;
-  if (size === 0 && set === pendingOwnersBit) return undefined;
+  const owners = set === currentOwnersBit ? currentOwners : pendingOwners;
+  if (owners.length === 0 && set === pendingOwnersBit) return undefined;
+  const need = Math.min(w, owners.length);
   let asked = 0;
   let acked = 0;
   let failed = 0;
+  let hasHints = false;
   for (const write of writes) {
     if ((write.ownerSets & set) === 0) {
       if (write === writes[0] && (localHintSets & set) !== 0) asked += 1;
       continue;
     }
     asked += 1;
+    hasHints ||= write.hintFor.length > 0;
     if (write.state === "acked") acked += 1;
     else if (write.state === "failed") failed += 1;
   }
-  return { need: Math.min(w, size), asked, acked, failed };
+  if (!hasHints) return { need, asked, acked, failed };
+  const usable = writes.filter(
+    (write) => (write.ownerSets & set) !== 0 && write.state !== "failed",
+  );
+  const durable = usable.filter(({ state }) => state === "acked");
+  const duplicates = usable.length - countCopies(placement, usable, owners);
+  return {
+    need,
+    asked: asked - duplicates,
+    acked: countCopies(placement, durable, owners),
+    failed,
+  };
+}
+
+/** Returns the number of durable copies of the write, counting each owner and each node once. */
+export function ackCountOf(placement: WritePlacement): number {
+  const durable = placement.writes.filter(({ state }) => state === "acked");
+  if (durable.every(({ hintFor }) => hintFor.length === 0)) return durable.length;
+  return countCopies(placement, durable, placement.writes.flatMap(targetsOf));
+}
+
+/** Returns the owners that a write is for: its hint targets, and `node` if that is an owner. */
+export function targetsOf({ node, isReplica, hintFor }: ReplicaWrite): NodeId[] {
+  return isReplica ? [node, ...hintFor] : [...hintFor];
+}
+
+/**
+ * Counts the `writes` that stay separate copies after handoff. An owner and its fallback node are
+ * one copy, and so is one node with hints for two owners. The count is therefore the size of a
+ * maximum matching between `writes` and `owners`, found with augmenting paths.
+ */
+function countCopies(
+  placement: WritePlacement,
+  writes: readonly ReplicaWrite[],
+  owners: readonly NodeId[],
+): number {
+  const matches = new Map<NodeId, ReplicaWrite>();
+  const match = (write: ReplicaWrite, visited: Set<NodeId>): boolean => {
+    const targets = targetsOf(write);
+    if (write === placement.writes[0]) targets.push(...placement.localHintTargets);
+    for (const owner of targets) {
+      if (!owners.includes(owner) || visited.has(owner)) continue;
+      visited.add(owner);
+      const other = matches.get(owner);
+      if (other !== undefined && !match(other, visited)) continue;
+      matches.set(owner, write);
+      return true;
+    }
+    return false;
+  };
+  for (const write of writes) match(write, new Set());
+  return matches.size;
 }
 
 /**

@@ -10,11 +10,13 @@ import type { RingView } from "../ring/ring.ts";
 import type { Versions } from "../versions/versions.ts";
 import type { RequestDeps } from "./pending-request.ts";
 import {
+  ackCountOf,
   assignFallback,
   currentOwnersBit,
   pendingOwnersBit,
   type ReplicaWrite,
   tallyOf,
+  targetsOf,
   updateOwners,
   type WritePlacement,
 } from "./placement.ts";
@@ -88,11 +90,8 @@ export class WriteReplicas {
     return `${formatAcks(pending)} among the partition's pending owners`;
   }
 
-  /** Returns the number of nodes on which the write is durable. */
   ackCount(): number {
-    let ackCount = 0;
-    for (const { state } of this.#options.placement.writes) if (state === "acked") ackCount += 1;
-    return ackCount;
+    return ackCountOf(this.#options.placement);
   }
 
   /** Sends the write to the other replicas without waiting for local durability. */
@@ -132,9 +131,9 @@ export class WriteReplicas {
         this.markFailed(write);
       } else if (isSlow && !write.isReplaced && !this.#areFallbacksStopped) {
         liveness.recordTimeout(write.node, now);
-        const targets = targetsOf(write);
-        write.isReplaced =
-          targets.filter((owner) => this.#sendToFallback(owner)).length === targets.length;
+        // Request hints for every owner that is still awaited. With a hint for this owner only,
+        // the fallback node would stop counting if this owner acknowledged late.
+        write.isReplaced = this.#sendToFallback(this.#awaitedOwners());
       }
     }
   }
@@ -144,7 +143,7 @@ export class WriteReplicas {
     write.state = "failed";
     if (write.isReplaced) return;
     write.isReplaced = true;
-    const uncovered = targetsOf(write).filter((owner) => !this.#sendToFallback(owner));
+    const uncovered = targetsOf(write).filter((owner) => !this.#sendToFallback([owner]));
     const targets = uncovered.filter((owner) => owner !== this.#deps.self);
     this.#storeHints(targets, 0);
   }
@@ -198,9 +197,17 @@ export class WriteReplicas {
     };
   }
 
-  #sendToFallback(owner: NodeId): boolean {
+  /** Returns the owners whose writes are waiting for an ack from another node. */
+  #awaitedOwners(): NodeId[] {
+    const waiting = this.#options.placement.writes.filter(
+      (write) => write.state === "waiting" && write !== this.localWrite,
+    );
+    return [...new Set(waiting.flatMap(targetsOf))];
+  }
+
+  #sendToFallback(owners: readonly NodeId[]): boolean {
     if (this.payload === undefined || this.#areFallbacksStopped) return false;
-    const write = assignFallback(this.#options.placement, owner);
+    const write = assignFallback(this.#options.placement, owners);
     if (write !== undefined) this.#send(write, this.payload);
     return write !== undefined;
   }
@@ -227,11 +234,6 @@ export class WriteReplicas {
       this.#options.listener.onHintOutcome(now);
     });
   }
-}
-
-/** Returns the owners that this write is for: its hint targets, and `node` if that is an owner. */
-function targetsOf({ node, isReplica, hintFor }: ReplicaWrite): NodeId[] {
-  return isReplica ? [node, ...hintFor] : [...hintFor];
 }
 
 function formatAcks({ acked, need }: QuorumTally): string {
