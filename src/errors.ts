@@ -17,11 +17,11 @@ function info<E extends number, A extends Applied>(exit: E, applied: A, meaning:
 export const clusterCodes = {
   // Invalid or conflicting requests, rejected before replication.
   KEY_EMPTY: info(2, "no", "the key is empty"),
-  KEY_TOO_LARGE: info(2, "no", "the key exceeds keyBytesMax"),
+  KEY_TOO_LARGE: info(2, "no", "the key exceeds 1,024 bytes"),
   KEY_ENCODING: info(2, "no", "the text cannot be encoded as UTF-8"),
   INVALID_ARGUMENT: info(2, "no", "an argument has an invalid type or value"),
   VALUE_ENCODING: info(2, "no", "the value cannot be encoded or decoded"),
-  VALUE_TOO_LARGE: info(2, "no", "the value exceeds valueBytesMax"),
+  VALUE_TOO_LARGE: info(2, "no", "the value exceeds 1 MiB"),
   QUORUM_INVALID: info(2, "no", "r or w is not between 1 and n"),
   DEADLINE_INVALID: info(2, "no", "the timeout is out of range"),
   RANGE_INVALID: info(2, "no", "the scan start is out of range"),
@@ -29,7 +29,7 @@ export const clusterCodes = {
   CONTEXT_INVALID: info(2, "no", "the causal context is malformed or its signature does not match"),
   CONTEXT_WRONG_KEY: info(2, "no", "the context is for a different key"),
   CONTEXT_WRONG_CLUSTER: info(2, "no", "the context is from another cluster"),
-  CONTEXT_TOO_LARGE: info(2, "no", "the context exceeds contextBytesMax"),
+  CONTEXT_TOO_LARGE: info(2, "no", "the context exceeds 8 KiB"),
   TOO_MANY_SIBLINGS: info(4, "no", "the write exceeds the sibling limit"),
   NOTHING_STAGED: info(4, "no", "no membership change to commit or abort"),
   PLAN_CHANGED: info(4, "no", "the membership plan changed after it was reviewed"),
@@ -142,7 +142,11 @@ export function isClusterError(error: unknown, code?: ClusterCode): error is Clu
 }
 
 export function messageOf(error: unknown): string {
-  return isError(error) ? error.message : String(error);
+  if (!isError(error)) return String(error);
+  // If every address of a host name fails, Node.js throws an AggregateError without a message.
+  if (error.message === "" && "errors" in error && Array.isArray(error.errors))
+    return error.errors.map(messageOf).join("; ");
+  return error.message;
 }
 
 export function invalidArgument(message: string): ClusterError {

@@ -1,5 +1,7 @@
 /** Translates TLS connection errors into actionable messages. Other errors keep their text. */
 
+import { messageOf } from "../errors.ts";
+
 export interface DialFailure {
   readonly message: string;
   readonly code: "TLS_FAILED" | undefined;
@@ -37,7 +39,7 @@ export function classifyDialError(error: NodeJS.ErrnoException, isTls: boolean):
   if (!isTls) {
     const isUnanswered = code === "ECONNRESET" && /hang up/.test(error.message);
     const message = 'the server closed the connection; if it requires TLS, set the "tls" option';
-    return { message: isUnanswered ? message : error.message, code: undefined };
+    return { message: isUnanswered ? message : messageOf(error), code: undefined };
   }
   if (corruptionPattern.test(error.message)) {
     return { message: "TLS: data was corrupted in transit", code: undefined };
@@ -47,7 +49,7 @@ export function classifyDialError(error: NodeJS.ErrnoException, isTls: boolean):
     handshakeErrors.find(([pattern]) => pattern.test(error.message))?.[1];
   if (reason !== undefined) return { message: `TLS: ${reason}`, code: "TLS_FAILED" };
   const isTlsError = code === "EPROTO" || /^ERR_(SSL|TLS)_/.test(code);
-  if (!isTlsError) return { message: error.message, code: undefined };
+  if (!isTlsError) return { message: messageOf(error), code: undefined };
   // Otherwise report OpenSSL's reason text, without the source location and memory addresses.
   const [, detail = error.message] = /:([a-z][^:]*):[^:]*\.c:/.exec(error.message) ?? [];
   return { message: `TLS: ${detail.trim()}`, code: "TLS_FAILED" };

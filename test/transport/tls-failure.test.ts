@@ -27,3 +27,17 @@ test("an expired certificate or a plaintext server is permanent", () => {
   expect(failureOf("CERT_HAS_EXPIRED", "certificate has expired").code).toBe("TLS_FAILED");
   expect(failureOf("ERR_SSL_WRONG_VERSION_NUMBER", "wrong version number").code).toBe("TLS_FAILED");
 });
+
+test.each([false, true])(
+  "a name with several addresses reports each failure (TLS: %s)",
+  (isTls) => {
+    const reasons = ["connect ECONNREFUSED 127.0.0.1:7400", "connect ETIMEDOUT ::1:7400"];
+    const error = Object.assign(new AggregateError(reasons.map((reason) => new Error(reason))), {
+      code: "ECONNREFUSED",
+    });
+    expect(classifyDialError(error, isTls)).toEqual({
+      message: reasons.join("; "),
+      code: undefined,
+    });
+  },
+);
