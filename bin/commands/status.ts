@@ -1,6 +1,7 @@
 /** status: node states and replication health. */
 
 import { setTimeout } from "node:timers/promises";
+import { certificateWarningMs } from "../../src/core/base/limits.ts";
 import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 import { isConverged, isHealthy, nextPollArgs } from "../lib/cluster-health.ts";
@@ -110,6 +111,7 @@ function healthLines(cluster: Status): string[] {
     const noun = full.length === 1 ? "node" : "nodes";
     lines.push(`! disk full on ${noun} ${full.join(", ")}: only reads and deletes are accepted`);
   }
+  lines.push(...certificateLines(nodes, Date.now()));
   if (underReplicated > 0) {
     lines.push(`! ${plural(underReplicated, "partition")} with fewer than ${n} live owners`);
   }
@@ -137,4 +139,23 @@ function healthLines(cluster: Status): string[] {
   else if (nodes.every(({ live }) => live)) lines.push("  replicas have not converged yet");
   else lines.push("  cannot compare all replicas while a node is down");
   return lines;
+}
+
+/** Lists the certificates that expire within 14 days, or else the first one to expire. */
+function certificateLines(nodes: readonly NodeStatus[], now: number): string[] {
+  const expiries = nodes
+    .flatMap(({ id, certificateExpiresAt, caExpiresAt }) => [
+      { name: `the certificate of node ${id}`, at: certificateExpiresAt },
+      { name: `a CA certificate of node ${id}`, at: caExpiresAt },
+    ])
+    .flatMap(({ name, at }) => (at === undefined ? [] : [{ name, at }]))
+    .sort((a, b) => a.at - b.at);
+  const isUrgent = (at: number): boolean => at - now < certificateWarningMs;
+  return expiries
+    .filter(({ at }, index) => index === 0 || isUrgent(at))
+    .map(({ name, at }) => {
+      const time = new Date(at).toISOString().replace(".000Z", "Z");
+      if (isUrgent(at)) return `! ${name} ${at < now ? "expired" : "expires"} at ${time}`;
+      return `  the first certificate expires at ${time}`;
+    });
 }

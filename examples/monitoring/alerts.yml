@@ -107,3 +107,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a damaged table that is not repaired"
           description: Run kvctl status, check the disk and start any replica that is down.
+
+      - alert: EverwriteCertificateExpiring
+        expr: (everwrite_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days"
+          description: Run kvctl status, and replace the certificate. The node reloads it without a restart.

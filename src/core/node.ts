@@ -5,6 +5,7 @@
 
 import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin } from "./admin/admin.ts";
+import type { ReportDeps } from "./admin/report.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./background-budget.ts";
@@ -64,6 +65,8 @@ export interface NodeOptions {
   readonly w: number;
   /** Overrides tombstone GC timing, so that tests need not wait ten minutes for a round. */
   readonly gcTuning?: Partial<GcTuning> | undefined;
+  /** Returns the expiry times that `status` reports for this node. Default: none. */
+  readonly certificateExpiry?: ReportDeps["certificateExpiry"];
 }
 
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
@@ -96,7 +99,7 @@ export class Node implements EffectSink {
   readonly #readBatcher = new ReadBatcher((effect) => this.#effects.push(effect));
   readonly #writeBatcher = new WriteBatcher((effect) => this.#effects.push(effect));
 
-  constructor({ self, started, ring, random, r, w, gcTuning }: NodeOptions) {
+  constructor({ self, started, ring, random, r, w, gcTuning, certificateExpiry }: NodeOptions) {
     this.#self = self;
     this.#ring = new Ring(ring, self);
     this.#liveness = new Liveness(self);
@@ -178,6 +181,7 @@ export class Node implements EffectSink {
       propose,
       force: (lost, done) => this.#epochs.force(lost, done),
       isAddressChangePending: () => this.#addressUpdater.isPending,
+      certificateExpiry,
       isConnected: (node) => this.#liveness.isConnected(node),
       hasForgottenVotes: () => this.#epochs.hasForgottenVotes,
       expectForcedGeneration: (generation) => this.#epochs.expectForcedGeneration(generation),

@@ -50,10 +50,23 @@ export function readSettingFile(path: string, decode = decodeSettings): string {
 /** Returns a string that changes when the file does, or "none" for a missing file. */
 export function fingerprintFile(path: string): string {
   try {
-    const { mtimeMs, ctimeMs, size, ino } = statSync(path);
-    return [mtimeMs, ctimeMs, size, ino].join(" ");
+    const { mtimeMs, ctimeMs, size, ino, nlink } = statSync(path);
+    return [mtimeMs, ctimeMs, size, ino, nlink].join(" ");
   } catch {
     return "none";
+  }
+}
+
+/**
+ * True if `path` leads to a file that is in no directory. A bind mount of a single file keeps the
+ * old inode in this state after the file is replaced, and never shows the new content.
+ */
+export function isUnlinked(path: string): boolean {
+  try {
+    const stats = statSync(path);
+    return stats.isFile() && stats.nlink === 0;
+  } catch {
+    return false;
   }
 }
 

@@ -223,7 +223,8 @@ export class NodeServer implements RunningNode {
     const { id: self, started } = identity;
     const random = seededRandom(randomBytes(4).readUInt32LE());
     const gcTuning = extractTuning("cleanup", gcDefaults, settings.tuning);
-    const core = new Node({ self, started, ring, random, r, w, gcTuning });
+    const certificateExpiry = () => auth.certificateExpiry;
+    const core = new Node({ self, started, ring, random, r, w, gcTuning, certificateExpiry });
     this.#core = core;
     this.#driver = new Driver({
       self,

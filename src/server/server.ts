@@ -60,7 +60,11 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
         void router.serve(request, response, connection),
     });
     openResources.push(listener);
-    const monitor = new NodeMonitor({ engine, httpConnections: listener.httpConnectionCount });
+    const monitor = new NodeMonitor({
+      engine,
+      httpConnections: listener.httpConnectionCount,
+      certificateExpiry: () => auth.certificateExpiry,
+    });
     router.add(monitoringRoutes(monitor));
     router.onRequestDone = (op, code, ms) => monitor.requests.http[op].record(code, ms);
     auth.onFilesChecked((changed) => {

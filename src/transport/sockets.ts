@@ -122,6 +122,8 @@ export function dial(options: DialOptions): Socket {
   const socket = new WebSocket(`${scheme}://${address}/`, offered, {
     headers,
     ...(tls === undefined ? {} : { ...tls, minVersion: "TLSv1.3", rejectUnauthorized: true }),
+    // Accept an intermediate CA in `ca` without its root, which may have issued other CAs.
+    ...(tls?.ca === undefined ? {} : { allowPartialTrustChain: true }),
     perMessageDeflate: false,
     handshakeTimeout: handshakeMsMax,
     maxPayload: frameBytesMax,

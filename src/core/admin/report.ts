@@ -21,7 +21,15 @@ export type ReportQuestion =
   | { readonly ask: "transfers" }
   | { readonly ask: "versions"; readonly bucket: string; readonly key: string };
 
-export interface StateReport {
+/** Expiry times of a node's certificate chain, in milliseconds since the Unix epoch. */
+export interface CertificateExpiry {
+  /** When the node's certificate expires. Absent without TLS, or if the node did not report it. */
+  readonly certificateExpiresAt?: number | undefined;
+  /** When the first CA certificate in the node's chain expires. Absent if the node has none. */
+  readonly caExpiresAt?: number | undefined;
+}
+
+export interface StateReport extends CertificateExpiry {
   /** The Everwrite release that the node runs. Release 0.1.0 omits this field and `protocol`. */
   readonly version?: string;
   readonly protocol?: number;
@@ -64,6 +72,7 @@ export interface ReportDeps extends NodeContext {
   hasForgottenVotes(): boolean;
   isConnected(node: NodeId): boolean;
   isAddressChangePending(): boolean;
+  readonly certificateExpiry?: (() => CertificateExpiry | undefined) | undefined;
   transfers(): readonly TransferReport[];
 }
 
@@ -102,6 +111,7 @@ export function reportState(
       damagedTables: measured.damagedTables,
       timeLeftMs: estimateTransferTime(deps.transfers()),
       roots,
+      ...deps.certificateExpiry?.(),
     });
   };
   deps.effects.store({ kind: "count-hints" }, (outcome) => {

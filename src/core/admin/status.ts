@@ -9,9 +9,9 @@ import { selectActiveMoves } from "../ring/active-moves.ts";
 import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
 import { countPartitionsByNode } from "./plan.ts";
-import { estimateRebalanceTime, type StateReport } from "./report.ts";
+import { type CertificateExpiry, estimateRebalanceTime, type StateReport } from "./report.ts";
 
-export interface NodeStatus {
+export interface NodeStatus extends CertificateExpiry {
   readonly id: NodeId;
   readonly address: string;
   readonly dc: string;
@@ -113,6 +113,7 @@ export function buildStatus(input: StatusInput): Status {
       ...releaseAndProtocolOf(reports.get(id)),
       hasForgottenVotes: reports.get(id)?.hasForgottenVotes === true,
       diskFull: reports.get(id)?.diskFull === true,
+      ...certificateExpiryOf(reports.get(id)),
       partitions: owned.get(id) ?? 0,
       hints: hintsFor.get(id) ?? 0,
     })),
@@ -167,6 +168,11 @@ function releaseAndProtocolOf(report?: StateReport): Pick<NodeStatus, "version" 
   if (report === undefined) return { version: null, protocol: null };
   const { version = firstRelease.version, protocol = firstRelease.protocol } = report;
   return { version, protocol };
+}
+
+function certificateExpiryOf(report?: StateReport): CertificateExpiry {
+  const { certificateExpiresAt, caExpiresAt } = report ?? {};
+  return certificateExpiresAt === undefined ? {} : { certificateExpiresAt, caExpiresAt };
 }
 
 /** Counts the partitions with fewer than n live owners in some data centre that holds data. */

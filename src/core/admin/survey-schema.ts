@@ -5,7 +5,7 @@
 
 import { isScrubAction, type ScrubAction, type ScrubReport } from "../base/damage.ts";
 import type { Partition } from "../base/ids.ts";
-import { keyBytesMax } from "../base/limits.ts";
+import { expiresAtMax, keyBytesMax } from "../base/limits.ts";
 import type { StorageReport } from "../events.ts";
 import { validateBucketName } from "../ring/buckets.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
@@ -137,6 +137,8 @@ function isStateReport(value: unknown): value is StateReport {
     (protocol === undefined || Number.isInteger(protocol)) &&
     (value["unreachable"] === undefined || isListOf(value["unreachable"], isNonNegativeNumber)) &&
     typeof diskFull === "boolean" &&
+    isOptionalTime(value["certificateExpiresAt"]) &&
+    isOptionalTime(value["caExpiresAt"]) &&
     isListOf(value["damagedTables"] ?? [], isTableProblem) &&
     hasNonNegativeFields(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
     typeof hasForgottenVotes === "boolean" &&
@@ -145,6 +147,10 @@ function isStateReport(value: unknown): value is StateReport {
     isObject(roots) &&
     Object.values(roots).every((root) => root === null || typeof root === "string")
   );
+}
+
+function isOptionalTime(value: unknown): boolean {
+  return value === undefined || (typeof value === "number" && Math.abs(value) <= expiresAtMax);
 }
 
 function isScrubReport(value: unknown): value is ScrubReport {

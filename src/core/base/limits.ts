@@ -52,6 +52,8 @@ export const deadlineMsMax = 60_000;
 export const ttlMsMax = 10 * 365 * 86_400_000;
 /** The latest absolute expiry time: 48 bits of milliseconds. */
 export const expiresAtMax = 2 ** 48 - 1;
+/** The log and `kvctl status` warn about a certificate for this long before it expires: 14 days. */
+export const certificateWarningMs = 14 * 86_400_000;
 /** Maximum concurrent client requests per coordinator. Further requests fail with OVERLOADED. */
 export const requestsMax = 4_096;
 /**

@@ -7,6 +7,7 @@
  * because a peer can read all data. With none of these files, every connection is accepted;
  * config/bind-policy.ts then restricts the node to loopback by default.
  */
+import type { CertificateExpiry } from "../../core/admin/report.ts";
 import type { ClusterCode } from "../../errors.ts";
 import { rateLimitKey } from "../../transport/rate-limit-key.ts";
 import type { Refused } from "../../transport/refusal.ts";
@@ -110,6 +111,10 @@ export class Authenticator implements OutboundAuth {
   get nodeCertificate(): NodeCertificate | undefined {
     const { certificate } = this.#credentialFiles;
     return certificate && this.tls()?.cert ? parseNodeCertificate(certificate) : undefined;
+  }
+
+  get certificateExpiry(): CertificateExpiry | undefined {
+    return this.#credentialFiles.certificateExpiry;
   }
 
   get nodeTls(): NodeTls | undefined {

@@ -3,14 +3,27 @@
  * On a reload the error is logged and the previous credentials stay in effect.
  */
 
-import { X509Certificate } from "node:crypto";
+import type { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { isResourceShortage } from "../../../native-free-engine/errors.ts";
+import type { CertificateExpiry } from "../../core/admin/report.ts";
+import { certificateWarningMs } from "../../core/base/limits.ts";
 import { ClusterError, isError, messageOf } from "../../errors.ts";
 import { decodePem } from "../../settings-text.ts";
 import { invalidConfig, type NodeConfig } from "../config/config.ts";
-import { fingerprintFile, readSecretFile, readSettingFile } from "../files.ts";
+import { fingerprintFile, isUnlinked, readSecretFile, readSettingFile } from "../files.ts";
 import type { Log } from "../logging/log.ts";
+import {
+  buildChain,
+  type CertificateChain,
+  chainExpiry,
+  expiryOf,
+  findTrustedParent,
+  parseCertificates,
+  subjectOf,
+  trustProblem,
+  validityProblem,
+} from "./certificate-chain.ts";
 import { derivePeerSecrets, type PeerSecrets, parseSecrets } from "./peer-proof.ts";
 import { parseTokens, type TokenRegistry } from "./tokens.ts";
 
@@ -37,35 +50,44 @@ export type CredentialKind = "tls" | "authority" | "secrets" | "tokens";
 type FilesCheckedListener = (changed: ReadonlySet<CredentialKind>) => void;
 
 const checkIntervalMs = 2_000;
-const dayMs = 86_400_000;
-const expiryWarningDays = 14;
 const expiryCheckIntervalMs = 3_600_000;
 
 interface WatchedFiles {
   readonly paths: readonly string[];
-  /** Loads the files and returns which credentials were replaced. Replaces none if it throws. */
+  /**
+   * Loads the files and returns which credentials were replaced: none if the content is the same.
+   * Replaces none if it throws.
+   */
   load(): readonly CredentialKind[];
   /** The files' timestamps, sizes and inodes at the last poll, used to detect changes. */
   fingerprint: string;
+  /** Set if the last reload failed for a reason that may pass without a change to the files. */
+  transientFailure?: string | undefined;
 }
+
+/** The new certificate is outside its validity period, by a clock that may be wrong. */
+class NotValidNowError extends Error {}
 
 export class CredentialFiles {
   readonly #log: Log;
   readonly #watchedFiles: readonly WatchedFiles[];
   readonly #onChecked: FilesCheckedListener;
   readonly #pollTimer: NodeJS.Timeout;
-  #leaf: { readonly path: string; readonly certificate: X509Certificate } | undefined;
+  readonly #paths: CredentialPaths;
+  #chain: CertificateChain | undefined;
   #expiryCheckedAt = 0;
   #current: NodeCredentials = { tls: undefined, secrets: undefined, tokens: undefined };
 
   /** Loads the files or throws. Then polls for changes and calls `onChecked` after each poll. */
   constructor(paths: CredentialPaths, log: Log, onChecked: FilesCheckedListener) {
+    this.#paths = paths;
     this.#log = log;
     this.#onChecked = onChecked;
     this.#watchedFiles = this.#watch(paths);
     for (const watched of this.#watchedFiles) {
       watched.fingerprint = fingerprintFiles(watched.paths);
       watched.load();
+      this.#reportUnlinked(watched);
     }
     this.#pollTimer = setInterval(() => this.reloadChanged(), checkIntervalMs).unref();
   }
@@ -75,15 +97,22 @@ export class CredentialFiles {
   }
 
   get certificate(): X509Certificate | undefined {
-    return this.#leaf?.certificate;
+    return this.#chain?.leaf;
+  }
+
+  get certificateExpiry(): CertificateExpiry | undefined {
+    return this.#chain && chainExpiry(this.#chain);
   }
 
   reloadChanged(): void {
     const changed = new Set<CredentialKind>();
     for (const watched of this.#watchedFiles) {
       const fingerprint = fingerprintFiles(watched.paths);
-      if (fingerprint === watched.fingerprint) continue;
-      watched.fingerprint = fingerprint;
+      if (fingerprint !== watched.fingerprint) {
+        watched.fingerprint = fingerprint;
+        watched.transientFailure = undefined;
+        this.#reportUnlinked(watched);
+      } else if (watched.transientFailure === undefined) continue;
       for (const part of this.#reload(watched)) changed.add(part);
     }
     if (Math.abs(Date.now() - this.#expiryCheckedAt) >= expiryCheckIntervalMs)
@@ -96,19 +125,25 @@ export class CredentialFiles {
   }
 
   #reload(watched: WatchedFiles): readonly CredentialKind[] {
-    const { paths, load } = watched;
+    const { paths, load, transientFailure } = watched;
+    watched.transientFailure = undefined;
     try {
       const parts = load();
-      this.#log.info("protection.reloaded", { paths, parts });
+      if (parts.length > 0) this.#log.info("protection.reloaded", { paths, parts });
       return parts;
     } catch (error) {
       const why = messageOf(error);
-      this.#log.error("protection.kept", { paths, why });
-      // If the process ran out of file descriptors, clear the fingerprint so that the next check
-      // reloads the file. Otherwise a token that was just revoked would stay valid.
-      if (isError(error) && isResourceShortage(error.cause)) watched.fingerprint = "";
+      if (why !== transientFailure) this.#log.error("protection.kept", { paths, why });
+      // Retry at the next check. Otherwise a token that was revoked while the process had no file
+      // descriptors would stay valid, and a certificate installed too early would never be used.
+      if (error instanceof NotValidNowError || (isError(error) && isResourceShortage(error.cause)))
+        watched.transientFailure = why;
       return [];
     }
+  }
+
+  #reportUnlinked({ paths }: WatchedFiles): void {
+    for (const path of paths.filter(isUnlinked)) this.#log.error("protection.unlinked", { path });
   }
 
   #watch({ tlsCert, tlsKey, tlsCa, peerSecretFile, tokenFile }: CredentialPaths): WatchedFiles[] {
@@ -119,15 +154,15 @@ export class CredentialFiles {
       watched.push({ paths, load, fingerprint: "" });
     }
     if (peerSecretFile !== undefined) {
-      const load = (): readonly CredentialKind[] => {
-        this.#current = { ...this.#current, secrets: readSecrets(peerSecretFile) };
+      const apply = (text: string): readonly CredentialKind[] => {
+        this.#current = { ...this.#current, secrets: checkedSecrets(text, peerSecretFile) };
         return ["secrets"];
       };
-      watched.push({ paths: [peerSecretFile], load, fingerprint: "" });
+      watched.push(watchSecretFile(peerSecretFile, apply));
     }
     if (tokenFile !== undefined) {
-      const load = (): readonly CredentialKind[] => {
-        const tokens = parseTokens(readSecretFile(tokenFile), tokenFile);
+      const apply = (text: string): readonly CredentialKind[] => {
+        const tokens = parseTokens(text, tokenFile);
         this.#current = { ...this.#current, tokens };
         if ((peerSecretFile ?? tlsCa) !== undefined) return ["tokens"];
         const secrets = derivePeerSecrets(tokens.permanentAdminDigests);
@@ -141,7 +176,7 @@ export class CredentialFiles {
         this.#current = { ...this.#current, secrets };
         return ["tokens", "secrets"];
       };
-      watched.push({ paths: [tokenFile], load, fingerprint: "" });
+      watched.push(watchSecretFile(tokenFile, apply));
     }
     return watched;
   }
@@ -150,29 +185,78 @@ export class CredentialFiles {
     const cert = readSettingFile(tlsCert, decodePem);
     const key = readSecretFile(tlsKey, decodePem);
     const ca = tlsCa === undefined ? undefined : readSettingFile(tlsCa, decodePem);
-    const parsed = parsePem(tlsCert, "a PEM certificate", () => new X509Certificate(cert));
-    parsePem(tlsKey, `the PEM private key of ${tlsCert}`, () => createSecureContext({ cert, key }));
-    if (ca !== undefined) parsePem(tlsCa!, "a PEM CA certificate", () => new X509Certificate(ca));
-    this.#leaf = { path: tlsCert, certificate: parsed };
-    this.#warnIfExpiring();
     const before = this.#current.tls;
+    if (cert === before?.cert && key === before.key && ca === before.ca) return [];
+    const [leaf, ...intermediates] = parsePem(tlsCert, "a PEM certificate", () =>
+      parseCertificates(cert),
+    );
+    parsePem(tlsKey, `the PEM private key of ${tlsCert}`, () => createSecureContext({ cert, key }));
+    const trusted =
+      ca === undefined ? [] : parsePem(tlsCa!, "a PEM CA certificate", () => parseCertificates(ca));
+    const chain = buildChain(leaf, intermediates, trusted, Date.now());
+    // A change to the CA file alone always applies, so that an operator can stop trusting a CA.
+    if (this.#chain !== undefined && cert !== before?.cert) checkReplacement(this.#chain, chain);
+    this.#chain = chain;
     this.#current = { ...this.#current, tls: { cert, key, ca } };
+    this.#warnAboutTrust(chain);
+    this.#warnIfExpiring();
     return before !== undefined && before.ca !== ca ? ["tls", "authority"] : ["tls"];
   }
 
+  #warnAboutTrust(chain: CertificateChain): void {
+    const { tlsCert, tlsCa } = this.#paths;
+    const why = trustProblem(chain);
+    if (why !== undefined) this.#log.warn("certificate.untrusted", { path: tlsCert, why });
+    const parent = findTrustedParent(chain);
+    if (parent === undefined) return;
+    this.#log.warn("certificate.parent-trusted", { path: tlsCa, subject: subjectOf(parent) });
+  }
+
   #warnIfExpiring(): void {
-    if (this.#leaf === undefined) return;
+    if (this.#chain === undefined) return;
     this.#expiryCheckedAt = Date.now();
-    const { path } = this.#leaf;
-    const { validTo } = this.#leaf.certificate;
-    const days = Math.floor((Date.parse(validTo) - Date.now()) / dayMs);
-    if (days < 0) this.#log.error("certificate.expired", { path, validTo });
-    else if (days < expiryWarningDays) this.#log.warn("certificate.expires", { path, validTo });
+    const { leaf, issuers, trusted } = this.#chain;
+    for (const certificate of [leaf, ...issuers]) {
+      const path = trusted.includes(certificate) ? this.#paths.tlsCa : this.#paths.tlsCert;
+      const fields = { path, subject: subjectOf(certificate), validTo: certificate.validTo };
+      const leftMs = expiryOf(certificate) - Date.now();
+      if (leftMs < 0) this.#log.error("certificate.expired", fields);
+      else if (leftMs < certificateWarningMs) this.#log.warn("certificate.expires", fields);
+    }
   }
 }
 
-function readSecrets(path: string): PeerSecrets {
-  const secrets = parseSecrets(readSecretFile(path));
+/**
+ * Throws if `next` has a problem that `current` does not have. A node whose certificate never came
+ * from its CA file, such as one with a public certificate and a private client CA, can still renew.
+ */
+function checkReplacement(current: CertificateChain, next: CertificateChain): void {
+  const untrusted = trustProblem(next);
+  if (untrusted !== undefined && trustProblem(current) === undefined) throw new Error(untrusted);
+  const now = Date.now();
+  const invalid = validityProblem(next, now);
+  if (invalid !== undefined && invalid !== validityProblem(current, now))
+    throw new NotValidNowError(invalid);
+}
+
+/** Calls `apply` whenever the file's text differs from the text that was last applied. */
+function watchSecretFile(
+  path: string,
+  apply: (text: string) => readonly CredentialKind[],
+): WatchedFiles {
+  let applied: string | undefined;
+  const load = (): readonly CredentialKind[] => {
+    const text = readSecretFile(path);
+    if (text === applied) return [];
+    const parts = apply(text);
+    applied = text;
+    return parts;
+  };
+  return { paths: [path], load, fingerprint: "" };
+}
+
+function checkedSecrets(text: string, path: string): PeerSecrets {
+  const secrets = parseSecrets(text);
   if (secrets !== undefined) return secrets;
   throw invalidConfig([
     `${path} must contain one secret per line, each of at least 16 bytes; ` +

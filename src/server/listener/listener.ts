@@ -89,6 +89,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
   let tls = options.tls;
   let admit = options.admit ?? refuseAsNotReady;
   const https = tls && createHttpsServer({ ...httpOptions, ...tlsOptionsOf(tls) });
+  if (https !== undefined) trustIntermediateCas(https);
   const server = https ?? http.createServer(httpOptions);
   server.maxConnections = connectionsMax;
   const pending = new PendingConnections();
@@ -127,7 +128,9 @@ export function listen(options: ListenOptions): Promise<Listener> {
         address: { host: address, port },
         httpConnectionCount: () => httpConnections.size,
         setTls: (next) => {
-          https?.setSecureContext(tlsOptionsOf(next));
+          if (https === undefined) return;
+          https.setSecureContext(tlsOptionsOf(next));
+          trustIntermediateCas(https);
           if (next.ca !== tls?.ca) httpConnections.closeCertificateClients();
           tls = next;
         },
@@ -216,6 +219,17 @@ function tlsOptionsOf({ cert, key, ca }: NodeTls): TlsOptions {
     rejectUnauthorized: false,
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
+}
+
+/**
+ * Makes every certificate in the CA file a trust anchor. Otherwise a chain must end in a root, and
+ * trusting the root would also trust all its other CAs. `tls.Server` does not pass the option
+ * `allowPartialTrustChain` on to its secure context, so set the flag there. If a runtime lacks these
+ * internals, it still requires a root.
+ */
+function trustIntermediateCas(server: object): void {
+  const internals: { _sharedCreds?: { context?: { setAllowPartialTrustChain?(): void } } } = server;
+  internals._sharedCreds?.context?.setAllowPartialTrustChain?.();
 }
 
 function connectionId({ remoteAddress, remotePort, localAddress }: Socket): string {

@@ -5,8 +5,13 @@
 export const eventMessages: Readonly<Record<string, string>> = {
   "auth.ended": "closed a client connection because its token or certificate is no longer valid",
   "bootstrap.waiting": "waiting for other nodes before creating or joining a cluster",
+  "certificate.parent-trusted":
+    "the CA file holds an intermediate CA and its issuer, so every CA under that issuer is " +
+    "trusted; remove the issuer",
   "certificate.recorded": "updated this node's certificate in the ring",
   "certificate.refused": "peers will reject new connections with this node's certificate",
+  "certificate.untrusted":
+    "peers and clients that use this node's CA file will reject its certificate",
   "client.closed": "closed a client connection that violated the protocol or read too slowly",
   "cluster.founded": "created a new cluster",
   "context-key.not-kept": "could not save a context signing key; check the disk",
@@ -36,6 +41,9 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "peer.refuses-us": "a peer rejected a connection from this node",
   "protection.kept": "could not apply a credential file change; previous credentials stay in use",
   "protection.reloaded": "reloaded changed credential files",
+  "protection.unlinked":
+    "a credential file was replaced, but its mount still shows the old content; mount the " +
+    "directory instead of the file, and restart the node",
   "table.data-lost": "a damaged table held keys that have no other replica; restore a backup",
   "table.quarantined": "moved a damaged table to lost/ and kept its intact blocks",
   "table.repair-failed": "a scrub, quarantine or metadata copy failed and will be retried",

@@ -3,6 +3,7 @@
  * probes and scrapes work during startup. A scrape reads local memory and never queries a peer.
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
+import type { CertificateExpiry } from "../../core/admin/report.ts";
 import type { LocalStatus } from "../../core/admin/status.ts";
 import { releaseVersion } from "../../core/base/protocol-version.ts";
 import { type NodePhase, readinessFailure } from "./health.ts";
@@ -29,6 +30,7 @@ interface MonitoredNode {
 interface NodeMonitorDeps {
   readonly engine: Pick<Engine, "stats">;
   httpConnections(): number;
+  certificateExpiry?(): CertificateExpiry | undefined;
 }
 
 export class NodeMonitor {
@@ -58,6 +60,7 @@ export class NodeMonitor {
     this.#registry ??= createRegistry([
       ...requestMetrics(Object.values(this.requests)),
       ...this.#nodeMetrics(),
+      certificateMetric(this.#deps),
       ...engineMetrics(this.#deps.engine),
       ...processMetrics(),
     ]);
@@ -115,6 +118,20 @@ export class NodeMonitor {
       ),
     ];
   }
+}
+
+function certificateMetric(deps: NodeMonitorDeps): Metric {
+  return gauge(
+    "everwrite_certificate_expiry_timestamp_seconds",
+    "When the node's certificate, or the first CA of its chain, expires. 0 if there is none.",
+    () => {
+      const { certificateExpiresAt = 0, caExpiresAt = 0 } = deps.certificateExpiry?.() ?? {};
+      return [
+        { labels: { certificate: "node" }, value: certificateExpiresAt / 1000 },
+        { labels: { certificate: "ca" }, value: caExpiresAt / 1000 },
+      ];
+    },
+  );
 }
 
 function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {

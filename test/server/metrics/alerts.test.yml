@@ -118,3 +118,15 @@ tests:
         eval_time: 35m
         exp_samples:
           - { labels: '{alertname="EverwriteTableDamaged", job="everwrite-bad"}', value: 1 }
+
+  # The test's clock starts at 0. The certificates expire after 13 and 15 days; the third node has no TLS.
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_certificate_expiry_timestamp_seconds{job="everwrite-bad"}', values: "1123200+0x40" }
+      - { series: 'everwrite_certificate_expiry_timestamp_seconds{job="everwrite-good"}', values: "1296000+0x40" }
+      - { series: 'everwrite_certificate_expiry_timestamp_seconds{job="everwrite-plain"}', values: "0+0x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteCertificateExpiring", job="everwrite-bad"}', value: 1 }
