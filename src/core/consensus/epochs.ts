@@ -83,6 +83,11 @@ export class Epochs {
     return !this.#recovery.isDone;
   }
 
+  /** True if vote recovery would resume after a restart, or is not needed. */
+  get isRecoveryStateSaved(): boolean {
+    return this.#recovery.isSaved;
+  }
+
   /**
    * Records the ring generation that `ring force` is about to create. This node may vote in that
    * generation even if it lost its earlier Paxos votes.

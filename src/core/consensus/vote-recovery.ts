@@ -36,6 +36,7 @@ export const allVotesLostRecord = Uint8Array.of(recordVersion, unknownEpoch);
 /** Sentinel epoch for "no votes lost". Epoch 1 is the initial ring, which needs no vote. */
 const noVotesLost = 1;
 const resendIntervalMs = 1_000;
+const saveRetryMs = 250;
 /** Recovery picks a random ballot round up to this value, to avoid reusing a forgotten ballot. */
 const ballotRoundMax = 1 << 30;
 
@@ -50,6 +51,10 @@ export class VoteRecovery {
   #round: RecoveryRound | undefined;
   #isRestoring = false;
   #resendAt: Millis = 0;
+  /** `#lastAffectedEpoch` has changed since the last save began, or that save failed. */
+  #needsSave = false;
+  #isSaving = false;
+  #saveRetryAt: Millis = 0;
 
   constructor(deps: NodeContext, acceptor: Acceptor) {
     this.#deps = deps;
@@ -60,12 +65,18 @@ export class VoteRecovery {
     this.#deps.effects.store({ kind: "load-meta", name: voteRecoveryRecordName }, (outcome) => {
       this.#lastAffectedEpoch = Math.max(this.#lastAffectedEpoch, decodeLastAffectedEpoch(outcome));
       this.#isLoaded = true;
+      if (this.#needsSave) this.#saveRecoveryState();
     });
   }
 
   /** True if this node is sure that it has not forgotten a vote for the next epoch. */
   get isDone(): boolean {
     return this.#isLoaded && this.#deps.ring().state.epoch + 1 > this.#lastAffectedEpoch;
+  }
+
+  /** False while a restart could make this node forget that it must abstain. */
+  get isSaved(): boolean {
+    return !this.#needsSave && !this.#isSaving;
   }
 
   /** Abstains from epochs up to and including `lastEpoch` until recovery completes. */
@@ -95,6 +106,7 @@ export class VoteRecovery {
   }
 
   tick(now: Millis): void {
+    if (this.#needsSave && now >= this.#saveRetryAt) this.#saveRecoveryState();
     if (!this.#isLoaded || this.isDone || this.#isRestoring || now < this.#resendAt) return;
     this.#resendAt = now + resendIntervalMs;
     const { self, effects, random } = this.#deps;
@@ -143,15 +155,26 @@ export class VoteRecovery {
     return votersOf(this.#deps.ring().state).filter((node) => node !== this.#deps.self);
   }
 
-  /** Saves the recovery state. If the final save fails, recovery runs again after a restart. */
+  /** Saves the recovery state. `tick` retries a save that fails or cannot start yet. */
   #saveRecoveryState(): void {
+    // A save before the load could replace the record with an earlier epoch.
+    this.#needsSave = !this.#isLoaded || this.#isSaving;
+    if (this.#needsSave) return;
+    this.#isSaving = true;
     const writer = new WireWriter(16);
     writer.u8(recordVersion);
     writer.varint(
       Number.isFinite(this.#lastAffectedEpoch) ? this.#lastAffectedEpoch : unknownEpoch,
     );
     const bytes = writer.bytes.slice(0, writer.at);
-    this.#deps.effects.store({ kind: "save-meta", name: voteRecoveryRecordName, bytes }, () => {});
+    const { effects } = this.#deps;
+    effects.store({ kind: "save-meta", name: voteRecoveryRecordName, bytes }, (outcome, now) => {
+      this.#isSaving = false;
+      if (outcome.kind !== "failed") return;
+      effects.notice({ kind: "refused", what: "vote recovery", why: outcome.message });
+      this.#needsSave = true;
+      this.#saveRetryAt = now + saveRetryMs;
+    });
   }
 }
 

@@ -94,6 +94,25 @@ describe("a voter with a rolled-back disk", () => {
     expect(cluster.violations).toEqual([]);
   });
 
+  test("still abstains after a restart if the first save of its recovery state failed", () => {
+    const { cluster, rollBack } = decideWithoutNode2();
+    rollBack();
+    cluster.run(20);
+    const epochs = cluster.nodes.get(3)!.epochs!;
+    cluster.shouldFailSave = (node) => node === 3;
+    epochs.startVoteRecovery();
+    cluster.run(500);
+    expect(epochs.isRecoveryStateSaved).toBe(false);
+    cluster.shouldFailSave = () => false;
+    cluster.run(500);
+    expect(epochs.isRecoveryStateSaved).toBe(true);
+    cluster.crash(3);
+    cluster.start(3);
+    cluster.propose(2, weightChange(1, 9));
+    cluster.run(3_000);
+    expect(cluster.violations).toEqual([]);
+  });
+
   test("votes again in a two-node cluster as soon as its peer replies", () => {
     const cluster = new ConsensusCluster({ seed, members: 2 });
     cluster.run(20);
