@@ -2,7 +2,8 @@
  * Tests rollback detection. A node restarts from an old copy of its data directory, and learns from
  * its peers that the copy is outdated.
  */
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { Surveys } from "../../src/core/admin/survey.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { SimCluster } from "./cluster.ts";
 import { keyFrom, textOf } from "./workload.ts";
@@ -210,6 +211,29 @@ describe("a cluster without a voter quorum", () => {
     await cluster.admin(1, "ring-force", { lost: [3] });
     await cluster.run(3_000);
     await cluster.admin(2, "bucket-create", { name: "after" });
+    expect(await cluster.admin(1, "status", {})).toMatchObject({ membershipLock: null });
+    expect(cluster.monitor.violations).toEqual([]);
+  });
+
+  test("is not forced until every recovering node has received the announcement", async () => {
+    const cluster = await startAndRollBack(11, [2, 3]);
+    await cluster.restart(2);
+    await cluster.restart(3);
+    await cluster.run(20_000);
+    const { receive } = Surveys.prototype;
+    let lostUntil = Number.POSITIVE_INFINITY;
+    const spy = vi.spyOn(Surveys.prototype, "receive");
+    onTestFinished(() => spy.mockRestore());
+    spy.mockImplementation(function (this: Surveys, from, message) {
+      const isAnnouncement = message.kind === "survey" && message.question.includes('"force"');
+      if (!isAnnouncement || cluster.timeline.now >= lostUntil) receive.call(this, from, message);
+    });
+    const refused = await cluster.admin(1, "ring-force", { lost: [] }, 5_000).catch(String);
+    expect(refused).toMatch(/no answer from nodes 2, 3.*the ring is unchanged/);
+    expect(cluster.coreOf(1).ring.state.generation).toBe(1);
+    lostUntil = cluster.timeline.now + 2_500;
+    await cluster.admin(1, "ring-force", { lost: [] }, 5_000);
+    await cluster.run(5_000);
     expect(await cluster.admin(1, "status", {})).toMatchObject({ membershipLock: null });
     expect(cluster.monitor.violations).toEqual([]);
   });

@@ -110,8 +110,7 @@ export class Admin {
       ...deps,
       propose: this.#propose,
       collectReports: this.#collectReports,
-      announceGeneration: (generation: number, done: () => void) =>
-        this.#broadcast({ ask: "force", generation }, done),
+      announceGeneration: this.#announceGeneration,
     };
     this.#commands = {
       status: (request) => this.#handleStatus(request),
@@ -180,6 +179,22 @@ export class Admin {
   #broadcast(question: SurveyQuestion, done: () => void): void {
     if (!this.#surveys.ask(this.#now, question, broadcastTimeoutMs, () => done())) done();
   }
+
+  #announceGeneration: MembershipDeps["announceGeneration"] = (announcement, done) => {
+    const { generation, required, deadline } = announcement;
+    const send = (awaited: readonly NodeId[], recipients?: readonly NodeId[]): void => {
+      const onAnswers = (answers: ReadonlyMap<NodeId, unknown>): void => {
+        const silent = awaited.filter((node) => !answers.has(node));
+        const isAnyLive = silent.some((node) => this.#deps.liveness.isLive(node));
+        if (isAnyLive && this.#now < deadline) send(silent, silent);
+        else done(silent);
+      };
+      const timeoutMs = Math.min(broadcastTimeoutMs, deadline - this.#now);
+      const question = { ask: "force", generation } as const;
+      if (!this.#surveys.ask(this.#now, question, timeoutMs, onAnswers, recipients)) done(awaited);
+    };
+    send(required);
+  };
 
   #handleCheckpoint({ deadlineMs, args, answer }: AdminRequest): void {
     const question = parseCheckpointArguments(args, this.#deps.ring());

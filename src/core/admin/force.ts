@@ -10,7 +10,8 @@
  * - No survivor reports a newer ring. An earlier `ring force` may have used the same generation
  *   number, but then only lost nodes saw that generation, and no survivor voted in it.
  * - The new generation is announced to the survivors first, so that installing it ends their vote
- *   recovery (consensus/vote-recovery.ts).
+ *   recovery (consensus/vote-recovery.ts). Each recovering survivor must acknowledge the
+ *   announcement, or it could not vote in the new generation either.
  *
  * If lost nodes return, the new generation fences them off and overrides any epochs they agreed on.
  * The exception is a node that ran `ring force` itself and crashed before sending the result. That
@@ -22,6 +23,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { NodeContext, RingCallback } from "../node-context.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
+import type { AdminRequest } from "./handler.ts";
 import type { StateReport } from "./report.ts";
 
 export interface ForceDeps extends NodeContext {
@@ -31,11 +33,22 @@ export interface ForceDeps extends NodeContext {
     onError: (why: Failed) => void,
     done: (reports: Reports) => void,
   ): void;
-  /** Tells every live node the ring generation number that `ring force` is about to create. */
-  announceGeneration(generation: number, done: () => void): void;
+  /** Announces the generation to every live node. `done` gets the `required` nodes that did not reply. */
+  announceGeneration(announcement: Announcement, done: (silent: readonly NodeId[]) => void): void;
   /** Installs a new ring without the `lost` nodes, bypassing consensus. */
   force(lost: readonly NodeId[], done: RingCallback): void;
 }
+
+export interface Announcement {
+  /** The generation that `ring force` is about to create. */
+  readonly generation: number;
+  /** The announcement is resent to these nodes until they reply or `deadline` passes. */
+  readonly required: readonly NodeId[];
+  readonly deadline: Millis;
+}
+
+/** Fraction of the command's timeout after which the announcement is no longer resent. */
+const announcementTimeFraction = 0.8;
 
 type Reports = ReadonlyMap<NodeId, StateReport>;
 
@@ -48,10 +61,10 @@ interface ClusterView {
 export function forceRing(
   deps: ForceDeps,
   lost: readonly NodeId[],
-  timeoutMs: Millis,
+  { now, deadlineMs }: Pick<AdminRequest, "now" | "deadlineMs">,
   done: RingCallback,
 ): void {
-  deps.collectReports(timeoutMs, done, (reports) => {
+  deps.collectReports(deadlineMs / 2, done, (reports) => {
     const { state } = deps.ring();
     const isLive = (node: NodeId): boolean => deps.liveness.isLive(node) && !lost.includes(node);
     const refusal = checkPreconditions({ state, reports, isLive }, lost);
@@ -59,9 +72,15 @@ export function forceRing(
       done(refusal);
       return;
     }
-    deps.announceGeneration(state.generation + 1, () => {
-      if (deps.ring().state.epoch === state.epoch) deps.force(lost, done);
-      else done(failed("NOT_READY", 'the ring changed; run "kvctl status" and try again'));
+    const required = currentMemberIds(state).filter((node) => reports.get(node)?.hasForgottenVotes);
+    const deadline = now + announcementTimeFraction * deadlineMs;
+    deps.announceGeneration({ generation: state.generation + 1, required, deadline }, (silent) => {
+      if (deps.ring().state.epoch !== state.epoch) {
+        done(failed("NOT_READY", 'the ring changed; run "kvctl status" and try again'));
+      } else if (silent.length > 0) {
+        const problem = `no answer from nodes ${silent.join(", ")}, which are in vote recovery`;
+        done(failed("QUORUM_UNAVAILABLE", `${problem}; the ring is unchanged, so try again`));
+      } else deps.force(lost, done);
     });
   });
 }

@@ -145,7 +145,8 @@ function commitReviewedPlan(state: RingState, id: unknown): RingState | Failed {
   return failed("PLAN_CHANGED", `the plan changed from ${id} to ${current}; review it again`);
 }
 
-function handleRingForce(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest): void {
+function handleRingForce(deps: MembershipDeps, request: AdminRequest): void {
+  const { args, answer } = request;
   const { state } = deps.ring();
   const list = args["lost"];
   const lost = Array.isArray(list) ? list.map((name: unknown) => resolveNode(name, state)) : [];
@@ -154,7 +155,7 @@ function handleRingForce(deps: MembershipDeps, { deadlineMs, args, answer }: Adm
     answer(failed("NODE_UNKNOWN", "lost nodes must be listed by member ID or address"));
     return;
   }
-  forceRing(deps, nodes, deadlineMs / 2, (outcome) => answer(toResult(outcome)));
+  forceRing(deps, nodes, request, (outcome) => answer(toResult(outcome)));
 }
 
 function toResult(outcome: RingState | Failed): Result {

@@ -43,10 +43,10 @@ class AdminHarness {
       propose: (_now, change, done) => this.#decide(change(this.state), done),
       force: (lost, done) => this.#decide(forceGeneration(this.state, lost), done),
       collectReports: (_timeout, _refused, done) => done(this.#reports()),
-      announceGeneration: (generation, done) => {
+      announceGeneration: ({ generation }, done) => {
         this.announced.push(generation);
         this.whileAnnouncing();
-        done();
+        done([]);
       },
     };
   }
