@@ -74,6 +74,26 @@ test("a restarted node is connecting until its peers see it as live", async () =
   expect(cluster.coreOf(3).isConnecting).toBe(false);
 });
 
+test("a restarted node waits up to 2 minutes for peers that accept its connections", async () => {
+  cluster.crash(3);
+  for (const peer of [1, 2]) cluster.network.cut(peer, 3);
+  await cluster.restart(3);
+  await cluster.run(115_000);
+  expect(cluster.coreOf(3).isConnecting).toBe(true);
+  await cluster.run(10_000);
+  expect(cluster.coreOf(3).isConnecting).toBe(false);
+});
+
+test("a restarted node stops waiting for peers whose connections close", async () => {
+  cluster.crash(3);
+  for (const peer of [1, 2]) cluster.network.cut(peer, 3);
+  await cluster.restart(3);
+  await cluster.run(5_000);
+  for (const peer of [1, 2]) cluster.crash(peer);
+  await cluster.run(100);
+  expect(cluster.coreOf(3).isConnecting).toBe(false);
+});
+
 test("a restarted node does not wait for stopped peers", async () => {
   for (const id of cluster.ids) cluster.crash(id);
   await cluster.restart(3);

@@ -100,6 +100,11 @@ export class Liveness implements LivenessView {
     return peer?.state === "live" && peer.isLinkUp === true && peer.hasSentMessage;
   }
 
+  /** True if this node's connections to the peer are open, whether or not the peer replies. */
+  isLinkUp(node: NodeId): boolean {
+    return this.#peers.get(node)?.isLinkUp === true;
+  }
+
   stateOf(node: NodeId): PeerState {
     return node === this.#self ? "live" : (this.#peers.get(node)?.state ?? "suspect");
   }

@@ -8,8 +8,12 @@ import { currentMemberIds } from "../ring/ring-state.ts";
 import type { Gossip } from "./gossip.ts";
 import type { Liveness } from "./liveness.ts";
 
-/** Limits the wait, so that a one-way network fault cannot keep the node unready. */
-const waitMsMax = 30_000;
+/**
+ * Limits the wait, so that a one-way network fault cannot keep the node unready. The limit exceeds
+ * the time for which peers may resolve the node's name to its old IP address: Kubernetes caches
+ * DNS records for 30 s, and a connection attempt to the old address must then time out.
+ */
+const waitMsMax = 120_000;
 
 export class StartupContact {
   readonly #liveness: Liveness;
@@ -34,7 +38,9 @@ export class StartupContact {
 
   /** True if the peer may be running, but has not reported that it can reach this node. */
   #isAwaited(peer: NodeId, self: NodeId): boolean {
-    if (!this.#liveness.isLive(peer)) return false;
+    // A silent peer that accepts this node's connections is running. It replies on connections of
+    // its own, which it may not have opened yet.
+    if (!this.#liveness.isLive(peer)) return this.#liveness.isLinkUp(peer);
     const suspects = this.#gossip.heartbeatOf(peer)?.suspects;
     return !this.#liveness.isConnected(peer) || suspects === undefined || suspects.includes(self);
   }

@@ -307,9 +307,10 @@ export class Peers {
           if (code === "NOT_READY") log.debug("peer.not-ready", { node: id });
           else if (code !== undefined) logRefusal({ node: id, code, why });
           if (code === "NODE_UNKNOWN") this.#deps.onRefusedAsUnknown(id, address);
-          // NOT_READY on first contact means that the peer is starting. Do not report it as down.
-          const isStarting = code === "NOT_READY" && this.#peers.get(id)?.isUp === undefined;
-          if (!isStarting) this.#updateLinkState(id);
+          // On first contact, these codes mean that the peer is starting, or has yet to close the
+          // connections of this node's previous process. Do not report it as down.
+          const isTemporary = code === "NOT_READY" || code === "NODE_ID_IN_USE";
+          if (!isTemporary || this.#peers.get(id)?.isUp !== undefined) this.#updateLinkState(id);
         },
       });
     const links = { control: link("control"), data: link("data"), bulk: link("bulk") };

@@ -1,8 +1,10 @@
 /** Tests the health probes in each phase of a node's life. */
+import dns from "node:dns";
 import fs from "node:fs";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { NodeServer } from "../../../src/server/running-node.ts";
 import { Store } from "../../../src/store/store.ts";
+import { closedAddress } from "../../support/closed-address.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { probe, scrape } from "./scrape.ts";
 
@@ -58,6 +60,39 @@ test("a node with a staged join is live but not ready", async () => {
   expect(await readHealth(node)).toEqual({ livez: ok, readyz, ready: 0 });
   expect(await probe(node, "/healthz")).toBe(ok);
 });
+
+// Only Linux routes all of 127.0.0.0/8 to the loopback interface by default.
+test.runIf(process.platform === "linux")(
+  "a node that restarts on a new IP address is not ready until its peers resolve that address",
+  async () => {
+    const records = new Map([
+      ["a.test", "127.0.0.11"],
+      ["b.test", "127.0.0.12"],
+    ]);
+    const { lookup } = dns;
+    const resolve = (name: string, ...rest: unknown[]) =>
+      Reflect.apply(lookup, dns, [records.get(name) ?? name, ...rest]);
+    vi.spyOn(dns, "lookup").mockImplementation(resolve);
+    const port = (await closedAddress()).split(":")[1];
+    const start = (name: string, ip: string, more = {}) =>
+      fixture.start(name, { listen: `${ip}:${port}`, advertise: `${name}.test:${port}`, ...more });
+    const seed = await start("a", "127.0.0.11", { n: 2 });
+    const join = [seed.address];
+    const before = await start("b", "127.0.0.12", { join });
+    const client = await fixture.connect(seed);
+    await expect.poll(async () => (await scrape(before))["transfers"], { timeout: 30_000 }).toBe(0);
+    await before.close();
+
+    await start("b", "127.0.0.13", { join });
+    const node = { address: `127.0.0.13:${port}` };
+    const unreachable = async () => (await scrape(node))['members{live="false"}'];
+    await expect.poll(unreachable, { timeout: 30_000 }).toBe(1);
+    expect(await probe(node, "/readyz")).toMatch(/^503 .*connecting to its peers/);
+    records.set("b.test", "127.0.0.13");
+    await expect.poll(() => probe(node, "/readyz"), { timeout: 30_000 }).toBe(ok);
+    expect(await client.put("key", "value", { w: 2, strict: true })).toMatchObject({ acks: 2 });
+  },
+);
 
 test("a stopping node is live but not ready", async () => {
   const node = await fixture.start("a");
