@@ -1,5 +1,5 @@
 /**
- * Runs a build of the current code or of release 0.1.0, using the entry points in the build's
+ * Runs a build of the current code or of a release, using the entry points in the build's
  * package.json.
  */
 import { spawn } from "node:child_process";
@@ -81,6 +81,12 @@ export class Build {
     });
     return { child, exited, output };
   }
+}
+
+/** Returns environment variables that make `Date.now` in a child process continue from `timeMs`. */
+export function clockVariables(timeMs) {
+  const clockShift = `const{now}=Date,start=now();Date.now=()=>now()-start+${timeMs}`;
+  return { NODE_OPTIONS: `--import=data:text/javascript,${clockShift}` };
 }
 
 /** Polls until `condition` is true. Throws after two minutes, so that a stuck test ends. */

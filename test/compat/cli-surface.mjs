@@ -94,7 +94,7 @@ class Scenario {
   }
 }
 
-function collector(section, run) {
+export function collector(section, run) {
   return async (build, record) => {
     const scenario = new Scenario(build, (label, name) => record(`${section} ${label}`, name));
     try {
@@ -119,6 +119,8 @@ export const collectEmbedded = collector("embedded", async (scenario) => {
     "compact",
     "put k w --ttl 1d",
     "del i",
+    "set p v",
+    "del --prefix p",
     "stats",
     "verify",
     "checkpoint copy",
@@ -217,6 +219,38 @@ export const collectCluster = collector("cluster", async (scenario) => {
   await scenario.observe("transfers", "transfers (restored node)");
 });
 
+/** Covers bootstrap, backups, and the commands that act on every node or on whole buckets. */
+export const collectOperations = collector("operations", async (scenario) => {
+  const addresses = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+  const flags = (id) => `--data n${id} --listen ${addresses[id - 1]} --join ${addresses} --n 2`;
+  writeFileSync(scenario.path("bootstrap.json"), '{ "bootstrapExpect": 2, "partitions": 4 }');
+  const variables = { EVERWRITE_BOOTSTRAP_EXPECT: "2", EVERWRITE_PARTITIONS: "4" };
+  await Promise.all([
+    scenario.serve(`${flags(1)} --config bootstrap.json`),
+    scenario.serve(flags(2), variables),
+  ]);
+  scenario.record("bootstrap", "bootstrapExpect");
+  scenario.record("bootstrap", "EVERWRITE_BOOTSTRAP_EXPECT");
+  scenario.env = { KVCTL_ENDPOINTS: addresses[0] };
+  await scenario.kvctl("status --wait 2m");
+  writeFileSync(scenario.path("table.csv"), "sku,price\na,1\n");
+  await scenario.observeAll([
+    "bucket create b --ttl 1d",
+    "set k v --bucket b",
+    "import table.csv --key sku --value price --bucket implicit",
+    "bucket list",
+    "export --all-buckets",
+    "backup create file",
+    "backup verify file",
+    "bucket drop b --yes",
+    "del --prefix a --bucket implicit",
+    "backup restore file",
+    "compact",
+    "stats",
+    "verify",
+  ]);
+});
+
 export const collectSettings = collector("settings", async (scenario) => {
   await scenario.observeAll([
     "cert create-ca",
@@ -248,6 +282,8 @@ export const collectSettings = collector("settings", async (scenario) => {
     memtableBytes: 65_536,
     cacheBytes: 1 << 20,
     vectorEntriesMax: 10,
+    scrubBytesPerSecond: 1 << 20,
+    scrubIntervalMs: 86_400_000,
     joinMsMax: 60_000,
     backups: "backups",
     logLevel: "error",

@@ -1,5 +1,5 @@
 /**
- * Tests that the current build can open data from release 0.1.0. write-fixtures.mjs generates the
+ * Tests that the current build can open data from every release. write-fixtures.mjs generates the
  * data.
  */
 import { chmodSync, cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -8,12 +8,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Bucket, Client, DescribedVersions, NodeConfig, Status } from "../../src/index.ts";
-import { Build, waitFor, waitForConvergence } from "./build.mjs";
+import { Build, clockVariables, waitFor, waitForConvergence } from "./build.mjs";
 import { freePorts } from "./ports.mjs";
+import { releasedVersions } from "./released.mjs";
 
 const build = new Build();
 const everwrite = await build.import();
-const fixtures = join(import.meta.dirname, "fixtures/0.1.0");
 const binary = "\x00\xff\n\x80";
 
 // The fixtures were written just after midnight on 2020-01-01, with TTLs of one day.
@@ -29,95 +29,119 @@ beforeEach(() => {
   onTestFinished(() => void vi.restoreAllMocks());
 });
 
-describe.each(dates)("on $date", ({ date, expired }) => {
-  test.each(["engine-closed", "engine-killed", "engine-checkpoint"])(
-    "%s has all its entries, also after a write and a compaction",
-    async (name) => {
+describe.each(releasedVersions)("data of release %s", (version) => {
+  const fixtures = join(import.meta.dirname, "fixtures", version);
+
+  describe.each(dates)("on $date", ({ date, expired }) => {
+    test.each(["engine-closed", "engine-killed", "engine-checkpoint"])(
+      "%s has all its entries, also after a write and a compaction",
+      async (name) => {
+        setClock(date);
+        const directory = copyFixture(fixtures, name);
+        expect(await everwrite.verifyEngine(directory)).toMatchObject({ ok: true, problems: [] });
+        await expectEngine(directory, engineContent(version, expired));
+        // Disable worker threads, which would not see the mocked clock.
+        const engine = await everwrite.openEngine(directory, { workers: false });
+        expect(engine.stats().recovery.entries).toBe(name === "engine-closed" ? 0 : 5);
+        await engine.put("none/2", "upgraded");
+        await engine.compact();
+        await engine.close();
+        await expectEngine(directory, { ...engineContent(version, expired), "none/2": "upgraded" });
+      },
+    );
+
+    test("node directories keep their buckets, siblings, tombstones, hints and TTLs", async () => {
       setClock(date);
-      const directory = copyFixture(name);
-      expect(await everwrite.verifyEngine(directory)).toMatchObject({ ok: true, problems: [] });
-      await expectEngine(directory, engineContent(expired));
-      // Disable worker threads, which would not see the mocked clock.
-      const engine = await everwrite.openEngine(directory, { workers: false });
-      expect(engine.stats().recovery.entries).toBe(name === "engine-closed" ? 0 : 5);
-      await engine.put("none/2", "upgraded");
-      await engine.compact();
-      await engine.close();
-      await expectEngine(directory, { ...engineContent(expired), "none/2": "upgraded" });
-    },
-  );
+      const start = await prepareCluster(fixtures);
+      const { address } = await start(1);
+      await start(2);
+      const client = await connect(address);
+      await expect
+        .poll(() => client.admin("status"), { timeout: 120_000 })
+        .toMatchObject({ hintsPending: 2, nodes: [{ live: true }, { live: true }, { hints: 2 }] });
+      const { replicas } = (await client.admin("versions", {
+        bucket: "",
+        key: Buffer.from("hinted-delete").toString("hex"),
+      })) as { replicas: { versions: DescribedVersions }[] };
+      expect(replicas.map(({ versions }) => versions.isTombstone)).toEqual([true, true]);
 
-  test("node directories keep their buckets, siblings, tombstones, hints and TTLs", async () => {
-    setClock(date);
-    const start = await prepareCluster();
-    const { address } = await start(1);
-    await start(2);
-    const client = await connect(address);
-    await expect
-      .poll(() => client.admin("status"), { timeout: 120_000 })
-      .toMatchObject({ hintsPending: 2, nodes: [{ live: true }, { live: true }, { hints: 2 }] });
-    const { replicas } = (await client.admin("versions", {
-      bucket: "",
-      key: Buffer.from("hinted-delete").toString("hex"),
-    })) as { replicas: { versions: DescribedVersions }[] };
-    expect(replicas.map(({ versions }) => versions.isTombstone)).toEqual([true, true]);
+      await start(3);
+      await waitForConvergence(client);
+      const { "hinted-delete": _, ...kept } = clusterContent(version, expired);
+      await expectBucket(client, { ...kept, hinted: ["written while node 3 was down"] });
+      await expectNamedBuckets(client, version, expired);
 
-    await start(3);
-    await waitForConvergence(client);
-    const { "hinted-delete": _, ...kept } = clusterContent(expired);
-    await expectBucket(client, { ...kept, hinted: ["written while node 3 was down"] });
-    await expectNamedBuckets(client, expired);
+      // The session token and the causal context were issued by the release.
+      const session = client.session(readFileSync(join(fixtures, "session.txt"), "utf8"));
+      expect(texts((await session.get("siblings")).values)).toEqual(["left", "right"]);
+      const context = everwrite.Context.parse(readFileSync(join(fixtures, "context.txt"), "utf8"));
+      await client.put("siblings", "merged", { context });
+      expect(texts((await client.get("siblings", { r: 3 })).values)).toEqual(["merged"]);
+    });
+  });
 
-    // The session token and the causal context were issued by release 0.1.0 and must still be
-    // valid.
-    const session = client.session(readFileSync(join(fixtures, "session.txt"), "utf8"));
-    expect(texts((await session.get("siblings")).values)).toEqual(["left", "right"]);
-    const context = everwrite.Context.parse(readFileSync(join(fixtures, "context.txt"), "utf8"));
-    await client.put("siblings", "merged", { context });
-    expect(texts((await client.get("siblings", { r: 3 })).values)).toEqual(["merged"]);
+  test("a cluster checkpoint restores at new addresses", async () => {
+    setClock(beforeExpiry);
+    const checkpoints = copyFixture(fixtures, "cluster-checkpoint");
+    const ports = await freePorts(3);
+    const addresses = new Map(ports.map((port, index) => [index + 1, `127.0.0.1:${port}`]));
+    for (const [id, listen] of addresses) {
+      const data = temporaryDirectory();
+      const checkpoint = join(checkpoints, `node-${id}`);
+      await everwrite.restoreNode({ checkpoint, data, whole: "restored", addresses });
+      await startNode({ data, listen });
+    }
+    const client = await connect([...addresses.values()].join());
+    // Request a repair, so that the restored nodes do not wait for their next scheduled anti-entropy
+    // round.
+    await waitFor("the restored nodes to rebuild", async () => {
+      await client.admin("repair");
+      const { rebuilding, rootsAgree } = (await client.admin("status")) as Status;
+      return rebuilding === 0 && rootsAgree;
+    });
+    await expectBucket(client, clusterContent(version, false));
+    await expectNamedBuckets(client, version, false);
+  });
+
+  test.each([
+    ["engine.ndjson", []],
+    ["engine.tsv", ["--format", "tsv", "--hex"]],
+  ])("the export %s imports into an engine", async (name, flags) => {
+    const directory = temporaryDirectory();
+    setClock(beforeExpiry);
+    await kvctl("--db", directory, "import", join(fixtures, "exports", name), ...flags);
+    await expectEngine(directory, engineContent(version, false));
+  });
+
+  test("a cluster export imports with its siblings", async () => {
+    setClock(beforeExpiry);
+    const { address } = await startNode({ data: temporaryDirectory(), listen: "127.0.0.1:0" });
+    await kvctl("-e", address, "import", join(fixtures, "exports/cluster.ndjson"));
+    await expectBucket(await connect(address), clusterContent(version, false));
   });
 });
 
-test("a cluster checkpoint restores at new addresses", async () => {
-  setClock(beforeExpiry);
-  const checkpoints = copyFixture("cluster-checkpoint");
-  const ports = await freePorts(3);
-  const addresses = new Map(ports.map((port, index) => [index + 1, `127.0.0.1:${port}`]));
-  for (const [id, listen] of addresses) {
-    const data = temporaryDirectory();
-    const checkpoint = join(checkpoints, `node-${id}`);
-    await everwrite.restoreNode({ checkpoint, data, whole: "restored", addresses });
-    await startNode({ data, listen });
-  }
-  const client = await connect([...addresses.values()].join());
-  // Request a repair, so that the restored nodes do not wait for their next scheduled anti-entropy
-  // round.
-  await waitFor("the restored nodes to rebuild", async () => {
-    await client.admin("repair");
-    const { rebuilding, rootsAgree } = (await client.admin("status")) as Status;
-    return rebuilding === 0 && rootsAgree;
+// Release 0.1.0 has neither command.
+describe.each(releasedVersions.slice(1))("a copy of all buckets by release %s", (version) => {
+  const backup = join(import.meta.dirname, "fixtures", version, "cluster.backup");
+  const exported = join(import.meta.dirname, "fixtures", version, "exports/all-buckets.ndjson");
+
+  describe.each(dates)("on $date", ({ date, expired }) => {
+    test.each([
+      ["a backup restores", ["backup", "restore", backup]],
+      ["an export imports", ["import", exported]],
+    ])("%s with its buckets, counters, siblings and TTLs", async (_, command) => {
+      setClock(date);
+      const { address } = await startNode({ data: temporaryDirectory(), listen: "127.0.0.1:0" });
+      await kvctl("-e", address, ...command);
+      const client = await connect(address);
+      await expectBucket(client, clusterContent(version, expired));
+      await expectNamedBuckets(client, version, expired);
+    });
   });
-  await expectBucket(client, clusterContent(false));
-  await expectNamedBuckets(client, false);
 });
 
-// Release 0.1.0 did not export expiry times, so the import tests need no mocked clock.
-test.each([
-  ["engine.ndjson", []],
-  ["engine.tsv", ["--format", "tsv", "--hex"]],
-])("the export %s imports into an engine", async (name, flags) => {
-  const directory = temporaryDirectory();
-  await build.output(["--db", directory, "import", join(fixtures, "exports", name), ...flags]);
-  await expectEngine(directory, engineContent(false));
-});
-
-test("a cluster export imports with its siblings", async () => {
-  const { address } = await startNode({ data: temporaryDirectory(), listen: "127.0.0.1:0" });
-  await build.output(["-e", address, "import", join(fixtures, "exports/cluster.ndjson")]);
-  await expectBucket(await connect(address), clusterContent(false));
-});
-
-function engineContent(expired: boolean): Record<string, string> {
+function engineContent(version: string, expired: boolean): Record<string, string> {
   const content: Record<string, string> = { [binary]: binary, empty: "" };
   for (const codec of ["none", "values", "deflate"]) {
     // Skip the keys "none/0" and "none/1", which write-fixtures.mjs deleted.
@@ -126,6 +150,7 @@ function engineContent(expired: boolean): Record<string, string> {
     }
   }
   content["none/2"] = "overwritten";
+  if (version !== "0.1.0") content["counter"] = "42";
   return expired ? content : { ...content, "ttl/table": "one day", "ttl/wal": "one day" };
 }
 
@@ -133,7 +158,7 @@ function engineContent(expired: boolean): Record<string, string> {
  * Returns the expected content of the fixture's default bucket before node 3 was stopped. "key/1"
  * is absent because write-fixtures.mjs deleted it.
  */
-function clusterContent(expired: boolean): Record<string, string[]> {
+function clusterContent(version: string, expired: boolean): Record<string, string[]> {
   const content: Record<string, string[]> = {
     [binary]: [binary],
     empty: [""],
@@ -142,6 +167,10 @@ function clusterContent(expired: boolean): Record<string, string[]> {
     "key/0": ["overwritten"],
   };
   for (let index = 2; index < 20; index++) content[`key/${index}`] = [`value ${index}`];
+  if (version !== "0.1.0") {
+    content["set"] = ["second"];
+    content["mixed-ttl"] = expired ? ["no TTL"] : ["no TTL", "one day"];
+  }
   return expired ? content : { ...content, ttl: ["one day"] };
 }
 
@@ -170,7 +199,11 @@ async function expectBucket(bucket: Bucket, expected: Record<string, string[]>):
   expect(found.map(({ values }) => texts(values))).toEqual(Object.values(expected));
 }
 
-async function expectNamedBuckets(client: Client, expired: boolean): Promise<void> {
+async function expectNamedBuckets(
+  client: Client,
+  version: string,
+  expired: boolean,
+): Promise<void> {
   const { fromSiblings, orSet, pnCounter } = everwrite;
   expect(await client.buckets()).toMatchObject([
     { name: "counters", resolver: "counter", ttlMs: 0, r: 0, w: 0 },
@@ -182,6 +215,13 @@ async function expectNamedBuckets(client: Client, expired: boolean): Promise<voi
   expect(pnCounter.value(pnCounter.decode(visits.value!)!)).toBe(42);
   const cart = await client.bucket("implicit").get("cart");
   expect(orSet.items(fromSiblings(orSet, cart.values)!)).toEqual(["left", "right"]);
+  if (version === "0.1.0") return;
+  await expectBucket(client.bucket("dropped"), {});
+  for (const name of ["counters", "implicit"]) {
+    const hits = await client.bucket(name).get("hits");
+    expect(pnCounter.value(fromSiblings(pnCounter, hits.values)!)).toBe(42);
+    expect(await client.bucket(name).increment("hits")).toBe(43);
+  }
 }
 
 /**
@@ -189,8 +229,8 @@ async function expectNamedBuckets(client: Client, expired: boolean): Promise<voi
  * bound to ports 27401 to 27403, which may be in use. Each node advertises its recorded port but
  * listens on a free one, and this process redirects its outgoing connections.
  */
-async function prepareCluster() {
-  const directory = copyFixture("cluster");
+async function prepareCluster(fixtures: string) {
+  const directory = copyFixture(fixtures, "cluster");
   const ports = await freePorts(3);
   const original = net.connect;
   vi.spyOn(net, "connect").mockImplementation((...args: unknown[]) => {
@@ -217,6 +257,11 @@ async function connect(endpoints: string): Promise<Client> {
   return client;
 }
 
+/** Runs kvctl with its clock set to the mocked time of this thread. */
+function kvctl(...args: string[]): Promise<string> {
+  return build.output(args, { env: clockVariables(Date.now()) });
+}
+
 /** Mocks `Date.now` in this thread so that it starts at `date` and advances in real time. */
 function setClock(date: string): void {
   const realNow = Date.now;
@@ -228,7 +273,7 @@ function setClock(date: string): void {
  * Copies a fixture to a temporary directory and returns its path. Sets owner-only permissions,
  * which Git does not preserve.
  */
-function copyFixture(name: string): string {
+function copyFixture(fixtures: string, name: string): string {
   const directory = temporaryDirectory();
   cpSync(join(fixtures, name), directory, { recursive: true });
   for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {

@@ -1,14 +1,18 @@
-/** Tests that the current build interoperates with a node and a client of release 0.1.0. */
+/** Tests that the current build interoperates with the nodes and clients of every release. */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
-import { releaseVersion } from "../../src/core/base/protocol-version.ts";
-import { connect } from "../../src/index.ts";
+import { protocolVersionMax, releaseVersion } from "../../src/core/base/protocol-version.ts";
+import { Context, connect } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { freePorts } from "./ports.mjs";
-import { buildReleased } from "./released.mjs";
+import { buildReleased, releasedVersions, releases } from "./released.mjs";
 
-const released = await import(pathToFileURL(join(buildReleased(), "dist/src/index.js")).href);
+const importRelease = (version) =>
+  import(pathToFileURL(join(buildReleased(version), "dist/src/index.js")).href);
+const libraries = {};
+for (const version of releasedVersions) libraries[version] = await importRelease(version);
+const released = libraries["0.1.0"];
 const world = new NodeFixture();
 afterAll(() => world.close());
 
@@ -18,10 +22,10 @@ async function owned(opening) {
   return opened;
 }
 
-const startReleased = (name, more) =>
-  owned(released.startNode({ data: world.path(name), listen: "127.0.0.1:0", ...more }));
+const startReleased = (name, more, library = released) =>
+  owned(library.startNode({ data: world.path(name), listen: "127.0.0.1:0", ...more }));
 
-test("a cluster switches to protocol 2 when its last released node is upgraded", async () => {
+test("a cluster switches protocol when its last 0.1.0 node is upgraded", async () => {
   const old = await startReleased("n1", { partitions: 4 });
   const client = await owned(connect(old.address, { timeoutMs: 30_000 }));
   await client.put("session", "1", { ttlMs: 600_000 });
@@ -47,7 +51,7 @@ test("a cluster switches to protocol 2 when its last released node is upgraded",
 
   await old.close();
   const upgraded = await world.start("n1", { listen: old.address, partitions: 4 });
-  await statusIs({ clusterProtocol: 2, transfers: 0 });
+  await statusIs({ clusterProtocol: protocolVersionMax, transfers: 0 });
   expect((await client.get("session")).expiries[0]).toBeLessThan(Date.now() + 630_000);
   const oldClient = await owned(released.connect(old.address));
   expect(Buffer.from((await oldClient.get("session")).value).toString()).toBe("2");
@@ -57,7 +61,7 @@ test("a cluster switches to protocol 2 when its last released node is upgraded",
   await expect(startReleased("n1")).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
 });
 
-test("data of the released version moves to new addresses once no released node runs", async () => {
+test("data of 0.1.0 moves to new addresses once no 0.1.0 node runs", async () => {
   const [a, b] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const first = await startReleased("m1", { partitions: 4 });
   const oldClient = await owned(released.connect(first.address, { timeoutMs: 30_000 }));
@@ -72,7 +76,55 @@ test("data of the released version moves to new addresses once no released node 
   await first.close();
   await Promise.all([a, b].map((listen, i) => world.start(`m${i + 1}`, { listen, join: [a, b] })));
   const client = await owned(connect(b, { timeoutMs: 30_000 }));
-  const expected = { protocol: 2, members: [{ address: a }, { address: b }] };
+  const expected = { protocol: protocolVersionMax, members: [{ address: a }, { address: b }] };
   await vi.waitFor(async () => expect(await client.admin("ring")).toMatchObject(expected), 60_000);
   expect(Buffer.from((await client.get("key")).value).toString()).toBe("value");
 });
+
+test.each(releasedVersions.slice(1))(
+  "a node and a client of %s share data with current ones, also after a rollback",
+  async (version) => {
+    const library = libraries[version];
+    const old = await startReleased(`${version}-1`, { partitions: 4 }, library);
+    const current = await world.start(`${version}-2`, { join: [old.address] });
+    // Routing mode "any" makes the node of the other version coordinate each client's requests.
+    const options = { timeoutMs: 30_000, routing: "any", valueEncoding: "utf8" };
+    const oldClient = await owned(library.connect(current.address, options));
+    const newClient = await owned(connect(old.address, options));
+    const expected = {
+      clusterProtocol: releases[version].protocol,
+      transfers: 0,
+      nodes: [{ version }, { version: releaseVersion }],
+    };
+    await expect
+      .poll(() => oldClient.admin("status"), { timeout: 120_000 })
+      .toMatchObject(expected);
+
+    await oldClient.createBucket("counters", { resolver: "counter" });
+    for (const [index, [writer, reader, writerContext]] of [
+      [oldClient, newClient, library.Context],
+      [newClient, oldClient, Context],
+    ].entries()) {
+      await writer.set("name", `value ${index}`, { ttlMs: 600_000 });
+      const { values, context, expiries } = await reader.get("name");
+      expect(values).toEqual([`value ${index}`]);
+      expect(expiries[0]).toBeLessThan(Date.now() + 630_000);
+      await writer.put("name", "next", { context: writerContext.parse(String(context)) });
+      expect((await reader.get("name")).values).toEqual(["next"]);
+      await writer.putSiblings(`siblings/${index}`, [{ value: "a" }, { value: "b" }]);
+      expect((await reader.get(`siblings/${index}`)).values.toSorted()).toEqual(["a", "b"]);
+      await reader.delete(`siblings/${index}`);
+      expect(await writer.bucket("counters").increment("hits")).toBe(index + 1);
+    }
+
+    await current.close();
+    await startReleased(`${version}-2`, { listen: current.address }, library);
+    await expect
+      .poll(() => newClient.get("name", { r: 2 }), { timeout: 120_000 })
+      .toMatchObject({ values: ["next"] });
+    expect(await newClient.bucket("counters").increment("hits")).toBe(3);
+    const keys = [];
+    for await (const key of newClient.keys({ keyEncoding: "utf8" })) keys.push(key);
+    expect(keys).toEqual(["name"]);
+  },
+);

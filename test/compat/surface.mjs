@@ -2,7 +2,14 @@
  * Collects the public API and CLI names of a build, as lines of the form `section path: name name
  * …`.
  */
-import { collectCluster, collectEmbedded, collectHelp, collectSettings } from "./cli-surface.mjs";
+import {
+  collectCluster,
+  collectEmbedded,
+  collectHelp,
+  collectOperations,
+  collectSettings,
+} from "./cli-surface.mjs";
+import { collectHttp } from "./http-surface.mjs";
 import { collectTypes } from "./type-surface.mjs";
 
 const collectors = {
@@ -13,15 +20,20 @@ const collectors = {
   embedded: collectEmbedded,
   cluster: collectCluster,
   settings: collectSettings,
+  operations: collectOperations,
+  http: collectHttp,
 };
 
 export const sections = Object.keys(collectors);
 
-export async function collectSurface(build, section) {
+/** Returns the lines of one section, merged with the lines in `known`. */
+export async function collectSurface(build, section, known = []) {
   const paths = new Map();
-  await collectors[section](build, (path, name) => {
-    paths.set(path, (paths.get(path) ?? new Set()).add(name));
-  });
+  const record = (path, name) => paths.set(path, (paths.get(path) ?? new Set()).add(name));
+  for (const [path, names] of known.map((line) => line.split(": "))) {
+    for (const name of names.split(" ")) record(path, name);
+  }
+  await collectors[section](build, record);
   return [...paths].map(([path, names]) => `${path}: ${[...names].sort().join(" ")}`).sort();
 }
 

@@ -1,6 +1,6 @@
 /**
- * Tests that every public API and CLI name of release 0.1.0 still exists. surface.txt is generated
- * from that release. If this test fails, restore the missing name instead of editing the file.
+ * Tests that every released API, CLI, HTTP and metric name still exists. surface.txt is generated
+ * from the releases. If this test fails, restore the missing name instead of editing the file.
  */
 import { readFileSync } from "node:fs";
 import { expect, test, vi } from "vitest";

@@ -1,15 +1,27 @@
 /**
- * `node test/compat/write-fixtures.mjs` regenerates fixtures/ by running release 0.1.0.
- * fixtures.test.ts has its own copy of the expected data.
+ * `node test/compat/write-fixtures.mjs VERSION` writes fixtures/VERSION by running that release.
+ * It never replaces existing fixtures. fixtures.test.ts has its own copy of the expected data.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { Build, waitFor, waitForConvergence } from "./build.mjs";
-import { buildReleased } from "./released.mjs";
+import { Build, clockVariables, waitFor, waitForConvergence } from "./build.mjs";
+import { buildReleased, releasedVersions } from "./released.mjs";
 
+const [version, mode] = process.argv.slice(2);
+if (!releasedVersions.includes(version)) {
+  console.error(`usage: node test/compat/write-fixtures.mjs ${releasedVersions.join("|")}`);
+  process.exit(2);
+}
+const fixtures = join(import.meta.dirname, "fixtures", version);
+if (existsSync(fixtures)) {
+  console.error(`${fixtures} exists, and the fixtures of a release must not change`);
+  process.exit(2);
+}
+
+const isFirstRelease = version === releasedVersions[0];
 const dayMs = 86_400_000;
 const binary = Uint8Array.of(0, 255, 10, 128);
 
@@ -18,13 +30,11 @@ const binary = Uint8Array.of(0, 255, 10, 128);
 const offsetMs = Date.parse("2020-01-01T00:00:00Z") - Date.now();
 const realNow = Date.now;
 Date.now = () => realNow() + offsetMs;
-const clockShift = `const{now}=Date;Date.now=()=>now()+${offsetMs}`;
-const env = { NODE_OPTIONS: `--import=data:text/javascript,${clockShift}` };
 
-const released = new Build(buildReleased());
+const released = new Build(buildReleased(version));
 const { connect, openEngine, orSet, pnCounter, startNode } = await released.import();
 
-if (process.argv[2] === "--kill") {
+if (mode === "--kill") {
   await writeEngine("engine-killed");
   process.kill(process.pid, "SIGKILL");
 } else {
@@ -33,8 +43,6 @@ if (process.argv[2] === "--kill") {
   process.chdir(scratch);
   await writeEngines();
   await writeCluster();
-  const fixtures = join(import.meta.dirname, "fixtures/0.1.0");
-  rmSync(fixtures, { recursive: true, force: true });
   // Leave lock files out of the fixtures, because they identify this machine and process.
   const filter = (path) => !basename(path).startsWith("LOCK");
   cpSync(scratch, fixtures, { recursive: true, filter });
@@ -44,7 +52,7 @@ async function writeEngines() {
   const engine = await writeEngine("engine-closed");
   await engine.checkpoint("engine-checkpoint");
   await engine.close();
-  const killed = spawnSync(process.execPath, [import.meta.filename, "--kill"], {
+  const killed = spawnSync(process.execPath, [import.meta.filename, version, "--kill"], {
     stdio: "inherit",
   });
   assert.equal(killed.signal, "SIGKILL");
@@ -65,6 +73,7 @@ async function writeEngine(directory) {
     }
     if (compression === "deflate") {
       await engine.delete("none/0");
+      if (!isFirstRelease) await engine.increment("counter", 42);
       await engine.put("ttl/table", "one day", { ttlMs: dayMs });
     }
     await engine.flush();
@@ -92,10 +101,12 @@ async function writeCluster() {
   const client = await connect(nodes[0].address);
   await waitForConvergence(client);
   await writeKeys(client);
+  if (!isFirstRelease) await writeProtocol2Keys(client, nodes[1].address);
   await waitForConvergence(client);
   const { missing } = await client.admin("checkpoint", { name: "cluster-checkpoint" });
   assert.deepEqual(missing, []);
   await writeExport("cluster.ndjson", ["-e", nodes[0].address, "export"]);
+  if (!isFirstRelease) await writeBackups(nodes[0].address);
 
   // Save a causal context and a session token too. Applications store both, so they must stay valid
   // after an upgrade.
@@ -133,7 +144,36 @@ async function writeKeys(client) {
   }
 }
 
+/** Uses the operations that release 0.2.0 added. A second client adds a writer to each counter. */
+async function writeProtocol2Keys(client, otherAddress) {
+  await waitFor("protocol 2", async () => (await client.admin("status")).clusterProtocol >= 2);
+  const other = await connect(otherAddress);
+  for (const name of ["counters", "implicit"]) {
+    await client.bucket(name).increment("hits", 50, { w: 3 });
+    await other.bucket(name).increment("hits", -8, { w: 3 });
+  }
+  await other.close();
+  for (const value of ["first", "second"]) await client.set("set", value);
+  await client.putSiblings("mixed-ttl", [
+    { value: "one day", expiresAt: Date.now() + dayMs },
+    { value: "no TTL" },
+  ]);
+  await client.createBucket("dropped", { resolver: "lww" });
+  await client.bucket("dropped").put("key", "dropped with its bucket");
+  await client.dropBucket("dropped");
+}
+
+async function writeBackups(address) {
+  await writeExport("all-buckets.ndjson", ["-e", address, "export", "--all-buckets"]);
+  await released.output(["-e", address, "backup", "create", "cluster.backup"], {
+    env: clockVariables(Date.now()),
+  });
+}
+
 async function writeExport(name, args) {
   mkdirSync("exports", { recursive: true });
-  writeFileSync(join("exports", name), await released.output(args, { env }));
+  writeFileSync(
+    join("exports", name),
+    await released.output(args, { env: clockVariables(Date.now()) }),
+  );
 }
