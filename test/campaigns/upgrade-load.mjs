@@ -61,8 +61,10 @@ export class Load {
       for (const [kind, operation] of Object.entries(operations)) {
         this.#workers.push(this.#work(`${name} ${kind}`, operation));
       }
+      // Clients of 0.1.0 have no `increment`.
+      if (client.increment === undefined) continue;
+      this.#workers.push(this.#work(`${name} increment`, () => this.#increment(client)));
     }
-    this.#workers.push(this.#work("new increment", () => this.#increment(clients.new)));
   }
 
   /** Writes the buckets and keys that the workers expect. */
@@ -185,10 +187,11 @@ export class Load {
 
   async #increment(client) {
     const increments = this.#increments;
+    const totalMin = increments.acknowledged + 1;
     increments.attempted++;
     const total = await client.bucket("counters").increment("total", 1, strict);
     increments.acknowledged++;
-    const isExact = total >= increments.acknowledged && total <= increments.attempted;
+    const isExact = total >= totalMin && total <= increments.attempted;
     assert(isExact, `the counter is ${total} after ${JSON.stringify(increments)}`);
   }
 

@@ -1,6 +1,7 @@
 /**
- * `npm run upgrade` tests a rolling upgrade of three nodes from release 0.1.0, under load from old
- * and new clients. It also rolls one node back, and verifies every acknowledged write.
+ * `npm run upgrade [-- 0.1.0 0.2.0]` tests a rolling upgrade of three nodes from each given release
+ * (default: all), under load from old and new clients. It also rolls one node back, and verifies
+ * every acknowledged write.
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -9,37 +10,44 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Build, waitFor, waitForConvergence } from "../compat/build.mjs";
 import { freePorts } from "../compat/ports.mjs";
-import { buildReleased } from "../compat/released.mjs";
+import { buildReleased, releasedVersions, releases } from "../compat/released.mjs";
 import { expiryTimes, Load } from "./upgrade-load.mjs";
 
-if (process.argv.length > 2) {
-  console.error("usage: npm run upgrade (it takes no arguments)");
+const versions = process.argv.length > 2 ? process.argv.slice(2) : releasedVersions;
+if (!versions.every((version) => releasedVersions.includes(version))) {
+  console.error(`usage: npm run upgrade [-- ${releasedVersions.join(" ")}]`);
   process.exit(2);
 }
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
 
-const builds = { old: new Build(buildReleased()), new: new Build() };
-const directory = mkdtempSync(join(tmpdir(), "everwrite-upgrade-"));
-const secretFile = join(directory, "peer.secret");
 const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+const builds = { new: new Build() };
+/** The newest protocol version of each build. */
+const protocols = {};
 /** Running nodes by id. */
 const nodes = new Map();
 const clients = {};
+let directory;
 
-try {
-  await run();
-  rmSync(directory, { recursive: true });
-  log("upgrade passed");
-} catch (error) {
-  console.error(error);
-  for (const id of nodes.keys()) await stop(id, "SIGKILL");
-  console.error(`upgrade failed; node data and logs are in ${directory}`);
-  process.exit(1);
+for (const version of versions) {
+  builds.old = new Build(buildReleased(version));
+  protocols.old = releases[version].protocol;
+  directory = mkdtempSync(join(tmpdir(), "everwrite-upgrade-"));
+  try {
+    await run();
+    rmSync(directory, { recursive: true });
+    log(`upgrade from ${version} passed`);
+  } catch (error) {
+    console.error(error);
+    for (const id of nodes.keys()) await stop(id, "SIGKILL");
+    console.error(`upgrade from ${version} failed; node data and logs are in ${directory}`);
+    process.exit(1);
+  }
 }
 
 async function run() {
-  log("start three nodes of the release");
-  await builds.old.output(["token", "secret", secretFile]);
+  log(`start three nodes of release ${builds.old.manifest.version}`);
+  await builds.old.output(["token", "secret", secretFile()]);
   for (const id of [1, 2, 3]) await start(id, "old");
   await waitUntilHealthy();
   for (const [name, build] of Object.entries(builds)) {
@@ -86,12 +94,16 @@ function log(...parts) {
   console.log(`${process.uptime().toFixed(0).padStart(4)} s `, ...parts);
 }
 
+function secretFile() {
+  return join(directory, "peer.secret");
+}
+
 async function start(id, version) {
   const flags = ["--data", join(directory, `node-${id}`), "--listen", addresses[id - 1]];
   if (id > 1) flags.push("--join", addresses[0]);
   // Small memtables make both versions flush and compact during the run.
   const env = { EVERWRITE_PARTITIONS: "16", EVERWRITE_MEMTABLE_BYTES: "65536" };
-  const node = await builds[version].serve([...flags, "--peer-secret-file", secretFile], { env });
+  const node = await builds[version].serve([...flags, "--peer-secret-file", secretFile()], { env });
   nodes.set(id, { ...node, version });
 }
 
@@ -116,20 +128,24 @@ function isUpgraded() {
 }
 
 /**
- * Checks that every upgraded node reports each member's software version, and reports cluster
- * protocol 2 only after all members are upgraded.
+ * Checks that every upgraded node reports each member's software version, and reports a newer
+ * cluster protocol only after all members are upgraded.
  */
 async function checkVersions() {
+  // Node 1 is upgraded first, and reports its own protocol version.
+  protocols.new ??= JSON.parse(
+    await builds.new.output(["-e", addresses[0], "status", "--wait", "2m", "--json"]),
+  ).nodes[0].protocol;
   const expected = [1, 2, 3].map((id) => {
     const { version } = nodes.get(id);
-    return { id, version: builds[version].manifest.version, protocol: version === "new" ? 2 : 1 };
+    return { id, version: builds[version].manifest.version, protocol: protocols[version] };
   });
   for (const { address } of [...nodes.values()].filter(({ version }) => version === "new")) {
     await waitFor(`the versions in the status of ${address}`, async () => {
       const args = ["-e", address, "status", "--json"];
       const status = JSON.parse((await builds.new.kvctl(args)).stdout);
-      if (!isUpgraded()) assert.equal(status.clusterProtocol, 1);
-      else if (status.clusterProtocol !== 2) return false;
+      if (!isUpgraded()) assert.equal(status.clusterProtocol, protocols.old);
+      else if (status.clusterProtocol !== protocols.new) return false;
       if (status.nodes.some(({ version }) => version === null)) return false;
       const actual = status.nodes.map(({ id, version, protocol }) => ({ id, version, protocol }));
       assert.deepEqual(actual, expected);
@@ -150,9 +166,9 @@ async function checkUpdateKeepsTtl() {
     const [before] = await expiryTimes(clients.new, "ttl", key);
     const startedAt = Date.now();
     await clients.new.bucket("ttl").update(key, () => "second", options);
-    // Allow the expiry time to shift until all nodes are upgraded. Protocol 1 sends a relative TTL,
-    // so request latency and clock skew change the resulting expiry time.
-    const toleranceMs = isUpgraded() ? 0 : Date.now() - startedAt + 250;
+    // Allow the expiry time to shift while the cluster uses protocol 1, which sends a relative TTL:
+    // request latency and clock skew change the resulting expiry time.
+    const toleranceMs = isUpgraded() || protocols.old > 1 ? 0 : Date.now() - startedAt + 250;
     for (const after of await expiryTimes(clients.new, "ttl", key)) {
       assert(Math.abs(after - before) <= toleranceMs, `update moved expiry ${before} to ${after}`);
     }
@@ -160,13 +176,19 @@ async function checkUpdateKeepsTtl() {
 }
 
 /**
- * Checks that the old release refuses a data directory after the switch to protocol 2, and that the
- * new build can still open the directory afterwards.
+ * Checks that the old release refuses a data directory after a switch to a newer protocol, and runs
+ * on it otherwise. The new build must open the directory afterwards.
  */
 async function checkLateRollback() {
   log("try to roll back node 3 after the upgrade");
   await stop(3, "SIGTERM");
-  await assert.rejects(start(3, "old"), /FORMAT_TOO_NEW/);
+  if (protocols.new > protocols.old) {
+    await assert.rejects(start(3, "old"), /FORMAT_TOO_NEW/);
+  } else {
+    await start(3, "old");
+    await waitUntilHealthy();
+    await stop(3, "SIGTERM");
+  }
   await start(3, "new");
   await waitUntilHealthy();
 }
