@@ -4,6 +4,7 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ExportedSibling } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
+import { areAllEqual } from "../../src/core/versions/equal-siblings.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord, Resolver, Status } from "../../src/index.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
@@ -97,7 +98,10 @@ async function exportCluster(invocation: Invocation): Promise<void> {
       done += 1;
       progress.update(() => progressLine(done, started));
       if (allBuckets) return formatter.formatLine(entry);
-      const siblings = resolveForExport(entry.siblings, settings, resolvers, formatter.isTsv);
+      const resolved = resolveForExport(entry.siblings, settings, resolvers, formatter.isTsv);
+      // NDJSON keeps equal siblings, with the expiry time of each. TSV has room for one value.
+      const isOneValue = formatter.isTsv && areAllEqual(resolved.map(({ value }) => value));
+      const siblings = isOneValue ? resolved.slice(-1) : resolved;
       return formatter.formatLine({
         key: entry.key,
         siblings,

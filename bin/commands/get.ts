@@ -3,6 +3,7 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Found } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
+import { collapseIfEqual } from "../../src/core/versions/equal-siblings.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseKeyArgument } from "../lib/arguments.ts";
 import { escapeBytes, parseEncoding } from "../lib/bytes.ts";
@@ -65,14 +66,15 @@ async function getFromNodeDirectory(
   key: Uint8Array,
 ) {
   const entry = await node.get("", key);
-  const [only] = entry?.values ?? [];
+  const values = collapseIfEqual(entry?.values ?? []);
+  const [only] = values;
   if (entry === undefined || only === undefined) throw notFoundError(key);
   if (output.json) {
     await output.result(JSON.parse(nodeEntryLine(entry, options)), "");
-    return entry.values.length > 1 ? exitCodes.conflict : exitCodes.ok;
+    return values.length > 1 ? exitCodes.conflict : exitCodes.ok;
   }
-  if (entry.values.length > 1) {
-    throw new CommandError("CONFLICT", `${entry.values.length} siblings for ${escapeBytes(key)}`, {
+  if (values.length > 1) {
+    throw new CommandError("CONFLICT", `${values.length} siblings for ${escapeBytes(key)}`, {
       exit: exitCodes.conflict,
       hint: "use --json to print all siblings",
     });
@@ -88,7 +90,7 @@ async function getFromCluster(invocation: Invocation): Promise<number> {
   const found = await withClient(invocation, (client) =>
     selectBucket(client, invocation).get(key, { r, strict }),
   );
-  const values = await resolvedValues(found, resolver);
+  const values = collapseIfEqual(await resolvedValues(found, resolver));
   if (resolver !== undefined && values.length > 1) {
     const subject = `${plural(values.length, "sibling")} of ${escapeBytes(key)}`;
     throw new CommandError("NOT_RESOLVED", `the ${resolver} resolver cannot merge ${subject}`);
@@ -124,9 +126,8 @@ async function printResult(
       return { ...fields, ...found.written[i], ...expiryField(found.expiries?.[i]) };
     });
     const { context, degraded } = found;
-    // A value that was merged from several siblings has no expiry time of its own.
-    const expiry =
-      values.length > 1 ? {} : expiryField(found.expiries?.[found.values.indexOf(only)]);
+    const isLww = options["resolve"] === "lww";
+    const expiry = values.length > 1 ? {} : expiryField(expiryOfValue(found, only, isLww));
     await output.result(
       { ...entry, ...expiry, siblings, context, degraded: degraded === true },
       "",
@@ -139,6 +140,16 @@ async function printResult(
   const subject = `${plural(values.length, "sibling")} for ${escapeBytes(key)}`;
   const message = `${subject}, caused by concurrent writes`;
   throw new CommandError("CONFLICT", message, { exit: exitCodes.conflict });
+}
+
+/**
+ * Returns the expiry time of the one value that a read printed. Equal siblings last until the last
+ * of them expires. A value that was merged from several siblings has no expiry time of its own.
+ */
+function expiryOfValue(found: Found, value: Uint8Array, isLww: boolean): number | undefined {
+  const index = found.values.indexOf(value);
+  if (index < 0 || found.expiries === undefined) return undefined;
+  return isLww ? found.expiries[index] : Math.max(...found.expiries);
 }
 
 /** Returns the `expiresAt` JSON field in Unix milliseconds, or no field if there is no expiry. */

@@ -2,6 +2,7 @@
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
+import { collapseIfEqual } from "../../src/core/versions/equal-siblings.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../lib/arguments.ts";
 import { encode, escapeBytes, parseEncoding } from "../lib/bytes.ts";
@@ -102,7 +103,8 @@ function entryFormatter({ options, output }: Invocation) {
   const keysOnly = options["keysOnly"] === true;
   const text = (bytes: Uint8Array) =>
     encoding === "text" ? escapeBytes(bytes) : encode(bytes, encoding);
-  return (key: Uint8Array, values: readonly Uint8Array[]): string => {
+  return (key: Uint8Array, siblings: readonly Uint8Array[]): string => {
+    const values = collapseIfEqual(siblings);
     if (output.json) return entryLine(key, keysOnly ? undefined : values, encoding);
     return keysOnly ? `${text(key)}\n` : `${text(key)}\t${values.map(text).join("\t")}\n`;
   };

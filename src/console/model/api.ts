@@ -147,8 +147,7 @@ export async function deleteKey(name: KeyName, context: string): Promise<void> {
 function requestKey(name: KeyName, init: RequestInit = {}, ttlMs?: number): Promise<Response> {
   const key = percentEncode(parseKey(name.key));
   const query = queryString({ bucket: encodeURIComponent(name.bucket), ttlMs: `${ttlMs ?? ""}` });
-  if (key !== "." && key !== "..") return request(`v1/kv/${key}${query}`, init);
-  // Browsers remove the path segments "." and "..", even when they are percent-encoded.
+  // In the path, browsers and proxies would change keys such as ".." and "a//b", even if encoded.
   return request(`v1/kv/${query}`, { ...init, headers: { ...init.headers, "Everwrite-Key": key } });
 }
 

@@ -8,6 +8,7 @@ import type { Key } from "../../core/base/key.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
 import type { PutCommand } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
+import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Backend, execute, toError } from "./backend.ts";
 import type { Query } from "./parameters.ts";
@@ -47,10 +48,8 @@ export async function readKey(
     const expiresAt = expiryOf({ values, written: result.written, expiries }, isLww);
     headers["Everwrite-Ttl-Ms"] = `${Math.max(1, expiresAt - Date.now())}`;
   }
-  const value =
-    values.length === 1
-      ? values[0]
-      : findBucketResolver(backend.ring(), key.bucket)?.(writtenValues(result));
+  const resolver = values.length > 1 ? findBucketResolver(backend.ring(), key.bucket) : undefined;
+  const value = resolver?.(writtenValues(result)) ?? (areAllEqual(values) ? values[0] : undefined);
   if (value !== undefined) return { status: 200, headers, body: value };
   headers["Content-Type"] = "application/json";
   const encoded = values.map((sibling) => Buffer.from(sibling).toString("base64"));
@@ -111,13 +110,15 @@ function rethrowWithHttpRemedy(error: ClusterError): never {
   throw new ClusterError(error.code, `${problem}; ${remedy}`, { applied: error.applied });
 }
 
-/** The key may come in a header, because browsers cannot send "." or ".." as a path segment. */
+/** The key may come in a header, because browsers and proxies normalize paths such as `a//b`. */
 function encodedKey({ rest, message }: AuthenticatedRequest): string {
-  const header = message.headers["everwrite-key"];
-  if (header === undefined) return rest;
+  if (message.headers["everwrite-key"] === undefined) return rest;
+  const header = String(message.headers["everwrite-key"]);
   if (rest !== "") throw invalidArgument("pass the key in the path or in Everwrite-Key, not both");
-  if (header === "." || header === "..") return header;
-  throw invalidArgument('Everwrite-Key must be "." or ".."; pass other keys in the path');
+  // Clients differ in how they encode other characters, and a repeated header is joined with ", ".
+  if (/^[!-~]*$/.test(header)) return header;
+  const remedy = "send it once, and percent-encode spaces and non-ASCII bytes";
+  throw invalidArgument(`Everwrite-Key is ${quote(header)}; ${remedy}`);
 }
 
 function getCommand(key: Key, { r, strict = false, timeoutMs = deadlineMsDefault }: Query) {
