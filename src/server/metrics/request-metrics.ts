@@ -3,6 +3,7 @@
  * prom-client would validate and hash the labels of every request.
  */
 import type { Command } from "../../core/commands.ts";
+import type { ClusterCode } from "../../errors.ts";
 import { counter, type Metric, type Sample } from "./metric.ts";
 
 export type RequestOp = "get" | "put" | "delete" | "scan" | "admin";
@@ -30,6 +31,31 @@ const bucketBoundsSeconds = [
   10,
   Number.POSITIVE_INFINITY,
 ];
+/**
+ * The error codes that are exported at 0 from startup. Prometheus computes a rate from two samples,
+ * so it would miss the first burst of a series that appears with its first error. These are the
+ * failures of a node and the refusals that operators watch. Codes for malformed input are left
+ * out, because each code adds ten series.
+ */
+const initialErrorCodes: readonly ClusterCode[] = [
+  "QUORUM_UNAVAILABLE",
+  "READ_TIMEOUT",
+  "WRITE_TIMEOUT",
+  "CONNECTION_LOST",
+  "OVERLOADED",
+  "NOT_READY",
+  "DISK_FULL",
+  "HINTS_FULL",
+  "RESOURCE_EXHAUSTED",
+  "CORRUPTION",
+  "LOG_FAILED",
+  "IO",
+  "INTERNAL",
+  "TOO_MANY_SIBLINGS",
+  "AUTH_REQUIRED",
+  "AUTH_FAILED",
+  "FORBIDDEN",
+];
 const durationName = "everwrite_request_duration_seconds";
 
 export function opOf(command: Command): RequestOp {
@@ -41,7 +67,7 @@ export class RequestStats {
   readonly #labels: { readonly protocol: string; readonly op: RequestOp };
   /** Requests per bucket, not cumulative. */
   readonly #bucketCounts = new Float64Array(bucketBoundsSeconds.length);
-  readonly #errorCounts = new Map<string, number>();
+  readonly #errorCounts = new Map<string, number>(initialErrorCodes.map((code) => [code, 0]));
   #successCount = 0;
   #totalSeconds = 0;
 

@@ -32,6 +32,14 @@ test.each(["alerts.yml", "grafana-dashboard.json"])("%s uses only exported metri
   expect(used?.filter((name) => !exported.has(name))).toEqual([]);
 });
 
+test("every error code of the alert rules is exported at 0 before its first error", () => {
+  const codes = /code=~"([^"]+)"/.exec(read("examples/monitoring/alerts.yml"))![1]!.split("|");
+  for (const code of codes)
+    expect(metrics).toContain(
+      `everwrite_requests_total{protocol="http",op="put",code="${code}"} 0`,
+    );
+});
+
 test("the manual lists every metric and alert", () => {
   const manual = read("docs/monitoring.md");
   const sources = metrics + read("examples/monitoring/alerts.yml");
