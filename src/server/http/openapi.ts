@@ -67,12 +67,14 @@ export const responses = {
   read: {
     200: { description: "The value.", headers: readHeaders, content: rawBytes },
     300: {
-      ...json("Siblings from concurrent writes.", {
+      ...json("Differing siblings from concurrent writes.", {
         values: array({ type: "string", contentEncoding: "base64" }),
       }),
       headers: readHeaders,
     },
+    304: { description: "The key has a value, and If-None-Match is *.", headers: readHeaders },
     404: { ...problem("The key has no value."), headers: readHeaders },
+    412: problem("If-Match is not *. Values have no entity tags."),
   },
   write: {
     204: { description: "The write reached its quorum.", headers: writeHeaders },
@@ -146,8 +148,14 @@ const keyParameter = {
   required: true,
   description:
     `1 to ${keyBytesMax} bytes, percent-encoded. May contain slashes. ` +
-    'For "." and "..", you can leave it empty and send the header Everwrite-Key.',
-  schema: { type: "string", minLength: 1, maxLength: keyBytesMax },
+    "Empty if the header Everwrite-Key holds the key.",
+  schema: { type: "string", maxLength: keyBytesMax },
+};
+const keyHeaderParameter = {
+  name: "Everwrite-Key",
+  in: "header",
+  description: "The percent-encoded key, instead of in the path, which a proxy may normalize.",
+  schema: { type: "string", pattern: "^[!-~]+$" },
 };
 const contextParameter = {
   name: "Everwrite-Context",
@@ -159,7 +167,7 @@ const contextParameter = {
 export function describeOperation(operation: Operation): object {
   const { method, path, operationId, summary } = operation;
   const parameters = operation.parameters.map(describeParameter);
-  if (path.endsWith("{key}")) parameters.unshift(keyParameter);
+  if (path.endsWith("{key}")) parameters.unshift(keyParameter, keyHeaderParameter);
   if (method !== "GET") parameters.push(contextParameter);
   const requestBody = method === "PUT" ? { content: rawBytes } : undefined;
   return {
@@ -202,6 +210,8 @@ function buildDocument(routes: readonly Route[]): object {
   return {
     openapi: "3.1.0",
     info: { title: "Everwrite HTTP API", version: releaseVersion },
+    // Relative to this document, so that tools keep the path prefix of a reverse proxy.
+    servers: [{ url: ".." }],
     paths,
     // The empty requirement stands for a node without client authentication.
     security: [{ token: [] }, { certificate: [] }, {}],
@@ -218,7 +228,7 @@ function buildDocument(routes: readonly Route[]): object {
 /** Describes HEAD of a key: its GET without the response bodies. */
 function describeHead(get: object): object {
   const entries = Object.entries({ ...commonErrors, ...responses.read }).map(
-    ([status, { content: _body, ...response }]) => [status, response],
+    ([status, response]) => [status, { ...response, content: undefined }],
   );
   return {
     ...get,

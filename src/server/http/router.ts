@@ -10,6 +10,7 @@ import { auditName } from "../auth/authorization.ts";
 import type { HttpConnection } from "../listener/http-connections.ts";
 import { BodyReader } from "./body-reader.ts";
 import { checkHost, checkOrigin } from "./browser-guards.ts";
+import { applyPreconditions } from "./preconditions.ts";
 import { problemResponse, quote } from "./responses.ts";
 import type { HttpResponse, Route } from "./route.ts";
 
@@ -72,6 +73,7 @@ export class Router {
     let result: HttpResponse;
     try {
       result = await this.#dispatch(match, message, readBody, connection);
+      if (match.route?.method === "GET") result = applyPreconditions(message.headers, result);
     } catch (error) {
       result = problemResponse(
         isClusterError(error) ? error : new ClusterError("INTERNAL", messageOf(error)),
@@ -124,6 +126,8 @@ export class Router {
     const { route, candidates, rest, query } = match;
     if (message.headers.host === undefined && message.httpVersion === "1.1")
       throw invalidArgument("the Host header is missing; HTTP/1.1 requires it");
+    if (hasRepeatedHost(message))
+      throw invalidArgument("the Host header is repeated; send it once");
     if (route?.isPublic) {
       if (auth.requiresClientAuth) connection.markServed();
       else connection.markAuthenticated();
@@ -153,6 +157,15 @@ export class Router {
     if (status >= 400 && isUploading(response.req)) endAfterUpload(response, body);
     else response.end(body);
   }
+}
+
+/** Node.js keeps only the first Host header, and a proxy may have acted on another. */
+function hasRepeatedHost({ rawHeaders }: IncomingMessage): boolean {
+  let count = 0;
+  for (let i = 0; i < rawHeaders.length; i += 2) {
+    if (rawHeaders[i]!.length === 4 && rawHeaders[i]!.toLowerCase() === "host") count += 1;
+  }
+  return count > 1;
 }
 
 function isUploading({ complete, destroyed, headers }: IncomingMessage): boolean {

@@ -59,6 +59,34 @@ test.each([
   );
 });
 
+test.each(["a//b", "..", "x/../y", "https://example.com/?q=%41#f", "\0é +,"])(
+  "Everwrite-Key addresses the key %j",
+  async (key) => {
+    const headers = { "everwrite-key": encodeURIComponent(key) };
+    const line = "/v1/kv/?bucket=a%2F%2Fb";
+    await send(a, `PUT ${line}`, { headers, body: "v" });
+    expect(await client.bucket("a//b").has(key)).toBe(true);
+    expect((await send(b, `GET ${line}`, { headers })).text).toBe("v");
+    await send(a, `DELETE ${line}`, { headers });
+    expect(await client.bucket("a//b").has(key)).toBe(false);
+  },
+);
+
+test("a read evaluates If-Match and If-None-Match", async () => {
+  await client.set("present", "v");
+  const statuses = (headers: Record<string, string>) =>
+    Promise.all(
+      ["GET /v1/kv/present", "HEAD /v1/kv/present", "GET /v1/status", "GET /v1/kv/absent"].map(
+        async (line) => (await send(a, line, { headers })).status,
+      ),
+    );
+  expect(await statuses({ "if-match": '"x"' })).toEqual([412, 412, 412, 404]);
+  expect(await statuses({ "if-match": "*" })).toEqual([200, 200, 200, 404]);
+  expect(await statuses({ "if-none-match": "*" })).toEqual([304, 304, 304, 404]);
+  expect(await statuses({ "if-none-match": '"x"' })).toEqual([200, 200, 200, 404]);
+  expect(await statuses({ "if-match": '"x"', "if-none-match": "*" })).toEqual([412, 412, 412, 404]);
+});
+
 test("writes with one context become siblings, and their context resolves them", async () => {
   const { context: headers } = await send(a, "GET /v1/kv/cart");
   expect(headers).toEqual({ "everwrite-context": "0" });
@@ -120,6 +148,12 @@ test.each<[string, string, Record<string, string>?]>([
   ["PUT /v1/kv/", "400 KEY_EMPTY"],
   [`PUT /v1/kv/${"k".repeat(1025)}`, "400 KEY_TOO_LARGE"],
   ["PUT /v1/kv/bad%4", invalid],
+  ["PUT /v1/kv/bad", invalid, { "everwrite-key": "bad" }],
+  ["PUT /v1/kv/", invalid, { "everwrite-key": "bad%4" }],
+  ["PUT /v1/kv/", invalid, { "everwrite-key": "bad, bad" }],
+  ["PUT /v1/kv/", invalid, { "everwrite-key": "caf\xe9" }],
+  ["PUT /v1/kv/", "400 KEY_EMPTY", { "everwrite-key": "" }],
+  ["PUT /v1/kv/", "400 KEY_TOO_LARGE", { "everwrite-key": "%41".repeat(1025) }],
   ["PUT /v1/kv/bad?ttl=5", invalid],
   ["PUT /v1/kv/bad?w=1&w=2", invalid],
   ["PUT /v1/kv/bad?strict=yes", invalid],

@@ -22,6 +22,7 @@ afterAll(() => fixture.close());
 test.each([
   ["no request line", 400, "hello\r\n\r\n"],
   ["no Host", 400, "PUT /v1/kv/bad HTTP/1.1\r\n\r\n"],
+  ["two Hosts", 400, putBad("HOST: localhost")],
   ["a truncated body", 400, `${putBad("Content-Length: 9")}abc`],
   ["no final chunk", 400, `${putBad(chunked)}3\r\nabc\r\n`],
   ["a malformed chunk", 400, `${putBad(chunked)}3\r\nabc\r\nzz\r\n`],
