@@ -1,0 +1,118 @@
+/** Runs the manual's nginx configuration in front of a node. Only its two addresses are changed. */
+import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { userInfo } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import type { Client } from "../../../src/index.ts";
+import { root } from "../../support/root.ts";
+import { NodeFixture } from "../node-fixture.ts";
+import { send } from "./http-client.ts";
+
+const skipNginx = process.env["CI"] !== "true" && spawnSync("nginx", ["-v"]).status !== 0;
+if (skipNginx) process.stderr.write("Skipping the reverse proxy tests: put nginx on the PATH.\n");
+
+describe.skipIf(skipNginx)("behind nginx", () => {
+  const fixture = new NodeFixture();
+  const running: ChildProcess[] = [];
+  let proxy: { address: string };
+  let client: Client;
+
+  async function listen(server = createServer()) {
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    return { address, close: () => server[Symbol.asyncDispose]() };
+  }
+
+  async function startNginx(upstream: string): Promise<{ address: string }> {
+    const { address, close } = await listen();
+    await close();
+    const manual = readFileSync(join(root, "docs/http.md"), "utf8");
+    const documented = /```nginx\n(.*?)```/s.exec(manual)![1]!;
+    const prefix = fixture.path(`nginx${running.length}`);
+    const lines = [
+      // Root would otherwise run the worker as a user who cannot enter the temporary directory.
+      process.getuid?.() === 0 ? `user ${userInfo().username};` : "",
+      "daemon off; pid nginx.pid; events {}",
+      "http { access_log off;",
+      ...["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(
+        (name) => `${name}_temp_path ${name};`,
+      ),
+      documented.replace("127.0.0.1:7400", upstream).replace("127.0.0.1:8080", address),
+      "}",
+    ];
+    mkdirSync(prefix);
+    writeFileSync(join(prefix, "nginx.conf"), lines.join("\n"));
+    const args = ["-p", prefix, "-c", "nginx.conf", "-e", "stderr"];
+    const nginx = spawn("nginx", args, { stdio: ["ignore", "ignore", "inherit"] });
+    await once(nginx, "spawn");
+    running.push(nginx);
+    await vi.waitFor(() => send({ address }, "GET /db/"), { timeout: 20_000, interval: 20 });
+    return { address };
+  }
+
+  beforeAll(async () => {
+    const node = await fixture.start("node", { n: 1 });
+    client = await fixture.connect(node);
+    proxy = await startNginx(node.address);
+  });
+
+  afterAll(async () => {
+    for (const nginx of running) if (nginx.kill()) await once(nginx, "exit");
+    await fixture.close();
+  });
+
+  async function expectRoundTrip(key: string, path: string, headers = {}): Promise<void> {
+    await send(proxy, `PUT ${path}`, { headers, body: key });
+    expect((await client.get(key, { valueEncoding: "utf8" })).value).toBe(key);
+    expect((await send(proxy, `GET ${path}`, { headers })).text).toBe(key);
+    await send(proxy, `DELETE ${path}`, { headers });
+    expect(await client.has(key)).toBe(false);
+  }
+
+  const keys = ["a//b", "https://example.com/x?q=1#f", "x/../y", "%2F é+", "a/"];
+
+  test.each(keys)("the key %j arrives unchanged in the path", (key) =>
+    expectRoundTrip(key, `/db/v1/kv/${encodeURIComponent(key)}?r=1`),
+  );
+
+  test.each([...keys, "../../../..", "\0"])("the key %j arrives unchanged in a header", (key) =>
+    expectRoundTrip(key, "/db/v1/kv/", { "everwrite-key": encodeURIComponent(key) }),
+  );
+
+  test("a same-origin PUT of 1 MiB succeeds, and a larger one gets the node's error", async () => {
+    const headers = { origin: `http://${proxy.address}` };
+    const put = (body: Uint8Array) => send(proxy, "PUT /db/v1/kv/large", { headers, body });
+    const body = randomBytes(1 << 20);
+    expect((await put(body)).status).toBe(204);
+    expect((await send(proxy, "GET /db/v1/kv/large")).bytes.equals(body)).toBe(true);
+    expect((await put(Buffer.alloc(body.length + 1))).outcome).toBe("413 VALUE_TOO_LARGE");
+  });
+
+  test("the console and the OpenAPI server URL stay under the prefix", async () => {
+    const page = await fetch(`http://${proxy.address}/db/console`);
+    expect([page.url, await page.text()]).toEqual([
+      `http://${proxy.address}/db/console/`,
+      expect.stringContaining("console.js"),
+    ]);
+    const { servers } = (await send(proxy, "GET /db/v1/openapi.json")).json;
+    expect(new URL(servers[0].url, "http://host/db/v1/openapi.json").pathname).toBe("/db/");
+  });
+
+  test("a context of the maximum size passes in both directions", async () => {
+    const context = Buffer.alloc(8 << 10).toString("base64url");
+    const echo = await listen(
+      createServer(({ headers }, response) =>
+        response.writeHead(204, { "Everwrite-Context": headers["everwrite-context"] ?? "0" }).end(),
+      ),
+    );
+    const headers = { "everwrite-context": context };
+    const response = await send(await startNginx(echo.address), "PUT /db/v1/kv/k", { headers });
+    await echo.close();
+    expect(response.context).toEqual(headers);
+  });
+});
