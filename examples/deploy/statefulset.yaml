@@ -13,6 +13,18 @@ spec:
     - name: everwrite
       port: 7400
 ---
+# For clients. Unlike the headless Service, it routes only to ready pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: everwrite-client
+spec:
+  selector:
+    app: everwrite
+  ports:
+    - name: everwrite
+      port: 7400
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -32,6 +44,7 @@ spec:
   replicas: 3
   # OrderedReady would deadlock, because the first pod is not ready until the others run.
   podManagementPolicy: Parallel
+  # Gives a restarted pod time to receive its hints. With Parallel, this needs Kubernetes 1.34.
   minReadySeconds: 30
   selector:
     matchLabels:
