@@ -7,7 +7,7 @@
  * elsewhere and cannot be trusted.
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
-import type { Actor, Partition } from "../core/base/ids.ts";
+import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { emptyWatermark, type GcWatermark, toSortedDots } from "../core/versions/gc-watermark.ts";
 import type { ActorTable } from "./actor-table.ts";
 import { metaKey } from "./keyspace.ts";
@@ -34,6 +34,8 @@ export class GcWatermarks {
   readonly #engine: Engine;
   readonly #actors: ActorTable;
   readonly #states = new Map<Partition, WatermarkState>();
+  /** Partitions whose expiry cutoff was ahead of the clock when it was last needed. */
+  readonly #suspendedCutoffs = new Set<Partition>();
 
   /** Loads all watermarks. If one is corrupt, it is skipped and the node rebuilds the partition. */
   static async load(engine: Engine, actors: ActorTable, partitions: number): Promise<GcWatermarks> {
@@ -53,6 +55,25 @@ export class GcWatermarks {
 
   get(partition: Partition): GcWatermark {
     return this.#stateOf(partition).watermark;
+  }
+
+  /**
+   * Returns the watermark to apply to records at wall-clock time `now`. An expiry cutoff in the
+   * future is suspended: it comes from a wrong clock, and would remove values that have not expired.
+   */
+  effectiveAt(partition: Partition, now: Millis): GcWatermark {
+    const watermark = this.get(partition);
+    if (watermark.expiredBefore <= now) return watermark;
+    this.#suspendedCutoffs.add(partition);
+    return { round: watermark.round, events: watermark.events, expiredBefore: 0 };
+  }
+
+  /** Returns, once, each partition whose suspended expiry cutoff is no longer in the future. */
+  takeResumedCutoffs(now: Millis): readonly Partition[] {
+    const suspended = [...this.#suspendedCutoffs];
+    const resumed = suspended.filter((partition) => this.get(partition).expiredBefore <= now);
+    for (const partition of resumed) this.#suspendedCutoffs.delete(partition);
+    return resumed;
   }
 
   /** Returns the watermark that is being installed, if any, and otherwise the current watermark. */

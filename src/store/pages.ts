@@ -135,14 +135,14 @@ export class PageReader {
   }
 
   #decodeEntry([engineKey, record]: Pair): Entry {
-    const { decode, watermarks, partitions } = this.#context;
+    const { decode, watermarks, partitions, clock } = this.#context;
     const key = decodeRecordKey(engineKey);
     if (key === undefined) {
       throw new ClusterError("CORRUPTION", "the store contains a malformed key");
     }
     const versions = decode(record);
     if (engineKey[0] !== kindData) return { key, versions };
-    const watermark = watermarks.get(partitionOf(key, partitions));
+    const watermark = watermarks.effectiveAt(partitionOf(key, partitions), clock.now());
     return { key, versions: applyWatermark(versions, watermark) };
   }
 }

@@ -1,6 +1,8 @@
 /** The state shared by the components of a store. */
 
+import type { Clock } from "../../native-free-engine/env/clock.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
+import type { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import type { DotAllocator } from "./dot-allocator.ts";
 import type { GcStatistics } from "./gc-statistics.ts";
@@ -8,13 +10,17 @@ import type { GcWatermarks } from "./gc-watermarks.ts";
 import type { HintCounts } from "./hint-counts.ts";
 import type { MerkleTrees } from "./merkle-trees.ts";
 
+export type StoreClock = Pick<Clock, "now" | "elapsed">;
+
 export interface StoreContext {
   readonly engine: Engine;
+  readonly clock: StoreClock;
   readonly partitions: number;
   readonly trees: MerkleTrees;
   readonly gcStats: GcStatistics;
   /** Each partition's GC watermark. Tombstones below it are on all replicas and can be removed. */
   readonly watermarks: GcWatermarks;
+  readonly pruner: VectorPruner;
   readonly hints: HintCounts;
   /** Assigns each new write its dot: a unique pair of writer ID and counter. */
   readonly dotAllocator: DotAllocator;

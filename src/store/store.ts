@@ -14,6 +14,7 @@ import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import type { KeyRead, StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
 import { applyWatermark } from "../core/versions/gc-watermark.ts";
+import { VectorPruner } from "../core/versions/vector-pruner.ts";
 import { merge, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
@@ -29,7 +30,7 @@ import { PageReader } from "./pages.ts";
 import { RecordStore } from "./record-store.ts";
 import { scanBatches } from "./scan-batches.ts";
 import { StartupScan } from "./startup-scan.ts";
-import type { StoreContext } from "./store-context.ts";
+import type { StoreClock, StoreContext } from "./store-context.ts";
 import { ensureStoreFormat, ringWrites } from "./store-format.ts";
 import { StoreGc } from "./tombstone-gc.ts";
 import { hintGcRound, StoreWriter } from "./writes.ts";
@@ -41,6 +42,8 @@ export interface StoreOptions {
   readonly partitions: number;
   /** Returns a globally unique actor ID: 64 bits of time and randomness, as 16 hex digits. */
   readonly newActor: () => Actor;
+  /** Default: the system's clocks. */
+  readonly clock?: StoreClock;
   /** Called once if the engine can no longer write. The node must then restart. */
   readonly onFatal?: (error: unknown) => void;
   /** Called when the startup scan finds unreadable data. `partition` is undefined for hints. */
@@ -66,6 +69,7 @@ type CallbackWorkKind =
   | ("read" | "read-batch" | "write" | "merge" | "replicate" | "store-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
+const defaultClock: StoreClock = { now: () => Date.now(), elapsed: () => performance.now() };
 const hintBytesMaxDefault = 1 << 30;
 const keysPerDeleteBatch = 256;
 
@@ -107,8 +111,10 @@ export class Store {
     this.#checkpoint = options.checkpoint;
     const context: StoreContext = {
       engine,
+      clock: options.clock ?? defaultClock,
       partitions,
       watermarks,
+      pruner: new VectorPruner(),
       dotAllocator: new DotAllocator(newActor, partitions),
       trees: new MerkleTrees(partitions),
       gcStats: new GcStatistics(partitions),
@@ -116,7 +122,10 @@ export class Store {
       decode: (record) => this.#records.decode(record),
     };
     this.#context = context;
-    const onFailure = (error: unknown): void => this.#reportIfFatal(error);
+    const onFailure = (error: unknown): void => {
+      context.pruner.clear();
+      this.#reportIfFatal(error);
+    };
     const keepTimes = vectorEntriesMax !== undefined;
     this.#records = new RecordStore({ actors, onFailure, keepTimes, ...context });
     const [records, outcomes] = [this.#records, this.#outcomes];
@@ -199,6 +208,7 @@ export class Store {
         // writes.
         this.#droppingPartitions.delete(work.partition);
         this.#context.dotAllocator.renewActor(work.partition, []);
+        this.#context.pruner.clear();
         this.#outcomes.deliver(done, { kind: "durable" });
         return;
       case "tree":
@@ -268,7 +278,8 @@ export class Store {
 
   #read(key: Key, targets: readonly NodeId[], done: OutcomeCallback): void {
     const isOwn = targets.length === 0;
-    const watermark = this.#context.watermarks.get(partitionOf(key, this.#context.partitions));
+    const { watermarks, partitions, clock } = this.#context;
+    const watermark = watermarks.effectiveAt(partitionOf(key, partitions), clock.now());
     const round = isOwn ? watermark.round : hintGcRound;
     const found = isOwn ? this.#records.read(key, selfTarget) : this.#readHints(key, targets);
     found.then(

@@ -63,7 +63,10 @@ export class StoreGc {
   }
 
   listGcStates(): StoreOutcome {
-    const { partitions, watermarks, gcStats, trees } = this.#deps;
+    const { partitions, watermarks, gcStats, trees, clock } = this.#deps;
+    // If this node's clock was behind, the other replicas have removed values that it kept.
+    for (const partition of watermarks.takeResumedCutoffs(clock.now()))
+      this.#scheduleSweep(partition);
     const rounds: PartitionGcState[] = [];
     for (let partition = 0; partition < partitions; partition++) {
       const { round } = watermarks.get(partition);
@@ -169,13 +172,14 @@ export class StoreGc {
    * deleted those values and already collected the tombstones.
    */
   async #dropUntrustedValues(partition: Partition, watermark: GcWatermark): Promise<void> {
-    const { partitions, watermarks, dotAllocator } = this.#deps;
+    const { partitions, watermarks, dotAllocator, pruner } = this.#deps;
     // Sync pending writes so that the scan sees them. Promising round 0 has no other effect.
     await watermarks.promiseRound(partition, 0);
     await this.#rewriteRecords([rangeOfPartition(partition, partitions)], (versions) =>
       dropBelowWatermark(versions, watermark),
     );
     dotAllocator.renewActor(partition, []);
+    pruner.clear();
   }
 
   #scheduleSweep(partition: Partition): void {
@@ -189,13 +193,13 @@ export class StoreGc {
 
   /** Removes the partition's tombstones, metadata and expired values below the GC watermark. */
   async #sweep(partition: Partition): Promise<void> {
-    const { gcStats, watermarks, trees } = this.#deps;
+    const { gcStats, watermarks, trees, clock } = this.#deps;
     const tree = trees.treeOf(partition);
     if (tree === undefined) return;
     const marked = gcStats.takeMarkedLeaves(partition);
     try {
       await this.#rewriteRecords(rangesOfLeaves(tree, marked), (versions) =>
-        applyWatermark(versions, watermarks.get(partition)),
+        applyWatermark(versions, watermarks.effectiveAt(partition, clock.now())),
       );
     } catch (error) {
       gcStats.markLeavesForGc(partition, marked);

@@ -4,10 +4,15 @@
  */
 
 import type { NodeId } from "../core/base/ids.ts";
-import { type Key, partitionOf } from "../core/base/key.ts";
+import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
 import type { RejectedWrite, StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import { digestOf, isSameHash } from "../core/versions/digest.ts";
-import { applyWatermark, dropStaleSiblings } from "../core/versions/gc-watermark.ts";
+import { withoutFutureOperations } from "../core/versions/future-operations.ts";
+import {
+  applyWatermark,
+  dropStaleSiblings,
+  emptyWatermark,
+} from "../core/versions/gc-watermark.ts";
 import { truncate } from "../core/versions/vector.ts";
 import {
   applyWrite,
@@ -151,12 +156,17 @@ export class StoreWriter {
 
   #applyClientWrite(state: KeyState, work: StoreWorkOf<"write">, done: OutcomeCallback): void {
     const { outcomes, watermarks, dotAllocator, partitions, vectorEntriesMax } = this.#deps;
-    const { key, context, change, olderChanges = noChanges, targets } = work;
+    const { key, change, olderChanges = noChanges, targets } = work;
+    const { pruner, clock } = this.#deps;
+    const now = clock.now();
+    const context = pruner.isLong(work.context)
+      ? pruner.pruneContext(toMapKey(key), work.context)
+      : work.context;
     const recordTargets = targets.length === 0 ? selfOnly : targets;
     if (targets.length > 0) this.#checkHintCapacity(targets);
     const partition = partitionOf(key, partitions);
-    const watermark = watermarks.get(partition);
-    const stored = mergedVersions(state, recordTargets);
+    const watermark = watermarks.effectiveAt(partition, now);
+    const stored = withoutFutureOperations(mergedVersions(state, recordTargets), now, change);
     // Garbage-collect this record now, in case background GC has not reached it. Peers receive the
     // result with the current GC round number and assume that the round was applied to it.
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
@@ -166,7 +176,7 @@ export class StoreWriter {
       base = applyWrite(base, context, dotAllocator.nextDot(partition, targets), older).versions;
     }
     const written = applyWrite(base, context, dotAllocator.nextDot(partition, targets), change);
-    let { versions } = written;
+    let versions = withoutFutureOperations(written.versions, now, change);
     const siblings = versions.siblings.length;
     // Enforce the sibling limits only if the write adds to existing siblings. A write that replaces
     // all values is exempt, so that any exported key can be imported.
@@ -177,6 +187,7 @@ export class StoreWriter {
         return;
       }
     }
+    if (targets.length === 0) versions = this.#pruneVector(key, versions);
     if (vectorEntriesMax !== undefined) {
       versions = { ...versions, vector: truncate(versions.vector, vectorEntriesMax) };
     }
@@ -211,12 +222,26 @@ export class StoreWriter {
     const cached = state.recordFor(target);
     let merged = merge(cached.versions, versions);
     if (target === selfTarget) {
-      const { watermarks, partitions } = this.#deps;
-      merged = applyWatermark(merged, watermarks.get(partitionOf(state.key, partitions)));
+      const { watermarks, partitions, clock } = this.#deps;
+      const now = clock.now();
+      const watermark = watermarks.effectiveAt(partitionOf(state.key, partitions), now);
+      merged = withoutFutureOperations(applyWatermark(merged, watermark), now);
+      merged = this.#pruneVector(state.key, merged);
     }
     if (isNoOpMerge(cached.versions, merged)) return false;
     this.#deps.records.write(state, cached, merged);
     return true;
+  }
+
+  /** Removes the entries of old actors from a data record that is about to be stored. */
+  #pruneVector(key: Key, versions: Versions): Versions {
+    const { pruner, watermarks, partitions, clock } = this.#deps;
+    if (!pruner.isLong(versions)) return versions;
+    const partition = partitionOf(key, partitions);
+    const watermark = watermarks.get(partition);
+    const tookPart = watermarks.promisedRound(partition) >= watermark.round;
+    const proven = tookPart ? watermark : emptyWatermark;
+    return pruner.prune(toMapKey(key), versions, proven, clock.elapsed());
   }
 
   #deleteIf(

@@ -142,7 +142,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   if (healer !== undefined) await healer.recover(engine);
   let actorCount = 0;
   const newActor = (): string => actorOf(engineClock.now(), deps.incarnation, ++actorCount);
-  const options = { engine, partitions, newActor, onDamage, onFatal };
+  const options = { engine, clock: engineClock, partitions, newActor, onDamage, onFatal };
   const healing = {
     scrub: { scrubBytesPerSecond: 1 << 20, scrubIntervalMs: 2_000 },
     onDataRemoved: deps.onDataRemoved,
@@ -165,7 +165,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     () => host.clock.wall(),
     () => host.clock.elapsed(),
   );
-  const started = Math.max(Math.floor(clock.now()), host.image.started + 1);
+  const started = Math.max(Math.floor(clock.wall()), host.image.started + 1);
   host.image = { disk, nodeId, started };
   const random = seededRandom(seed * 1_000_003 + deps.incarnation);
   const ring = storedRing ?? deps.ring;

@@ -48,7 +48,10 @@ export function isBelowWatermark(watermark: GcWatermark, { actor, counter }: Dot
   return (watermark.events.get(actor) ?? 0) >= counter;
 }
 
-/** Merges in the watermark of a newer round. Counters never decrease. */
+/**
+ * Merges in the watermark of a newer round. Counters never decrease. The expiry cutoff does, because
+ * an earlier round may have run with a wrong clock.
+ */
 export function advanceWatermark(
   watermark: GcWatermark,
   { round, events, expiredBefore }: WatermarkUpdate,
@@ -57,7 +60,7 @@ export function advanceWatermark(
   for (const { actor, counter } of events) {
     if ((all.get(actor) ?? 0) < counter) all.set(actor, counter);
   }
-  return { round, events: all, expiredBefore: Math.max(watermark.expiredBefore, expiredBefore) };
+  return { round, events: all, expiredBefore };
 }
 
 export function toWatermarkUpdate({ round, events, expiredBefore }: GcWatermark): WatermarkUpdate {

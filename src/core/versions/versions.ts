@@ -158,7 +158,7 @@ export function applyWrite(
   const { actor, counter } = dot;
   const vector = withEvent(joinVectors(current.vector, context.vector), { actor, counter, time });
   if (value !== undefined)
-    kept.push({ dot, operation, time: change.writtenAt ?? time, expiresAt, value });
+    kept.push({ dot, operation, time: writeTimeOf(change, kept), expiresAt, value });
   const known = joinOperations(
     current.operations,
     superseded.length === 0 ? context.operations : [...superseded, ...context.operations],
@@ -172,6 +172,17 @@ export function applyWrite(
   );
   const seen = contextAfterWrite(context, versions, { dot, operation });
   return { versions, isDuplicate: false, context: seen };
+}
+
+/**
+ * Returns the last-write-wins timestamp of a new sibling. Unless the write is backdated, it follows
+ * the siblings that are already stored, because a clock that was ahead may have set their times.
+ */
+function writeTimeOf({ time, writtenAt = time }: Change, stored: readonly Sibling[]): Millis {
+  if (writtenAt < time) return writtenAt;
+  let latest = writtenAt;
+  for (const sibling of stored) if (sibling.time >= latest) latest = sibling.time + 1;
+  return latest;
 }
 
 export function isExpired({ expiresAt }: Sibling, now: Millis): boolean {

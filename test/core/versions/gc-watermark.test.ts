@@ -119,7 +119,7 @@ describe("from an older round", () => {
   });
 });
 
-test("a watermark's counters and expiry cutoff never decrease", () => {
+test("a watermark's counters never decrease, and its expiry cutoff is that of the newest round", () => {
   const one = advanceWatermark(emptyWatermark, {
     round: 1,
     events: [{ actor: a, counter: 5 }],
@@ -134,5 +134,5 @@ test("a watermark's counters and expiry cutoff never decrease", () => {
     [a, 5],
     [b, 1],
   ]);
-  expect(two).toMatchObject({ round: 2, expiredBefore: 70 });
+  expect(two).toMatchObject({ round: 2, expiredBefore: 60 });
 });

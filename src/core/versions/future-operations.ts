@@ -1,0 +1,29 @@
+/**
+ * Removes the operation IDs that a client created while its clock was ahead. A key keeps its newest
+ * IDs, so these would stay for as long as the key is busy. They would evict every later ID, and
+ * make every later write look like a late attempt.
+ */
+import type { Millis } from "../base/ids.ts";
+import type { Change, Versions } from "./versions.ts";
+
+/** An operation ID that is further ahead than this is not relied on. */
+export const operationAheadMsMax = 600_000;
+
+/**
+ * Drops an ID only if it is ahead of two clocks: this node's (`now`), and that of the client that
+ * wrote `change` or a sibling. One slow node or one fast client therefore keeps its deduplication.
+ */
+export function withoutFutureOperations(
+  versions: Versions,
+  now: Millis,
+  change?: Change,
+): Versions {
+  const { vector, dots, operations, siblings } = versions;
+  if (operations.length === 0 || operations[0]!.at <= now + operationAheadMsMax) return versions;
+  const writes = change === undefined ? siblings : [change];
+  const clientTimes = writes.flatMap(({ operation }) => operation?.at ?? []);
+  if (clientTimes.length === 0) return versions;
+  const limit = Math.max(now, ...clientTimes) + operationAheadMsMax;
+  if (operations[0]!.at <= limit) return versions;
+  return { vector, dots, operations: operations.filter(({ at }) => at <= limit), siblings };
+}
