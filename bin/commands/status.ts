@@ -1,7 +1,7 @@
 /** status: node states and replication health. */
 
 import { setTimeout } from "node:timers/promises";
-import { certificateWarningMs } from "../../src/core/base/limits.ts";
+import { certificateWarningMs, skewMsMax } from "../../src/core/base/limits.ts";
 import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 import { isConverged, isHealthy, nextPollArgs } from "../lib/cluster-health.ts";
@@ -49,7 +49,8 @@ async function status(invocation: Invocation): Promise<number> {
   }
   const { statusJson } = await import("../../src/client/status-json.ts");
   await invocation.output.result(statusJson(cluster), statusText(cluster));
-  return (waits ? isConverged(cluster) : isHealthy(cluster)) ? exitCodes.ok : exitCodes.partial;
+  const isOk = waits ? isConverged(cluster) : isHealthy(cluster) && !cluster.nodes.some(isSkewed);
+  return isOk ? exitCodes.ok : exitCodes.partial;
 }
 
 /** Fetches the cluster status. Retries after transient errors until the deadline. */
@@ -111,6 +112,7 @@ function healthLines(cluster: Status): string[] {
     const noun = full.length === 1 ? "node" : "nodes";
     lines.push(`! disk full on ${noun} ${full.join(", ")}: only reads and deletes are accepted`);
   }
+  lines.push(...nodes.filter(isSkewed).map(clockSkewLine));
   lines.push(...certificateLines(nodes, Date.now()));
   if (underReplicated > 0) {
     lines.push(`! ${plural(underReplicated, "partition")} with fewer than ${n} live owners`);
@@ -139,6 +141,15 @@ function healthLines(cluster: Status): string[] {
   else if (nodes.every(({ live }) => live)) lines.push("  replicas have not converged yet");
   else lines.push("  cannot compare all replicas while a node is down");
   return lines;
+}
+
+function isSkewed({ clockSkewMs = 0 }: NodeStatus): boolean {
+  return Math.abs(clockSkewMs) > skewMsMax;
+}
+
+function clockSkewLine({ id, clockSkewMs = 0 }: NodeStatus): string {
+  const skew = `${duration(Math.abs(clockSkewMs))} ${clockSkewMs > 0 ? "ahead of" : "behind"}`;
+  return `! the clock of node ${id} is ${skew} the cluster's median; synchronize it with NTP`;
 }
 
 /** Lists the certificates that expire within 14 days, or else the first one to expire. */

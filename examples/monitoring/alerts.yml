@@ -116,3 +116,12 @@ groups:
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days"
           description: Run kvctl status, and replace the certificate. The node reloads it without a restart.
+
+      - alert: EverwriteClockSkew
+        expr: max by (job) (everwrite_clock_skew_seconds) > 10
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Clocks in {{ $labels.job }} differ by over 10 seconds"
+          description: Run kvctl status --json to find the node, and synchronize its clock with NTP.

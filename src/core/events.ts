@@ -13,12 +13,12 @@ import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
 
-/** An input to a node. `now` is monotonic. */
+/** An input to a node. `now` is monotonic; `NodeContext.wallTime` converts it to wall-clock time. */
 export type Event = { readonly now: Millis } & EventBody;
 
 type EventBody =
-  /** `everyMs` is the delay until the next tick. */
-  | { readonly kind: "tick"; readonly everyMs: Millis }
+  /** `everyMs` is the delay until the next tick. `wallOffsetMs` is wall-clock time minus `now`. */
+  | { readonly kind: "tick"; readonly everyMs: Millis; readonly wallOffsetMs?: Millis }
   | {
       readonly kind: "message";
       readonly from: NodeId;
@@ -319,6 +319,11 @@ export type Notice =
    */
   | { readonly kind: "forgotten"; readonly teller: NodeId; readonly started: Millis }
   | { readonly kind: "read-repair"; readonly key: Key; readonly node: NodeId }
+  /** This node's wall clock was set forward by `byMs`, or back if it is negative. */
+  | { readonly kind: "clock-stepped"; readonly byMs: Millis }
+  /** The peer's clock is `skewMs` ahead of this node's, and has just crossed `skewMsMax`. */
+  | { readonly kind: "clock-skew"; readonly node: NodeId; readonly skewMs: Millis }
+  | { readonly kind: "clock-synchronized"; readonly node: NodeId; readonly skewMs: Millis }
   | { readonly kind: "hint-kept"; readonly target: NodeId }
   | { readonly kind: "hints-delivered"; readonly target: NodeId; readonly keys: number }
   | {

@@ -229,7 +229,8 @@ export type GossipMessage =
   | { readonly kind: "gossip"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "gossip-reply"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "ping"; readonly sequence: number }
-  | { readonly kind: "pong"; readonly sequence: number }
+  /** `wallTime` is the sender's wall-clock time. Releases before 0.3.0 omit it. */
+  | { readonly kind: "pong"; readonly sequence: number; readonly wallTime?: Millis }
   /** Indirect probe: asks if the receiver can reach `target`, which the sender cannot reach. */
   | { readonly kind: "ping-for"; readonly sequence: number; readonly target: NodeId }
   | { readonly kind: "pong-for"; readonly sequence: number; readonly target: NodeId };

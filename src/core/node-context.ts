@@ -16,6 +16,11 @@ export interface NodeContext {
   readonly effects: EffectSink;
   readonly random: Random;
   readonly liveness: LivenessView;
+  /**
+   * Converts an event's monotonic time to wall-clock time, which may step in either direction. Use
+   * it for expiry and for any time that is stored or compared with another machine's.
+   */
+  readonly wallTime: (now: Millis) => Millis;
   /** Returns this node's current ring. */
   readonly ring: () => RingView;
   /** Returns the start time of a member's process, as last reported by gossip. */

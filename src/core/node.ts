@@ -72,6 +72,7 @@ export interface NodeOptions {
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
 const noEffects: readonly Effect[] = [];
+const loggedClockStepMsMin = 1_000;
 
 export class Node implements EffectSink {
   readonly #self: NodeId;
@@ -79,6 +80,7 @@ export class Node implements EffectSink {
   #effects: Effect[] = [];
   readonly #storeCallbacks = new NumberTable<StoreCallback>();
   #lastTicket = 0;
+  #wallOffsetMs: Millis = 0;
   readonly #liveness: Liveness;
   readonly #gossip: Gossip;
   readonly #startupContact: StartupContact;
@@ -109,6 +111,7 @@ export class Node implements EffectSink {
       effects: this,
       random,
       liveness: this.#liveness,
+      wallTime: (now) => now + this.#wallOffsetMs,
       ring: () => this.#ring,
       startedOf: (node) => this.#gossip.heartbeatOf(node)?.started,
       share: () => this.#backgroundBudget.share(),
@@ -182,6 +185,7 @@ export class Node implements EffectSink {
       force: (lost, done) => this.#epochs.force(lost, done),
       isAddressChangePending: () => this.#addressUpdater.isPending,
       certificateExpiry,
+      clockSkews: () => this.#gossip.clockSkew.fromMedian(),
       isConnected: (node) => this.#liveness.isConnected(node),
       hasForgottenVotes: () => this.#epochs.hasForgottenVotes,
       expectForcedGeneration: (generation) => this.#epochs.expectForcedGeneration(generation),
@@ -213,6 +217,11 @@ export class Node implements EffectSink {
     return buildLocalStatus(this.#ring.state, isLive, this.#handoff.pendingHintCount());
   }
 
+  /** The largest difference between this node's wall clock and that of a live peer. */
+  get clockSkewMs(): Millis {
+    return this.#gossip.clockSkew.largestMs();
+  }
+
   refillState(partition: Partition): RefillState {
     if (this.#ring.owners(partition).every((owner) => owner === this.#self))
       return "no-other-replica";
@@ -220,7 +229,8 @@ export class Node implements EffectSink {
   }
 
   /** Loads persistent state. Call once, before the first event. */
-  start(now: Millis): readonly Effect[] {
+  start(now: Millis, wallOffsetMs: Millis = 0): readonly Effect[] {
+    this.#wallOffsetMs = wallOffsetMs;
     this.#effects.push({ kind: "ring", state: this.#ring.state });
     this.#gossip.registerPeers(now);
     this.#startupContact.update(now, this.#ring);
@@ -247,6 +257,7 @@ export class Node implements EffectSink {
         this.#writeBatcher.flush();
         break;
       case "tick":
+        this.#setWallOffset(event.wallOffsetMs ?? 0);
         this.#tick(now, event.everyMs);
         break;
       case "damage":
@@ -401,6 +412,12 @@ export class Node implements EffectSink {
     const isLast = outcome.kind !== "written";
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
     callback?.(outcome, now);
+  }
+
+  #setWallOffset(offsetMs: Millis): void {
+    const byMs = Math.round(offsetMs - this.#wallOffsetMs);
+    this.#wallOffsetMs = offsetMs;
+    if (Math.abs(byMs) >= loggedClockStepMsMin) this.notice({ kind: "clock-stepped", byMs });
   }
 
   #tick(now: Millis, everyMs: Millis): void {

@@ -1,43 +1,39 @@
 /**
- * A monotonic clock that follows the wall clock. It jumps forward if the wall clock is over 250 ms
- * ahead, for example after a suspend. If the wall clock is behind, this clock runs 10% slower until
- * the two agree. Without the slowdown, this clock would stay ahead until the node restarts.
+ * A node's two clocks. Timers use the monotonic clock, which ignores steps of the wall clock.
+ * Expiry, write times and credentials use the wall clock, so they follow a correction at once.
  */
 import { randomBytes } from "node:crypto";
 import type { Actor, Millis } from "../core/base/ids.ts";
 
-const wallAheadMsMax = 250;
-/** The wall clock may lag by this much without a correction, to allow for measurement error. */
-const wallBehindMsMax = 5;
-const slowedClockRate = 0.9;
+/** A smaller change of the offset between the two clocks counts as measurement error. */
+const offsetErrorMsMax = 2;
 
 export class NodeClock {
-  readonly #readWallClock: () => number;
+  /** Returns the wall-clock time in Unix milliseconds. It may step in either direction. */
+  readonly wall: () => Millis;
   readonly #readElapsedMs: () => number;
-  /** This clock's reading at the last call of `syncToWallClock`. */
-  #timeAtSync: number;
-  #elapsedAtSync: number;
-  #rate = 1;
+  readonly #origin: Millis;
+  #wallOffsetMs = 0;
 
   constructor(wall: () => number = Date.now, elapsed: () => number = () => performance.now()) {
-    this.#readWallClock = wall;
+    this.wall = wall;
     this.#readElapsedMs = elapsed;
-    this.#timeAtSync = wall();
-    this.#elapsedAtSync = elapsed();
+    this.#origin = wall() - elapsed();
   }
 
+  /** Returns the monotonic time. It starts at the wall-clock time of this object's creation. */
   now(): Millis {
-    return this.#timeAtSync + (this.#readElapsedMs() - this.#elapsedAtSync) * this.#rate;
+    return this.#origin + this.#readElapsedMs();
   }
 
-  /** Corrects this clock towards the wall clock. Called on each timer tick of the node. */
-  syncToWallClock(): void {
-    const elapsed = this.#readElapsedMs();
-    const time = this.#timeAtSync + (elapsed - this.#elapsedAtSync) * this.#rate;
-    const wallAheadMs = this.#readWallClock() - time;
-    this.#timeAtSync = wallAheadMs > wallAheadMsMax ? time + wallAheadMs : time;
-    this.#elapsedAtSync = elapsed;
-    this.#rate = wallAheadMs < -wallBehindMsMax ? slowedClockRate : 1;
+  /** Returns the wall-clock time minus `now()`. The result changes only if the wall clock steps. */
+  measureWallOffset(): Millis {
+    // The process may be descheduled between two readings, so bound the offset from both sides.
+    const [before, wall, after] = [this.now(), this.wall(), this.now()];
+    const expected = wall - this.#wallOffsetMs;
+    if (expected < before - offsetErrorMsMax || expected > after + offsetErrorMsMax)
+      this.#wallOffsetMs = wall - after;
+    return this.#wallOffsetMs;
   }
 }
 

@@ -17,7 +17,7 @@ import type { NodeCounters } from "./operations/counters.ts";
 
 /** The node's state machine. Each call returns the I/O actions (effects) to perform. */
 export interface Core {
-  start(now: Millis): readonly Effect[];
+  start(now: Millis, wallOffsetMs: Millis): readonly Effect[];
   step(event: Event): readonly Effect[];
 }
 
@@ -59,9 +59,9 @@ export class Driver {
   }
 
   start(): void {
-    const { core } = this.#deps;
+    const { core, clock } = this.#deps;
     this.#isHandlingEvent = true;
-    this.#executeEffects(core.start(this.#now()));
+    this.#executeEffects(core.start(this.#now(), clock.measureWallOffset()));
     this.#drainEventQueue();
     this.#ticker.start();
   }
@@ -100,9 +100,9 @@ export class Driver {
   }
 
   #tick(everyMs: Millis): void {
-    this.#deps.clock.syncToWallClock();
+    const wallOffsetMs = this.#deps.clock.measureWallOffset();
     this.#isTimeCached = false;
-    this.#dispatch({ kind: "tick", now: this.#now(), everyMs });
+    this.#dispatch({ kind: "tick", now: this.#now(), everyMs, wallOffsetMs });
   }
 
   /** Returns the time, cached until the next microtask to avoid a clock read for every event. */
@@ -226,6 +226,15 @@ export class Driver {
       case "forgotten":
       case "moves-stuck":
         log.warn(`node.${kind}`, fields);
+        break;
+      case "clock-stepped":
+        log.warn("node.clock-stepped", fields);
+        break;
+      case "clock-skew":
+        log.error("peer.clock-skew", fields);
+        break;
+      case "clock-synchronized":
+        log.info("peer.clock-synchronized", fields);
         break;
       case "refused":
         this.#logRefusal({ what: notice.what, why: notice.why });

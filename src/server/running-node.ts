@@ -152,14 +152,14 @@ export class NodeServer implements RunningNode {
     this.#deps = deps;
     this.#diskMonitor = new DiskMonitor(engine, settings.data, log);
     const shared = { ring, flusher: new OutboxFlusher(), keepAlive: this.#keepAlive, log, auth };
-    const now = (): number => clock.now();
+    const now = clock.wall;
     this.#contextKeys = createContextKeys(identity, engine, log, (keys) =>
       this.#peers.broadcast({ kind: "context-keys", keys }),
     );
     this.#membershipStatus = new MembershipStatus(ring, {
       self: this.id,
       auth,
-      now,
+      now: () => clock.now(),
       onJoinAborted: () => this.#abort(joinAbortedError(this.id)),
       onLeft: () => log.warn("node.left", { id: this.id }),
       onRing: (from, state) => this.#driver.onMessage(from, { kind: "ring", state }),
@@ -244,6 +244,7 @@ export class NodeServer implements RunningNode {
       snapshot: () => ({
         ...core.localStatus(),
         ...deps.healer.statistics(),
+        clockSkewMs: core.clockSkewMs,
         nativeConnections: this.#clients.connectionCount,
         hintsDelivered: counters.hintsDelivered,
         readRepairs: counters.notices.get("read-repair") ?? 0,
@@ -324,7 +325,7 @@ export class NodeServer implements RunningNode {
   async #stopIfDuplicateCluster(peer: ForeignClusterPeer): Promise<void> {
     const { membership, engine, log, clock } = this.#deps;
     const { identity, isFounder = false } = membership;
-    const ageMs = clock.now() - identity.started;
+    const ageMs = clock.wall() - identity.started;
     if (
       this.#closePromise !== undefined ||
       !isNewSingleNodeCluster(this.#ring, { isFounder, ageMs })

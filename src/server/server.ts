@@ -41,7 +41,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const openResources: { close(): Promise<void> }[] = [];
   let node: NodeServer | undefined;
   try {
-    const auth = new Authenticator(settings, { log, now: () => clock.now() });
+    const auth = new Authenticator(settings, { log, now: clock.wall });
     openResources.push({ close: async () => auth.close() });
     const healer = new Healer(log);
     const engine = await openNodeEngine(settings, healer);
@@ -74,7 +74,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const lacking = missingSecurityFlags(formatAddress(listener.address), settings);
     if (lacking.length > 0) log.warn("node.insecure", { lacking });
     const address = settings.advertise ?? formatAddress({ host: bindAddress.host, port });
-    const deps = { engine, settings, address, log, auth, listener, now: () => clock.now() };
+    const deps = { engine, settings, address, log, auth, listener, now: clock.wall };
     const contactSeeds =
       settings.bootstrapExpect === undefined ? joinAsNewNode : bootstrapWithSeeds;
     const initialize = settings.join.length === 0 ? bootstrapCluster : contactSeeds;

@@ -27,8 +27,7 @@ export interface Hello {
 /** The header for the sender's advertised address. The peer secret proof does not cover it. */
 export const addressHeader = "everwrite-address";
 
-/** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
-export const skewMsMax = 60_000;
+export { skewMsMax } from "../core/base/limits.ts";
 
 /** The traffic classes. A node opens one connection per class to each peer. */
 export const lanes: readonly Lane[] = ["control", "data", "bulk"];

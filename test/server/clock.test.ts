@@ -1,52 +1,38 @@
-/** Tests that the node clock tracks the wall clock and is monotonic. */
+/** Tests that the monotonic clock ignores steps of the wall clock, and that the offset has them. */
 import { expect, test } from "vitest";
 import { NodeClock } from "../../src/server/clock.ts";
+import { nextStartTime } from "../../src/server/membership/identity.ts";
 
-/** A simulated machine that runs a `NodeClock`. The machine's wall clock is off by `offsetMs`. */
-class Machine {
-  elapsed = 500;
-  offsetMs: number;
-  readonly clock: NodeClock;
-  #last = 0;
-
-  constructor(offsetMs: number) {
-    this.offsetMs = offsetMs;
-    this.clock = new NodeClock(
-      () => 10_000_000 + this.elapsed + this.offsetMs,
-      () => this.elapsed,
-    );
-  }
-
-  /** Advances time by `ms` in 10 ms ticks. Returns how far the node clock is from the true time. */
-  errorAfter(ms: number): number {
-    for (let passed = 0; passed < ms; passed += 10) {
-      this.elapsed += 10;
-      for (const step of [() => {}, () => this.clock.syncToWallClock()]) {
-        step();
-        const now = this.clock.now();
-        expect(now).toBeGreaterThanOrEqual(this.#last);
-        this.#last = now;
-      }
-    }
-    return this.clock.now() - 10_000_000 - this.elapsed;
-  }
+function createMachine() {
+  const machine = { elapsed: 500.25, offsetMs: 0, readingMs: 0 };
+  const clock = new NodeClock(
+    () => Math.floor(10_000_000 + machine.elapsed + machine.offsetMs),
+    () => (machine.elapsed += machine.readingMs),
+  );
+  return { machine, clock };
 }
 
-test("does not drift from a correct wall clock", () => {
-  expect(new Machine(0).errorAfter(60_000)).toBeCloseTo(0, 6);
+test.for([86_400_000, -3_600_000])("a step of %i ms changes only the offset", (byMs) => {
+  const { machine, clock } = createMachine();
+  const start = clock.now();
+  for (const offsetMs of [byMs, 0]) {
+    machine.offsetMs = offsetMs;
+    expect(clock.measureWallOffset()).toBe(offsetMs);
+    expect(clock.now()).toBe(start);
+  }
 });
 
-test("follows a forward jump of the wall clock immediately", () => {
-  const machine = new Machine(-3_600_000);
-  expect(machine.errorAfter(100)).toBeCloseTo(-3_600_000, 6);
-  machine.offsetMs = 0;
-  expect(machine.errorAfter(10)).toBeCloseTo(0, 6);
+test("rounding and a pause between readings do not change the offset", () => {
+  const { machine, clock } = createMachine();
+  for (const readingMs of [0.3, 0.9, 400]) {
+    machine.readingMs = readingMs;
+    expect(clock.measureWallOffset()).toBe(0);
+  }
 });
 
-test("converges gradually after the wall clock is set back", () => {
-  const machine = new Machine(5_000);
-  machine.errorAfter(100);
-  machine.offsetMs = 0;
-  expect(machine.errorAfter(10_000)).toBeCloseTo(4_000, -2);
-  expect(Math.abs(machine.errorAfter(60_000))).toBeLessThan(10);
+test("copies of a data directory with a future start time get different start times", () => {
+  expect(nextStartTime(1_000, 2_000.5)).toBe(2_000);
+  const times = Array.from({ length: 4 }, () => nextStartTime(9_000, 2_000));
+  expect(Math.min(...times)).toBeGreaterThan(9_000);
+  expect(new Set(times).size).toBeGreaterThan(1);
 });

@@ -190,23 +190,6 @@ test("a stopped driver ignores events", () => {
   expect(events).toEqual([]);
 });
 
-test("the clock follows forward jumps but not backward jumps", () => {
-  let wall = 1_000_000;
-  let elapsed = 50;
-  const clock = new NodeClock(
-    () => wall,
-    () => elapsed,
-  );
-  expect(clock.now()).toBe(1_000_000);
-  wall -= 5_000;
-  elapsed += 10;
-  clock.syncToWallClock();
-  expect(clock.now()).toBe(1_000_010);
-  wall += 60_000;
-  clock.syncToWallClock();
-  expect(clock.now()).toBe(wall);
-});
-
 test("actors are 16 hex digits, sort by age, and never repeat in a process", () => {
   const actors = Array.from({ length: 1000 }, newActor);
   expect(new Set(actors).size).toBe(actors.length);

@@ -37,14 +37,15 @@ export class SimDriver {
   }
 
   start(host: Host, incarnation: SimIncarnation): void {
-    this.#performEffects(host, incarnation, incarnation.node.start(incarnation.clock.now()));
+    const { node, clock } = incarnation;
+    this.#performEffects(host, incarnation, node.start(clock.now(), clock.measureWallOffset()));
     const { timeline, tickMs } = this.#deps;
     const tick = (): void => {
       if (host.incarnation !== incarnation) return;
       timeline.afterSync(tickMs, tick);
       if (host.backlog !== undefined) return;
-      incarnation.clock.syncToWallClock();
-      this.step(host, incarnation, { kind: "tick", everyMs: tickMs });
+      const wallOffsetMs = clock.measureWallOffset();
+      this.step(host, incarnation, { kind: "tick", everyMs: tickMs, wallOffsetMs });
     };
     timeline.afterSync(tickMs, tick);
   }

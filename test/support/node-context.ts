@@ -10,6 +10,7 @@ export function stubContext(): Omit<NodeContext, "effects" | "ring"> {
     started: 1,
     random: seededRandom(1),
     liveness: new Liveness(1),
+    wallTime: (now) => now,
     startedOf: () => undefined,
     share: () => 1,
   };

@@ -87,6 +87,7 @@ export class QuorumNode {
       started: cluster.started,
       startedOf: (node: NodeId) =>
         this.unknownIncarnations.has(node) ? undefined : cluster.started,
+      wallTime: (now: number) => now,
       share: () => 1,
       tuning: { ...quorumDefaults, ...tuning },
     };

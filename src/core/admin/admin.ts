@@ -86,6 +86,8 @@ export interface AdminDeps extends ReportDeps, Pick<MembershipDeps, "propose" | 
    */
   expectForcedGeneration(generation: number): void;
   gcReport(): GcReport;
+  /** Returns how far each live member's clock is ahead of the median clock. */
+  clockSkews(): ReadonlyMap<NodeId, Millis>;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
   /** Runs anti-entropy on the partitions with all live replicas. */
   repair(done: (outcome: RepairReport) => void, partitions: readonly Partition[]): void;
@@ -213,7 +215,8 @@ export class Admin {
     this.#runSurvey(question, deadlineMs, answer, (reports) => {
       const { state } = this.#deps.ring();
       const isLive = (node: NodeId): boolean => liveness.isLive(node);
-      answer(json(buildStatus({ state, r, w, reports, earlier, isLive })));
+      const clockSkews = this.#deps.clockSkews();
+      answer(json(buildStatus({ state, r, w, reports, earlier, clockSkews, isLive })));
     });
   }
 

@@ -30,12 +30,13 @@ export interface BucketListing {
 const namesMax = 4_000;
 
 export function reportBuckets(
-  { effects, ring }: NodeContext,
+  { effects, ring, wallTime }: NodeContext,
   now: Millis,
   { only }: BucketsQuestion,
   reply: (report: BucketsReport) => void,
 ): void {
-  effects.store({ kind: "list-buckets", partitions: ring().heldPartitions(), now }, (outcome) => {
+  const partitions = ring().heldPartitions();
+  effects.store({ kind: "list-buckets", partitions, now: wallTime(now) }, (outcome) => {
     if (outcome.kind !== "buckets") reply({ names: [], complete: false });
     else reply(truncate(selectNames(outcome.names, only), outcome.complete));
   });

@@ -27,6 +27,11 @@ export interface NodeStatus extends CertificateExpiry {
   readonly hasForgottenVotes: boolean;
   /** True if the node's disk is full. It then serves reads and deletes but rejects other writes. */
   readonly diskFull: boolean;
+  /**
+   * How far the node's clock is ahead of the median clock of the live members; negative if it is
+   * behind. Absent if the node is down, or if it or the queried node runs a release before 0.3.0.
+   */
+  readonly clockSkewMs?: Millis;
   /** Number of partitions that the node owns. */
   readonly partitions: number;
   /** Number of hints that other nodes have stored for this node. */
@@ -84,6 +89,7 @@ export interface StatusInput {
   readonly reports: ReadonlyMap<NodeId, StateReport>;
   /** The previous status result, if the caller is polling until the replicas agree. */
   readonly earlier?: PreviousStatus | undefined;
+  readonly clockSkews?: ReadonlyMap<NodeId, Millis>;
   isLive(node: NodeId): boolean;
 }
 
@@ -114,6 +120,7 @@ export function buildStatus(input: StatusInput): Status {
       hasForgottenVotes: reports.get(id)?.hasForgottenVotes === true,
       diskFull: reports.get(id)?.diskFull === true,
       ...certificateExpiryOf(reports.get(id)),
+      ...(input.clockSkews?.has(id) && { clockSkewMs: input.clockSkews.get(id)! }),
       partitions: owned.get(id) ?? 0,
       hints: hintsFor.get(id) ?? 0,
     })),

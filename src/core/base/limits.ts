@@ -32,6 +32,8 @@ export const pageBytesTarget = 64 << 10;
 export const writesPerBatchMax = 256;
 /** Maximum replica reads in one `read-batch` message. */
 export const readsPerBatchMax = 256;
+/** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
+export const skewMsMax = 60_000;
 export const membersMax = 1000;
 /** Limit on buckets per cluster, because every node and client holds all bucket settings. */
 export const bucketsMax = 1000;

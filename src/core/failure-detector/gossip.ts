@@ -5,9 +5,10 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { GossipMessage, Heartbeat } from "../messages.ts";
+import type { GossipMessage, Heartbeat, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
+import { ClockSkew } from "./clock-skew.ts";
 import { Heartbeats } from "./heartbeats.ts";
 import type { Liveness } from "./liveness.ts";
 
@@ -44,6 +45,7 @@ interface IndirectProbe {
 }
 
 export class Gossip {
+  readonly clockSkew: ClockSkew;
   readonly #deps: GossipDeps;
   readonly #heartbeats = new Heartbeats(gossipDefaults.heartbeatsMax);
   /** Unanswered probes by peer. Several can be in flight on a slow link. */
@@ -59,6 +61,7 @@ export class Gossip {
 
   constructor(deps: GossipDeps) {
     this.#deps = deps;
+    this.clockSkew = new ClockSkew(deps);
   }
 
   get heartbeat(): number {
@@ -82,11 +85,13 @@ export class Gossip {
       case "gossip-reply":
         this.#mergeHeartbeats(message.heartbeats, from, now);
         return;
-      case "ping":
-        effects.send(from, { kind: "pong", sequence: message.sequence });
+      case "ping": {
+        const wallTime = Math.max(0, Math.round(this.#deps.wallTime(now)));
+        effects.send(from, { kind: "pong", sequence: message.sequence, wallTime });
         return;
+      }
       case "pong":
-        this.#onPong(from, message.sequence, now);
+        this.#onPong(from, message, now);
         return;
       case "ping-for":
         // Indirect probe: answer from the local failure detector, without pinging `target`.
@@ -192,6 +197,7 @@ export class Gossip {
     for (const peer of [...liveness.suspects(), ...liveness.awaitedPeers(), ...reported]) {
       if (peers.includes(peer)) probed.add(peer);
     }
+    for (const peer of this.clockSkew.skewedPeers()) probed.add(peer);
     for (const peer of probed) {
       if (reported.has(peer)) liveness.onSuspectReported(peer, now);
       liveness.onRequestSent(peer, now);
@@ -213,13 +219,14 @@ export class Gossip {
     return reported;
   }
 
-  #onPong(from: NodeId, sequence: number, now: Millis): void {
+  #onPong(from: NodeId, { sequence, wallTime }: MessageOf<"pong">, now: Millis): void {
     const sent = this.#pendingProbes.get(from) ?? [];
     const probe = sent.find((one) => one.sequence === sequence);
     if (probe === undefined) return;
     const newer = sent.filter((one) => one.sequence > sequence);
     this.#pendingProbes.set(from, newer);
     this.#deps.liveness.onProbeReply(from, now, now - probe.at);
+    if (wallTime !== undefined) this.clockSkew.onProbeReply(from, wallTime, probe.at, now);
   }
 
   /** Marks a suspect as down once a second observer cannot reach it either. */

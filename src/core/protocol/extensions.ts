@@ -21,6 +21,7 @@ const tags = {
   olderSiblings: 6,
   readFirst: 8,
   degraded: 9,
+  wallTime: 11,
 } as const;
 
 /**
@@ -51,6 +52,8 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     if (message.result.degraded) writeNumbers(writer, tags.degraded, []);
     return;
   }
+  if (message.kind === "pong" && message.wallTime !== undefined)
+    writeNumbers(writer, tags.wallTime, [message.wallTime]);
   const protocol = ringStateOf(message)?.protocol;
   if (protocol !== undefined) writeNumbers(writer, tags.clusterProtocol, [protocol]);
   if (scanCommandOf(message)?.keysOnly) writeNumbers(writer, tags.keysOnly, []);
@@ -105,6 +108,8 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
     message.result.kind === "stored"
   ) {
     mutable(message.result).degraded = true;
+  } else if (tag === tags.wallTime && message.kind === "pong") {
+    mutable(message).wallTime = reader.varint();
   } else return false;
   return true;
 }

@@ -60,6 +60,7 @@ export class Coordinator {
   readonly #onTimer = (id: RequestId): void => this.#fireTimer(id);
   readonly #setDeps: SetDeps = {
     now: () => this.#now,
+    wallTime: () => this.#deps.wallTime(this.#now),
     run: (command, answer) => this.#routeRequest(this.#now, command, answer, true),
   };
 

@@ -380,10 +380,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const degraded = isDegradedRead(this.#reads, this.#mergedVersions, this.#quorumSize);
     const trace = this.#trace?.text();
     const { resolver } = requestDefaultsOf(this.deps, this.command.key.bucket);
-    this.#replyToClient(
-      now,
-      toFoundResult(this.#mergedVersions, { now, resolver, fastest, degraded, trace }),
-    );
+    const options = { now: this.deps.wallTime(now), resolver, fastest, degraded, trace };
+    this.#replyToClient(now, toFoundResult(this.#mergedVersions, options));
     for (const { node } of stale) this.#sendReadRepair(node);
     if (!this.#reads.some(({ state }) => state === "waiting")) this.end();
   }

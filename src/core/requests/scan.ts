@@ -113,7 +113,8 @@ export class PendingScan extends PendingCommand<ScanCommand> {
       const resolverOf = this.command.allBuckets
         ? (bucket: string) => requestDefaultsOf(this.deps, bucket).resolver
         : undefined;
-      const page = mergePages(lists, { ...this.command, now, resolver, resolverOf });
+      const wallTime = this.deps.wallTime(now);
+      const page = mergePages(lists, { ...this.command, now: wallTime, resolver, resolverOf });
       this.reply({ kind: "page", ...page });
       return;
     }

@@ -12,6 +12,7 @@ import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
 import type { PutCommand, Result, ResultCallback } from "../commands.ts";
+import { operationAheadMsMax } from "../versions/future-operations.ts";
 import { isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
 import type { DataCommand } from "./validate.ts";
@@ -20,6 +21,7 @@ type Found = Result & { readonly kind: "found" };
 
 export interface SetDeps {
   now(): Millis;
+  wallTime(): Millis;
   /** Starts a get or a put, without validation or load shedding. */
   run(command: DataCommand, answer: ResultCallback): void;
 }
@@ -40,8 +42,9 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
     const write = (seen: CausalContext, coordinator: NodeId): void =>
       deps.run(toPut(set, seen, coordinator, remainingMs()), onWritten);
     // Tombstone GC removes operation IDs after clients stop retrying, so their absence proves
-    // nothing about an older set.
-    const isRecent = deps.now() - operation.at <= deadlineMsMax;
+    // nothing about an older set. Replicas may also drop an ID that is far in the future.
+    const ageMs = deps.wallTime() - operation.at;
+    const isRecent = ageMs <= deadlineMsMax && -ageMs <= operationAheadMsMax - deadlineMsMax;
     if (isRecent && isNewerThanAll(operation, context.operations)) write(context, fastest);
     else if (operation.retried) {
       // Another attempt may be stored, so write under the same ID and supersede nothing. The second

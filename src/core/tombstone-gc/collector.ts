@@ -194,13 +194,14 @@ export class TombstoneGc {
   }
 
   #isRoundDue(now: Millis, state: PartitionGcState): boolean {
-    const { partition, reapable, expiresFrom, expiresUntil = now, isSweeping } = state;
-    const { intervalMs, retryMs, skewMs } = this.#deps.tuning;
-    const hasExpired = expiresFrom > 0 && expiresFrom <= now - skewMs;
+    const { partition, reapable, expiresFrom, expiresUntil = Infinity, isSweeping } = state;
+    const { intervalMs, retryMs } = this.#deps.tuning;
+    const cutoff = this.#expiryCutoff(now);
+    const hasExpired = expiresFrom > 0 && expiresFrom <= cutoff;
     if (isSweeping || (reapable === 0 && !hasExpired)) return false;
     if (this.#runningRounds.has(partition) || !this.#canLeadRound(partition)) return false;
     // Once every value with a TTL has expired, one round frees them all, so skip the interval.
-    const haveAllExpired = hasExpired && expiresUntil < now - skewMs;
+    const haveAllExpired = hasExpired && expiresUntil < cutoff;
     if (haveAllExpired && now >= (this.#lastRoundEndedAt.get(partition) ?? 0) + retryMs)
       return true;
     const nextAt = this.#nextRoundAt.get(partition);
@@ -231,12 +232,16 @@ export class TombstoneGc {
     return this.#deps.replicaState.of(partition) === "current";
   }
 
+  #expiryCutoff(now: Millis): Millis {
+    const { wallTime, tuning } = this.#deps;
+    return Math.max(0, Math.floor(wallTime(now) - tuning.skewMs));
+  }
+
   #startRound(now: Millis, partition: Partition): void {
-    const { tuning } = this.#deps;
     const attempt = new GcRound({
       partition,
       attempt: ++this.#lastAttemptId,
-      expiredBefore: Math.floor(now - tuning.skewMs),
+      expiredBefore: this.#expiryCutoff(now),
       ...this.#deps,
       compare: (done) => this.#syncWithOwners(partition, done),
       onRoundMismatch: (at, peer, round) =>
@@ -256,10 +261,12 @@ export class TombstoneGc {
     this.#lastFailure = end.kind === "failed" ? end.why : "";
     if (end.kind === "failed") return;
     this.#completedRounds += 1;
-    this.#watermarks.install(partition, end.watermark);
+    // The clock may have been corrected during the round.
+    const expiredBefore = Math.min(end.watermark.expiredBefore, this.#expiryCutoff(now));
+    const watermark = { ...end.watermark, expiredBefore };
+    this.#watermarks.install(partition, watermark);
     for (const owner of this.#deps.ring().owners(partition)) {
-      if (owner !== self)
-        effects.send(owner, { kind: "floor", partition, watermark: end.watermark });
+      if (owner !== self) effects.send(owner, { kind: "floor", partition, watermark });
     }
     effects.notice({ kind: "cleaned", partition, round: end.watermark.round });
   }
@@ -272,10 +279,11 @@ export class TombstoneGc {
   /** Sends the GC leader each actor's highest write counter, from which it builds the watermark. */
   #sendActorCounters(now: Millis, from: NodeId, message: MessageOf<"cut-ask">): void {
     const { partition, attempt, epoch, expiredBefore } = message;
-    const { effects } = this.#deps;
+    const { effects, wallTime } = this.#deps;
     const isSameEpoch = epoch === this.#deps.ring().state.epoch;
     // Refuse an expiry cutoff in the future: a leader with a fast clock would delete live values.
-    const canTakePart = isSameEpoch && this.#isPartitionStable(partition) && expiredBefore <= now;
+    const isCutoffPast = expiredBefore <= wallTime(now);
+    const canTakePart = isSameEpoch && this.#isPartitionStable(partition) && isCutoffPast;
     const header = { kind: "cut", partition, attempt } as const;
     const round = this.#watermarks.roundOf(partition);
     if (!canTakePart) {

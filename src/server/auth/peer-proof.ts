@@ -65,7 +65,7 @@ export type ProofResult =
 
 /** Verifies peer secret proofs. To detect replays, it stores each nonce until the proof expires. */
 export class ProofVerifier {
-  readonly #startedAt: number;
+  #startedAt: number;
   /** Expiry time by nonce, oldest first. */
   readonly #usedNonces = new Map<string, number>();
 
@@ -89,6 +89,8 @@ export class ProofVerifier {
     if (secret === undefined)
       return invalidProofResult("the peer secret does not match; use the same secret on all nodes");
     const age = now - Number(time);
+    // If the clock was ahead at startup, every proof would predate the start after its correction.
+    this.#startedAt = Math.min(this.#startedAt, now);
     // Used nonces are forgotten on restart, so reject proofs made before this process started.
     if (Math.abs(age) > proofSkewMsMax || Number(time) < this.#startedAt - 1) {
       return staleProofResult(
@@ -109,9 +111,11 @@ export class ProofVerifier {
   }
 
   #expireNonces(now: number): void {
+    // After the clock is set back, expired nonces can follow one that has not expired.
+    const isFull = this.#usedNonces.size >= noncesMax;
     for (const [nonce, expiresAt] of this.#usedNonces) {
-      if (expiresAt > now) return;
-      this.#usedNonces.delete(nonce);
+      if (expiresAt <= now) this.#usedNonces.delete(nonce);
+      else if (!isFull) return;
     }
   }
 }

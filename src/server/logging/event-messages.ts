@@ -24,6 +24,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
     "the ring still lists this node's old address; check that --join names a running member, that " +
     "a majority is upgraded and can reach the new address, and that no stopped member had it",
   "node.cleaned": "a tombstone GC round completed",
+  "node.clock-stepped": "the wall clock was stepped; expiry and write times follow it",
   "node.damage": "found corrupt or unreadable data; check the disk",
   "node.epoch": "the ring changed to a new epoch",
   "node.exchanged": "an anti-entropy exchange completed",
@@ -36,6 +37,8 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "node.setting-ignored": "ignored a changed setting that applies only at the first start",
   "node.standing": "the replica state of a partition changed",
   "node.streamed": "an inbound partition transfer completed",
+  "peer.clock-skew": "a peer's clock differs by over a minute; synchronize the clocks with NTP",
+  "peer.clock-synchronized": "a peer's clock is within a minute of this node's again",
   "peer.dropped": "dropped messages to peers: a send buffer was full or a message was too large",
   "peer.refused": "this node rejected a connection from a peer",
   "peer.refuses-us": "a peer rejected a connection from this node",

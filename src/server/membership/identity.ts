@@ -3,7 +3,7 @@
  * before the node acts as a member. It contains the context signing keys and must stay private.
  */
 
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomInt } from "node:crypto";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { Millis, NodeId } from "../../core/base/ids.ts";
 import type { MacKey } from "../../core/protocol/context-token.ts";
@@ -20,6 +20,15 @@ export interface Identity {
   /** The time of the node's latest start. Always increases, even if the clock is set back. */
   readonly started: Millis;
   readonly contextKeys: MacKeys;
+}
+
+/**
+ * Returns the start time of a new process run. If the clock is behind the previous start, a random
+ * step replaces it. With a fixed step, a restored copy of the data directory would repeat the start
+ * time of a lost run, and peers would not detect the rollback.
+ */
+export function nextStartTime(previous: Millis, now: Millis): Millis {
+  return Math.floor(now) > previous ? Math.floor(now) : previous + randomInt(1, 1 << 20);
 }
 
 /** The presence of this metadata record marks a database as a node's data directory. */

@@ -25,6 +25,7 @@ import {
   joinAttemptRecordName,
   newClusterId,
   newMacKey,
+  nextStartTime,
 } from "./identity.ts";
 import { initialMemberWrites } from "./initial-members.ts";
 import { type FixedRingSettings, type JoinOptions, type JoinResult, joinCluster } from "./join.ts";
@@ -114,7 +115,7 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
   const reports = await checkRestart(deps, saved, ring);
   if (address !== saved.address)
     deps.log.info("node.address-changed", { id, from: saved.address, to: address });
-  const identity = { ...saved, address, started: Math.max(Math.floor(now()), saved.started + 1) };
+  const identity = { ...saved, address, started: nextStartTime(saved.started, now()) };
   // Use reserved space, so that the node can start on a full disk and serve reads and deletes.
   const options = { sync: true, useReservedSpace: true };
   await engine.put(metaKey(identityRecordName), encodeIdentity(identity), options);

@@ -13,6 +13,7 @@ import { createRegistry, type MetricsRegistry } from "./registry.ts";
 import { createProtocolStats, requestMetrics } from "./request-metrics.ts";
 
 interface NodeSnapshot extends LocalStatus {
+  readonly clockSkewMs: number;
   readonly nativeConnections: number;
   readonly hintsDelivered: number;
   readonly readRepairs: number;
@@ -87,6 +88,11 @@ export class NodeMonitor {
         { labels: { live: "false" }, value: read("unreachableMembers") },
       ]),
       gauge("everwrite_epoch", "Epoch of this node's ring.", () => read("epoch")),
+      gauge(
+        "everwrite_clock_skew_seconds",
+        "Largest difference between this node's clock and a live peer's.",
+        () => read("clockSkewMs") / 1000,
+      ),
       gauge("everwrite_hints_pending", "Hints that this node stores for other nodes.", () =>
         read("hintsPending"),
       ),

@@ -130,3 +130,13 @@ tests:
         eval_time: 35m
         exp_samples:
           - { labels: '{alertname="EverwriteCertificateExpiring", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_clock_skew_seconds{job="everwrite-bad"}', values: "11+0x40" }
+      - { series: 'everwrite_clock_skew_seconds{job="everwrite-good"}', values: "0.2+0x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteClockSkew", job="everwrite-bad"}', value: 1 }
