@@ -64,7 +64,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/client/|^src/(index|server/serve|errors|settings-text|volumes|core/base/(limits|damage)|server/auth/tokens)\\.ts",
+    "^bin/|^src/client/|^src/(index|server/serve|errors|settings-text|terminal-text|volumes|core/base/(limits|damage)|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete)\\.ts",
     "^native-free-engine/(index|inspect|base/make-directory)\\.ts",
   ].join("|"),

@@ -14,7 +14,7 @@ export function createDemoReporter(output: Output) {
     if (output.json) return;
     // Clear the dashboard first; it is redrawn below the new line.
     output.draw([]);
-    await output.write(`${text}\n`);
+    await output.writeColored(`${text}\n`);
   };
   return {
     output,
@@ -34,7 +34,8 @@ export function createDemoReporter(output: Output) {
         failures.length === 0
           ? colorize(32, `All ${steps.length} checks passed in ${duration(ms)}.`)
           : colorize(31, `FAILED: ${failures.join(", ")}.`);
-      await output.result({ ok: failures.length === 0, ms, steps }, `\n${verdict}\n`);
+      await print(`\n${verdict}`);
+      await output.result({ ok: failures.length === 0, ms, steps }, "");
       return failures.length === 0 ? exitCodes.ok : exitCodes.failure;
     },
   };

@@ -4,7 +4,10 @@
  */
 
 import { isUtf8 } from "node:buffer";
+import { escapeControls } from "../../src/terminal-text.ts";
 import { CommandError, usageError } from "./exit.ts";
+
+export { escapeControls };
 
 export type Encoding = "text" | "hex" | "base64";
 
@@ -65,12 +68,14 @@ export function quote(text: string): string {
   return JSON.stringify(short).replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, escapeCharacter);
 }
 
-/** Replaces invisible characters, except tab and LF, with escapes that are also valid in JSON. */
-export function escapeControls(text: string): string {
-  const escapeUnit = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  return text.replace(/(?![\t\n])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (character) =>
-    character.split("").map(escapeUnit).join(""),
-  );
+/** Escapes control characters. In data that is not UTF-8, also escapes every non-ASCII byte. */
+export function escapeForTerminal(data: string | Uint8Array): string {
+  if (typeof data === "string") return escapeControls(data);
+  const text = tryDecodeUtf8(data);
+  if (text !== undefined) return escapeControls(text);
+  return asBuffer(data)
+    .toString("latin1")
+    .replace(/[^\t\n -~]/g, escapeCharacter);
 }
 
 /** Formats a key for an error message. Includes the bucket name unless it is empty. */

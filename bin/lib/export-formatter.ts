@@ -2,7 +2,7 @@
 
 import type { BucketRecord, ExportedSibling } from "../../src/index.ts";
 import { parseFormat } from "./arguments.ts";
-import { type Encoding, escapeBytes, escapeControls, parseEncoding } from "./bytes.ts";
+import { type Encoding, escapeBytes, parseEncoding } from "./bytes.ts";
 import type { Invocation } from "./command.ts";
 import { entryLine, formatEntry, type LineOptions } from "./entry-lines.ts";
 import { CommandError, exitCodes, usageError } from "./exit.ts";
@@ -38,13 +38,7 @@ export class ExportFormatter {
       throw usageError("use --all-buckets or --bucket, not both");
   }
 
-  /** Escapes control characters on a terminal. Files and pipes receive the exact data. */
   formatLine(entry: Entry): string {
-    const line = this.#formatExactLine(entry);
-    return this.#output.isTerminal ? escapeControls(line) : line;
-  }
-
-  #formatExactLine(entry: Entry): string {
     if (!this.isTsv) return jsonLine(entry, this.#lineOptions.encoding);
     const { key, siblings, bucket = "", hasBucketTtl } = entry;
     const [only] = siblings;

@@ -2,6 +2,7 @@
 
 import { createInterface } from "node:readline";
 import type { Plan } from "../../src/index.ts";
+import { escapeControls } from "./bytes.ts";
 import type { Invocation } from "./command.ts";
 import { sendAdminRequest, withClient } from "./connection.ts";
 import { exitCodes } from "./exit.ts";
@@ -71,10 +72,11 @@ export function runMembershipChange(invocation: Invocation, command: MembershipC
 export async function confirm(
   { options, output }: Invocation,
   question: string,
+  signal?: AbortSignal,
 ): Promise<Confirmation> {
   const { stdin, stderr } = process;
   if (options["yes"] === true || output.json || stdin.isTTY !== true) return "yes";
-  return promptYesNo(question, { input: stdin, output: stderr });
+  return promptYesNo(question, { input: stdin, output: stderr, signal });
 }
 
 /**
@@ -142,11 +144,16 @@ type Confirmation = "yes" | "no" | "interrupted";
 interface Terminal {
   readonly input: NodeJS.ReadableStream;
   readonly output: NodeJS.WritableStream;
+  /** Closes the prompt, as Ctrl-C does. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** Accepts "y" or "yes"; any other input means no. */
-export function promptYesNo(question: string, { input, output }: Terminal): Promise<Confirmation> {
-  const terminal = createInterface({ input, output });
+export function promptYesNo(
+  question: string,
+  { input, output, signal }: Terminal,
+): Promise<Confirmation> {
+  const terminal = createInterface({ input, output, signal });
   return new Promise((resolve) => {
     let answer: Confirmation | undefined;
     terminal.once("SIGINT", () => {
@@ -157,9 +164,9 @@ export function promptYesNo(question: string, { input, output }: Terminal): Prom
     terminal.once("close", () => {
       // End the prompt line, because the user did not press Enter.
       if (answer !== "yes" && answer !== "no") output.write("\n");
-      resolve(answer ?? "no");
+      resolve(answer ?? (signal?.aborted ? "interrupted" : "no"));
     });
-    terminal.question(`${question} [y/N] `, (text) => {
+    terminal.question(`${escapeControls(question)} [y/N] `, (text) => {
       answer = /^y(es)?$/i.test(text.trim()) ? "yes" : "no";
       terminal.close();
     });

@@ -1,8 +1,12 @@
 /**
  * All kvctl output: data on stdout, messages on stderr. A closed pipe, as with `| head`, is not an
  * error: `isClosed` becomes true and further data is discarded.
+ *
+ * Any output may contain stored text, so control characters and bidirectional overrides are escaped
+ * on a terminal. Files and pipes receive the exact data.
  */
 
+import { escapeForTerminal } from "./bytes.ts";
 import type { CommandFailure } from "./exit.ts";
 
 export interface Output {
@@ -16,6 +20,8 @@ export interface Output {
   readonly isClosed: boolean;
   /** Writes to stdout and waits for back-pressure to clear. Rejects on a write error. */
   write(data: string | Uint8Array): Promise<void>;
+  /** Like `write`, but keeps colour codes on a terminal. Not for stored text. */
+  writeColored(text: string): Promise<void>;
   /** Prints `value` as one line of JSON with --json, otherwise `text`. */
   result(value: unknown, text: string): Promise<void>;
   /** Prints one line on stderr. */
@@ -56,7 +62,11 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
   stderr.on("error", () => {});
   let dataSink: Sink | undefined;
   let messages: Sink = stderr;
-  const write = (data: string | Uint8Array): Promise<void> => {
+  const writeMessage = (text: string): void =>
+    void messages.write(`${stderr.isTTY ? escapeForTerminal(text) : text}\n`);
+  const write = (data: string | Uint8Array): Promise<void> =>
+    writeExact(stdout.isTTY ? escapeForTerminal(data) : data);
+  const writeExact = (data: string | Uint8Array): Promise<void> => {
     if (dataSink !== undefined) return Promise.resolve(dataSink.write(data));
     if (state.failure !== undefined) return Promise.reject(state.failure);
     if (state.isClosed || stdout.write(data)) return Promise.resolve();
@@ -72,20 +82,23 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
       return state.isClosed;
     },
     write,
+    writeColored: (text) => writeExact(stdout.isTTY ? escapeExceptColors(text) : text),
     result: (value, text) => {
       const data = json ? `${JSON.stringify(value)}\n` : text;
       return data === "" ? Promise.resolve() : write(data);
     },
-    note: (text) => void messages.write(`${text}\n`),
+    note: writeMessage,
     redraw: (text) => {
-      if (canRedraw) stderr.write(`\r${text}\u001b[K`);
+      if (canRedraw) stderr.write(`\r${escapeForTerminal(text)}\u001b[K`);
     },
     draw: (lines) => {
       if (!canRedraw) return;
       const up = state.drawn === 0 ? "" : `\u001b[${state.drawn}A`;
       state.drawn = lines.length;
       // Truncate long lines. If a line wrapped, the next redraw would move up too few rows.
-      const truncated = lines.map((line) => `${truncateLine((stderr.columns ?? 80) - 1, line)}\n`);
+      const truncated = lines.map(
+        (line) => `${truncateLine((stderr.columns ?? 80) - 1, escapeExceptColors(line))}\n`,
+      );
       stderr.write(`${up}\u001b[J${truncated.join("")}`);
     },
     redirect: (sinkOf) => {
@@ -94,8 +107,7 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
     },
     fail: (failure) => {
       const { exit: _, ...fields } = failure;
-      if (json) messages.write(`${JSON.stringify({ error: fields })}\n`);
-      else messages.write(`${failureText(failure)}\n`);
+      writeMessage(json ? JSON.stringify({ error: fields }) : failureText(failure));
     },
   };
 }
@@ -106,6 +118,12 @@ export function warn(
   warning: { readonly code: string; readonly message: string; readonly buckets?: string[] },
 ): void {
   output.note(output.json ? JSON.stringify({ warning }) : `warning: ${warning.message}`);
+}
+
+function escapeExceptColors(text: string): string {
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: ANSI codes start with ESC.
+  const parts = text.split(/(\u001b\[\d+m)/);
+  return parts.map((part, i) => (i % 2 === 1 ? part : escapeForTerminal(part))).join("");
 }
 
 /** Truncates a line to `columns` characters, not counting ANSI colour codes. */

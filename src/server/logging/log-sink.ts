@@ -3,6 +3,8 @@
  * the destination is full, closed or blocked, lines are buffered up to a limit, then dropped.
  */
 import { constants, fstatSync, openSync, writeSync } from "node:fs";
+import { isatty } from "node:tty";
+import { escapeControls } from "../../terminal-text.ts";
 
 const bufferBytesMax = 1 << 20;
 const retryMs = 50;
@@ -13,18 +15,23 @@ export class LogSink {
   /** Called with the number of newly dropped lines once the destination accepts writes again. */
   onRecovered: ((droppedLineCount: number) => void) | undefined;
   readonly #write: (bytes: Uint8Array) => number;
+  readonly #isTerminal: boolean;
   readonly #buffer: Uint8Array[] = [];
   #bufferBytes = 0;
   #reportedDropCount = 0;
   #retryTimer: NodeJS.Timeout | undefined;
 
   /** `write` returns the number of bytes written, or throws. */
-  constructor(write: (bytes: Uint8Array) => number) {
+  constructor(write: (bytes: Uint8Array) => number, isTerminal = false) {
     this.#write = write;
+    this.#isTerminal = isTerminal;
   }
 
+  /** Escapes control characters on a terminal, because a line may contain a key or a name. */
   write(line: string | Uint8Array): void {
-    const bytes = Buffer.from(line);
+    const bytes = Buffer.from(
+      this.#isTerminal && typeof line === "string" ? escapeControls(line) : line,
+    );
     if (this.#bufferBytes + bytes.length > bufferBytesMax) this.droppedLineCount += 1;
     else {
       this.#buffer.push(bytes);
@@ -70,7 +77,7 @@ export function logSink(descriptor: number): LogSink {
   const existing = sinks.get(descriptor);
   if (existing !== undefined) return existing;
   const target = openNonBlocking(descriptor);
-  const sink = new LogSink((bytes) => writeSync(target, bytes));
+  const sink = new LogSink((bytes) => writeSync(target, bytes), isatty(descriptor));
   process.once("exit", () => sink.flush());
   sinks.set(descriptor, sink);
   return sink;
