@@ -3,7 +3,7 @@
 import type { BucketProperties } from "../../src/client/api.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { sendAdminRequest, timeoutOption, withClient } from "../lib/connection.ts";
+import { sendAdminRequest, timeoutOption, withBulkClient, withClient } from "../lib/connection.ts";
 import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
 import { confirm } from "../lib/membership.ts";
 import { warn } from "../lib/output.ts";
@@ -96,7 +96,7 @@ async function dropBucket(invocation: Invocation, name: string): Promise<number>
       return exitCodes.ok;
     }
   }
-  const dropped = await withClient(invocation, (client) => client.dropBucket(name), "aware");
+  const dropped = await withBulkClient(invocation, (client) => client.dropBucket(name), "aware");
   const text = dropped.existed
     ? `dropped ${label}: ${plural(dropped.deleted, "key")} deleted\n`
     : `${label} has no settings or keys; nothing was changed\n`;

@@ -9,6 +9,7 @@ import {
   parseQuorumOptions,
   printWriteResult,
   selectBucket,
+  withBulkClient,
   withClient,
 } from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
@@ -79,7 +80,7 @@ async function delPrefix(invocation: Invocation, prefix: Uint8Array): Promise<vo
   let count: number;
   if (targetsCluster(invocation)) {
     const quorum = parseQuorumOptions(invocation);
-    count = await withClient(
+    count = await withBulkClient(
       invocation,
       (client) => selectBucket(client, invocation).clear({ prefix, ...quorum }),
       "aware",

@@ -15,7 +15,7 @@ import {
   parseClusterScanOptions,
   sendAdminRequest,
   timeoutOption,
-  withClient,
+  withBulkClient,
 } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
 import { bucketSettingsLine, ExportFormatter } from "../lib/export-formatter.ts";
@@ -121,7 +121,7 @@ async function exportCluster(invocation: Invocation): Promise<void> {
   };
   // Nodes on release 0.1.0 cannot coordinate --all-buckets. Routing mode "any" contacts only the
   // nodes listed in -e, which lets the user choose an upgraded coordinator.
-  await withClient(invocation, run, allBuckets ? "any" : "aware");
+  await withBulkClient(invocation, run, allBuckets ? "any" : "aware");
 }
 
 /**

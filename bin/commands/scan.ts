@@ -7,7 +7,7 @@ import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../lib/arguments.ts";
 import { encode, escapeBytes, parseEncoding } from "../lib/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
-import { parseClusterScanOptions, selectBucket, withClient } from "../lib/connection.ts";
+import { parseClusterScanOptions, selectBucket, withBulkClient } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
 import { entryLine } from "../lib/entry-lines.ts";
 import { nodeEntryLine, scanNodeEntries } from "../lib/node-directory.ts";
@@ -94,7 +94,7 @@ async function scanCluster(invocation: Invocation): Promise<void> {
       ? printLines(output, bucket.keys(range), (key) => line(key, []))
       : printLines(output, bucket.scan(range), ([key, found]) => line(key, mergedValues(found)));
   };
-  await withClient(invocation, print, "aware");
+  await withBulkClient(invocation, print, "aware");
   if (options["count"] === true) await output.result({ count }, `${count}\n`);
 }
 

@@ -2,6 +2,7 @@
 
 import type { Bucket, Client, Stored } from "../../src/client/api.ts";
 import type { Context } from "../../src/client/context.ts";
+import { deadlineMsDefault, deadlineMsMax } from "../../src/core/base/limits.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
 import { parseKeyArgument, parseKeyOption, parseLimit } from "./arguments.ts";
 import type { Invocation } from "./command.ts";
@@ -15,10 +16,32 @@ import { parseTimeout } from "./units.ts";
  * carries all requests. With "aware", requests go directly to each key's replicas, which suits bulk
  * work.
  */
-export async function withClient<T>(
+export function withClient<T>(
   invocation: Invocation,
   use: (client: Client) => Promise<T>,
   routing: "any" | "aware" = "any",
+): Promise<T> {
+  return runWithClient(invocation, use, routing, undefined);
+}
+
+/**
+ * Like `withClient`, but outlasts a pause of the cluster: each request is retried for 60 s, or
+ * until --timeout. Without --timeout, `attemptMs` limits each attempt.
+ */
+export function withBulkClient<T>(
+  invocation: Invocation,
+  use: (client: Client) => Promise<T>,
+  routing: "any" | "aware",
+  attemptMs = deadlineMsDefault,
+): Promise<T> {
+  return runWithClient(invocation, use, routing, timeoutOption(invocation) ?? attemptMs);
+}
+
+async function runWithClient<T>(
+  invocation: Invocation,
+  use: (client: Client) => Promise<T>,
+  routing: "any" | "aware",
+  bulkAttemptMs: number | undefined,
 ): Promise<T> {
   const { db, endpoints } = invocation;
   if (!endpoints) {
@@ -27,9 +50,16 @@ export async function withClient<T>(
   }
   const credentials = await loadClientCredentials(invocation);
   const dc = invocation.options["dc"] ?? process.env["KVCTL_DC"];
-  const { connect } = await import("../../src/client/client.ts");
-  const options = { routing, timeoutMs: timeoutOption(invocation), dc: nonEmptyString(dc) };
-  const client = await connect(endpoints, { ...options, ...credentials });
+  const { connect, connectWithOutageRetries } = await import("../../src/client/client.ts");
+  const options = { routing, dc: nonEmptyString(dc), ...credentials };
+  const timeoutMs = timeoutOption(invocation);
+  const client = await (bulkAttemptMs === undefined
+    ? connect(endpoints, { ...options, timeoutMs })
+    : connectWithOutageRetries(
+        endpoints,
+        { ...options, timeoutMs: timeoutMs ?? deadlineMsMax },
+        bulkAttemptMs,
+      ));
   try {
     return await use(client);
   } finally {

@@ -24,6 +24,7 @@ import {
 } from "./call.ts";
 import type { NodeReply } from "./connection.ts";
 import { Hedging } from "./hedging.ts";
+import type { OutageRetries } from "./outage-retries.ts";
 import { isLate } from "./request-window.ts";
 
 /** Interval of the single timer that checks all calls for timeouts and hedging. */
@@ -40,6 +41,7 @@ export class CallDispatcher {
   readonly #connections: ConnectionSource;
   readonly #callsMax: number;
   readonly #hedging: Hedging;
+  readonly #outageRetries: OutageRetries | undefined;
   /** All pending calls, in no particular order. An array costs less per call than a Set. */
   readonly #calls: Call[] = [];
   /** Calls that wait for a usable connection, oldest first. */
@@ -55,7 +57,13 @@ export class CallDispatcher {
   #skippedLastTick = false;
   #isClosed = false;
 
-  constructor(options: { connections: ConnectionSource; callsMax: number; hedge: boolean }) {
+  constructor(options: {
+    connections: ConnectionSource;
+    callsMax: number;
+    hedge: boolean;
+    outageRetries?: OutageRetries | undefined;
+  }) {
+    this.#outageRetries = options.outageRetries;
     this.#connections = options.connections;
     this.#callsMax = options.callsMax;
     this.#hedging = new Hedging(options.connections, options.hedge);
@@ -122,7 +130,9 @@ export class CallDispatcher {
   }
 
   #send(call: Call, connection: NodeConnection, now: number): void {
-    const command = commandForAttempt(call, call.deadline - now);
+    const remainingMs = call.deadline - now;
+    const attemptMs = this.#outageRetries?.attemptTimeoutMs(call, remainingMs) ?? remainingMs;
+    const command = commandForAttempt(call, attemptMs);
     const attempt = new CallAttempt(call, connection, now, this.#attemptObserver);
     attempt.requestId = connection.send(command, call.request.token, attempt);
     call.addAttempt(attempt);
@@ -155,7 +165,10 @@ export class CallDispatcher {
     if (policy === "elsewhere" && isUntried && call.failoverCount < failoversMax) {
       call.failoverCount += 1;
       this.#send(call, connection, now);
-    } else if (policy === "later" && call.attemptCount < attemptsMax) {
+    } else if (
+      (policy === "later" && call.attemptCount < attemptsMax) ||
+      this.#outageRetries?.shouldRetry(failed, now)
+    ) {
       const backoffMs = isUntried ? 0 : backoffDelayMs(call.attemptCount);
       const delayMs = Math.max(failed.retryAfterMs, backoffMs);
       if (now + delayMs >= call.deadline) this.#fail(call, callFailedError(call, failed));
@@ -173,7 +186,8 @@ export class CallDispatcher {
     call.lastFailure = failed;
     if (hasSideEffects(call)) call.mayBeApplied = true;
     if (call.attempts.length > 0) return;
-    if (call.attemptCount < attemptsMax) this.#tryDispatch(call, performance.now());
+    if (call.attemptCount < attemptsMax || this.#outageRetries !== undefined)
+      this.#tryDispatch(call, performance.now());
     else this.#fail(call, callFailedError(call, failed));
   }
 

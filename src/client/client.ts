@@ -35,6 +35,7 @@ import {
   lenientOptions,
   resolveConnectOptions,
 } from "./input.ts";
+import { OutageRetries } from "./outage-retries.ts";
 import { ConnectionPool } from "./pool.ts";
 import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
@@ -49,15 +50,33 @@ export async function connect(
   endpoints: Endpoint | readonly Endpoint[],
   rawOptions: ConnectOptions & Partial<EncodingOption> = {},
 ): Promise<Client> {
+  return openClient(endpoints, rawOptions);
+}
+
+/** Connects a client that retries each call until its timeout. Internal to kvctl. */
+export function connectWithOutageRetries(
+  endpoints: Endpoint,
+  options: ConnectOptions,
+  attemptMs: number,
+): Promise<Client> {
+  return openClient(endpoints, options, new OutageRetries(attemptMs));
+}
+
+async function openClient(
+  endpoints: Endpoint | readonly Endpoint[],
+  rawOptions: ConnectOptions & Partial<EncodingOption>,
+  outageRetries?: OutageRetries,
+): Promise<Client> {
   const options = lenientOptions("connect", rawOptions);
   const codec = checkedCodec(options.valueEncoding, viewCodec);
   const client = new ClusterClient(
     parseEndpoints(endpoints),
     withUrlOptions(endpoints, options),
     codec,
+    outageRetries,
   );
   try {
-    await client.ready();
+    await client.ready(outageRetries);
   } catch (error) {
     await client.close();
     throw error;
@@ -79,7 +98,12 @@ class ClusterClient
   readonly #deps: ClusterBucketDeps;
   readonly #changeListeners = new Set<() => void>();
 
-  constructor(endpoints: readonly string[], options: ConnectOptions, codec: ValueCodec) {
+  constructor(
+    endpoints: readonly string[],
+    options: ConnectOptions,
+    codec: ValueCodec,
+    outageRetries: OutageRetries | undefined,
+  ) {
     const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
     const { callsMax, hedge, ...poolOptions } = resolveConnectOptions(options);
     const pool = new ConnectionPool({
@@ -90,7 +114,7 @@ class ClusterClient
         for (const listener of this.#changeListeners) listener();
       },
     });
-    const calls = new CallDispatcher({ connections: pool, callsMax, hedge });
+    const calls = new CallDispatcher({ connections: pool, callsMax, hedge, outageRetries });
     const deps = {
       calls,
       timeoutMs,
@@ -105,7 +129,7 @@ class ClusterClient
   }
 
   /** Waits for the ring, and for up to `dcWaitMs` for a node in the requested data centre. */
-  ready(): Promise<void> {
+  ready(outageRetries: OutageRetries | undefined): Promise<void> {
     return new Promise((resolve, reject) => {
       const settle = (error?: ClusterError): void => {
         clearTimeout(timer);
@@ -118,8 +142,12 @@ class ClusterClient
       const checkReady = (): void => {
         const isDcReady = this.#pool.isDcReady || !isWaitingForDc;
         if (this.#pool.ring !== undefined && isDcReady) settle();
-        else if (this.#pool.allEndpointsFailed) settle(this.#connectError());
+        else if (this.#pool.allEndpointsFailed && !mayBePaused()) settle(this.#connectError());
       };
+      // The handshake with a paused node fails slowly, by a timeout.
+      const mayBePaused = (): boolean =>
+        outageRetries?.isStarting(performance.now()) === false &&
+        this.#pool.describeFailures()?.isPermanent !== true;
       const timer = setTimeout(() => settle(this.#connectError()), this.#deps.timeoutMs);
       const waitMs = Math.min(dcWaitMs, this.#deps.timeoutMs / 2);
       const dcTimer = setTimeout(() => {

@@ -382,10 +382,10 @@ test("on a node without scan-buckets, --all-buckets fails and a plain export war
   });
 });
 
-test("export retries a page that timed out twice, then fails", async () => {
+test("export retries a page until --timeout, then fails", async () => {
   const { client, run } = await newCluster();
   await client.put("k", "v");
-  let timeouts = 2;
+  let timeouts = 4;
   const { request } = Admin.prototype;
   const spy = vi.spyOn(Admin.prototype, "request");
   spy.mockImplementation(function (this: Admin, now, command, by, reply) {
@@ -396,8 +396,9 @@ test("export retries a page that timed out twice, then fails", async () => {
   onTestFinished(() => spy.mockRestore());
   const stdout = '{"key":"k","value":"v"}\n';
   expect(await run("export", "--all-buckets")).toMatchObject({ code: 0, stdout });
-  timeouts = 3;
-  expect((await run("export", "--all-buckets")).stderr).toContain("(READ_TIMEOUT)");
+  timeouts = Number.POSITIVE_INFINITY;
+  const { stderr } = await run("export", "--all-buckets", "--timeout", "500ms");
+  expect(stderr).toContain("(READ_TIMEOUT)");
 });
 
 test("--all-buckets reports a bucket with an unreachable r, and the remedy works", async () => {

@@ -3,6 +3,7 @@ import { vi } from "vitest";
 import type { CallRequest, NodeConnection } from "../../src/client/call.ts";
 import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import type { NodeReply, ReplyListener } from "../../src/client/connection.ts";
+import type { OutageRetries } from "../../src/client/outage-retries.ts";
 import { pickCandidate } from "../../src/client/routing.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Command } from "../../src/core/commands.ts";
@@ -49,7 +50,7 @@ export class FakeConnection implements NodeConnection {
 
 export function createDispatcher(
   count: number,
-  overrides: { callsMax?: number; hedge?: boolean } = {},
+  overrides: { callsMax?: number; hedge?: boolean; outageRetries?: OutageRetries } = {},
 ) {
   const connections = Array.from({ length: count }, () => new FakeConnection());
   const calls = new CallDispatcher({
@@ -65,6 +66,7 @@ export function createDispatcher(
     },
     callsMax: overrides.callsMax ?? 100,
     hedge: overrides.hedge ?? true,
+    outageRetries: overrides.outageRetries,
   });
   return { connections: connections as [FakeConnection, FakeConnection, FakeConnection], calls };
 }

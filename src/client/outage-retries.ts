@@ -1,0 +1,44 @@
+/**
+ * The retry policy of kvctl's bulk commands, which must outlast a pause of the cluster. A call is
+ * retried until its timeout. Its attempts share one operation ID, so a write applies once even if a
+ * paused node later runs an attempt that had timed out.
+ */
+
+import type { Failed } from "../core/base/failure.ts";
+import { type Call, hasSideEffects } from "./call.ts";
+
+const outageCodes: ReadonlySet<string> = new Set([
+  "READ_TIMEOUT",
+  "WRITE_TIMEOUT",
+  "QUORUM_UNAVAILABLE",
+  "OVERLOADED",
+  "NOT_READY",
+  "CLOSED",
+]);
+
+/** A node that refuses connections, or is known to be down, causes a failure within this time. */
+const startupMs = 1_000;
+
+export class OutageRetries {
+  readonly #attemptMs: number;
+  readonly #startedAt = performance.now();
+
+  constructor(attemptMs: number) {
+    this.#attemptMs = attemptMs;
+  }
+
+  /** True while a failure means that nodes were down from the start, and is reported at once. */
+  isStarting(now: number): boolean {
+    return now - this.#startedAt < startupMs;
+  }
+
+  shouldRetry({ code }: Failed, now: number): boolean {
+    return outageCodes.has(code) && !(code === "QUORUM_UNAVAILABLE" && this.isStarting(now));
+  }
+
+  /** Limits an attempt, so that a lost message leaves time for a retry. A repair needs all of it. */
+  attemptTimeoutMs(call: Call, remainingMs: number): number {
+    const isAdmin = call.request.command.kind === "admin" && hasSideEffects(call);
+    return isAdmin ? remainingMs : Math.min(remainingMs, this.#attemptMs);
+  }
+}
