@@ -6,13 +6,20 @@
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
-import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
+import {
+  keyBytesMax,
+  siblingSetBytesMax,
+  ttlMsMax,
+  valueBytesMax,
+} from "../../src/core/base/limits.ts";
 import { inputFlags, parseInputOptions } from "../import/options.ts";
 import type { InputRecord, ReadContext } from "../import/records.ts";
+import { RepeatedKeys } from "../import/repeated-keys.ts";
+import { parseKeyOption } from "../lib/arguments.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
 import { describeKey, escapeControls, quote } from "../lib/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
-import { parseQuorumOptions, withClient } from "../lib/connection.ts";
+import { parseQuorumOptions, withBulkClient } from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
 import type {
   BucketSettingsLine,
@@ -24,7 +31,7 @@ import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
 import { type Input, isDirectory, openInput } from "../lib/files.ts";
 import { type Output, warn } from "../lib/output.ts";
 import { createProgress, progressBar } from "../lib/progress.ts";
-import { count, duration, plural, rate, size } from "../lib/units.ts";
+import { count, duration, parseDuration, plural, rate, size } from "../lib/units.ts";
 
 export const importCommand: CommandSpec = {
   name: "import",
@@ -32,6 +39,8 @@ export const importCommand: CommandSpec = {
   arguments: [["<file>", "input file, LevelDB directory, or - for standard input"]],
   options: [
     ...inputFlags,
+    ["--key-prefix <p>", "put this text before every key"],
+    ["--ttl <time>", 'TTL of records without "expiresAt", such as 30s, 7d or never'],
     [
       "--on-error <what>",
       "on an invalid line: stop (default), or skip the line and finish with exit code 9",
@@ -50,6 +59,7 @@ export const importCommand: CommandSpec = {
     "kvctl -e localhost:7400 import cities.ndjson",
     "kvctl --db data import products.csv --key sku --value price",
     "kvctl --db data import users.json.gz --key id --row-json",
+    "kvctl --db data import events.ndjson --key user.id --row-json --key-prefix user: --ttl 7d",
     "cut -f1,2 people.tsv | kvctl --db data import - --format tsv",
     'echo \'{"key":"a","value":{"any":"JSON"}}\' | kvctl --db data import -',
   ],
@@ -66,6 +76,9 @@ class ImportProgress {
   expired = 0;
   /** Number of entries imported into a different bucket than the one named in their input line. */
   redirectedEntryCount = 0;
+  readonly repeatedKeys = new RepeatedKeys();
+  /** The line and key of the first record that repeats a key. */
+  firstRepeat: string | undefined;
   bytesRead = 0;
   interrupted = false;
 }
@@ -81,6 +94,8 @@ async function importEntries(invocation: Invocation): Promise<number> {
     return importLevelDb(invocation, args[0]);
   }
   const inputOptions = parseInputOptions(options);
+  const keyPrefix = parseKeyOption(options, "keyPrefix");
+  const ttlMs = parseTtl(options["ttl"]);
   const { readRecords, verifyFile } = await import("../import/reader.ts");
   const limits = await loadEntryLimits(invocation);
   const path = args[0] ?? "-";
@@ -100,10 +115,12 @@ async function importEntries(invocation: Invocation): Promise<number> {
     progress,
     warnOnce: warningPrinter(output),
   });
-  const job = { input, records, skipsBadLines: onError === "skip" };
+  const job = { input, records, keyPrefix, limits, skipsBadLines: onError === "skip" };
   try {
     await verifyFile(path, input, () => progress.interrupted);
-    await withWriter(invocation, progress, (writer) => importLines(writer, job, progress, output));
+    await withWriter(invocation, progress, ttlMs, (writer) =>
+      importLines(writer, job, progress, output),
+    );
   } catch (error) {
     const entries = plural(progress.imported, "entry", "entries");
     // Skip this plain-text note with --json, where stderr must contain only JSON.
@@ -113,9 +130,20 @@ async function importEntries(invocation: Invocation): Promise<number> {
   } finally {
     input.stop();
   }
+  warnOfRepeatedKeys(invocation, progress);
   await printSummary(progress, performance.now() - started, output);
   if (progress.interrupted) return exitCodes.interrupted;
   return progress.skippedLineCount > 0 ? exitCodes.partial : exitCodes.ok;
+}
+
+function parseTtl(text: unknown): number | undefined {
+  if (typeof text !== "string") return undefined;
+  if (text === "never") return Number.POSITIVE_INFINITY;
+  const ttlMs = parseDuration(text);
+  if (ttlMs <= ttlMsMax) return ttlMs;
+  throw new CommandError("TTL_INVALID", `--ttl ${text} is over the limit of 10 years`, {
+    hint: "use a shorter time, or never",
+  });
 }
 
 /** The import destination: batched writes to a database, or individual puts to a cluster. */
@@ -138,26 +166,34 @@ interface ImportWriter {
 async function withWriter(
   invocation: Invocation,
   progress: ImportProgress,
+  ttlMs: number | undefined,
   use: (writer: ImportWriter) => Promise<void>,
 ): Promise<void> {
   if (!targetsCluster(invocation)) {
-    return writeDirectory(invocation, "create", (engine) => use(engineWriter(engine, progress)));
+    return writeDirectory(invocation, "create", (engine) =>
+      use(engineWriter(engine, progress, ttlMs)),
+    );
   }
   const { ClusterWriter } = await import("../lib/cluster-writer.ts");
   const isBlind = invocation.options["blind"] === true;
   const { bucket } = invocation.options;
   const onlyBucket = typeof bucket === "string" ? bucket : undefined;
-  const options = { isBlind, onlyBucket, ...parseQuorumOptions(invocation) };
+  const options = { isBlind, onlyBucket, ttlMs, ...parseQuorumOptions(invocation) };
   const write = (client: Client) => use(new ClusterWriter(client, progress, options));
-  return withClient(invocation, write, "aware");
+  return withBulkClient(invocation, write, "aware");
 }
 
-function engineWriter(engine: Engine, progress: ImportProgress): ImportWriter {
+function engineWriter(
+  engine: Engine,
+  progress: ImportProgress,
+  ttlMs = Number.POSITIVE_INFINITY,
+): ImportWriter {
   const batches = new BatchWriter(engine, progress);
   return {
     onlyBucket: "",
     add: (entry) => {
-      const expiresAtMs = entry.expiries?.[0] ?? undefined;
+      const usesTtl = entry.expiries === undefined && Number.isFinite(ttlMs);
+      const expiresAtMs = usesTtl ? Date.now() + ttlMs : (entry.expiries?.[0] ?? undefined);
       if (expiresAtMs === undefined) return batches.add(entry);
       if (expiresAtMs <= Date.now()) progress.expired += 1;
       return batches.add({ ...entry, expiresAtMs });
@@ -207,7 +243,40 @@ async function loadEntryLimits(invocation: Invocation): Promise<EntryLimits> {
 interface ImportJob {
   readonly input: Input;
   readonly records: AsyncIterable<InputRecord[]>;
+  readonly keyPrefix: Uint8Array | undefined;
+  readonly limits: EntryLimits;
   readonly skipsBadLines: boolean;
+}
+
+function withKeyPrefix(
+  entry: InputRecord["entry"],
+  { keyPrefix, limits }: ImportJob,
+): InputRecord["entry"] {
+  if (keyPrefix === undefined || !("key" in entry)) return entry;
+  const key = Buffer.concat([keyPrefix, Buffer.from(entry.key)]);
+  if (key.length <= limits.keyBytesMax) return { ...entry, key };
+  return { problem: `key is ${key.length} bytes with --key-prefix, limit ${limits.keyBytesMax}` };
+}
+
+function countRepeat(
+  entry: EntryLine,
+  line: number,
+  writer: ImportWriter,
+  progress: ImportProgress,
+): void {
+  if (!progress.repeatedKeys.add(writer.onlyBucket ?? entry.bucket ?? "", entry.key)) return;
+  progress.firstRepeat ??= `line ${line}, ${describeKey(entry.key.slice(0, 64))}`;
+}
+
+function warnOfRepeatedKeys({ options, output }: Invocation, progress: ImportProgress): void {
+  const { count: repeats, isExact } = progress.repeatedKeys;
+  if (repeats === 0) return;
+  const subject = `${isExact ? "" : "at least "}${plural(repeats, "record")}`;
+  const effect = options["blind"] === true ? "added a sibling to" : "replaced";
+  const message =
+    `${subject} ${effect} an earlier record with the same key (first: ${progress.firstRepeat}); ` +
+    "if keys should be unique, choose another --key";
+  warn(output, { code: "KEYS_REPEATED", message });
 }
 
 async function importLines(
@@ -220,7 +289,9 @@ async function importLines(
   const started = performance.now();
   try {
     for await (const records of job.records) {
-      for (const { line, entry } of records) {
+      for (const record of records) {
+        const { line } = record;
+        const entry = withKeyPrefix(record.entry, job);
         let bad = "problem" in entry ? entry : checkTargetBucket(entry, writer, progress);
         if (bad === undefined && "settings" in entry) bad = await writer.createBucket?.(entry);
         if (bad !== undefined) {
@@ -228,7 +299,10 @@ async function importLines(
           const advice = bad.hint === undefined ? {} : { hint: bad.hint };
           if (job.skipsBadLines) reportSkippedLine(progress, line, problem, output);
           else throw new CommandError("BAD_LINE", `line ${line}: ${problem}`, advice);
-        } else if ("key" in entry && writer.add(entry)) await writer.waitForCapacity();
+        } else if ("key" in entry) {
+          countRepeat(entry, line, writer, progress);
+          if (writer.add(entry)) await writer.waitForCapacity();
+        }
       }
       indicator.update(() =>
         progressLine(progress, job.input.totalBytes, performance.now() - started),
@@ -316,8 +390,10 @@ async function printSummary(progress: ImportProgress, ms: number, output: Output
       bytes: bytesRead,
       ms: Math.round(ms),
       interrupted,
+      expired: expired || undefined,
+      replaced: progress.repeatedKeys.count || undefined,
     };
-    return output.result(expired === 0 ? result : { ...result, expired }, "");
+    return output.result(result, "");
   }
   const skips = skippedLineCount === 0 ? "" : `, skipped ${plural(skippedLineCount, "line")}`;
   const expiries = expired === 0 ? "" : ` (${count(expired)} already expired)`;

@@ -4,6 +4,7 @@ import { isUtf8 } from "node:buffer";
 import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { messageOf } from "../../src/errors.ts";
+import { magic as backupMagic } from "../backup/format.ts";
 import { CommandError } from "../lib/exit.ts";
 
 export type Chunks = AsyncIterable<Uint8Array>;
@@ -11,15 +12,17 @@ export type Chunks = AsyncIterable<Uint8Array>;
 /** Detection looks at this many bytes at the start of the input. */
 export const sampleBytes = 64 << 10;
 
+/** One complete NDJSON line settles the format, so a slow pipe need not fill the sample. */
+const startsWithJsonLine = (head: Buffer) => /^\{"[^\t\n]*\}\r?\n/.test(head.toString("latin1"));
+
 /** Returns the start of a stream, and a stream that still yields all of its bytes. */
-export async function peek(source: Chunks): Promise<{ head: Buffer; chunks: Chunks }> {
+export async function peek(
+  source: Chunks,
+  isEnough: (head: Buffer) => boolean = startsWithJsonLine,
+): Promise<{ head: Buffer; chunks: Chunks }> {
   const iterator = source[Symbol.asyncIterator]();
   let buffered = Buffer.alloc(0);
-  // One complete NDJSON line settles the format, so a slow pipe need not fill the sample.
-  while (
-    buffered.length < sampleBytes &&
-    !/^\{"[^\t\n]*\}\r?\n/.test(buffered.toString("latin1"))
-  ) {
+  while (buffered.length < sampleBytes && !isEnough(buffered)) {
     const next = await iterator.next();
     if (next.done) break;
     buffered = Buffer.concat([buffered, next.value]);
@@ -65,6 +68,29 @@ export async function* normalizeLineEnds(chunks: Chunks): Chunks {
   }
 }
 
+/** Converts a lone CR to CR CR LF, so that every line ends in LF and `splitLineEnd` can undo it. */
+export async function* markLineEnds(chunks: Chunks): Chunks {
+  let heldCr = "";
+  for await (const chunk of chunks) {
+    if (heldCr === "" && !chunk.includes(0x0d)) {
+      yield chunk;
+      continue;
+    }
+    const text = heldCr + Buffer.from(chunk).toString("latin1");
+    // The next chunk decides whether a final CR is part of a CRLF.
+    heldCr = text.endsWith("\r") ? "\r" : "";
+    const complete = text.slice(0, text.length - heldCr.length);
+    yield Buffer.from(complete.replace(/\r(?!\n)/g, "\r\r\n"), "latin1");
+  }
+  if (heldCr !== "") yield Buffer.from("\r\r\n");
+}
+
+/** Splits a line from `markLineEnds`, without its LF, into its text and its original line end. */
+export function splitLineEnd(line: string): [text: string, lineEnd: string] {
+  if (!line.endsWith("\r")) return [line, "\n"];
+  return line.endsWith("\r\r") ? [line.slice(0, -2), "\r"] : [line.slice(0, -1), "\r\n"];
+}
+
 /** Throws if the input is gzip and is truncated or fails its checksum. */
 export async function verifyGzip(source: Chunks, isCancelled: () => boolean): Promise<void> {
   const { head, chunks } = await peek(source);
@@ -90,6 +116,11 @@ async function* gunzip(chunks: Chunks): Chunks {
 
 /** Signature in hex, description and remedy. */
 const unsupportedFiles = [
+  [
+    new RegExp(`^${Buffer.from(backupMagic).toString("hex")}(3\\d)+0a`),
+    "a backup file",
+    'restore it with "kvctl -e HOST:PORT backup restore FILE"',
+  ],
   [/^504b0(304|506)/, "a zip archive or an xlsx or ods workbook", "unzip it, or save it as CSV"],
   [/^d0cf11e0/, "an Excel xls workbook", "save the sheet as CSV"],
   [/^1f8b/, "compressed with gzip twice", "decompress it with gunzip"],

@@ -1,5 +1,7 @@
 /** Detects the format and delimiter of import input from a sample of its first lines. */
 
+import { knownField } from "../lib/entry-lines.ts";
+import { endOfValue, findSyntaxError, rawJsonMembers } from "../lib/json-text.ts";
 import { describesTable, type InputFormat, type InputOptions, selectsColumns } from "./options.ts";
 import { looksLikeHeader, structureError } from "./records.ts";
 
@@ -18,6 +20,7 @@ export function detectFormat(sample: string, path: string, options: InputOptions
   const [first = "", second = "{"] = lines;
   if (/^\s*\[\s*([{[\]]|$)/.test(first)) return "json";
   const hasTableExtension = /\.[ct]sv(\.gz)?$/i.test(path);
+  if (!hasTableExtension && isJsonArray(first) && isJsonArray(second)) return "ndjson";
   if (lines.slice(0, hasTableExtension ? 1 : 20).some(isJsonObject)) return "ndjson";
   if (/^(```|<\?xml|<!doctype|<html|%PDF-)/i.test(first)) {
     const problem = first.startsWith("`") ? "a Markdown code fence" : "XML, HTML or PDF";
@@ -31,6 +34,42 @@ export function detectFormat(sample: string, path: string, options: InputOptions
     return /^\s*\{/.test(first) && second.startsWith("{") ? "ndjson" : "json";
   }
   return /\.(ndjson|jsonl?)(\.gz)?$/i.test(path) || !/[\t,;|]/.test(sample) ? "ndjson" : "csv";
+}
+
+/** A sample that ends within its object must show this many members, or it may be a long record. */
+const mapMembersMin = 8;
+
+/**
+ * True if the input is one object that maps keys to values. An object is not a map if it has the
+ * fields of an export, only column names, or a list of records.
+ */
+export function isJsonMap(
+  sample: string,
+  isWholeInput: boolean,
+  path: string,
+  options: InputOptions,
+): boolean {
+  const { format } = options;
+  if (selectsColumns(options) || describesTable(options)) return false;
+  if (format === undefined ? /\.(ndjson|jsonl|[ct]sv)(\.gz)?$/i.test(path) : format !== "json")
+    return false;
+  const text = sample.trim();
+  if (!text.startsWith("{") || endOfValue(text, 0) < text.length) return false;
+  if (isWholeInput && findSyntaxError(text) !== undefined) return false;
+  const members: [name: string, json: string][] = [];
+  try {
+    for (const member of rawJsonMembers(text)) members.push(member);
+  } catch {
+    // The sample ends within a name.
+  }
+  if (members.length < (isWholeInput ? 1 : mapMembersMin)) return false;
+  const names = members.map(([name]) => name);
+  const has = (pattern: RegExp): boolean => names.some((name) => pattern.test(name));
+  const isExportLine = has(/^key(Base64)?$/) || (has(/^bucket$/) && has(/^settings$/));
+  if (isExportLine || names.every((name) => knownField.test(name))) return false;
+  const lists = members.filter(([, json]) => /^\[\s*[{[]/.test(json)).length;
+  const wrapsRecords = lists === 1 || (lists > 1 && members.length < mapMembersMin);
+  return !wrapsRecords && !looksLikeHeader(names);
 }
 
 /**
@@ -86,6 +125,10 @@ export const quotesHint = "use --format csv to remove the quotes, or --format ra
 
 function nonBlankLines(text: string): string[] {
   return text.split(/[\r\n]+/).filter((line) => line.trim() !== "");
+}
+
+function isJsonArray(line: string): boolean {
+  return line.startsWith("[") && findSyntaxError(line) === undefined;
 }
 
 /** An indented object counts only on the first line. Later, it is part of a larger document. */

@@ -1,21 +1,23 @@
 /**
- * Streams the records of a JSON array, or of a sequence of objects that span lines. Only one record
- * is buffered at a time. The scanner finds record boundaries, and JSON.parse validates each record.
+ * Streams the records of a JSON array or of a sequence of objects, or the members of a map. Only one
+ * record is buffered at a time. The scanner finds record boundaries, and the parser validates each.
  */
 
 import { quote, tryDecodeUtf8 } from "../lib/bytes.ts";
 import { invalidUtf8 } from "../lib/line-reader.ts";
 import type { Chunks } from "./decoding.ts";
-import { jsonRecordParser } from "./json-record.ts";
+import { jsonRecordParser, mapMemberParser } from "./json-record.ts";
 import { type InputRecord, type ReadContext, structureError } from "./records.ts";
 
 export async function* readJsonDocument(
   chunks: Chunks,
+  layout: "records" | "map",
   context: ReadContext,
 ): AsyncGenerator<InputRecord[]> {
-  const parse = jsonRecordParser(context);
+  const isMap = layout === "map";
+  const parse = isMap ? mapMemberParser(context) : jsonRecordParser(context);
   const records: InputRecord[] = [];
-  const scanner = new RecordScanner(context.recordBytesMax, (bytes, line) => {
+  const scanner = new RecordScanner(context.recordBytesMax, isMap, (bytes, line) => {
     const text = tryDecodeUtf8(bytes);
     const entry = text === undefined ? invalidUtf8 : parse(text, line);
     if (entry !== undefined) records.push({ line, entry });
@@ -47,6 +49,8 @@ const wordCharacter = /[\w.+-]/;
 class RecordScanner {
   line = 1;
   readonly #bytesMax: number;
+  /** If true, each member of a top-level object is emitted as an object of its own. */
+  readonly #isMap: boolean;
   readonly #emit: (record: Uint8Array, line: number) => void;
   #position: keyof typeof expected = "topLevel";
   /** The current record without whitespace, so that indentation does not affect stored values. */
@@ -57,9 +61,11 @@ class RecordScanner {
   #inString = false;
   #isEscaped = false;
   #followsSpace = false;
+  #followsMember = false;
 
-  constructor(bytesMax: number, emit: (record: Uint8Array, line: number) => void) {
+  constructor(bytesMax: number, isMap: boolean, emit: (record: Uint8Array, line: number) => void) {
     this.#bytesMax = bytesMax;
+    this.#isMap = isMap;
     this.#emit = emit;
   }
 
@@ -84,6 +90,10 @@ class RecordScanner {
   #scanBetweenRecords(character: string): void {
     const at = this.#position;
     if (at === "topLevel" && byteOrderMark.includes(character)) return;
+    if (this.#isMap && character !== "{") {
+      const problem = `expected an object that maps keys to values, found ${quote(character)}`;
+      throw structureError(this.line, problem, "for an array of records, use --format json");
+    }
     if (at === "topLevel" && character === "[") this.#position = "arrayStart";
     else if (at === "afterRecord" && character === ",") this.#position = "afterComma";
     else if ((at === "afterRecord" || at === "arrayStart") && character === "]") {
@@ -99,6 +109,22 @@ class RecordScanner {
   }
 
   #scanRecord(character: string): void {
+    if (this.#isMap && this.#depth === 1) {
+      const startsMember = this.#length === 1;
+      if (startsMember) this.#startLine = this.line;
+      if (startsMember && character !== '"' && (character !== "}" || this.#followsMember)) {
+        const problem = `expected a quoted key, found ${quote(character)}`;
+        throw structureError(this.line, problem, "correct the JSON");
+      }
+      this.#followsMember = character === ",";
+      if (character === ",") {
+        this.#append("}");
+        this.#emit(this.#record.subarray(0, this.#length), this.#startLine);
+        // Keep the opening brace for the next member.
+        this.#length = 1;
+        return;
+      }
+    }
     // Keep the space in `1 2`, which would otherwise become the valid number 12.
     if (this.#followsSpace && wordCharacter.test(character)) {
       const previous = String.fromCharCode(this.#record[this.#length - 1] ?? 0);

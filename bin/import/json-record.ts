@@ -1,13 +1,35 @@
-/** Converts one JSON record to an entry, using either the export fields or --key and --value. */
+/** Converts one JSON record to an entry: an export line, a pair, selected fields or a map member. */
 
-import { messageOf } from "../../src/errors.ts";
 import { quote } from "../lib/bytes.ts";
-import { columnsHint, entryBuilder, lineParser, rawJsonMembers } from "../lib/entry-lines.ts";
+import {
+  checkJsonLength,
+  columnsHint,
+  type EntryLine,
+  entryBuilder,
+  type InvalidLine,
+  lineParser,
+} from "../lib/entry-lines.ts";
+import { findSyntaxError, rawJsonMember, rawJsonMembers } from "../lib/json-text.ts";
 import { selectsColumns } from "./options.ts";
-import { findColumn, type InputRecord, listNames, type ReadContext } from "./records.ts";
+import {
+  findName,
+  type InputRecord,
+  listNames,
+  looksLikeHeader,
+  type ReadContext,
+  selectColumn,
+} from "./records.ts";
 
 /** Returns undefined for blank text. */
 type RecordParser = (text: string, line: number) => InputRecord["entry"] | undefined;
+
+/** Selectors are matched by number or ignoring case among this many fields of a record. */
+const listedFieldsMax = 10_000;
+/** As milliseconds, these times are from 1970 to 1973. As seconds, they are from 1973 to 5138. */
+const unixSecondsMin = 1e8;
+const unixSecondsMax = 1e11;
+
+const isScalarKey = (json: string): boolean => /^["\d-]/.test(json);
 
 export function jsonRecordParser(context: ReadContext): RecordParser {
   const { options, limits, warnOnce } = context;
@@ -17,42 +39,133 @@ export function jsonRecordParser(context: ReadContext): RecordParser {
     const message = `ignored unknown fields: ${listNames(names)}; --row-json stores all fields`;
     warnOnce("FIELDS_IGNORED", currentLine, message);
   });
+  const parsePair = pairParser(context);
   return (text, line) => {
     currentLine = line;
-    return parse(text);
+    if (text[0] !== "{" && /^\s*\[\s*["\d-]/.test(text)) return parsePair(text, line);
+    const entry = parse(text);
+    if (entry === undefined || !("expiries" in entry)) return entry;
+    return checkExpiryUnit(entry, line, context) ?? entry;
   };
 }
 
-function selectedFieldsParser({ options, limits }: ReadContext): RecordParser {
-  const build = entryBuilder(options.encoding, limits);
-  let selectors = [options.key ?? "key", ...(options.rowJson ? [] : [options.value ?? "value"])];
-  let isResolved = false;
+/** An expired entry deletes its key, so a time in the wrong unit must not count as expired. */
+function checkExpiryUnit(
+  { expiries = [] }: EntryLine,
+  line: number,
+  { warnOnce }: ReadContext,
+): InvalidLine | undefined {
+  for (const time of expiries) {
+    if (time === null || time >= unixSecondsMax) continue;
+    if (time >= unixSecondsMin) {
+      const date = new Date(time * 1000).toISOString().slice(0, 10);
+      return {
+        problem: `"expiresAt" ${time} looks like seconds (${date}), but must be Unix milliseconds`,
+        hint: `multiply it by 1000: ${time * 1000}`,
+      };
+    }
+    const message = `"expiresAt" ${time} is in 1970, so the value has expired; for a duration, use --ttl`;
+    warnOnce("EXPIRY_IN_1970", line, message);
+  }
+  return undefined;
+}
+
+/** Reads `[key, value]`. */
+function pairParser(context: ReadContext): RecordParser {
+  const build = jsonEntryBuilder(context);
+  let isFirst = true;
+  return (text, line) => {
+    const error = findSyntaxError(text);
+    if (error !== undefined) return { problem: `not JSON: ${error}` };
+    const [key, value, extra] = rawJsonMembers(text);
+    if (key === undefined || value === undefined || extra !== undefined) {
+      return { problem: `not a [key, value] pair: ${quote(text)}`, hint: columnsHint };
+    }
+    const entry = build(key[1], value[1]);
+    if (isFirst && "key" in entry && looksLikeHeader([`${entry.key}`, `${entry.value}`])) {
+      context.warnOnce("HEADER_KEPT", line, `stored ${text.trim()} as data; JSON has no header`);
+    }
+    isFirst = false;
+    return entry;
+  };
+}
+
+/** Reads one member of a map, given as an object with only that member. */
+export function mapMemberParser(context: ReadContext): RecordParser {
+  const build = jsonEntryBuilder(context);
   return (text) => {
+    const error = findSyntaxError(text);
+    if (error !== undefined) return { problem: `not JSON: ${error}` };
+    const [member] = rawJsonMembers(text);
+    if (member === undefined) return undefined;
+    // The scanner has removed whitespace, so the name lies between "{" and the ":" of the value.
+    return build(text.slice(1, -member[1].length - ":}".length), member[1]);
+  };
+}
+
+function selectedFieldsParser(context: ReadContext): RecordParser {
+  const { options } = context;
+  const build = jsonEntryBuilder(context);
+  const selectors = [options.key ?? "key", ...(options.rowJson ? [] : [options.value ?? "value"])];
+  // Resolve the selectors once, because later records may order their fields differently.
+  let resolved: readonly (readonly string[])[] | undefined;
+  return (text, line) => {
     const record = text.trim();
     if (record === "") return undefined;
-    try {
-      JSON.parse(record);
-    } catch (error) {
-      return { problem: `not JSON: ${messageOf(error)}` };
-    }
+    const error = findSyntaxError(record);
+    if (error !== undefined) return { problem: `not JSON: ${error}` };
     if (!/^[{[]/.test(record)) return { problem: `not a JSON object: ${quote(record)}` };
-    const members = rawJsonMembers(record);
-    const names = [...members.keys()];
-    // Resolve field numbers once, because later records may order their fields differently.
-    const wanted = isResolved
-      ? selectors
-      : selectors.map((name) => names[findColumn(names, name)] ?? name);
-    const missing = wanted.find((name) => !members.has(name));
+    const paths = resolved ?? selectors.map((name) => resolvePath(record, name, line, context));
+    const fields = paths.map((path) => fieldAt(record, path));
+    const missing = paths[fields.indexOf(undefined)];
     if (missing !== undefined) {
-      return { problem: `missing ${quote(missing)}; found ${listNames(names)}`, hint: columnsHint };
+      const problem = `missing ${quote(missing.join("."))}; found ${listNames(namesOf(record))}`;
+      return { problem, hint: columnsHint };
     }
-    selectors = wanted;
-    isResolved = true;
-    const [key = "", value = record] = wanted.map((name) => members.get(name));
-    if (!/^["\d-]/.test(key)) {
+    resolved = paths;
+    const [key = "", value = record] = fields;
+    return build(key, value);
+  };
+}
+
+/** Resolves a selector to field names. A field called "user.id" wins over "id" within "user". */
+function resolvePath(record: string, selector: string, line: number, context: ReadContext) {
+  const names = namesOf(record);
+  const name = names[selectColumn(names, selector, line, context)];
+  if (name !== undefined) return [name];
+  const path: string[] = [];
+  for (const part of selector.split(".")) {
+    const inner = namesOf(fieldAt(record, path) ?? "");
+    path.push(inner[findName(inner, part)] ?? part);
+  }
+  return path;
+}
+
+function fieldAt(record: string, path: readonly string[]): string | undefined {
+  return path.reduce<string | undefined>((json, name) => json && rawJsonMember(json, name), record);
+}
+
+function namesOf(json: string): string[] {
+  if (!/^[{[]/.test(json)) return [];
+  const names = new Set<string>();
+  for (const [name] of rawJsonMembers(json)) {
+    if (names.add(name).size === listedFieldsMax) break;
+  }
+  return [...names];
+}
+
+/** Creates a function that builds an entry from the source text of a JSON key and value. */
+function jsonEntryBuilder({ options, limits }: ReadContext) {
+  const build = entryBuilder(options.encoding, limits);
+  return (key: string, value: string): EntryLine | InvalidLine => {
+    if (!isScalarKey(key)) {
       return { problem: `the key must be a string or a number, got ${quote(key)}` };
     }
-    return build({ key: unquote(key), value: unquote(value) });
+    return (
+      checkJsonLength("key", key, limits.keyBytesMax) ??
+      checkJsonLength("value", value, limits.valueBytesMax) ??
+      build({ key: unquote(key), value: unquote(value) })
+    );
   };
 }
 

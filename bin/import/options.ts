@@ -4,12 +4,15 @@ import { type Encoding, parseEncoding, quote } from "../lib/bytes.ts";
 import type { Options } from "../lib/command.ts";
 import { usageError } from "../lib/exit.ts";
 
-const formats = ["ndjson", "json", "csv", "tsv", "raw-tsv"] as const;
+const formats = ["ndjson", "json", "json-map", "csv", "tsv", "raw-tsv"] as const;
 export type InputFormat = (typeof formats)[number];
 
 export const inputFlags = [
-  ["--format <form>", "ndjson, json, csv, tsv or raw-tsv (default: detected)"],
-  ["--key <column>", "column or JSON field that holds the key: a name, or a number from 1"],
+  ["--format <form>", "ndjson, json, json-map, csv, tsv or raw-tsv (default: detected)"],
+  [
+    "--key <column>",
+    "column or JSON field of the key: a name, a number from 1, or a path (user.id)",
+  ],
   ["--value <column>", "column or JSON field that holds the value"],
   ["--row-json", "store the whole row or record as a JSON value"],
   ["--header", "the table has a row of column names (default: detected)"],
@@ -68,7 +71,10 @@ export function parseInputOptions(options: Options): InputOptions {
   if (format === "raw-tsv" && (selectsColumns(parsed) || describesTable(parsed))) {
     throw usageError("raw-tsv has no header or columns to choose from", "use --format csv");
   }
-  if (format?.endsWith("json") && describesTable(parsed)) {
+  if (format === "json-map" && selectsColumns(parsed)) {
+    throw usageError("json-map has no fields to choose from", "omit --key, --value and --row-json");
+  }
+  if (format?.includes("json") && describesTable(parsed)) {
     throw usageError("--header, --skip-lines, --delimiter and --trim do not apply to JSON");
   }
   return parsed;

@@ -11,7 +11,7 @@ import {
   sampleBytes,
   verifyGzip,
 } from "./decoding.ts";
-import { detectFormat } from "./detection.ts";
+import { detectFormat, isJsonMap } from "./detection.ts";
 import { readJsonDocument } from "./json-document.ts";
 import { jsonRecordParser } from "./json-record.ts";
 import { type InputRecord, looksLikeHeader, type ReadContext } from "./records.ts";
@@ -38,14 +38,25 @@ export async function* readRecords(
   context: ReadContext,
 ): AsyncGenerator<InputRecord[]> {
   const { options, limits } = context;
-  const { head, chunks } = await peek(decodeInput(source, options.charset));
+  let { head, chunks } = await peek(decodeInput(source, options.charset));
+  const isMap = () => isJsonMap(head.toString(), head.length < sampleBytes, path, options);
+  // The first line of a pipe is a map only if no record follows it.
+  if (isMap()) ({ head, chunks } = await peek(chunks, () => false));
+  if (isMap()) {
+    const message =
+      "read the object as a map of keys to values; to store it whole, use --key and --row-json";
+    context.warnOnce("MAP_DETECTED", 1, message);
+    return yield* readJsonDocument(normalizeLineEnds(chunks), "map", context);
+  }
   const sample = sampleText(head);
   const parseTsv = lineParser({ format: "tsv", encoding: options.encoding }, limits);
   switch (detectFormat(sample, path, options)) {
     case "ndjson":
       return yield* readLines(normalizeLineEnds(chunks), jsonRecordParser(context), context);
     case "json":
-      return yield* readJsonDocument(normalizeLineEnds(chunks), context);
+      return yield* readJsonDocument(normalizeLineEnds(chunks), "records", context);
+    case "json-map":
+      return yield* readJsonDocument(normalizeLineEnds(chunks), "map", context);
     case "raw-tsv":
       return yield* readLines(chunks, parseTsv, context);
     case "tsv": {
@@ -56,7 +67,7 @@ export async function* readRecords(
     }
     case "csv": {
       const { readTable } = await import("./table.ts");
-      return yield* readTable(normalizeLineEnds(chunks), sample, context);
+      return yield* readTable(chunks, sample, context);
     }
   }
 }

@@ -43,21 +43,46 @@ export function isColumnNumber(selector: string): boolean {
   return /^\d+$/.test(selector);
 }
 
-/** Resolves --key or --value to an index, or -1. A number that is in range is a position. */
-export function findColumn(names: readonly string[], selector: string): number {
-  const index = isColumnNumber(selector) ? Number(selector) - 1 : -1;
-  return index >= 0 && index < names.length ? index : findName(names, selector);
+/** Resolves --key or --value to an index, or -1. A number is a position unless it is a name. */
+export function selectColumn(
+  names: readonly string[],
+  selector: string,
+  line: number,
+  { warnOnce }: ReadContext,
+): number {
+  const named = findName(names, selector);
+  const position = isColumnNumber(selector) ? Number(selector) - 1 : -1;
+  if (position < 0 || position >= names.length || position === named) return named;
+  if (named === -1) return position;
+  const message = `selected the column named ${quote(selector)}, which is column ${named + 1}`;
+  warnOnce("COLUMN_NAME_PREFERRED", line, message);
+  return named;
 }
 
 export function listNames(names: readonly string[]): string {
   return names.slice(0, 20).map(quote).join(", ") + (names.length > 20 ? ", …" : "");
 }
 
-const commonColumnName =
-  /^(.*[ _-])?(key|value|id|sku|code|name|user|username|e-?mail|price|amount|count|quantity|qty|title|description|date|city|country|product|data)$/i;
+/** docs/scripting.md lists these words. Words that are common as data, such as "type", are omitted. */
+const columnWords = new Set(
+  `address age amount author balance capital city code comment company cost count country currency data
+  date definition department description email id isbn key mobile name number phone population
+  price product qty quantity salary score sku slug stock surname telephone timestamp title
+  translation url user username uuid value word year zip`.split(/\s+/),
+);
+const columnNameLengthMax = 200;
 
-/** True if a row has at least two non-empty cells and all of them are common column names. */
+/** True if the cell's last word is a column word, as in "price", "Unit price" and "userId". */
+function isColumnName(cell: string): boolean {
+  if (cell.length > columnNameLengthMax) return false;
+  const words = cell.replace(/e-mail$/i, "email");
+  return [/[ _-]/, /(?<=[a-z])(?=[A-Z])/].some((gap) =>
+    columnWords.has(words.split(gap).at(-1)!.toLowerCase()),
+  );
+}
+
+/** True if a row has at least two non-empty cells and all of them are column names. */
 export function looksLikeHeader(cells: readonly string[]): boolean {
   const names = cells.map((cell) => cell.trim()).filter((name) => name !== "");
-  return names.length > 1 && names.every((name) => commonColumnName.test(name));
+  return names.length > 1 && names.every(isColumnName);
 }

@@ -57,8 +57,10 @@ export function findHeader(rows: readonly Row[], { options, warnOnce }: ReadCont
       `skipped ${text} above the header on line ${header.line}`,
     );
   }
-  if (!isRequested) {
-    const message = `read ${listNames(header.cells)} as the header; if it is data, use --no-header`;
+  if (!isRequested && wanted.some((name) => findName(header.cells, name) === -1)) {
+    const message =
+      `read ${listNames(header.cells)} as the header, because every cell is a common column name; ` +
+      "if it is data, use --no-header";
     warnOnce("HEADER_DETECTED", header.line, message);
   }
   return index;

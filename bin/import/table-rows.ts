@@ -6,7 +6,7 @@
 import { CsvError, parse } from "csv-parse/sync";
 import type { InvalidLine } from "../lib/entry-lines.ts";
 import { readLineBatches } from "../lib/line-reader.ts";
-import type { Chunks } from "./decoding.ts";
+import { type Chunks, markLineEnds, splitLineEnd } from "./decoding.ts";
 import { detectDelimiter, mayBeTsvExport, quotesHint, separatorLine } from "./detection.ts";
 import { type ReadContext, structureError } from "./records.ts";
 
@@ -25,7 +25,12 @@ const binaryRow: InvalidLine = {
   hint: "save the file as UTF-8; for a kvctl export, use --format tsv",
 };
 
-/** Yields the rows that are not empty. Line ends in `chunks` must be LF. */
+/** Limit on the cells of a row, so that they cannot exhaust the heap. */
+const cellsMax = 1 << 20;
+/** The lines of a quoted cell are joined in blocks of this many, which saves heap. */
+const linesPerBlock = 4096;
+
+/** Yields the rows that are not empty. Line ends within a quoted cell stay as written. */
 export async function* readRows(
   chunks: Chunks,
   sample: string,
@@ -35,30 +40,38 @@ export async function* readRows(
   const parseRow = rowParser(sample, context);
   /** A row with a quoted cell that continues on the next line. */
   let open: { line: number; parts: string[]; bytes: number } | undefined;
-  for await (const lines of readLineBatches(chunks, recordBytesMax)) {
+  for await (const lines of readLineBatches(markLineEnds(chunks), recordBytesMax)) {
     const rows: Row[] = [];
-    for (const text of lines) {
+    for (const marked of lines) {
       const line = ++progress.lineCount;
       if (line <= options.skipLines) continue;
-      if (typeof text !== "string") {
-        if (open !== undefined) throw structureError(line, text.problem, text.hint ?? quotingHint);
-        rows.push({ line, cells: [], invalid: text });
+      if (typeof marked !== "string") {
+        if (open !== undefined)
+          throw structureError(line, marked.problem, marked.hint ?? quotingHint);
+        rows.push({ line, cells: [], invalid: marked });
         continue;
       }
+      const [text, lineEnd] = splitLineEnd(marked);
       if (line === 1 && separatorLine.test(text)) continue;
       if (open !== undefined) {
-        open.parts.push(text);
-        open.bytes += Buffer.byteLength(text) + 1;
+        open.bytes += Buffer.byteLength(text) + lineEnd.length;
         if (open.bytes > recordBytesMax) {
           const problem = `quoted cell is not closed within the limit of ${recordBytesMax} bytes`;
           throw structureError(open.line, problem, quotingHint);
         }
-        // Test this line alone, as the rest of a quoted cell, to avoid quadratic reparsing.
-        if (!text.includes('"') || parseRow(`"${text}`, line) === undefined) continue;
       }
-      const row = parseRow(open?.parts.join("\n") ?? text, open?.line ?? line);
+      // Test this line alone, as the rest of a quoted cell, to avoid quadratic reparsing.
+      const mayEndRow =
+        open === undefined || (text.includes('"') && parseRow(`"${text}`, line) !== undefined);
+      const row = mayEndRow
+        ? parseRow((open?.parts.join("") ?? "") + text, open?.line ?? line)
+        : undefined;
       if (row === undefined) {
-        open ??= { line, parts: [text], bytes: Buffer.byteLength(text) };
+        open ??= { line, parts: [], bytes: Buffer.byteLength(text) };
+        open.parts.push(text + lineEnd);
+        if ((line - open.line + 1) % linesPerBlock === 0) {
+          open.parts.push(open.parts.splice(-linesPerBlock).join(""));
+        }
         continue;
       }
       if (open !== undefined && row.invalid !== undefined) {
@@ -113,7 +126,11 @@ function rowParser(sample: string, { options }: ReadContext) {
   return (text: string, line: number): Row | undefined => {
     if (text.includes("\0") || text.endsWith("\x1a"))
       return { line, cells: [], invalid: binaryRow };
-    const pieces = text.split(delimiter);
+    const pieces = text.split(delimiter, cellsMax + 1);
+    if (pieces.length > cellsMax && !text.includes('"')) {
+      return { line, cells: [], invalid: { problem: `row has more than ${cellsMax} cells` } };
+    }
+    if (pieces.length > cellsMax) return parseQuoted(text, line, false);
     const cells = trim ? pieces.map((cell) => cell.trim()) : pieces;
     if (!cells.some((cell) => cell.startsWith('"'))) return { line, cells };
     // A spreadsheet has no reason to quote only this value, but an exported JSON string looks so.

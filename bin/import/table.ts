@@ -4,13 +4,13 @@ import { quote } from "../lib/bytes.ts";
 import { columnsHint, entryBuilder } from "../lib/entry-lines.ts";
 import type { Chunks } from "./decoding.ts";
 import {
-  findColumn,
   findName,
   type InputRecord,
   isColumnNumber,
   listNames,
   looksLikeHeader,
   type ReadContext,
+  selectColumn,
   structureError,
 } from "./records.ts";
 import { findHeader, headerSearchRows } from "./table-header.ts";
@@ -59,7 +59,9 @@ function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
   const resemblesData =
     isFilled(first.cells.at(valueColumn) ?? "") && first.cells.some((cell) => /\d/.test(cell));
   if (!hasHeader && options.header === undefined && !resemblesData) {
-    const message = `read ${listNames(first.cells)} as data; if it is a header, use --header`;
+    const message =
+      `read ${listNames(first.cells)} as data, because not every cell is a common column name; ` +
+      "if it is a header, use --header";
     warnOnce("HEADER_KEPT", first.line, message);
   }
   if (!hasHeader && options.delimiter === undefined && first.cells[0]?.includes(",")) {
@@ -127,7 +129,7 @@ function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
 
 function hasEmptyRowBetween(above: Row, below: Row): boolean {
   const distance = below.line - above.line;
-  return distance > 1 && distance > above.cells.join("").split("\n").length;
+  return distance > 1 && distance > above.cells.join(" ").split(/\r\n?|\n/, distance).length;
 }
 
 /** Returns the column names and the selected indexes. `valueColumn` is -1 with --row-json. */
@@ -142,7 +144,9 @@ function chooseColumns({ line, cells }: Row, hasHeader: boolean, context: ReadCo
     structureError(line, `${problem}: ${listNames(cells)}`, hint);
   const select = (selector: string | undefined, defaultName: string): number => {
     const column =
-      selector === undefined ? findName(names, defaultName) : findColumn(names, selector);
+      selector === undefined
+        ? findName(names, defaultName)
+        : selectColumn(names, selector, line, context);
     if (column === -1 && selector !== undefined) throw fail(`no column ${quote(selector)} among`);
     if (
       column !== -1 &&
@@ -155,6 +159,11 @@ function chooseColumns({ line, cells }: Row, hasHeader: boolean, context: ReadCo
   };
   let keyColumn = select(options.key, "key");
   let valueColumn = options.rowJson ? -1 : select(options.value, "value");
+  const areNumbers = [options.key, options.value].every((name) => isColumnNumber(name ?? ""));
+  if (areNumbers && keyColumn === valueColumn && Number(options.key) !== Number(options.value)) {
+    const hint = "use the column names, or select by position with --no-header --skip-lines N";
+    throw fail("--key and --value select the same column, by name and by position", hint);
+  }
   if (keyColumn === -1) keyColumn = valueColumn === 0 ? 1 : 0;
   if (options.rowJson) {
     if (new Set(names).size < names.length) throw fail("duplicate column name", "rename it");

@@ -36,6 +36,10 @@ interface WriterOptions {
   readonly r: number | undefined;
   readonly w: number | undefined;
   readonly strict: boolean;
+  /** The TTL of entries without expiry times. Default: the bucket's TTL. */
+  readonly ttlMs?: number | undefined;
+  /** Aborts the requests in flight. */
+  readonly signal?: AbortSignal;
 }
 
 export class ClusterWriter {
@@ -146,18 +150,18 @@ export class ClusterWriter {
 
   async #write(name: string, entry: EntryLine): Promise<void> {
     const { key, value, expiries } = entry;
-    const { isBlind, r, w, strict } = this.#options;
+    const { isBlind, r, w, strict, signal } = this.#options;
     const bucket = name === "" ? this.#client : this.#client.bucket(name);
     if (entry.siblings === undefined && typeof expiries?.[0] !== "number") {
-      const ttlMs = expiries === undefined ? undefined : Number.POSITIVE_INFINITY;
-      if (isBlind) await bucket.put(key, value, { w, strict, ttlMs });
-      else await bucket.set(key, value, { r, w, strict, ttlMs });
+      const ttlMs = expiries === undefined ? this.#options.ttlMs : Number.POSITIVE_INFINITY;
+      if (isBlind) await bucket.put(key, value, { w, strict, ttlMs, signal });
+      else await bucket.set(key, value, { r, w, strict, ttlMs, signal });
       return;
     }
-    const found = isBlind ? undefined : await bucket.get(key, { r, strict });
-    const options = { context: found?.context, w, strict };
+    const found = isBlind ? undefined : await bucket.get(key, { r, strict, signal });
+    const options = { context: found?.context, w, strict, signal };
     const settings = await this.#bucketSettings(name);
-    const siblings = liveSiblings(entry, settings, Date.now());
+    const siblings = liveSiblings(entry, settings, this.#options.ttlMs, Date.now());
     if (siblings.length === 0) {
       // Every imported value has expired. Delete the key's current values, as if the entry had
       // overwritten them and then expired.
@@ -179,8 +183,14 @@ export class ClusterWriter {
 }
 
 /** Returns the imported values that are still readable at time `now`, oldest first. */
-function liveSiblings(entry: EntryLine, bucket: BucketRecord | undefined, now: number): Sibling[] {
-  const defaultExpiry = bucket === undefined || bucket.ttlMs === 0 ? undefined : now + bucket.ttlMs;
+function liveSiblings(
+  entry: EntryLine,
+  bucket: BucketRecord | undefined,
+  ttlOptionMs: number | undefined,
+  now: number,
+): Sibling[] {
+  const ttlMs = ttlOptionMs ?? (bucket?.ttlMs || Number.POSITIVE_INFINITY);
+  const defaultExpiry = Number.isFinite(ttlMs) ? now + ttlMs : undefined;
   let live: Sibling[] = [];
   for (const [i, value] of valuesOf(entry).entries()) {
     const expiresAt =

@@ -18,6 +18,14 @@ import {
   tryDecodeUtf8,
 } from "./bytes.ts";
 import { CommandError } from "./exit.ts";
+import {
+  findSyntaxError,
+  hasMoreValuesThan,
+  parsedLengthMax,
+  rawJsonMember,
+  rawJsonMembers,
+  unescapedLength,
+} from "./json-text.ts";
 
 type TextOrBytes = string | Uint8Array;
 export type LineFormat = "ndjson" | "tsv";
@@ -111,7 +119,7 @@ export function lineParser(
   const build = entryBuilder(encoding, limits);
   const parse: LineParser = (line) => {
     const found =
-      form.format === "tsv" ? parseTsvFields(line) : parseJsonFields(line, onUnknownFields);
+      form.format === "tsv" ? parseTsvFields(line) : parseJsonFields(line, limits, onUnknownFields);
     return found === undefined || "problem" in found || "settings" in found ? found : build(found);
   };
   // Strings up to these lengths always fit the byte limits, because a UTF-16 code unit takes at
@@ -204,15 +212,59 @@ function parseTsvFields(line: string): LineFields | InvalidLine | undefined {
 }
 
 const formatHint = "if the input has another format, omit --format or name the right one";
-const knownField = /^((key|values?)(Base64)?|expiresAt|bucket|versions)$/;
+const mapHint = "to store each member of one object under its name, use --format json-map";
+export const knownField = /^((key|values?)(Base64)?|expiresAt|bucket|versions)$/;
+/** More values than any field but "value" can hold, and more unknown fields than are reported. */
+const parsedValuesMax = 10_000;
+
+/** Refuses a field whose JSON text is too long for any encoding, so that it is never decoded. */
+export function checkJsonLength(name: string, json: string, max: number): InvalidLine | undefined {
+  // Hex needs two characters per byte. The rest allows for quotes and commas.
+  const lengthMax = 2 * max + parsedLengthMax;
+  if (json.length <= lengthMax || unescapedLength(json) <= lengthMax) return undefined;
+  return { problem: `${name} is ${Buffer.byteLength(json)} bytes of JSON, limit ${max}` };
+}
+
+/**
+ * Parses a record in memory proportional to the limits. In a long record, an empty nested array
+ * replaces each field that is unknown or has too many values. Throws SyntaxError.
+ */
+function parseRecord(line: string, limits: EntryLimits): { parsed: unknown } | InvalidLine {
+  if (line.length <= parsedLengthMax) return { parsed: JSON.parse(line) };
+  const error = findSyntaxError(line);
+  if (error !== undefined) throw new SyntaxError(error);
+  if (!/^\s*\{/.test(line)) return { parsed: undefined };
+  const members = new Map<string, string>();
+  for (const [name, json] of rawJsonMembers(line)) {
+    if (knownField.test(name) || name === "settings") members.set(name, json);
+    else if (members.size < parsedValuesMax) members.set(name.slice(0, 100), "[[]]");
+  }
+  for (const [name, json] of members) {
+    const valuesMax = name.startsWith("values") ? limits.siblingBytesMax : undefined;
+    const max = name.startsWith("value") ? (valuesMax ?? limits.valueBytesMax) : limits.keyBytesMax;
+    const isNested = (name === "value" && !json.startsWith('"')) || name === "versions";
+    if (isNested) members.set(name, "[[]]");
+    else {
+      const tooLong = checkJsonLength(name, json, max);
+      if (tooLong !== undefined) return tooLong;
+      if (hasMoreValuesThan(json, parsedValuesMax)) members.set(name, "[[]]");
+    }
+  }
+  return {
+    parsed: Object.fromEntries([...members].map(([name, json]) => [name, JSON.parse(json)])),
+  };
+}
 
 function parseJsonFields(
   line: string,
+  limits: EntryLimits,
   onUnknownFields?: (names: string[]) => void,
 ): LineFields | BucketSettingsLine | InvalidLine | undefined {
   let parsed: unknown;
   try {
-    parsed = JSON.parse(line);
+    const record = parseRecord(line, limits);
+    if ("problem" in record) return record;
+    parsed = record.parsed;
   } catch (error) {
     if (line.trim() === "") return undefined;
     if (line.startsWith("["))
@@ -244,7 +296,7 @@ function parseJsonFields(
       const found = unknown.slice(0, 20).map(quote).join(", ");
       return {
         problem: `missing "${hasKey ? "value" : "key"}"; found ${found}`,
-        hint: columnsHint,
+        hint: `${columnsHint}; ${mapHint}`,
       };
     }
     onUnknownFields?.(unknown);
@@ -342,68 +394,4 @@ export function entryLine(
     inText ? tryDecodeUtf8(value) : encode(value, encoding === "text" ? "base64" : encoding),
   );
   return `${head},${JSON.stringify(name)}:${JSON.stringify(list)}}\n`;
-}
-
-/**
- * Returns the source text of the last top-level member called `name`. `line` must be a valid JSON
- * object. Reserializing would lose precision: 12345678901234567890 becomes 12345678901234567000.
- */
-export function rawJsonMember(line: string, name: string): string | undefined {
-  return rawJsonMembers(line).get(name);
-}
-
-/** Returns the source text of each member of a valid JSON object or array (numbered from 1). */
-export function rawJsonMembers(line: string): Map<string, string> {
-  const found = new Map<string, string>();
-  let at = skipWhitespace(line, 0);
-  const isObject = line[at++] === "{";
-  for (;;) {
-    at = skipWhitespace(line, at);
-    if (line[at] === "}" || line[at] === "]") return found;
-    let name = String(found.size + 1);
-    if (isObject) {
-      const afterName = endOfString(line, at);
-      name = JSON.parse(line.slice(at, afterName));
-      at = skipWhitespace(line, skipWhitespace(line, afterName) + 1);
-    }
-    const end = endOfValue(line, at);
-    found.set(name, line.slice(at, end));
-    at = skipWhitespace(line, end);
-    if (line[at] !== ",") return found;
-    at += 1;
-  }
-}
-
-function skipWhitespace(line: string, at: number): number {
-  let next = at;
-  while (next < line.length && " \t\r\n".includes(line[next]!)) next += 1;
-  return next;
-}
-
-/** Returns the index after the closing quote of the string that starts at `at`. */
-function endOfString(line: string, at: number): number {
-  let next = at + 1;
-  while (next < line.length && line[next] !== '"') next += line[next] === "\\" ? 2 : 1;
-  return next + 1;
-}
-
-function endOfValue(line: string, at: number): number {
-  let depth = 0;
-  let next = at;
-  while (next < line.length) {
-    const character = line[next]!;
-    if (character === '"') {
-      next = endOfString(line, next);
-      if (depth === 0) return next;
-      continue;
-    }
-    if (character === "{" || character === "[") depth += 1;
-    else if (character === "}" || character === "]") {
-      if (depth === 0) return next;
-      depth -= 1;
-      if (depth === 0) return next + 1;
-    } else if (depth === 0 && ", \t\r\n".includes(character)) return next;
-    next += 1;
-  }
-  return next;
 }

@@ -1,7 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { decodeInput } from "../../bin/import/decoding.ts";
 import { decode, decodeArgument, escapeBytes, quote } from "../../bin/lib/bytes.ts";
-import { formatEntry, lineParser, rawJsonMember } from "../../bin/lib/entry-lines.ts";
+import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
+import { rawJsonMember } from "../../bin/lib/json-text.ts";
 import { type InputLine, readLineBatches } from "../../bin/lib/line-reader.ts";
 import { duration, parseDuration, rate, size } from "../../bin/lib/units.ts";
 import { pick, randomBytes, randomFrom, seed } from "../support/random.ts";

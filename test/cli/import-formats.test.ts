@@ -63,12 +63,32 @@ test.each<[string, Data, Options?]>([
   ["concatenated NDJSON", lines.map((line) => `\ufeff${line}\r`).join("")],
   ["reordered fields", '{"x":"a","y":"Käse"}\n{"y":"5 €","x":"b"}', { key: "1", value: "2" }],
   ["an array of arrays", '[["a","Käse"],["b","5 €"]]', { key: "1", value: "2" }],
+  ["an array of pairs", '[["a","Käse"],["b","5 €"]]'],
+  ["a pair per line", '["a","Käse"]\n["b","5 €"]\n'],
+  ["a map", '{"a":"Käse","b":"5 €"}\n'],
+  ["an indented map", '\ufeff{\r\n "a" : "Käse",\r\n "b": "5 €"\r\n}'],
+  ["a map per line", '{"a":"Käse"}\n{}\n{"b":"5 €"}', { format: "json-map" }],
+  [
+    "nested fields",
+    '{"u":{"id":"a"},"v":["Käse"]}\n{"v":["5 €"],"u":{"id":"b"}}',
+    { key: "u.id", value: "v.1" },
+  ],
+  ["a column whose name is a number", "id,3,2\na,x,Käse\nb,y,5 €", { key: "id", value: "2" }],
+  ...["country,capital", "name,phone", "id,name", "userId,E-Mail"].map((header): [string, Data] => [
+    `the header ${header}`,
+    `${header}\na,Käse\nb,5 €`,
+  ]),
 ])("reads %s", async (_, data, options = {}) => {
   expect((await read(inChunks(data), options)).entries).toEqual(["a=Käse", "b=5 €"]);
 });
 
 test.each<[string, Options, string[], string[]]>([
-  ['k1,"x\r\n\r\n""y"",z"\nk2,5" disk', {}, ['k1=x\n\n"y",z', 'k2=5" disk'], []],
+  ['k1,"x\r\n\r\n""y"",z"\nk2,5" disk', {}, ['k1=x\r\n\r\n"y",z', 'k2=5" disk'], []],
+  ['k1,"a\rb\nc\r\n"\rk2,d\r', {}, ["k1=a\rb\nc\r\n", "k2=d"], ["1 SPACES_KEPT"]],
+  ["key,value\na,1", {}, ["a=1"], []],
+  ["name,Ada\ncity,London", {}, ["name=Ada", "city=London"], ["1 HEADER_KEPT"]],
+  ['{"a:\\"":{"b":[1,2]},"":null}', {}, ['a:"={"b":[1,2]}', "=null"], ["1 MAP_DETECTED"]],
+  ['{"u.id":"a","u":{"id":"b"},"value":1}', { key: "u.id" }, ["a=1"], []],
   ["sku;price\na;1,5", {}, ["a=1,5"], ["1 HEADER_DETECTED"]],
   ["key,value\na,1", { header: false }, ["key=value", "a=1"], []],
   ["a,1\nkey,value", {}, ["a=1", "key=value"], []],
@@ -108,6 +128,13 @@ test.each<[string, Data, Options?]>([
   ["line 2: the JSON record is not closed", '[\n{"key":'],
   ["line 1: not JSON", '[{"key":"a","value":1 2}]'],
   ["gzip input is truncated", gzipSync(plain).subarray(0, -9)],
+  ["input is a backup file", "everwrite-backup 1\n\x1f"],
+  ['line 1: missing "key"', '{"a":"1"}\n{"a":"2"}\n'],
+  ['line 1: missing "key"', '{"items":[{"key":"a","value":"1"}],"total":1}'],
+  ['line 1: missing "key"', '{"id":1,"name":"Ada"}'],
+  ["line 3: expected a quoted key", '{\n"a":1,\n}', { format: "json-map" }],
+  ["not a [key, value] pair", '[["a",1,2]]'],
+  ["select the same column", "0,1\na,b", { header: true, key: "1", value: "2" }],
   ["xlsx", "PK\x03\x04"],
   ["header below a title", "Stock 2024,\nfruit,kg\napple,1\n"],
   ["header below a title", "Exported,2024-01-01\nkey,value\na,b\n"],
@@ -129,6 +156,16 @@ test.each([
     for (;;) yield Buffer.alloc(10_000, filler);
   }
   await expect(read(endless())).rejects.toThrow(/line 1: .* limit of 100000 bytes/);
+});
+
+test("a map that is larger than the sample is streamed", async () => {
+  const map = Object.fromEntries(Array.from({ length: 20_000 }, (_, i) => [`k${i}`, i]));
+  expect((await read(inChunks(JSON.stringify(map), 9999))).entries).toHaveLength(20_000);
+});
+
+test("a quoted cell keeps thousands of lines", async () => {
+  const input = `a,"${"x\r\n".repeat(9000)}"\n`;
+  await expect(read(inChunks(input, 999))).rejects.toThrow("value is 27000 bytes");
 });
 
 test("a gzip file with a wrong checksum stores nothing", async () => {

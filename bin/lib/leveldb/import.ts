@@ -10,7 +10,7 @@ import { BatchWriter } from "../batch-writer.ts";
 import { describeKey } from "../bytes.ts";
 import { ClusterWriter } from "../cluster-writer.ts";
 import { type Invocation, targetsCluster } from "../command.ts";
-import { parseQuorumOptions, withClient } from "../connection.ts";
+import { parseQuorumOptions, withBulkClient } from "../connection.ts";
 import { requireDatabasePath, writeDirectory } from "../database.ts";
 import { CommandError, exitCodes, usageError } from "../exit.ts";
 import { warn } from "../output.ts";
@@ -24,6 +24,8 @@ const fileOnlyOptions = [
   "key",
   "value",
   "rowJson",
+  "keyPrefix",
+  "ttl",
   "header",
   "skipLines",
   "delimiter",
@@ -113,7 +115,7 @@ class LevelDbImport {
     const { blind, bucket } = invocation.options;
     const onlyBucket = typeof bucket === "string" ? bucket : undefined;
     const options = { isBlind: blind === true, onlyBucket, ...parseQuorumOptions(invocation) };
-    return withClient(
+    return withBulkClient(
       invocation,
       (client) => use(new ClusterWriter(client, counts, options)),
       "aware",

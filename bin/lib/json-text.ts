@@ -1,0 +1,158 @@
+/**
+ * Reads JSON text without building its values. JSON.parse needs up to 30 bytes of heap per input
+ * byte, for example for `[{},{},…]`, so it must not receive a large record.
+ */
+
+import { messageOf } from "../../src/errors.ts";
+
+/** JSON.parse may receive any text up to this length. */
+export const parsedLengthMax = 256 << 10;
+
+/** Returns the first syntax error in `text`, or undefined if it is one valid JSON value. */
+export function findSyntaxError(text: string): string | undefined {
+  if (text.length > parsedLengthMax) return scanForSyntaxError(text);
+  try {
+    JSON.parse(text);
+    return undefined;
+  } catch (error) {
+    return messageOf(error);
+  }
+}
+
+const literal = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
+// biome-ignore lint/suspicious/noControlCharactersInRegex: JSON strings must not contain them.
+const unescapedRun = /[^"\\\x00-\x1f]*/y;
+const escapeSequence = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
+
+/** Accepts the same texts as JSON.parse. Uses one byte outside the heap per level of nesting. */
+export function scanForSyntaxError(text: string): string | undefined {
+  const isObjectAt = new Uint8Array(text.length);
+  let depth = 0;
+  let at = 0;
+  const match = (pattern: RegExp): boolean => {
+    pattern.lastIndex = at;
+    if (!pattern.test(text)) return false;
+    at = pattern.lastIndex;
+    return true;
+  };
+  const accept = (character: string): boolean => {
+    at = skipWhitespace(text, at);
+    if (text[at] !== character) return false;
+    at += 1;
+    return true;
+  };
+  const acceptRestOfString = (): boolean => {
+    do match(unescapedRun);
+    while (match(escapeSequence));
+    return text[at] === '"' && accept('"');
+  };
+  const error = (): string =>
+    at < text.length ? `unexpected character at position ${at}` : "unexpected end of input";
+  for (;;) {
+    const needsName = depth > 0 && isObjectAt[depth - 1] === 1;
+    if (needsName && !(accept('"') && acceptRestOfString() && accept(":"))) return error();
+    const isObject = accept("{");
+    if (isObject || accept("[")) {
+      if (!accept(isObject ? "}" : "]")) {
+        isObjectAt[depth++] = Number(isObject);
+        continue;
+      }
+    } else if (!(accept('"') ? acceptRestOfString() : match(literal))) return error();
+    while (depth > 0 && accept(isObjectAt[depth - 1] === 1 ? "}" : "]")) depth -= 1;
+    if (depth === 0) break;
+    if (!accept(",")) return error();
+  }
+  at = skipWhitespace(text, at);
+  return at === text.length ? undefined : error();
+}
+
+/**
+ * Yields the name and source text of each member of a valid JSON object or array (numbered from 1).
+ * Reserializing would lose precision: 12345678901234567890 becomes 12345678901234567000.
+ */
+export function* rawJsonMembers(text: string): Generator<[name: string, json: string]> {
+  let at = skipWhitespace(text, 0);
+  const isObject = text[at++] === "{";
+  for (let number = 1; ; number++) {
+    at = skipWhitespace(text, at);
+    if (text[at] === "}" || text[at] === "]") return;
+    let name = String(number);
+    if (isObject) {
+      const afterName = endOfString(text, at);
+      name = decodeName(text.slice(at, afterName));
+      at = skipWhitespace(text, skipWhitespace(text, afterName) + 1);
+    }
+    const end = endOfValue(text, at);
+    yield [name, text.slice(at, end)];
+    at = skipWhitespace(text, end);
+    if (text[at] !== ",") return;
+    at += 1;
+  }
+}
+
+/** A name that is too long to be a key or a selector stays escaped, which avoids a copy. */
+function decodeName(json: string): string {
+  return json.length > 4 * parsedLengthMax ? json.slice(1, -1) : JSON.parse(json);
+}
+
+/** Returns the source text of the last member called `name`. `text` must be valid JSON. */
+export function rawJsonMember(text: string, name: string): string | undefined {
+  if (!/^\s*[{[]/.test(text)) return undefined;
+  let found: string | undefined;
+  for (const [each, json] of rawJsonMembers(text)) if (each === name) found = json;
+  return found;
+}
+
+/** Returns the length of valid JSON text after its escape sequences are decoded. */
+export function unescapedLength(json: string): number {
+  let length = json.length;
+  for (let at = json.indexOf("\\"); at !== -1; at = json.indexOf("\\", at + 2)) {
+    length -= json[at + 1] === "u" ? 5 : 1;
+  }
+  return length;
+}
+
+/** True if valid JSON text has more than about `max` values, at any depth. */
+export function hasMoreValuesThan(json: string, max: number): boolean {
+  let count = 0;
+  for (let at = 0; at < json.length && count <= max; ) {
+    if (",[{".includes(json[at]!)) count += 1;
+    at = json[at] === '"' ? endOfString(json, at) : at + 1;
+  }
+  return count > max;
+}
+
+function skipWhitespace(text: string, at: number): number {
+  let next = at;
+  while (text.charCodeAt(next) <= 0x20 && " \t\r\n".includes(text[next]!)) next += 1;
+  return next;
+}
+
+/** Returns the index after the closing quote of the string that starts at `at`. */
+function endOfString(text: string, at: number): number {
+  let next = at + 1;
+  while (next < text.length && text[next] !== '"') next += text[next] === "\\" ? 2 : 1;
+  return next + 1;
+}
+
+/** Returns the index after the value that starts at `at`, or the text's length if it is cut off. */
+export function endOfValue(text: string, at: number): number {
+  let depth = 0;
+  let next = at;
+  while (next < text.length) {
+    const character = text[next]!;
+    if (character === '"') {
+      next = endOfString(text, next);
+      if (depth === 0) return next;
+      continue;
+    }
+    if (character === "{" || character === "[") depth += 1;
+    else if (character === "}" || character === "]") {
+      if (depth === 0) return next;
+      depth -= 1;
+      if (depth === 0) return next + 1;
+    } else if (depth === 0 && ", \t\r\n".includes(character)) return next;
+    next += 1;
+  }
+  return next;
+}

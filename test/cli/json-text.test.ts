@@ -1,0 +1,19 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { findSyntaxError, scanForSyntaxError, unescapedLength } from "../../bin/lib/json-text.ts";
+
+test("the scanner accepts the same texts as JSON.parse", () => {
+  const insertion = fc.constantFrom("", ...'[]{}",:\\ \n\t\0-+.0eEu\ufeff');
+  fc.assert(
+    fc.property(fc.json(), fc.nat(), fc.nat(2), insertion, (json, position, removed, inserted) => {
+      const at = position % (json.length + 1);
+      const text = json.slice(0, at) + inserted + json.slice(at + removed);
+      expect(scanForSyntaxError(text) === undefined).toBe(findSyntaxError(text) === undefined);
+    }),
+    { numRuns: 1000 },
+  );
+});
+
+test("unescapedLength counts each escape sequence as one character", () => {
+  expect(unescapedLength(JSON.stringify('a\\u\n\0"'))).toBe(8);
+});
