@@ -2,19 +2,26 @@
 
 import type { Client } from "../../src/client/api.ts";
 import { isClusterError } from "../../src/errors.ts";
-import { withClient } from "../lib/connection.ts";
+import { withBulkClient } from "../lib/connection.ts";
 import { CommandError } from "../lib/exit.ts";
 import { jsonLine } from "../lib/export-formatter.ts";
+import { reasonToKeep } from "./existing-file.ts";
 import { writeBackupFile } from "./file-writer.ts";
 import type { Manifest } from "./format.ts";
-import type { BackupJob } from "./job.ts";
+import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
 
 /** Lines are batched, because each write to the compressor is a thread pool task. */
 const batchCharacters = 32 << 10;
 
-export function createBackup(job: BackupJob): Promise<Manifest & { readonly bytes: number }> {
-  return withClient(job.invocation, async (client) => {
+type Created = Manifest & {
+  readonly bytes: number;
+  /** The new name of the file that was at the path, if it was kept. */
+  readonly keptAs: string | undefined;
+};
+
+export function createBackup(job: BackupJob): Promise<Created> {
+  const create = async (client: Client): Promise<Created> => {
     const { path, signal } = job;
     const source = await checkSource(job, client);
     const manifest = { ...source, keys: 0, buckets: await client.buckets() };
@@ -34,15 +41,26 @@ export function createBackup(job: BackupJob): Promise<Manifest & { readonly byte
       manifest.buckets = [...new Map(buckets.map((bucket) => [bucket.name, bucket])).values()];
       yield `${batch}${JSON.stringify({ manifest })}\n`;
     }
-    const bytes = await writeBackupFile(path, lines(), signal).catch((error: unknown) => {
-      if (!isClusterError(error, "QUORUM_UNAVAILABLE")) throw error;
-      const hint = source.degraded
-        ? 'a degraded backup uses the largest r of any bucket; start more nodes, or lower r with "kvctl bucket set"'
-        : "a backup reads every owner; run it again with --wait 10m";
-      throw Object.assign(error, { hint });
-    });
-    return { ...manifest, bytes };
-  });
+    let reason: string | undefined;
+    const keepsOld = async (): Promise<boolean> => {
+      reason = await reasonToKeep(job, manifest);
+      return reason !== undefined;
+    };
+    const written = await writeBackupFile(path, lines(), keepsOld, signal).catch(
+      (error: unknown) => {
+        if (!isClusterError(error, "QUORUM_UNAVAILABLE")) throw error;
+        const hint = source.degraded
+          ? 'a degraded backup uses the largest r of any bucket; start more nodes, or lower r with "kvctl bucket set"'
+          : "a backup reads every owner; run it again with --wait 10m";
+        throw Object.assign(error, { hint });
+      },
+    );
+    if (written.keptAs !== undefined) {
+      job.warn("FILE_KEPT", `${path} ${reason}; kept it as ${written.keptAs}`);
+    }
+    return { ...manifest, ...written };
+  };
+  return withBulkClient(job.invocation, create, "any", attemptMs);
 }
 
 async function checkSource(job: BackupJob, client: Client) {

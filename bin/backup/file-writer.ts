@@ -1,19 +1,23 @@
 /** Writes a backup file under a temporary name, and renames it once it is complete and durable. */
 
 import { createHash, randomBytes } from "node:crypto";
-import { open, realpath, rename, rm, stat } from "node:fs/promises";
+import { link, lstat, open, realpath, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
 import { CommandError } from "../lib/exit.ts";
 import { checksumAlgorithm, signature } from "./format.ts";
 
-/** Compresses `text` into the file and returns the file's size. A failure keeps the old file. */
+/**
+ * Compresses `text` into the file. A failure leaves the old file in place. `keepsOld` is called once
+ * the new file is complete; if it returns true, the old file gets the name `keptAs`.
+ */
 export async function writeBackupFile(
   path: string,
   text: AsyncIterable<string>,
+  keepsOld: () => Promise<boolean>,
   signal: AbortSignal,
-): Promise<number> {
+): Promise<{ bytes: number; keptAs: string | undefined }> {
   // Replace the target of a symbolic link, not the link.
   const destination = await realpath(path).catch(() => path);
   const existing = await stat(destination).catch(() => undefined);
@@ -23,15 +27,34 @@ export async function writeBackupFile(
   const temporary = `${destination}.${randomBytes(4).toString("hex")}.partial`;
   try {
     const bytes = await writeContents(temporary, text, signal);
+    const mustKeep = await keepsOld();
     signal.throwIfAborted();
+    const keptAs = mustKeep ? await keepFile(destination) : undefined;
     await rename(temporary, destination);
     await syncDirectory(dirname(destination));
-    return bytes;
+    return { bytes, keptAs };
   } catch (cause) {
     // Report the original error even if the cleanup fails too.
     await rm(temporary, { force: true }).catch(() => undefined);
     if (!(cause instanceof Error && "syscall" in cause)) throw cause;
     throw new CommandError("FILE", `cannot write ${path}: ${cause.message}`, { cause });
+  }
+}
+
+/** Gives the file the first unused name of PATH.1.old, PATH.2.old and so on, and returns that name. */
+async function keepFile(path: string): Promise<string> {
+  for (let number = 1; ; number++) {
+    const name = `${path}.${number}.old`;
+    try {
+      // Unlike a rename, a hard link never replaces a file, and `path` exists throughout.
+      await link(path, name);
+    } catch {
+      if (await lstat(name).catch(() => undefined)) continue;
+      // Some file systems have no hard links.
+      await rename(path, name);
+    }
+    await syncDirectory(dirname(path));
+    return name;
   }
 }
 

@@ -5,6 +5,9 @@ import { warn } from "../lib/output.ts";
 import { createProgress, progressBar } from "../lib/progress.ts";
 import { count, parseTimeout } from "../lib/units.ts";
 
+/** Timeout of one attempt of a request. A key may have 16 MiB of siblings, and all owners are read. */
+export const attemptMs = 30_000;
+
 export class BackupJob {
   readonly invocation: Invocation;
   readonly path: string;

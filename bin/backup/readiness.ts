@@ -17,11 +17,12 @@ const defaultWaitMs = 60_000;
 /** Returns the last status and, if the cluster did not become ready in time, the reason. */
 export async function waitUntilReady(job: BackupJob, client: Client) {
   const deadline = performance.now() + (job.waitMs ?? defaultWaitMs);
-  for (;;) {
+  for (let isFirst = true; ; isFirst = false) {
     const status = await sendAdminRequest<Status>(job.invocation, client, "status");
     const problem = findProblem(status);
-    // A node may stay down indefinitely, so wait for it only if the user passed --wait.
-    const failsFast = job.waitMs === undefined && membersOf(status).some(({ live }) => !live);
+    // A node that is down from the start may stay down, so wait for it only with --wait.
+    const isDown = membersOf(status).some(({ live }) => !live);
+    const failsFast = isFirst && isDown && job.waitMs === undefined;
     if (problem === undefined || failsFast || performance.now() >= deadline) {
       return { status, problem };
     }

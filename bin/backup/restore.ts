@@ -5,12 +5,14 @@ import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { quote } from "../lib/bytes.ts";
 import { ClusterWriter } from "../lib/cluster-writer.ts";
-import { withClient } from "../lib/connection.ts";
+import { withBulkClient } from "../lib/connection.ts";
 import { CommandError, exitCodes } from "../lib/exit.ts";
+import { confirm } from "../lib/membership.ts";
 import type { BackupReader } from "./file-reader.ts";
-import type { BackupJob } from "./job.ts";
+import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
 
+/** Returns undefined if the user declines to overwrite the cluster's data. */
 export async function restoreBackup(job: BackupJob, reader: BackupReader) {
   const manifest = await reader.verify();
   const restore = async (client: Client) => {
@@ -20,14 +22,14 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
       throw new CommandError("CLUSTER_DEGRADED", `cannot restore: ${problem}`, { hint });
     }
     const buckets = planBuckets(job, manifest.buckets, await client.buckets(), status.n);
-    await warnIfNotEmpty(job, client);
+    if (!(await confirmOverwrite(job, client))) return undefined;
     for (const { name, ...settings } of buckets) {
       job.signal.throwIfAborted();
       await client.createBucket(name, settings);
     }
     return { ...manifest, ...(await writeEntries(job, reader, client, status.n, manifest.keys)) };
   };
-  return withClient(job.invocation, restore, "aware");
+  return withBulkClient(job.invocation, restore, "aware", attemptMs);
 }
 
 /** Returns the buckets to create. Existing buckets keep their settings, as their keys need them. */
@@ -63,11 +65,19 @@ function formatSettings({ r, w, ttlMs }: BucketRecord): string {
   return `r=${r} w=${w} ttlMs=${ttlMs}`;
 }
 
-async function warnIfNotEmpty(job: BackupJob, client: Client): Promise<void> {
+/** Warns if the cluster has data, and asks for confirmation on a terminal. */
+async function confirmOverwrite(job: BackupJob, client: Client): Promise<boolean> {
   for await (const _ of client.exportEntries({ allBuckets: true, limit: 1, signal: job.signal })) {
     const effect = "keys in the backup are overwritten, and other keys are kept";
     job.warn("TARGET_NOT_EMPTY", `the cluster already has data; ${effect}`);
+    // A script that redirects stderr would wait at a prompt that nobody sees.
+    if (process.stderr.isTTY !== true) return true;
+    const question = "overwrite the current values, even if they are newer than the backup?";
+    const answer = await confirm(job.invocation, question, job.signal);
+    if (answer !== "interrupted") return answer === "yes";
+    throw new CommandError("INTERRUPTED", "interrupted; nothing was changed");
   }
+  return true;
 }
 
 async function writeEntries(
@@ -82,7 +92,7 @@ async function writeEntries(
   // value missing from the causal context would survive as a duplicate sibling. Write to all n, so
   // that a read with any r finds the key once the restore ends.
   const options = { onlyBucket: undefined, isBlind: false, r: n, w: n, strict: true };
-  const writer = new ClusterWriter(client, counts, options);
+  const writer = new ClusterWriter(client, counts, { ...options, signal: job.signal });
   const addAll = async (): Promise<void> => {
     for await (const entries of reader.entryBatches()) {
       for (const entry of entries) {

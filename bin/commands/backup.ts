@@ -7,8 +7,6 @@ import { type CommandSpec, type Invocation, targetsCluster } from "../lib/comman
 import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
 import { count, duration, plural, size } from "../lib/units.ts";
 
-const defaultTimeout = "30s";
-
 export const backupCommand: CommandSpec = {
   name: "backup",
   summary: "back up a cluster to one local file: create FILE, verify FILE, restore FILE",
@@ -25,7 +23,8 @@ export const backupCommand: CommandSpec = {
       "--allow-degraded",
       "create only: if the wait fails, read a quorum and exit 9; may miss acknowledged writes",
     ],
-    ["--timeout <time>", `timeout of each request (default ${defaultTimeout})`],
+    ["--yes", "restore only: overwrite a cluster that has data without asking on a terminal"],
+    ["--timeout <time>", "timeout of each request, including retries (default 60s)"],
   ],
   examples: [
     "kvctl -e localhost:7400 backup create monday.backup",
@@ -46,9 +45,8 @@ type Summary = Manifest & { readonly bytes: number; readonly expired?: number };
 
 async function backup(invocation: Invocation): Promise<number> {
   const { verb, path } = parseArguments(invocation);
-  const options = { timeout: defaultTimeout, ...invocation.options };
   const controller = new AbortController();
-  const job = new BackupJob({ ...invocation, options }, path, controller.signal);
+  const job = new BackupJob(invocation, path, controller.signal);
   const abort = (): void => controller.abort();
   invocation.onInterrupt(abort);
   process.once("SIGTERM", abort);
@@ -58,6 +56,10 @@ async function backup(invocation: Invocation): Promise<number> {
     const summary = await withSmallHeap(() => runAction(verb, job)).finally(() =>
       job.clearProgress(),
     );
+    if (summary === undefined) {
+      invocation.output.note("nothing was changed");
+      return exitCodes.ok;
+    }
     await printSummary(verb, job, summary, Math.round(performance.now() - started));
     return verb === "create" && summary.degraded ? exitCodes.partial : exitCodes.ok;
   } catch (error) {
@@ -89,14 +91,16 @@ function parseArguments(invocation: Invocation): { verb: Verb; path: string } {
   return { verb, path };
 }
 
-async function runAction(verb: Verb, job: BackupJob): Promise<Summary> {
+/** Returns undefined if the user cancels a restore. */
+async function runAction(verb: Verb, job: BackupJob): Promise<Summary | undefined> {
   if (verb === "create") return (await import("../backup/create.ts")).createBackup(job);
   const { BackupReader } = await import("../backup/file-reader.ts");
   const reader = await BackupReader.open(job);
   try {
     if (verb === "verify") return { ...(await reader.verify()), bytes: reader.bytes };
     const { restoreBackup } = await import("../backup/restore.ts");
-    return { ...(await restoreBackup(job, reader)), bytes: reader.bytes };
+    const restored = await restoreBackup(job, reader);
+    return restored && { ...restored, bytes: reader.bytes };
   } finally {
     await reader.close();
   }

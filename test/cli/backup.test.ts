@@ -2,6 +2,7 @@
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { PassThrough } from "node:stream";
 import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import type { Client } from "../../src/client/api.ts";
@@ -39,6 +40,7 @@ async function newTarget(n = 1) {
   onTestFinished(() => fixture.close());
   const node = await fixture.start("node", { n });
   return {
+    address: node.address,
     client: await fixture.connect(node, { timeoutMs: 60_000 }),
     restore: (file: string) =>
       kvctlInProcess(["-e", node.address, "backup", "restore", file, "--json"]),
@@ -175,6 +177,49 @@ test.each(["READ_TIMEOUT", "INTERRUPTED"])("create keeps the old file after %s",
   expect(readdirSync(dirname(file))).toEqual(["backup"]);
 });
 
+test("create keeps a file that is not a backup of this cluster", async () => {
+  const own = await createBackup();
+  const create = (file: string) => source.run("backup", "create", file, "--wait", "1m", "--json");
+  const file = buildBackup([{ key: "a", value: "1" }]);
+  const olds = [readFileSync(file), Buffer.from("{}"), readFileSync(own).subarray(0, -1)];
+  for (const [i, old] of olds.entries()) {
+    writeFileSync(file, old);
+    const result = await create(file);
+    expect(outcome(result)).toEqual([0, "FILE_KEPT"]);
+    expect(JSON.parse(result.stdout).keptAs).toMatch(new RegExp(`backup\\.${i + 1}\\.old$`));
+    expect(readFileSync(`${file}.${i + 1}.old`)).toEqual(old);
+  }
+  writeFileSync(file, "");
+  for (const path of [own, file]) expect(outcome(await create(path))).toEqual([0]);
+});
+
+test("create keeps a backup with data if the cluster has become empty", async () => {
+  const file = await createBackup();
+  const before = readFileSync(file);
+  spyOnClients("exportEntries").mockImplementation(async function* () {});
+  expect(outcome(await source.run("backup", "create", file, "--json"))).toEqual([0, "FILE_KEPT"]);
+  expect(readFileSync(`${file}.1.old`)).toEqual(before);
+});
+
+test.each([
+  [true, "n\n", [], "current"],
+  [true, "y\n", [], "old"],
+  [true, "", ["--yes"], "old"],
+  [false, "", [], "old"],
+])("restore over data: terminal %s, answer %j, flags %j", async (isTTY, answer, flags, value) => {
+  const target = await newTarget();
+  await target.client.put("k", "current");
+  const file = buildBackup([{ key: "k", value: "old" }]);
+  onTestFinished(() => void vi.restoreAllMocks());
+  const stdin = Object.assign(new PassThrough().end(answer), { isTTY });
+  vi.spyOn(process, "stdin", "get").mockReturnValue(stdin as never);
+  const stderr = Object.assign(new PassThrough(), { isTTY });
+  vi.spyOn(process, "stderr", "get").mockReturnValue(stderr as never);
+  const result = await kvctlInProcess(["-e", target.address, "backup", "restore", file, ...flags]);
+  expect(result.code).toBe(0);
+  expect(await contents(target.client)).toEqual({ "/k": [[value, undefined]] });
+});
+
 test.each(["hintsPending", "transfers", "rebuilding"])("create needs %s to be 0", async (field) => {
   const status = (await client.admin("status")) as Status;
   spyOnClients("admin").mockResolvedValue({ ...status, [field]: 1 });
@@ -190,7 +235,10 @@ test("with a node down, create fails unless a degraded backup is allowed", async
   try {
     expect(await run("create", file)).toEqual([6, "CLUSTER_DEGRADED"]);
     expect(readdirSync(dirname(file))).toEqual([]);
-    expect(await run("create", file, "--allow-degraded")).toEqual([6, "QUORUM_UNAVAILABLE"]);
+    expect(await run("create", file, "--allow-degraded", "--timeout", "2s")).toEqual([
+      6,
+      "QUORUM_UNAVAILABLE",
+    ]);
     await client.setBucket("empty", { r: 2 });
     expect(await run("create", file, "--allow-degraded")).toEqual([9, "BACKUP_DEGRADED"]);
     expect(await run("verify", file)).toEqual([0, "BACKUP_DEGRADED"]);
