@@ -34,7 +34,8 @@ export async function createCheckpoint(
   // checkpoints could both find the directory empty.
   const existed = disk.existsSync(directory);
   if (existed && !disk.isEmptySync(directory)) throw notEmptyError(directory);
-  if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
+  if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0))
+    throw commit.failure ?? commit.lastRollbackError;
   const view = tree.acquireView();
   const reservedPaths: string[] = [];
   // Returns the path of a new file, and records the path for removal if the checkpoint fails.

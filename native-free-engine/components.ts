@@ -7,8 +7,9 @@ import { JobScheduler } from "./compaction/scheduler.ts";
 import type { Workers } from "./compaction/workers.ts";
 import type { Clock } from "./env/clock.ts";
 import { DescriptorCache } from "./env/descriptor-cache.ts";
+import type { DirectoryGuard } from "./env/directory-guard.ts";
 import { type Disk, type DiskLock, forwardingDisk } from "./env/disk.ts";
-import { DiskSpaceMonitor } from "./env/disk-space.ts";
+import { DiskSpaceMonitor, isDiskFullError } from "./env/disk-space.ts";
 import { EventLoopBudget } from "./env/event-loop-budget.ts";
 import { ReadLatencyMonitor } from "./env/read-latency.ts";
 import { EngineError, isResourceShortage, resourceShortageError } from "./errors.ts";
@@ -23,6 +24,7 @@ import { PointReader } from "./read/point-reader.ts";
 import { ScanRegistry } from "./read/scan-registry.ts";
 import { SnapshotList } from "./read/snapshots.ts";
 import { LsmTree } from "./read/tree.ts";
+import { DeferredRecovery } from "./recovery/deferred-recovery.ts";
 import type { DatabaseIdentity, RecoveryResult } from "./recovery/recovery.ts";
 import { BlockCache } from "./sstable/block-cache.ts";
 import { fileHeaderBytes } from "./wal/record.ts";
@@ -42,6 +44,8 @@ export interface Env {
 interface EngineEnv extends Env {
   readonly repair?: RepairHooks | undefined;
   readonly directory: string;
+  /** Undefined in read-only mode. */
+  readonly directoryGuard?: DirectoryGuard | undefined;
   readonly settings: EngineSettings;
 }
 
@@ -91,15 +95,15 @@ export function createComponents(
 ): EngineComponents {
   const state = createSharedState(env, recovered);
   const { disk, directory, settings, tree, clock, budget, readLatency, allocateFileNumber } = state;
-  const manifest =
-    recovered.manifest &&
-    new RollingManifest(recovered.manifest, {
-      disk,
-      directory,
-      rollBytes: settings.tuning.manifestRollBytes,
-      allocateFileNumber,
-      getState: () => manifestState(state),
-    });
+  const manifest = settings.readOnly
+    ? undefined
+    : new RollingManifest(recovered.manifest, {
+        disk,
+        directory,
+        rollBytes: settings.tuning.manifestRollBytes,
+        allocateFileNumber,
+        getState: () => manifestState(state),
+      });
   const writePath = createWritePath(state, manifest);
   const { hashSeed } = recovered.identity;
   const components: EngineComponents = {
@@ -115,19 +119,29 @@ export function createComponents(
       flush: () => flushMemtables(components),
       repair: state.repair,
     }),
-    shutDown: (running) => shutDown(components, running, manifest, lock),
+    shutDown: (running) => {
+      const calls = deferredRecovery ? [...running, deferredRecovery.stop()] : running;
+      return shutDown(components, calls, manifest, lock);
+    },
     // Keep the spreads last. If an object literal starts with a spread, V8 gives each object a new
     // hidden class. Opening a second engine would then deoptimize the compiled code.
     ...state,
     ...writePath,
   };
-  if (!settings.readOnly) {
+  const startBackgroundWork = (): void => {
     // Flush the recovered memtable if it is over 25% full, so later opens need not replay its WAL.
     if (4 * tree.activeSegment.memtable.end > settings.memtableBytes)
       components.segments.sealActive(0);
     components.scheduler.scheduleCompaction();
     components.reclaimer.start();
-  }
+  };
+  const { scheduler, diskSpace } = components;
+  const deferredRecovery =
+    settings.readOnly || recovered.manifest !== undefined
+      ? undefined
+      : new DeferredRecovery({ clock, diskSpace, scheduler, onDone: startBackgroundWork });
+  if (recovered.manifest !== undefined) startBackgroundWork();
+  env.directoryGuard?.start(clock, (error) => scheduler.fail(error));
   return components;
 }
 
@@ -137,7 +151,8 @@ export async function flushMemtables(components: EngineComponents): Promise<void
   const { commit, tree, segments, scheduler } = components;
   while (!commit.flushGroup()) await commit.waitForWrites();
   if (commit.failure !== undefined) throw commit.failure;
-  if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
+  if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0))
+    throw commit.failure ?? commit.lastRollbackError;
   await scheduler.waitForFlushes();
 }
 
@@ -204,6 +219,7 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
       scheduler.onWritten();
       scheduleSync?.();
     },
+    onOutOfSpace: (error) => diskSpace.onOutOfSpace(error),
     prepareFlush: () => workers.prepare(),
     onSealed: () => void diskSpace.refresh(),
     ...state,
@@ -266,6 +282,9 @@ function createIntervalSyncer(clock: Clock, commit: GroupCommit, scheduler: JobS
  * Waits for running calls and stalled writes, then stops background work. Unflushed WALs are
  * sealed, synced and recorded in the manifest, so that recovery can distinguish corruption from a
  * torn tail. Files and the lock are released even if a step fails.
+ *
+ * Rejects if accepted writes are in a directory that was deleted, moved or replaced, unless a
+ * rejected write has already reported that.
  */
 async function shutDown(
   components: EngineComponents,
@@ -273,8 +292,10 @@ async function shutDown(
   manifest: RollingManifest | undefined,
   lock: DiskLock | undefined,
 ): Promise<void> {
-  const { commit, scheduler, tableCache, tree, workers, scans } = components;
+  const { commit, scheduler, tableCache, tree, workers, scans, directoryGuard } = components;
   try {
+    directoryGuard?.stop();
+    directoryGuard?.check();
     scheduler.drain();
     const reclaimerStopped = components.reclaimer.stop();
     const preloaderStopped = components.cachePreloader.stop();
@@ -292,9 +313,11 @@ async function shutDown(
     }
     await scheduler.stop();
     if (manifest !== undefined && commit.failure === undefined) {
-      await sealLogs(components);
+      if (!components.diskSpace.isRecoveryPending) await sealLogs(components);
       await manifest.finish();
     }
+    const lost = directoryGuard?.check();
+    if (lost !== undefined && commit.userBytes > 0 && !commit.isFailureReported) throw lost;
   } finally {
     await scheduler.stop();
     tableCache.deletesObsoleteFiles = false;
@@ -331,5 +354,8 @@ async function sealLogs(components: EngineComponents): Promise<void> {
     number: memtable.logNumber,
     end: memtable.end,
   }));
-  await scheduler.installEdit({ added: [], removed: [], sealedLogs });
+  await scheduler.installEdit({ added: [], removed: [], sealedLogs }).catch((error: unknown) => {
+    // The synced WALs are recoverable without this edit.
+    if (!isDiskFullError(error) || scheduler.hasManifestFailed) throw error;
+  });
 }

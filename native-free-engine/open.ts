@@ -6,6 +6,7 @@ import { loadHash } from "./base/hash.ts";
 import { withDirectorySyncs } from "./compaction/workers.ts";
 import { createComponents, type EngineComponents, type Env } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
+import { DirectoryGuard } from "./env/directory-guard.ts";
 import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
 import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
 import { argumentError, EngineError, errorMessage, hasCode } from "./errors.ts";
@@ -16,6 +17,7 @@ import {
   type RecoveryDeps,
   readDirectoryState,
   recover,
+  recoverOrDefer,
   recoverReadOnly,
 } from "./recovery/recovery.ts";
 import { offlineMetadataHooks } from "./repair/metadata-copy.ts";
@@ -63,8 +65,7 @@ async function openReadWrite(
   baseEnv: RecoveryDeps & Pick<OpenContext, "repair">,
 ): Promise<LsmEngine> {
   const { directory, settings } = baseEnv;
-  const disk = withDirectorySyncGuard(baseEnv.disk);
-  const env = { ...baseEnv, disk, workers: withDirectorySyncs(disk, baseEnv.workers) };
+  let disk = withDirectorySyncGuard(baseEnv.disk);
   if (!disk.existsSync(directory)) {
     // Throws DATABASE_MISSING unless `createIfMissing` is set.
     readDirectoryState(disk, directory, settings);
@@ -74,7 +75,11 @@ async function openReadWrite(
   rejectForeignDatabase(disk, directory);
   const lock = await disk.lock(directory);
   try {
-    const recovered = await recover(env);
+    const directoryGuard = new DirectoryGuard(disk, directory);
+    disk = directoryGuard.disk;
+    const workers = withDirectorySyncs(disk, baseEnv.workers);
+    const env = { ...baseEnv, disk, workers, directoryGuard };
+    const recovered = await (settings.tuning.opensOnFullDisk ? recoverOrDefer : recover)(env);
     const repair = env.repair ?? offlineMetadataHooks(disk, directory, () => components);
     const components: EngineComponents = createComponents({ ...env, repair }, recovered, lock);
     // Measure free space now, so that even the first write is rejected on a full disk.
@@ -83,13 +88,13 @@ async function openReadWrite(
     return new LsmEngine(components);
   } catch (error) {
     await lock.release();
-    throw isDiskFullError(error) ? diskFullError(env, error) : error;
+    throw isDiskFullError(error) ? diskFullError(baseEnv, error) : error;
   }
 }
 
 /**
  * Builds the DISK_FULL error for a failed open. The required space is the size of the WALs, which
- * recovery rewrites, plus `reserveBytes / 2`, which a cluster node needs in order to start.
+ * recovery rewrites, plus `reserveBytes / 2`, which deletes need.
  */
 function diskFullError({ disk, directory, settings }: RecoveryDeps, cause: unknown): EngineError {
   let bytes = settings.tuning.reserveBytes / 2;

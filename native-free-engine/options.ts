@@ -59,6 +59,8 @@ export interface EngineTuning {
   readonly idlePeriods: number;
   /** Puts are rejected when free disk space falls below this. */
   readonly reserveBytes: number;
+  /** Whether an open that has no disk space to rewrite the WALs succeeds, and defers the rewrite. */
+  readonly opensOnFullDisk: boolean;
   /** Size above which the manifest may be rewritten as a new file. */
   readonly manifestRollBytes: number;
 }
@@ -106,6 +108,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
     idleMs: 100,
     idlePeriods: 1,
     reserveBytes: Math.min(64 << 20, 4 * memtableBytes),
+    opensOnFullDisk: false,
     manifestRollBytes: 1 << 20,
   };
 }

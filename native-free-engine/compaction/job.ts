@@ -15,6 +15,8 @@ export interface KeyRange {
 
 interface JobBase {
   readonly directory: string;
+  /** If set, the job touches no file once `directory` has another `Disk.fileIdSync`. */
+  readonly directoryId?: string | undefined;
   readonly format: TableFormat;
   /** Live snapshots in ascending sequence order. */
   readonly snapshots: readonly SnapshotMark[];

@@ -8,6 +8,7 @@ import { tableName } from "../base/file-names.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
+import type { DirectoryGuard } from "../env/directory-guard.ts";
 import { type DiskSpaceMonitor, formatMebibytes, isDiskFullError } from "../env/disk-space.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
 import {
@@ -58,6 +59,7 @@ const pausedJobRestartDelayMs = 500;
 
 export interface JobSchedulerDeps {
   readonly directory: string;
+  readonly directoryGuard?: DirectoryGuard | undefined;
   readonly settings: EngineSettings;
   readonly hashSeed: number;
   readonly clock: Clock;
@@ -271,8 +273,18 @@ export class JobScheduler {
         tree.sealedSegments.length,
       );
     });
-    this.#manifestEditQueue = done.catch(() => {});
+    this.#manifestEditQueue = done.catch((error: unknown) => this.#onEditFailed(edit, error));
     return done;
+  }
+
+  /** Deletes the new tables of an edit that did not fit on the disk. Its retry writes them again. */
+  #onEditFailed({ added }: VersionEdit, error: unknown): void {
+    if (!isDiskFullError(error) || this.hasManifestFailed) return;
+    const { tree, tableCache } = this.#deps;
+    for (const { table } of added) {
+      if (tree.tableSet.handle(table.number) === undefined)
+        tableCache.removeInBackground(tableName(table.number));
+    }
   }
 
   async #flushAll(): Promise<void> {
@@ -426,6 +438,8 @@ export class JobScheduler {
   async #runJobWithRetries(job: Job): Promise<JobResult> {
     const retries = this.#resourceShortageRetries[job.kind];
     for (;;) {
+      const lost = this.#deps.directoryGuard?.check();
+      if (lost !== undefined) throw lost;
       try {
         const result = await this.#deps.workers.run(job);
         retries.reset();
@@ -456,6 +470,7 @@ export class JobScheduler {
     );
     return {
       directory,
+      directoryId: this.#deps.directoryGuard?.directoryId,
       format: { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level },
       snapshots: snapshots(),
       now: clock.now(),

@@ -6,6 +6,7 @@
 
 import { loadHash } from "../base/hash.ts";
 import type { Clock } from "../env/clock.ts";
+import { DirectoryGuard } from "../env/directory-guard.ts";
 import type { Disk } from "../env/disk.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import { compact } from "./compact.ts";
@@ -38,7 +39,8 @@ export function inlineWorkers(disk: Disk, clock: Clock): Workers {
 }
 
 /** Runs a job, yielding between steps. Await `loadHash` and `loadFilterPackage` first. */
-export function runJob(disk: Disk, job: Job): Generator<void, JobResult> {
+export function runJob(baseDisk: Disk, job: Job): Generator<void, JobResult> {
+  const { disk } = new DirectoryGuard(baseDisk, job.directory, job.directoryId);
   return job.kind === "flush" ? flush(disk, job) : compact(disk, job);
 }
 

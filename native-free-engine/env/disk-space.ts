@@ -4,13 +4,15 @@
  * of the reserve, because they eventually free space. Reads are never rejected.
  */
 
-import { EngineError, hasCode, isEngineError } from "../errors.ts";
+import { EngineError, errorMessage, hasCode, isEngineError } from "../errors.ts";
 import type { Clock } from "./clock.ts";
 import type { Disk } from "./disk.ts";
 import type { EventLoopBudget } from "./event-loop-budget.ts";
 
 /** Interval between free-space checks while writes arrive. */
 const refreshIntervalMs = 100;
+/** How long writes stay rejected after ENOSPC. Free space does not reflect an exceeded quota. */
+const outOfSpacePauseMs = 1_000;
 /** Hysteresis: puts resume once free space reaches this multiple of the reserve. */
 const resumeRatio = 1.5;
 /** Fraction of the reserved disk space that compactions never use, so that flushes can run. */
@@ -25,6 +27,8 @@ interface DiskSpaceDeps {
 }
 
 export class DiskSpaceMonitor {
+  /** While true, all writes are rejected. See recovery/deferred-recovery.ts. */
+  isRecoveryPending = false;
   readonly #deps: DiskSpaceDeps;
   #diskFullError: EngineError | undefined;
   #rejectsDeletes = false;
@@ -42,7 +46,19 @@ export class DiskSpaceMonitor {
     const error = this.#diskFullError;
     if (error === undefined) return;
     this.#refreshIfStale();
-    if (kind === "normal" || this.#rejectsDeletes) throw error;
+    if (kind === "normal" || this.#rejectsDeletes || this.isRecoveryPending) throw error;
+  }
+
+  /** True if the last check found at least half of the reserve free. */
+  get hasReservedSpace(): boolean {
+    return !this.#rejectsDeletes;
+  }
+
+  /** Called if the disk filled up between two checks. Rejects all writes until the next check. */
+  onOutOfSpace(error: EngineError): void {
+    this.#diskFullError = error;
+    this.#rejectsDeletes = true;
+    this.#refreshedAt = this.#deps.clock.elapsed() + outOfSpacePauseMs;
   }
 
   /** True while puts are rejected. Starts a new free-space check if the last one is too old. */
@@ -53,8 +69,8 @@ export class DiskSpaceMonitor {
 
   /**
    * Called after each WAL write. Checks free space again if the last check is too old. Checks must
-   * be frequent, because compactions and other programs also use space, and one ENOSPC fails the
-   * WAL permanently. `budget.startedAt` approximates the current time and saves a clock read.
+   * be frequent, because compactions and other programs also use space, and flushes need the
+   * reserve. `budget.startedAt` approximates the current time and saves a clock read.
    */
   onWritten(): void {
     if (this.#deps.budget.startedAt - this.#refreshedAt > refreshIntervalMs) void this.refresh();
@@ -72,10 +88,12 @@ export class DiskSpaceMonitor {
     try {
       const free = await disk.freeBytes(directory);
       const requiredBytes = reserveBytes * (this.#diskFullError === undefined ? 1 : resumeRatio);
-      this.#diskFullError = free >= requiredBytes ? undefined : this.#createDiskFullError(free);
+      const hasSpace = free >= requiredBytes && !this.isRecoveryPending;
+      this.#diskFullError = hasSpace ? undefined : this.#createDiskFullError(free);
       this.#rejectsDeletes = free < reserveBytes / 2;
     } catch {
-      this.#diskFullError = undefined;
+      this.#diskFullError = this.isRecoveryPending ? this.#createDiskFullError(0) : undefined;
+      this.#rejectsDeletes = false;
     } finally {
       this.#pendingRefresh = undefined;
     }
@@ -115,8 +133,14 @@ export class DiskSpaceMonitor {
 }
 
 export function isDiskFullError(error: unknown): boolean {
-  if (isEngineError(error, "DISK_FULL")) return true;
-  return hasCode(isEngineError(error, "IO") ? error.cause : error, "ENOSPC", "EDQUOT");
+  const cause = isEngineError(error, "IO") ? error.cause : error;
+  return hasCode(cause, "DISK_FULL", "ENOSPC", "EDQUOT");
+}
+
+/** Builds the error for an append that found no space. Unlike a failed sync, it can be retried. */
+export function outOfSpaceError(file: string, cause: unknown): EngineError {
+  const message = `write of ${file} failed: ${errorMessage(cause)}; free up space`;
+  return new EngineError("DISK_FULL", message, { cause });
 }
 
 export function formatMebibytes(bytes: number): string {

@@ -44,6 +44,11 @@ export interface Disk {
   /** True if the directory has no entries other than system ones such as lost+found. */
   isEmptySync(directory: string): boolean;
   existsSync(path: string): boolean;
+  /**
+   * Returns a string that identifies the file or directory at `path` while it is open, or undefined
+   * if there is none. A disk that no other program can change omits this method.
+   */
+  fileIdSync?: ((path: string) => string | undefined) | undefined;
   /** Durably creates the directory and its missing parents. */
   makeDirectorySync(directory: string): void;
   /** Replaces `to` if it exists. */
@@ -71,6 +76,7 @@ export function forwardingDisk(disk: Disk): Disk {
     listSync: (directory) => disk.listSync(directory),
     isEmptySync: (directory) => disk.isEmptySync(directory),
     existsSync: (path) => disk.existsSync(path),
+    fileIdSync: disk.fileIdSync?.bind(disk),
     renameSync: (from, to) => disk.renameSync(from, to),
     linkSync: (from, to) => disk.linkSync(from, to),
     link: (from, to) => disk.link(from, to),

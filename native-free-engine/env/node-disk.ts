@@ -11,7 +11,7 @@ import { makeDirectory } from "../base/make-directory.ts";
 import { listUserEntries } from "../base/volume-entries.ts";
 import { hasCode, isResourceShortage } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
-import { lockDirectory } from "./node-lock.ts";
+import { fileIdSync, lockDirectory } from "./node-lock.ts";
 
 const flags: Record<OpenMode, string> = { read: "r", create: "wx+", reuse: "r+" };
 const fileMode = 0o644;
@@ -39,6 +39,7 @@ export function nodeDisk(): Disk {
     listSync: listFiles,
     isEmptySync: (directory) => listUserEntries(directory).length === 0,
     existsSync: (path) => fs.existsSync(path),
+    fileIdSync,
     makeDirectorySync: makeSyncedDirectory,
     renameSync: rename,
     linkSync,

@@ -90,6 +90,17 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
   }
 }
 
+/** Returns the device and inode numbers of the file at `path`, or undefined if there is none. */
+export function fileIdSync(path: string): string | undefined {
+  try {
+    const { dev, ino } = fs.statSync(path, { bigint: true });
+    return `${dev}:${ino}`;
+  } catch (error) {
+    if (hasCode(error, "ENOENT", "ENOTDIR", "ESTALE")) return undefined;
+    throw error;
+  }
+}
+
 class DirectoryLock implements DiskLock {
   /** The path as the caller gave it, for messages. */
   readonly #displayPath: string;
@@ -342,9 +353,7 @@ class DirectoryLock implements DiskLock {
   async #writeLockFile(): Promise<boolean> {
     const { livenessSocket, kernelLock } = this.#ownRecord;
     const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
-    this.#cleanups.push(() => {
-      if (this.#ownsLockFile()) fs.unlinkSync(this.#lockPath);
-    });
+    this.#cleanups.push(() => this.#removeLockFile());
     for (let attempt = 0; attempt < takeoverAttemptsMax; attempt++) {
       const existing = readLockFile(this.#lockPath);
       if (existing !== undefined) {
@@ -364,6 +373,16 @@ class DirectoryLock implements DiskLock {
       return true;
     }
     throw lockedError(this.#displayPath, undefined, `; ${this.#lockPath} keeps changing`);
+  }
+
+  /** If the directory has moved, a LOCK at its old path belongs to another database. */
+  #removeLockFile(): void {
+    const directory = [this.#directory, this.#socketDirectory].find(
+      (path) => fileIdSync(path) === this.#directoryId,
+    );
+    if (directory === undefined) return;
+    const path = join(directory, "LOCK");
+    if (this.#ownsLockFile(path)) fs.unlinkSync(path);
   }
 
   /**
@@ -415,12 +434,12 @@ class DirectoryLock implements DiskLock {
     }
   }
 
-  #readRecord(): LockRecord | undefined {
-    return decodeLockRecord(readLockFile(this.#lockPath) ?? "");
+  #readRecord(path = this.#lockPath): LockRecord | undefined {
+    return decodeLockRecord(readLockFile(path) ?? "");
   }
 
-  #ownsLockFile(): boolean {
-    return this.#readRecord()?.nonce === this.#ownRecord.nonce;
+  #ownsLockFile(path = this.#lockPath): boolean {
+    return this.#readRecord(path)?.nonce === this.#ownRecord.nonce;
   }
 
   async #probeHolder(record: LockRecord): Promise<LivenessEvidence> {

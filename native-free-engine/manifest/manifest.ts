@@ -19,11 +19,13 @@ import {
 } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
 import { type Disk, type DiskFile, readWholeFile, tryRemove, writeFullySync } from "../env/disk.ts";
+import { isDiskFullError, outOfSpaceError } from "../env/disk-space.ts";
 import {
   corruptionError,
   type EngineError,
   type FileLocation,
   ioError,
+  isEngineError,
   isResourceShortage,
   undefinedIfCorrupt,
 } from "../errors.ts";
@@ -66,6 +68,8 @@ export class ManifestWriter {
   /** File offset up to which the manifest is synced. */
   #durableOffset = 0;
   #initialFileBytes = 0;
+  /** True if the disk had no space for the seal of the last edit. */
+  #isSealPending = false;
   #failure: EngineError | undefined;
   /**
    * Serializes `append` and `finish`. Each edit is followed by a record that marks all earlier
@@ -128,7 +132,10 @@ export class ManifestWriter {
     return this.#fileBytes > Math.max(limitBytes, 5 * this.#initialFileBytes);
   }
 
-  /** Resolves once the edit is durable. After a failure, every append rejects with that error. */
+  /**
+   * Resolves once the edit is durable. DISK_FULL means that the edit was not written, and the next
+   * append overwrites any part of it. After another failure, every append rejects with that error.
+   */
   append(edit: VersionEdit): Promise<void> {
     return this.#enqueue("write", () => this.#writeEdit(encodeEdit(edit)));
   }
@@ -152,6 +159,7 @@ export class ManifestWriter {
       try {
         await action();
       } catch (cause) {
+        if (isEngineError(cause, "DISK_FULL")) throw cause;
         this.#failure = ioError({ file: manifestName(this.number) }, operation, cause);
         throw this.#failure;
       }
@@ -162,6 +170,7 @@ export class ManifestWriter {
 
   /** Writes and syncs an edit, then appends a seal record, which marks the edit as durable. */
   async #writeEdit(json: string): Promise<void> {
+    if (this.#isSealPending) this.#writeSeal();
     const text = Buffer.from(json, "utf8");
     const textEnd = this.#fileBytes + recordHeaderBytes + text.length;
     const end = Math.ceil(textEnd / sectorBytes) * sectorBytes;
@@ -170,14 +179,28 @@ export class ManifestWriter {
     this.#writeRecord(fileBytes, recordTypeEdit);
     await this.#file.sync();
     this.#durableOffset = end;
+    try {
+      this.#writeSeal();
+    } catch (error) {
+      if (!isEngineError(error, "DISK_FULL")) throw error;
+    }
+  }
+
+  #writeSeal(): void {
+    this.#isSealPending = true;
     this.#writeRecord(new Uint8Array(recordHeaderBytes), recordTypeSeal);
+    this.#isSealPending = false;
   }
 
   #writeRecord(fileBytes: Uint8Array, type: number): void {
     const payloadBytes = fileBytes.length - recordHeaderBytes;
     const fields = { type, payloadBytes, operations: 0, durableSequence: this.#durableOffset };
     writeRecordHeader(fileBytes, 0, this.number, fields, this.#fileBytes);
-    writeFullySync(this.#file, fileBytes, 0, fileBytes.length, this.#fileBytes);
+    try {
+      writeFullySync(this.#file, fileBytes, 0, fileBytes.length, this.#fileBytes);
+    } catch (cause) {
+      throw isDiskFullError(cause) ? outOfSpaceError(manifestName(this.number), cause) : cause;
+    }
     this.#fileBytes += fileBytes.length;
   }
 }
@@ -367,33 +390,36 @@ interface RollingManifestOptions {
 /** Appends edits to the manifest. Starts a new manifest when the current one grows too large. */
 export class RollingManifest {
   readonly #options: RollingManifestOptions;
-  #activeWriter: ManifestWriter;
+  #activeWriter: ManifestWriter | undefined;
 
-  constructor(first: ManifestWriter, options: RollingManifestOptions) {
+  /** Without `first`, the first append starts a new manifest. */
+  constructor(first: ManifestWriter | undefined, options: RollingManifestOptions) {
     this.#activeWriter = first;
     this.#options = options;
   }
 
   /** The error that disabled further appends, if any. */
   get failure(): EngineError | undefined {
-    return this.#activeWriter.failure;
+    return this.#activeWriter?.failure;
   }
 
   /** Resolves once the edit is durable. Calls must not overlap. */
   async append(edit: VersionEdit): Promise<void> {
-    if (this.#activeWriter.shouldRoll(this.#options.rollBytes)) await this.#switchToNewManifest();
-    await this.#activeWriter.append(edit);
+    let writer = this.#activeWriter;
+    if (writer === undefined || writer.shouldRoll(this.#options.rollBytes))
+      writer = await this.#switchToNewManifest();
+    await writer.append(edit);
   }
 
-  finish(): Promise<void> {
-    return this.#activeWriter.finish();
+  async finish(): Promise<void> {
+    await this.#activeWriter?.finish();
   }
 
   close(): void {
-    this.#activeWriter.close();
+    this.#activeWriter?.close();
   }
 
-  async #switchToNewManifest(): Promise<void> {
+  async #switchToNewManifest(): Promise<ManifestWriter> {
     const previous = this.#activeWriter;
     const { disk, directory } = this.#options;
     const number = this.#options.allocateFileNumber();
@@ -403,15 +429,18 @@ export class RollingManifest {
       await switchCurrent(disk, directory, number);
     } catch (error) {
       next?.close();
-      if (!isResourceShortage(error)) throw error;
+      if (next === undefined && isDiskFullError(error))
+        tryRemove(disk, pathIn(directory, manifestName(number)));
+      if (!isResourceShortage(error) || previous === undefined) throw error;
       // Out of file descriptors: keep the old manifest and retry at the next edit. CURRENT is
       // unchanged, because this error can occur only before CURRENT is replaced.
       tryRemove(disk, pathIn(directory, manifestName(number)));
-      return;
+      return previous;
     }
     this.#activeWriter = next;
-    previous.close();
-    tryRemove(disk, pathIn(directory, manifestName(previous.number)));
+    previous?.close();
+    if (previous !== undefined) tryRemove(disk, pathIn(directory, manifestName(previous.number)));
+    return next;
   }
 }
 

@@ -130,6 +130,23 @@ export class Memtable {
     return memtable;
   }
 
+  /** Returns a copy without the records from offset `end` on. Open scans keep using this memtable. */
+  truncatedCopy(end: number): Memtable {
+    const { logNumber, firstSequence, previous } = this;
+    const copy = new Memtable({
+      logNumber,
+      firstSequence,
+      previous,
+      hashSeed: this.#hashSeed,
+      bytesMax: this.#bytesMax,
+      allocatesFullSize: false,
+    });
+    if (end > copy.#arena.length) copy.#growArena(end);
+    copy.copyOperations(this.#arena, fileHeaderBytes, end);
+    forEachOperation(copy.#arena, end, (at) => copy.reindex(at));
+    return copy;
+  }
+
   get arena(): Uint8Array {
     return this.#arena;
   }
@@ -425,6 +442,7 @@ function filterMayContain(filter: Int32Array, hash: number): boolean {
 
 /** A memtable and its WAL file, which cover a contiguous range of sequence numbers. */
 export interface Segment {
-  readonly memtable: Memtable;
+  /** Replaced only to roll back records that did not fit on the disk. */
+  memtable: Memtable;
   readonly log: WalWriter;
 }

@@ -15,6 +15,7 @@ import {
 } from "../base/file-names.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
+import { isDiskFullError } from "../env/disk-space.ts";
 import { corruptionError, EngineError, hasCode } from "../errors.ts";
 import {
   checkManifestNotTruncated,
@@ -53,11 +54,11 @@ export interface RecoveryResult {
   readonly identity: DatabaseIdentity;
   readonly version: Version;
   readonly metadataByTable: MetadataByTable;
-  /** Undefined in read-only mode. */
+  /** Undefined in read-only mode and in a deferred recovery. */
   readonly manifest: ManifestWriter | undefined;
   /** The memtable and WAL file that receive new writes. */
   readonly activeSegment: Segment;
-  /** Replayed WAL files, newest first. Empty unless the database is read-only. */
+  /** Replayed WAL files, newest first. Empty if recovery has rewritten them. */
   readonly sealedSegments: readonly Segment[];
   /** Synced WAL files and their lengths. A file with less data than recorded is corrupt. */
   readonly sealedLogs: readonly SealedLog[];
@@ -161,12 +162,34 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   };
 }
 
+/**
+ * Like `recover`, but on a full disk only replays the WALs of an existing database. The result then
+ * has no manifest, and deferred-recovery.ts does the remaining steps.
+ */
+export async function recoverOrDefer(deps: RecoveryDeps): Promise<RecoveryResult> {
+  const { disk, directory } = deps;
+  const oldNames = new Set(listDirectory(disk, directory));
+  try {
+    return await recover(deps);
+  } catch (error) {
+    if (!isDiskFullError(error) || !oldNames.has(currentFileName)) throw error;
+    // This throws if an earlier directory sync failed. Otherwise CURRENT was not replaced, because
+    // that sync is the only step after the rename, and no manifest in use lists the new files.
+    await disk.syncDirectory(directory).catch(() => Promise.reject(error));
+    for (const name of disk.listSync(directory)) {
+      const isNew = !oldNames.has(name) && parseFileName(name).number > 0;
+      if (isNew) tryRemove(disk, `${directory}/${name}`);
+    }
+    return recoverReadOnly(deps);
+  }
+}
+
 /** Opens read-only, without writing any file or taking the lock. */
 export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
   const { disk, directory, settings } = deps;
   const { fileNames, state } = readDirectoryState(disk, directory, settings);
   assert(state !== undefined, "a read-only open must not create a database");
-  checkTables(disk, directory, state.version);
+  if (settings.readOnly || deps.repair === undefined) checkTables(disk, directory, state.version);
   const replay = replayUnflushedLogs(disk, directory, fileNames, state);
   const { databaseId, hashSeed } = state;
   const sealed = replay.logs.map((log) => {
@@ -174,7 +197,8 @@ export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
     const memtable = Memtable.fromLog({ logNumber: number, firstSequence, hashSeed }, log);
     return { memtable, log: new WalWriter(disk, directory, logName(number)) };
   });
-  const activeSegment = newSegment(deps, state.nextFile, state, replay.nextSequence);
+  const logNumber = Math.max(state.nextFile, highestFileNumber(fileNames) + 1);
+  const activeSegment = newSegment(deps, logNumber, state, replay.nextSequence);
   return {
     identity: { databaseId, hashSeed },
     version: state.version,
@@ -183,8 +207,8 @@ export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
     activeSegment,
     sealedSegments: sealed.reverse(),
     sealedLogs: state.sealedLogs,
-    nextFile: state.nextFile,
-    sequence: activeSegment.memtable.firstSequence,
+    nextFile: logNumber + 1,
+    sequence: activeSegment.memtable.firstSequence + fileHeaderBytes,
     report: summarizeReplay(replay),
   };
 }

@@ -59,7 +59,8 @@ export class MetadataCopy {
 
   /** Writes every key to the WAL again. Takes a value from the copy only if it is unreadable. */
   async restore(): Promise<void> {
-    const { commit, clock } = this.#components;
+    const { commit, clock, diskSpace } = this.#components;
+    diskSpace.checkWriteAllowed("reserved");
     while (!commit.flushGroup() || commit.hasStalledWrites) await commit.waitForEarlierWrites();
     // Read and write in one tick, so that no concurrent write is overwritten.
     const puts = this.#contents.pairs.flatMap(([encodedKey, copied]): BatchOperation[] => {

@@ -1,10 +1,13 @@
 /**
  * Appends a memtable's arena to its WAL file, which is created on first use. A failed write or sync
  * is permanent: the kernel may have dropped the dirty pages, so a retry could falsely succeed.
+ * The exception is a write that finds no disk space. It throws DISK_FULL and leaves at most an
+ * incomplete record, which the next write overwrites and recovery drops as a torn tail.
  */
 import { assert } from "../base/assert.ts";
-import { type Disk, type DiskFile, writeFullySync } from "../env/disk.ts";
-import { EngineError, errorMessage, isResourceShortage } from "../errors.ts";
+import { type Disk, type DiskFile, readFullySync, writeFullySync } from "../env/disk.ts";
+import { isDiskFullError, outOfSpaceError } from "../env/disk-space.ts";
+import { EngineError, errorMessage, isEngineError, isResourceShortage } from "../errors.ts";
 
 /** Bytes of zeros to preallocate, so that most fdatasync calls need not update the file size. */
 const preallocateBytes = 256 << 10;
@@ -45,7 +48,7 @@ export class WalWriter {
 
   /**
    * Creates the WAL file. Throws only if the process is out of file descriptors, in which case the
-   * call can be retried. Any other failure is recorded, and the next write throws it.
+   * call can be retried. The next write reports any other failure.
    */
   create(): void {
     if (this.#failure !== undefined) return;
@@ -53,26 +56,34 @@ export class WalWriter {
       this.#open();
     } catch (cause) {
       if (isResourceShortage(cause)) throw cause;
-      this.#failPermanently("write", cause);
+      if (!isDiskFullError(cause)) this.#failPermanently("write", cause);
     }
   }
 
   /** Appends the unwritten part of `arena[0, end)` to the file. */
   writeSync(arena: Uint8Array, end: number, preallocate: boolean): void {
     this.#runFileOperation("write", () => {
-      const file = this.#open();
-      writeFullySync(file, arena, this.#writtenBytes, end - this.#writtenBytes, this.#writtenBytes);
+      const at = this.#writtenBytes;
+      try {
+        writeFullySync(this.#open(), arena, at, end - at, at);
+      } catch (cause) {
+        this.#throwUnlessWritten(cause, arena.subarray(at, end));
+      }
       this.#writtenBytes = end;
-      if (preallocate && end > this.#allocatedBytes) this.#preallocate(file, end);
+      if (preallocate && end > this.#allocatedBytes) this.#preallocate(this.#open(), end);
     });
   }
 
   /** Asynchronous version of `writeSync`, for large write groups. */
   async write(arena: Uint8Array, end: number): Promise<void> {
     await this.#runFileOperationAsync("write", async () => {
-      const file = this.#open();
-      let at = this.#writtenBytes;
-      while (at < end) at += await file.write(arena, at, Math.min(end - at, 1 << 20), at);
+      try {
+        const file = this.#open();
+        let at = this.#writtenBytes;
+        while (at < end) at += await file.write(arena, at, Math.min(end - at, 1 << 20), at);
+      } catch (cause) {
+        this.#throwUnlessWritten(cause, arena.subarray(this.#writtenBytes, end));
+      }
       this.#writtenBytes = end;
     });
   }
@@ -112,9 +123,28 @@ export class WalWriter {
     return this.#file;
   }
 
+  /**
+   * Handles a failed write of `bytes`. Preallocated zeros can complete a partly written record.
+   * Recovery would replay that record, so it must count as written.
+   */
+  #throwUnlessWritten(cause: unknown, bytes: Uint8Array): void {
+    if (!isDiskFullError(cause)) throw cause;
+    const file = this.#file;
+    if (file !== undefined && file.bytesSync() >= this.#writtenBytes + bytes.length) {
+      const stored = Buffer.alloc(bytes.length);
+      readFullySync(file, stored, 0, stored.length, this.#writtenBytes);
+      if (stored.equals(bytes)) return;
+    }
+    throw outOfSpaceError(`WAL file ${this.name}`, cause);
+  }
+
   #preallocate(file: DiskFile, from: number): void {
-    for (let done = 0; done < preallocateBytes; done += zeros.length) {
-      writeFullySync(file, zeros, 0, zeros.length, from + done);
+    try {
+      for (let done = 0; done < preallocateBytes; done += zeros.length) {
+        writeFullySync(file, zeros, 0, zeros.length, from + done);
+      }
+    } catch (cause) {
+      if (!isDiskFullError(cause)) throw cause;
     }
     this.#allocatedBytes = from + preallocateBytes;
   }
@@ -124,7 +154,7 @@ export class WalWriter {
     try {
       action();
     } catch (cause) {
-      throw this.#failPermanently(operation, cause);
+      throw isEngineError(cause, "DISK_FULL") ? cause : this.#failPermanently(operation, cause);
     }
   }
 
@@ -134,7 +164,7 @@ export class WalWriter {
     try {
       await action();
     } catch (cause) {
-      throw this.#failPermanently(operation, cause);
+      throw isEngineError(cause, "DISK_FULL") ? cause : this.#failPermanently(operation, cause);
     } finally {
       this.#pendingCalls -= 1;
       if (this.#closed) this.close();

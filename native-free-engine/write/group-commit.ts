@@ -5,6 +5,9 @@
  *
  * Overload causes write stalls, never errors. Acknowledgements are delayed in proportion to the
  * flush and compaction backlog. While no memtable has space, writes wait in a FIFO queue.
+ *
+ * A record that finds no disk space is rolled back, and its writes fail with DISK_FULL. Any other
+ * WAL error stops writes permanently.
  */
 
 import type { BatchOperation, BytesInput } from "../api.ts";
@@ -41,6 +44,8 @@ export interface GroupCommitHost extends WalSyncerHost {
   activeSegment(): Segment;
   /** Starts a new memtable and WAL with space for `bytes`. Returns false if writes must stall. */
   rotate(bytes: number): boolean;
+  /** Removes the records from offset `end` on from the active memtable. They were never visible. */
+  rollBack(end: number, error: EngineError): void;
   /** Closes cached table files when the process has run out of file descriptors. */
   releaseDescriptors(): void;
   /** Makes the operations below `sequence` visible to reads. */
@@ -93,6 +98,8 @@ export class GroupCommit {
   #isResumingWrites = false;
   #accumulatedDelayMs = 0;
   #failure: EngineError | undefined;
+  #isFailureReported = false;
+  #lastRollbackError: EngineError | undefined;
   /** The sync that runs after a failure, to persist the writes already acknowledged. */
   #finalSync: Promise<void> | undefined;
   /** Encoded size of all operations accepted since opening. */
@@ -114,6 +121,16 @@ export class GroupCommit {
   /** The error that permanently stopped writes, if any. */
   get failure(): EngineError | undefined {
     return this.#failure;
+  }
+
+  /** True if a write was called after the permanent failure, and so was rejected with it. */
+  get isFailureReported(): boolean {
+    return this.#isFailureReported;
+  }
+
+  /** The DISK_FULL error of the latest rollback. Each rollback has its own error object. */
+  get lastRollbackError(): EngineError | undefined {
+    return this.#lastRollbackError;
   }
 
   get userBytes(): number {
@@ -142,7 +159,7 @@ export class GroupCommit {
     expiry: number,
     sync: boolean,
   ): Promise<void> {
-    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#failure !== undefined) throw this.#reportFailure();
     const bytes = checkedOperationBytes(kind, key, value);
     this.#userBytes += bytes;
     if (this.#stalledWrites.length > 0 || !this.#makeRoom(bytes)) {
@@ -157,7 +174,7 @@ export class GroupCommit {
 
   /** Adds a batch atomically. TTLs are counted from `now`. */
   writeBatch(batch: readonly BatchOperation[], now: number, sync: boolean): Promise<void> {
-    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#failure !== undefined) throw this.#reportFailure();
     const writes: WriteEntry[] = [];
     let bytes = 0;
     for (const operation of batch) {
@@ -241,18 +258,24 @@ export class GroupCommit {
     await deferred.promise;
   }
 
-  /** Appends a seal record, which marks the segment's WAL as complete. */
-  seal(segment: Segment): void {
+  /**
+   * Appends a seal record, which marks the active segment's WAL as complete. If it returns false,
+   * the reason is `failure` or else `lastRollbackError`.
+   */
+  seal(segment: Segment): boolean {
     const { memtable, log } = segment;
-    memtable.finishRecord(memtable.beginRecord(), recordTypeSeal, 0, this.#host.durableSequence());
+    const recordOffset = memtable.beginRecord();
+    memtable.finishRecord(recordOffset, recordTypeSeal, 0, this.#host.durableSequence());
     try {
       log.writeSync(memtable.arena, memtable.end, false);
       // Include the seal record in the next sync. If a crash loses that record, recovery treats
       // this WAL as truncated and drops all newer WALs.
       this.#syncer.markUnsynced(segment);
     } catch (error) {
-      this.fail(error as EngineError);
+      this.#failOrRollBack(recordOffset, error as EngineError);
+      return false;
     }
+    return this.#failure === undefined;
   }
 
   /** Stops syncing a WAL once its memtable has been flushed to a table. */
@@ -273,6 +296,25 @@ export class GroupCommit {
     this.#syncer.fail(this.#failure);
     this.resumeStalledWrites();
     this.#finalSync ??= this.#syncAfterFailure();
+  }
+
+  #reportFailure(): EngineError | undefined {
+    this.#isFailureReported = true;
+    return this.#failure;
+  }
+
+  /** Handles a failed write of the record at `recordOffset`, and rejects the writes behind it. */
+  #failOrRollBack(recordOffset: number, error: EngineError): void {
+    if (error.code !== "DISK_FULL") {
+      this.fail(error);
+      return;
+    }
+    this.#lastRollbackError = error;
+    if (this.#currentGroup !== undefined) rejectGroup(this.#currentGroup, error);
+    this.#currentGroup = undefined;
+    this.#host.rollBack(recordOffset, error);
+    // Wait for a microtask, because the caller may be about to stall a write or to resume one.
+    queueMicrotask(() => this.rejectStalledWrites(error));
   }
 
   /** After a failure, tries to sync the writes that were already acknowledged. Never rejects. */
@@ -407,7 +449,7 @@ export class GroupCommit {
 
   #onWriteFailed(group: WriteGroup, error: EngineError): void {
     this.#pendingWalWrite = undefined;
-    this.fail(error);
+    this.#failOrRollBack(group.recordOffset, error);
     rejectGroup(group, error);
   }
 

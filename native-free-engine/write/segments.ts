@@ -3,6 +3,7 @@
 import { logName } from "../base/file-names.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { Disk } from "../env/disk.ts";
+import type { EngineError } from "../errors.ts";
 import type { TableCache } from "../manifest/table-set.ts";
 import { arenaBytesFor, type SpareBuffers } from "../memtable/buffers.ts";
 import { Memtable, memtableOverheadBytes, type Segment } from "../memtable/memtable.ts";
@@ -26,6 +27,8 @@ export interface SegmentManagerDeps {
   readonly getGroupCommit: () => GroupCommit;
   /** Called after each group of writes is appended to the WAL. */
   readonly onWritten: () => void;
+  /** Called when a WAL write found no disk space. */
+  readonly onOutOfSpace: (error: EngineError) => void;
   /** Called once, ahead of the first flush, so that a worker thread can start early. */
   readonly prepareFlush: () => void;
   /** Called after the active memtable becomes immutable and is queued for flushing. */
@@ -71,13 +74,12 @@ export class SegmentManager implements GroupCommitHost {
 
   /**
    * Queues the active memtable for flushing, even if the queue is full, and starts a new one with
-   * space for `bytes`. Returns false if the WAL has failed.
+   * space for `bytes`. Returns false if the WAL could not be sealed.
    */
   sealActive(bytes: number): boolean {
     const { tree, getGroupCommit, getScheduler } = this.#deps;
     const full = tree.activeSegment;
-    getGroupCommit().seal(full);
-    if (getGroupCommit().failure !== undefined) return false;
+    if (!getGroupCommit().seal(full)) return false;
     this.#sealedLogBytes += full.log.writtenBytes;
     tree.activeSegment = this.#createSegment(full, bytes);
     tree.sealedSegments = [full, ...tree.sealedSegments];
@@ -85,6 +87,12 @@ export class SegmentManager implements GroupCommitHost {
     getScheduler().scheduleFlush();
     this.#deps.onSealed();
     return true;
+  }
+
+  rollBack(end: number, error: EngineError): void {
+    const { activeSegment } = this.#deps.tree;
+    activeSegment.memtable = activeSegment.memtable.truncatedCopy(end);
+    this.#deps.onOutOfSpace(error);
   }
 
   releaseDescriptors(): void {
@@ -150,6 +158,8 @@ export class SegmentManager implements GroupCommitHost {
       allocatesFullSize,
       buffers: allocatesFullSize ? spareBuffers.take() : undefined,
     });
-    return { memtable: next, log: new WalWriter(disk, directory, logName(logNumber)) };
+    // The WAL of an empty memtable already exists if its first record was rolled back.
+    const log = isEmpty ? previous.log : new WalWriter(disk, directory, logName(logNumber));
+    return { memtable: next, log };
   }
 }

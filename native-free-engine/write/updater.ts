@@ -169,10 +169,12 @@ export class Updater {
     let acknowledged: Promise<void>;
     try {
       if (granted !== undefined) await granted;
+      const { lastRollbackError } = this.#deps.commit;
       const current = await this.#readLatest(key, request.keyId);
       // Await only if needed: a custom encoder may reuse its buffer in the next microtask.
       const modified = modify(current, key, request);
       change = modified instanceof Promise ? await modified : modified;
+      this.#throwIfRolledBackSince(lastRollbackError);
       acknowledged =
         this.#overwrites.get(request.keyId) ?? this.#write(key, current, change.value, settings);
       if (settings.sync && this.#overwrites.get(request.keyId) !== undefined) {
@@ -198,8 +200,8 @@ export class Updater {
       if (commit.hasStalledWrites) await this.#rejectOnClose(commit.waitForStalledWrites());
     } while (this.#overwrites.get(keyId) !== undefined);
     if (commit.failure !== undefined) throw commit.failure;
-    // Include memtable entries that are not in the WAL yet. If their WAL write fails, the engine
-    // rejects all later writes, including this update's.
+    // Include memtable entries that are not in the WAL yet. If their WAL write fails, this update
+    // fails too.
     const { memtable } = tree.activeSegment;
     const sequence = memtable.firstSequence + memtable.end - 1;
     const entry = await reader.getEntry(key, { sequence, time: clock.now() });
@@ -218,14 +220,22 @@ export class Updater {
     const { commit, diskSpace } = this.#deps;
     // A missing key needs no tombstone, but the delete that removed it may still fail.
     if (value === undefined && current === undefined && !sync) {
+      const { lastRollbackError } = commit;
       return commit.waitForEarlierWrites().then(() => {
         if (commit.failure !== undefined) throw commit.failure;
+        this.#throwIfRolledBackSince(lastRollbackError);
       });
     }
     diskSpace.checkWriteAllowed(usesReserve || value === undefined ? "reserved" : "normal");
     if (value === undefined) return commit.write(kindTombstone, key, "", 0, sync);
     const expiry = this.#newExpiry(ttlMs, current);
     return commit.write(expiry === 0 ? kindValue : kindExpiring, key, value, expiry, sync);
+  }
+
+  /** An update may have read a write that a full disk has rolled back since. */
+  #throwIfRolledBackSince(previous: EngineError | undefined): void {
+    const { lastRollbackError } = this.#deps.commit;
+    if (lastRollbackError !== previous) throw lastRollbackError;
   }
 
   #newExpiry(ttlMs: number | undefined, current: StoredEntry | undefined): number {

@@ -43,6 +43,7 @@ for (const [target, targetExists] of [
         // Retry the checkpoint only if there is no background error. After a WAL failure, the
         // engine rejects checkpoints as well as writes.
         if (failure !== undefined && engine.stats().backgroundError === undefined) {
+          while (engine.stats().diskFull) await new Promise(setImmediate);
           await engine.checkpoint("/copy");
           retried += 1;
         }

@@ -247,12 +247,12 @@ test("expired tables are deleted while the disk is too full for a flush", async 
   expect(usedBytes()).toBeLessThan(21 * value.length);
 });
 
-test("a manifest write that fails for lack of space is reported", async () => {
+test("a manifest sync that fails for lack of space is reported", async () => {
   const { db, disk, wait } = await open();
   for (let i = 0; i < 20; i++) await db.put(ascendingKey(i), value, { ttlMs: 5000 });
   await db.flush();
   await wait(3);
-  disk.failAt(disk.operations + 1, "ENOSPC-sticky");
+  disk.failAt(disk.operations + 2, "ENOSPC-sticky");
   await wait(5);
   disk.heal();
   expect(db.stats().backgroundError).toBeDefined();

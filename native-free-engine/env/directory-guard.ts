@@ -1,0 +1,121 @@
+/**
+ * Detects that the directory of an open database, or a WAL or manifest in it, was deleted, moved or
+ * replaced. Writes to an unlinked file still succeed, so only a comparison of file IDs shows this.
+ * Another database may then be at the path, and the guard rejects every change to it.
+ */
+
+import { parseFileName } from "../base/file-names.ts";
+import { EngineError } from "../errors.ts";
+import type { Clock } from "./clock.ts";
+import { type Disk, forwardingDisk } from "./disk.ts";
+
+const checkIntervalMs = 1_000;
+
+export class DirectoryGuard {
+  /** Checks the files before each directory operation. Reads and writes of open files are direct. */
+  readonly disk: Disk;
+  readonly directoryId: string | undefined;
+  readonly #baseDisk: Disk;
+  readonly #directory: string;
+  /** The IDs of the WALs and manifests that were created through `disk`, by path. */
+  readonly #fileIds = new Map<string, string>();
+  #failure: EngineError | undefined;
+  #onFailure: ((error: EngineError) => void) | undefined;
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(disk: Disk, directory: string, directoryId = disk.fileIdSync?.(directory)) {
+    this.#baseDisk = disk;
+    this.#directory = directory;
+    this.directoryId = directoryId;
+    this.disk = directoryId === undefined ? disk : this.#wrap(disk);
+  }
+
+  /** Checks the files every second. Calls `onFailure` once, when any check fails. */
+  start(clock: Clock, onFailure: (error: EngineError) => void): void {
+    if (this.directoryId === undefined) return;
+    this.#onFailure = onFailure;
+    this.#cancelTimer = clock.setBackgroundTimer?.(checkIntervalMs, async () => {
+      if (this.check() === undefined) this.start(clock, onFailure);
+    });
+  }
+
+  stop(): void {
+    this.#cancelTimer?.();
+  }
+
+  /** Returns the error if a file is gone. The failure is permanent, even if the file returns. */
+  check(): EngineError | undefined {
+    if (this.#failure !== undefined) return this.#failure;
+    if (this.#isDirectoryLost()) return this.#fail(this.#directory);
+    for (const [path, id] of this.#fileIds) if (this.#isLost(path, id)) return this.#fail(path);
+    return undefined;
+  }
+
+  #isDirectoryLost(): boolean {
+    return this.directoryId !== undefined && this.#isLost(this.#directory, this.directoryId);
+  }
+
+  #isLost(path: string, id: string): boolean {
+    try {
+      return this.#baseDisk.fileIdSync?.(path) !== id;
+    } catch {
+      // An error such as EIO does not show that the file is gone.
+      return false;
+    }
+  }
+
+  #fail(path: string): EngineError {
+    const message =
+      `${path} was deleted, moved or replaced while the database was open; recent writes may be ` +
+      "lost, and writes are rejected until the database is reopened";
+    this.#failure = new EngineError("LOG_FAILED", message, { applied: "no" });
+    this.#onFailure?.(this.#failure);
+    return this.#failure;
+  }
+
+  /** Returns `path`, or throws if it is in the directory and a check fails. */
+  #checked(path: string): string {
+    const isInside = path === this.#directory || path.startsWith(`${this.#directory}/`);
+    if (isInside && this.check() !== undefined) throw this.#failure;
+    return path;
+  }
+
+  #track(path: string): void {
+    const { kind } = parseFileName(path.slice(this.#directory.length + 1));
+    if (!path.startsWith(`${this.#directory}/`) || (kind !== "log" && kind !== "manifest")) return;
+    // No file has the empty ID, so the next check reports a file that is already gone.
+    this.#fileIds.set(path, this.#baseDisk.fileIdSync?.(path) ?? "");
+  }
+
+  #untrack(path: string): string {
+    this.#fileIds.delete(path);
+    return path;
+  }
+
+  #wrap(disk: Disk): Disk {
+    return {
+      ...forwardingDisk(disk),
+      openSync: (path, mode) => {
+        // Tables stay readable after the loss of a WAL, but never come from another directory.
+        if (mode !== "read" || this.#isDirectoryLost()) this.#checked(path);
+        const file = disk.openSync(path, mode);
+        try {
+          if (mode === "create") this.#track(path);
+        } catch (error) {
+          file.closeSync();
+          throw error;
+        }
+        return file;
+      },
+      renameSync: (from, to) => disk.renameSync(this.#checked(from), to),
+      linkSync: (from, to) => disk.linkSync(this.#checked(from), to),
+      link: async (from, to) => disk.link(this.#checked(from), to),
+      removeSync: (path) => disk.removeSync(this.#untrack(this.#checked(path))),
+      remove: async (path) => disk.remove(this.#untrack(this.#checked(path))),
+      removeDirectorySync: (path) => disk.removeDirectorySync(this.#checked(path)),
+      makeDirectorySync: (path) => disk.makeDirectorySync(this.#checked(path)),
+      syncDirectorySync: (path) => disk.syncDirectorySync(this.#checked(path)),
+      syncDirectory: async (path) => disk.syncDirectory(this.#checked(path)),
+    };
+  }
+}

@@ -1,0 +1,124 @@
+/** Tests an engine whose files another program deletes, moves or replaces. */
+import fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
+import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
+import { newIdentity } from "../../../native-free-engine/open-local.ts";
+import { ModelClock } from "../../support/model-clock.ts";
+
+const lost = {
+  code: "LOG_FAILED",
+  message: expect.stringContaining("was deleted, moved or replaced"),
+};
+
+function newPath(): string {
+  const parent = fs.mkdtempSync(join(tmpdir(), "everwrite-guard-"));
+  onTestFinished(() => fs.rmSync(parent, { recursive: true }));
+  return join(parent, "db");
+}
+
+async function open(path: string, beforeJob = (): void => {}) {
+  const [disk, clock] = [nodeDisk(), new ModelClock()];
+  const inline = inlineWorkers(disk, clock);
+  const run: Workers["run"] = (job) => {
+    beforeJob();
+    return inline.run(job);
+  };
+  const env = { disk, clock, workers: { ...inline, run } };
+  const db = await openWithEnv(env, path, {}, { memoryBytes: 1 << 26, newIdentity });
+  onTestFinished(() => db.close().catch(() => {}));
+  return { db, clock };
+}
+
+function regularFiles(path: string): Record<string, string> {
+  const names = nodeDisk().listSync(path);
+  return Object.fromEntries(names.map((name) => [name, fs.readFileSync(join(path, name), "hex")]));
+}
+
+function fileMatching(path: string, pattern: RegExp): string {
+  return join(path, fs.readdirSync(path).find((name) => pattern.test(name)) ?? "none");
+}
+
+function replaceWithCopy(path: string): void {
+  fs.renameSync(path, `${path}.old`);
+  const filter = (source: string): boolean => !fs.statSync(source).isSocket();
+  fs.cpSync(`${path}.old`, path, { recursive: true, filter });
+}
+
+test.each<[string, (path: string) => void]>([
+  ["directory is deleted", (path) => fs.rmSync(path, { recursive: true })],
+  ["directory is moved", (path) => fs.renameSync(path, `${path}.old`)],
+  ["directory is replaced", replaceWithCopy],
+  ["WAL is deleted", (path) => fs.rmSync(fileMatching(path, /\.log$/))],
+  ["WAL is replaced", (path) => replaceWithCopy(fileMatching(path, /\.log$/))],
+  ["manifest is deleted", (path) => fs.rmSync(fileMatching(path, /^MANIFEST/))],
+])("an idle engine rejects writes after its %s", async (_name, change) => {
+  const path = newPath();
+  const { db, clock } = await open(path);
+  await db.put("key", "value");
+  await clock.runFor(2);
+  change(path);
+  await clock.runFor(1);
+  expect(db.stats().backgroundError).toMatchObject(lost);
+  await expect(db.put("key", "lost")).rejects.toMatchObject({ ...lost, applied: "no" });
+  expect(await db.has("key")).toBe(true);
+  await db.close();
+});
+
+test("close reports writes to a deleted directory", async () => {
+  const path = newPath();
+  const { db } = await open(path);
+  await db.put("key", "value");
+  fs.rmSync(path, { recursive: true });
+  await expect(db.close()).rejects.toMatchObject(lost);
+  expect(fs.existsSync(path)).toBe(false);
+});
+
+test("close succeeds in a deleted directory if nothing was written", async () => {
+  const path = newPath();
+  const { db } = await open(path);
+  fs.rmSync(path, { recursive: true });
+  await expect(db.close()).resolves.toBeUndefined();
+});
+
+test("a new database at the path is not changed, even before the periodic check", async () => {
+  const path = newPath();
+  const { db } = await open(path);
+  await db.put("key", "old");
+  fs.renameSync(path, `${path}.old`);
+  const { db: other } = await open(path);
+  await other.put("key", "new");
+  const before = regularFiles(path);
+  await expect(db.compact()).rejects.toMatchObject(lost);
+  await expect(db.close()).rejects.toMatchObject(lost);
+  expect(regularFiles(path)).toEqual(before);
+  const { db: moved } = await open(`${path}.old`);
+  expect(await moved.get("key", { valueEncoding: "utf8" })).toBe("old");
+});
+
+test("a running job and close leave a copy of the directory alone, including its LOCK", async () => {
+  const path = newPath();
+  let before: Record<string, string> | undefined;
+  const { db } = await open(path, () => {
+    replaceWithCopy(path);
+    before = regularFiles(path);
+  });
+  await db.put("key", "value");
+  await expect(db.flush()).rejects.toMatchObject(lost);
+  await expect(db.close()).rejects.toMatchObject(lost);
+  expect(before).toHaveProperty("LOCK");
+  expect(regularFiles(path)).toEqual(before);
+});
+
+test("the engine's own file deletions are not reported", async () => {
+  const { db, clock } = await open(newPath());
+  for (const value of ["first", "second"]) {
+    await db.put("key", value);
+    await db.compact();
+    await clock.runFor(1);
+  }
+  expect(db.stats().backgroundError).toBeUndefined();
+});
