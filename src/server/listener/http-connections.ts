@@ -51,12 +51,20 @@ export const httpOptions = {
   headersTimeout: handshakeMsMax,
   requestTimeout: 60_000,
   connectionsCheckingInterval: 100,
-  // Longer than the 60 s of common load balancers, so that they close an idle connection first.
-  keepAliveTimeout: 65_000,
   requireHostHeader: false,
 };
 
 const pipelinedRequestsMax = 1_024;
+/** Longer than the 60 s that a request may wait for its quorum without any traffic. */
+const stallMsMin = 65_000;
+
+export interface HttpConnectionsDeps {
+  readonly idleTimeoutMs: number;
+  open(socket: Socket): HttpConnection;
+  readonly handle: HttpHandler;
+  /** Receives each connection error first. Returns true to leave the connection open. */
+  keepIfUnused(socket: Duplex, errorCode: string | undefined): boolean;
+}
 
 interface ConnectionState {
   readonly connection: HttpConnection;
@@ -70,16 +78,19 @@ export class HttpConnections {
   readonly #open: (socket: Socket) => HttpConnection;
   readonly #handle: HttpHandler;
 
-  constructor(server: Server, open: (socket: Socket) => HttpConnection, handle: HttpHandler) {
+  constructor(server: Server, { idleTimeoutMs, open, handle, keepIfUnused }: HttpConnectionsDeps) {
     this.#open = open;
     this.#handle = handle;
+    server.keepAliveTimeout = idleTimeoutMs;
     // Close connections that have stopped reading their response.
-    server.timeout = httpOptions.keepAliveTimeout;
+    server.timeout = Math.max(stallMsMin, idleTimeoutMs);
     // Still answer a client that shuts down its side of the connection after the request.
     Object.assign(server, { httpAllowHalfOpen: true });
     for (const event of ["request", "checkContinue", "checkExpectation"])
       server.on(event, this.#onRequest.bind(this));
-    server.on("clientError", (error, socket) => this.#onClientError(error, socket));
+    server.on("clientError", (error: NodeJS.ErrnoException, socket) => {
+      if (!keepIfUnused(socket, error.code)) this.#onClientError(error, socket);
+    });
   }
 
   get size(): number {

@@ -6,7 +6,7 @@
 import { constants } from "node:crypto";
 import http, { type IncomingMessage } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
-import type { AddressInfo, Socket } from "node:net";
+import { type AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket, type TlsOptions } from "node:tls";
 import { ClusterError } from "../../errors.ts";
@@ -54,6 +54,8 @@ const refuseAsNotReady: AdmissionHandler = () => ({
 export interface ListenOptions extends Address {
   /** Serves plain HTTP requests. Default: answer 404. */
   readonly onRequest?: HttpHandler;
+  /** How long an HTTP connection may wait for its first or next request. Default: 65 s. */
+  readonly idleTimeoutMs?: number | undefined;
   /** The certificate and key for accepting TLS connections. Default: plaintext. */
   readonly tls?: NodeTls | undefined;
   /** Accepts or refuses each connection. Default: refuse with NOT_READY until `setAdmit`. */
@@ -85,7 +87,11 @@ const handshakeIntervalMs = { plaintext: 2, tls: 10 };
  */
 const backlog = 1_024;
 
+/** Longer than the 60 s of common load balancers, so that they close an idle connection first. */
+const httpIdleTimeoutMsDefault = 65_000;
+
 export function listen(options: ListenOptions): Promise<Listener> {
+  const { idleTimeoutMs = httpIdleTimeoutMsDefault } = options;
   let tls = options.tls;
   let admit = options.admit ?? refuseAsNotReady;
   const https = tls && createHttpsServer({ ...httpOptions, ...tlsOptionsOf(tls) });
@@ -95,11 +101,13 @@ export function listen(options: ListenOptions): Promise<Listener> {
   const pending = new PendingConnections();
   const limiter = new HandshakeLimiter(handshakeIntervalMs[tls ? "tls" : "plaintext"]);
   limitHandshakes(server, pending, limiter);
-  const httpConnections = new HttpConnections(
-    server,
-    (socket) => newHttpConnection(socket, pending, limiter),
-    options.onRequest ?? ((_request, response) => response.writeHead(404).end()),
-  );
+  const httpConnections = new HttpConnections(server, {
+    idleTimeoutMs,
+    open: (socket) => newHttpConnection(socket, pending, limiter, idleTimeoutMs),
+    handle: options.onRequest ?? ((_request, response) => response.writeHead(404).end()),
+    keepIfUnused: (socket, code) =>
+      socket instanceof Socket && keepIfUnused(socket, code, pending, idleTimeoutMs),
+  });
   const upgradeHandlers = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy());
@@ -181,10 +189,30 @@ function limitHandshakes(
 
 const ignore = (): void => undefined;
 
+/**
+ * Load balancers open connections in advance, but Node.js counts the time for the TLS handshake and
+ * the first headers from the connect. If such a timeout finds no byte of either, the connection
+ * stays pending until the idle timeout. The first byte of a request restarts the headers timeout.
+ */
+function keepIfUnused(
+  socket: Socket,
+  errorCode: string | undefined,
+  pending: PendingConnections,
+  idleTimeoutMs: number,
+): boolean {
+  const id = connectionId(socket);
+  const isUnused =
+    (errorCode === "ERR_HTTP_REQUEST_TIMEOUT" && socket.bytesRead === 0) ||
+    (errorCode === "ERR_TLS_HANDSHAKE_TIMEOUT" && pending.isSilent(id));
+  if (isUnused) pending.extend(id, Math.max(0, idleTimeoutMs - handshakeMsMax));
+  return isUnused;
+}
+
 function newHttpConnection(
   socket: Socket,
   pending: PendingConnections,
   limiter: HandshakeLimiter,
+  idleTimeoutMs: number,
 ): HttpConnection {
   const id = connectionId(socket);
   let state: "new" | "served" | "authenticated" = "new";
@@ -193,7 +221,7 @@ function newHttpConnection(
     if (state === "new") limiter.refund();
     state = next;
     if (next === "authenticated") pending.deleteAndRaiseCap(id);
-    else pending.extend(id, httpOptions.keepAliveTimeout);
+    else pending.extend(id, idleTimeoutMs);
   };
   return {
     remote: socket.remoteAddress ?? "",

@@ -13,7 +13,7 @@ const authTimeoutMs = 15_000;
 
 interface PendingConnection {
   readonly address: string;
-  readonly socket: { destroy(): unknown };
+  readonly socket: { readonly bytesRead?: number; destroy(): unknown };
   evictableAt: number;
   timer: NodeJS.Timeout;
 }
@@ -49,6 +49,11 @@ export class PendingConnections {
     clearTimeout(pending.timer);
     pending.timer = setTimeout(() => this.#evict(id), timeoutMs).unref();
     pending.evictableAt = 0;
+  }
+
+  /** Whether a pending connection has received no byte, not even of a TLS handshake. */
+  isSilent(id: string): boolean {
+    return this.#byId.get(id)?.socket.bytesRead === 0;
   }
 
   /** Like `delete`, and raises the cap of the connection's address until it has none pending. */

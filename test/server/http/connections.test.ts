@@ -1,7 +1,13 @@
 /** HTTP framing, connection limits and shutdown, on a real node. */
+import { once } from "node:events";
 import { Agent } from "node:http";
+import type { Socket } from "node:net";
+import { text as readText } from "node:stream/consumers";
+import { finished } from "node:stream/promises";
+import { connect as connectTls } from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { RunningNode } from "../../../src/index.ts";
+import { AuthFixture } from "../auth-fixture.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { requestHead, send, sendRaw } from "./http-client.ts";
 
@@ -10,14 +16,34 @@ const chunked = "Transfer-Encoding: chunked";
 const expectContinue = "Expect: 100-continue";
 const putBad = (...headers: string[]) => requestHead("PUT /v1/kv/bad", ...headers);
 let node: RunningNode;
-/** Opened first, so that its timeout elapses while the other tests run. */
+const secure = new AuthFixture();
+const tlsOptions = { ca: secure.authority.certificate, host: "127.0.0.1" };
+/** Opened first, so that their timeouts elapse while the other tests run. */
 let stalled: ReturnType<typeof sendRaw>;
+let stalledTlsClosed: Promise<unknown>;
+let early: Record<"plain" | "beforeHandshake" | "afterHandshake", Socket>;
 
 beforeAll(async () => {
   node = await fixture.start("node", { n: 1 });
-  stalled = sendRaw(await fixture.start("stalled", { n: 1 }), "GET /v1/kv/a HTTP/1.1\r\nHo");
+  const plain = await fixture.start("stalled", { n: 1 });
+  const tls = await secure.start("tls", { n: 1, ...(await secure.tls()) });
+  const openTls = async () => {
+    const socket = connectTls({ ...tlsOptions, socket: sendRaw(tls, "").socket });
+    await once(socket, "secureConnect");
+    return socket;
+  };
+  early = {
+    plain: sendRaw(plain, "").socket,
+    beforeHandshake: sendRaw(tls, "").socket,
+    afterHandshake: await openTls(),
+  };
+  stalled = sendRaw(plain, "GET /v1/kv/a HTTP/1.1\r\nHo");
+  const stalledTls = await openTls();
+  stalledTls.write("GET");
+  // The byte 0x16 starts a TLS handshake.
+  stalledTlsClosed = Promise.all([finished(stalledTls.resume()), sendRaw(tls, "\x16").closed]);
 });
-afterAll(() => fixture.close());
+afterAll(() => Promise.all([fixture.close(), secure.close()]));
 
 test.each([
   ["no request line", 400, "hello\r\n\r\n"],
@@ -102,4 +128,17 @@ test("shutdown refuses new requests and completes an upload in progress", async 
 
 test("incomplete headers time out with a 408", async () => {
   expect(await stalled.closed).toMatch(/^HTTP\/1.1 408 .*too slowly/s);
+});
+
+test("connections opened in advance outlast the timeouts of later, stalled ones", async () => {
+  await Promise.all([stalled.closed, stalledTlsClosed]);
+  const { plain, beforeHandshake, afterHandshake } = early;
+  for (const socket of [
+    plain,
+    afterHandshake,
+    connectTls({ ...tlsOptions, socket: beforeHandshake }),
+  ]) {
+    socket.write(requestHead("GET /livez", "Connection: close"));
+    expect(await readText(socket)).toMatch(/^HTTP\/1.1 200 /);
+  }
 });
