@@ -74,10 +74,16 @@ export interface ConnectOptions {
   readonly timeoutMs?: number | undefined;
   /** Maximum number of pending calls. Further calls fail with OVERLOADED. Default: 32,768. */
   readonly requestsMax?: number | undefined;
-  /** Access token, if the nodes require one. The token is sent unencrypted unless `tls` is set. */
-  readonly token?: string | undefined;
-  /** Enables TLS. `true` verifies nodes against the system's CAs. Default: no TLS. */
-  readonly tls?: true | TlsOptions | undefined;
+  /**
+   * Access token, if the nodes require one. The token is sent unencrypted unless `tls` is set. A
+   * function is called before each connection attempt, so that it can supply a new token.
+   */
+  readonly token?: string | (() => string | PromiseLike<string>) | undefined;
+  /**
+   * Enables TLS. `true` verifies nodes against the system's CAs. A function is called before each
+   * connection attempt, so that it can supply renewed certificates. Default: no TLS.
+   */
+  readonly tls?: true | TlsOptions | (() => TlsOptions | PromiseLike<TlsOptions>) | undefined;
   /** Whether to send a copy of an unusually slow request to a second node. Default: true. */
   readonly hedge?: boolean | undefined;
 }
@@ -497,7 +503,7 @@ export interface Client<V = Uint8Array> extends Bucket<V>, AsyncDisposable {
   bucket(name: string): NamedBucket<V>;
   /**
    * Creates a bucket, and resolves once every reachable live node uses its properties. Rejects with
-   * BUCKET_EXISTS if the bucket exists with different properties. A bucket cannot be removed.
+   * BUCKET_EXISTS if the bucket exists with different properties. `dropBucket` removes one.
    */
   createBucket(name: string, properties?: BucketProperties, options?: CallOptions): Promise<void>;
   /**

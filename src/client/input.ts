@@ -38,8 +38,8 @@ import type {
   SiblingInput,
 } from "./api.ts";
 import { Context } from "./context.ts";
+import { credentialSource } from "./credentials.ts";
 import { resolverNameOf } from "./resolvers.ts";
-import { checkedTlsOptions } from "./tls.ts";
 
 /** Default limit on pending calls. It is high because applications often start calls in bulk. */
 const callsMaxDefault = 32_768;
@@ -243,7 +243,7 @@ export function checkedCodec(encoding: unknown, fallback: ValueCodec): ValueCode
 
 export function resolveConnectOptions(options: ConnectOptions) {
   checkOptions("connect", options);
-  const { routing, requestsMax, token, hedge, dc } = options;
+  const { routing, requestsMax, hedge, dc } = options;
   if (routing !== undefined && routing !== "aware" && routing !== "any") {
     throw invalidArgument(`routing must be "aware" or "any", got ${JSON.stringify(routing)}`);
   }
@@ -253,15 +253,10 @@ export function resolveConnectOptions(options: ConnectOptions) {
   if (dc !== undefined && typeof dc !== "string") {
     throw invalidType(`dc must be a string, got ${describeType(dc)}`);
   }
-  // The token is sent in an HTTP header, so allow only printable ASCII characters.
-  if (token !== undefined && !/^[\x21-\x7e]+$/.test(token)) {
-    throw invalidArgument("token must consist of printable ASCII characters without spaces");
-  }
   return {
     isAware: routing !== "any",
     callsMax: requestsMax ?? callsMaxDefault,
-    headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
-    tls: checkedTlsOptions(options.tls),
+    credentials: credentialSource(options),
     hedge: hedge !== false,
     dc,
   };
@@ -292,7 +287,8 @@ export function checkedBucketProperties(input: BucketProperties): BucketProperti
 export function checkedTimeout(input: number | undefined, fallback = deadlineMsDefault): number {
   const timeoutMs = input ?? fallback;
   const isNumber = typeof timeoutMs === "number";
-  if (isNumber && timeoutMs >= deadlineMsMin && timeoutMs <= deadlineMsMax) return timeoutMs;
+  if (isNumber && timeoutMs >= deadlineMsMin && timeoutMs <= deadlineMsMax)
+    return Math.round(timeoutMs);
   const rule = `timeoutMs must be ${deadlineMsMin} to ${deadlineMsMax} milliseconds`;
   throw new ClusterError("DEADLINE_INVALID", `${rule}, got ${String(timeoutMs)}`);
 }
@@ -348,8 +344,8 @@ export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[]
   throw new ClusterError("TOO_MANY_SIBLINGS", `${problem}; merge some of them first`);
 }
 
-/** Starts a countdown. The returned function gives the ms remaining, at least `deadlineMsMin`. */
+/** Starts a countdown. The returned function gives the whole ms left, at least `deadlineMsMin`. */
 export function deadlineAfter(timeoutMs: number): () => number {
   const deadline = performance.now() + timeoutMs;
-  return () => Math.max(deadlineMsMin, deadline - performance.now());
+  return () => Math.max(deadlineMsMin, Math.round(deadline - performance.now()));
 }

@@ -6,11 +6,11 @@
 import type { NodeId } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
-import { type ClusterCode, messageOf } from "../errors.ts";
+import { type ClusterCode, type ClusterError, messageOf } from "../errors.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
-import type { DialTls } from "../transport/sockets.ts";
 import type { CallRequest, ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts";
 import { Connection } from "./connection.ts";
+import type { CredentialSource, Credentials } from "./credentials.ts";
 import {
   DataCentreSelector,
   downByMajority,
@@ -38,6 +38,8 @@ const permanentErrorCodes: readonly ClusterCode[] = [
 interface EndpointState {
   readonly address: string;
   connection: Connection | undefined;
+  /** True while a connection attempt waits for the `token` or `tls` function. */
+  isLoadingCredentials: boolean;
   backoffMs: number;
   reconnectTimer: NodeJS.Timeout | undefined;
   /** The connection status or last failure, for error messages. */
@@ -52,9 +54,7 @@ export interface ConnectionPoolOptions {
   readonly endpoints: readonly string[];
   /** True to send each request directly to an owner of its key. */
   readonly isAware: boolean;
-  readonly headers: Readonly<Record<string, string>>;
-  /** TLS settings for all connections, or undefined for plaintext. */
-  readonly tls: DialTls | undefined;
+  readonly credentials: CredentialSource;
   /** The preferred data centre. Undefined selects the nearest. */
   readonly dc: string | undefined;
   /** Called when the ring or a connection changes, so that waiting calls can proceed. */
@@ -144,9 +144,7 @@ export class ConnectionPool implements ConnectionSource {
   describeFailures(): ConnectFailure | undefined {
     const endpoints = [...this.#endpoints.values()];
     if (endpoints.some(({ connection }) => connection?.isUp)) return undefined;
-    const failures = endpoints.map(({ address, reason }) =>
-      reason.includes(address) ? reason : `${address} (${reason})`,
-    );
+    const failures = describeEndpoints(endpoints);
     const permanentCode = permanentErrorCodes.find((known) =>
       endpoints.some(({ code }) => code === known),
     );
@@ -160,16 +158,17 @@ export class ConnectionPool implements ConnectionSource {
   /** False while the client is still opening its first connection to the requested data centre. */
   get isDcReady(): boolean {
     if (!this.#dcSelector.hasRequestedDc(this.#members)) return true;
-    const connections = this.#members
+    const endpoints = this.#members
       .filter(({ dc }) => dc === this.#options.dc)
-      .flatMap(({ address }) => this.#endpoints.get(address)?.connection ?? []);
-    return connections.length === 0 || connections.some(({ isUp }) => isUp);
+      .flatMap(({ address }) => this.#endpoints.get(address) ?? [])
+      .filter(isOpenOrOpening);
+    return endpoints.length === 0 || endpoints.some(({ connection }) => connection?.isUp);
   }
 
   /** True if every connection attempt has failed and no node reported that it is starting. */
   get allEndpointsFailed(): boolean {
     return [...this.#endpoints.values()].every(
-      ({ connection, code }) => connection === undefined && code !== "NOT_READY",
+      (endpoint) => !isOpenOrOpening(endpoint) && endpoint.code !== "NOT_READY",
     );
   }
 
@@ -229,8 +228,7 @@ export class ConnectionPool implements ConnectionSource {
   /** Connects to more members, local data centre first, up to `preconnectMembersMax` in total. */
   #dialMembers(): void {
     let remaining = preconnectMembersMax;
-    for (const { connection } of this.#endpoints.values())
-      if (connection !== undefined) remaining -= 1;
+    for (const endpoint of this.#endpoints.values()) if (isOpenOrOpening(endpoint)) remaining -= 1;
     const isRemote = ({ id }: Member): number => Number(!this.#dcSelector.isLocal(id));
     for (const { address } of [...this.#members].sort((a, b) => isRemote(a) - isRemote(b))) {
       if (remaining <= 0) return;
@@ -245,6 +243,7 @@ export class ConnectionPool implements ConnectionSource {
     const endpoint: EndpointState = this.#endpoints.get(address) ?? {
       address,
       connection: undefined,
+      isLoadingCredentials: false,
       backoffMs: backoffMsMin,
       reconnectTimer: undefined,
       reason: "connecting",
@@ -253,10 +252,30 @@ export class ConnectionPool implements ConnectionSource {
     };
     this.#endpoints.set(address, endpoint);
     endpoint.reconnectTimer = undefined;
+    const { credentials } = this.#options;
+    if (typeof credentials !== "function") {
+      this.#connect(endpoint, credentials);
+      return;
+    }
+    endpoint.isLoadingCredentials = true;
+    credentials().then(
+      (loaded) => {
+        endpoint.isLoadingCredentials = false;
+        if (!this.#isClosed && this.#endpoints.get(address) === endpoint)
+          this.#connect(endpoint, loaded);
+      },
+      ({ message, code }: ClusterError) => {
+        endpoint.isLoadingCredentials = false;
+        this.#onClose(endpoint, `${address}: ${message}`, code);
+      },
+    );
+  }
+
+  #connect(endpoint: EndpointState, { headers, tls }: Credentials): void {
     try {
-      endpoint.connection = new Connection(address, {
-        headers: this.#options.headers,
-        tls: this.#options.tls,
+      endpoint.connection = new Connection(endpoint.address, {
+        headers,
+        tls,
         keepAlive: this.#keepAlive,
         onClose: (reason, code) => this.#onClose(endpoint, reason, code),
         onRingUpdate: (state, down) => this.#onRingUpdate(endpoint, state, down),
@@ -336,6 +355,22 @@ export class ConnectionPool implements ConnectionSource {
       return connection?.isUp ? connection.minRoundTripMs : undefined;
     });
   }
+}
+
+function isOpenOrOpening({ connection, isLoadingCredentials }: EndpointState): boolean {
+  return connection !== undefined || isLoadingCredentials;
+}
+
+/** Describes each endpoint's last failure. A reason that several endpoints share appears once. */
+function describeEndpoints(endpoints: readonly EndpointState[]): string[] {
+  const addressesByReason = new Map<string, string[]>();
+  for (const { address, reason } of endpoints) {
+    if (reason.startsWith(`${address}: `)) {
+      const shared = reason.slice(address.length);
+      addressesByReason.set(shared, [...(addressesByReason.get(shared) ?? []), address]);
+    } else addressesByReason.set(reason.includes(address) ? reason : `${address} (${reason})`, []);
+  }
+  return [...addressesByReason].map(([reason, addresses]) => addresses.join(", ") + reason);
 }
 
 function isNewerRing(state: RingState, known: RingState | undefined): boolean {

@@ -6,13 +6,13 @@ import { types } from "node:util";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
 import type { DialTls } from "../transport/sockets.ts";
-import type { BytesInput, ConnectOptions } from "./api.ts";
+import type { BytesInput, TlsOptions } from "./api.ts";
 
 const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
 const optionNames = ["ca", "cert", "key", "servername"];
 
 /** Validates the `tls` option and returns its PEM texts, or undefined if TLS is disabled. */
-export function checkedTlsOptions(input: ConnectOptions["tls"]): DialTls | undefined {
+export function checkedTlsOptions(input: true | TlsOptions | undefined): DialTls | undefined {
   if (input === undefined) return undefined;
   if (input === true) return {};
   if (typeof input !== "object" || input === null) {

@@ -167,3 +167,8 @@ test.each([
     code: "INVALID_ARGUMENT",
   });
 });
+
+test("timeouts are whole milliseconds, because error messages quote them", () => {
+  expect(input.checkedTimeout(129.139981)).toBe(129);
+  expect(input.deadlineAfter(5_000)()).toSatisfy(Number.isInteger);
+});

@@ -160,6 +160,14 @@ describe("TLS on only one side", () => {
     ]);
   });
 
+  test("a reason that several endpoints share appears once", async () => {
+    const node = await openNode();
+    const [a, b] = [await openProxy(node.address), await openProxy(node.address)];
+    const { message } = await connectError(`${a.address},${b.address}`, {});
+    expect(message).toContain(`${a.address}, ${b.address}: the server closed`);
+    expect(message.match(/requires TLS/g)).toHaveLength(1);
+  });
+
   test("connect times out on a silent port", async () => {
     const silent = createServer((socket) => socket.on("error", () => {}));
     await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
