@@ -78,7 +78,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
 
   #tryNextOwner(now: Millis): void {
     const target = this.#chooseOwner();
-    const deadlineMs = this.startedAt + this.command.deadlineMs - now;
+    const deadlineMs = Math.ceil(this.startedAt + this.command.deadlineMs - now);
     if (deadlineMs < deadlineMsMin) this.#failWithTimeout(this.command.deadlineMs);
     else if (target !== undefined) {
       this.#triedNodes.push(target);

@@ -73,7 +73,7 @@ export class JoinHandler {
     const skewMs = Math.round(clock - this.#deps.now());
     if (Math.abs(skewMs) <= skewMsMax) return undefined;
     const direction = skewMs > 0 ? "ahead of" : "behind";
-    const message = `the clock of ${address} is ${Math.abs(skewMs)} ms ${direction} this node's`;
+    const message = `the clock of ${address} is ${Math.round(Math.abs(skewMs))} ms ${direction} this node's`;
     return failed("CLOCK_SKEW", `${message}; at most ${skewMsMax} ms are allowed`);
   }
 

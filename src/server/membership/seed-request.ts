@@ -44,7 +44,7 @@ function sendOnce(
     };
     const { timeoutMs } = command;
     const timer = setTimeout(() => {
-      settle(failed("READ_TIMEOUT", `${address}: no response within ${timeoutMs} ms`));
+      settle(failed("READ_TIMEOUT", `${address}: no response within ${Math.round(timeoutMs)} ms`));
     }, timeoutMs);
     const hello = encodeHello(joiningHello(Date.now()));
     const proof = auth.prove(hello, clockOffsetMs);
