@@ -104,7 +104,8 @@ function authorizeDataAccess(
   if (role === "newcomer") return forbidden("a joining node may not read or write data");
   const allows = (scope: Scope) => scopeContains(scope, bucket, keyOrPrefix);
   if (scopes === undefined || scopes.some(allows)) return undefined;
-  const action = verb === "scan" ? "a scan of this prefix" : `${verb} of this key`;
+  // A put or delete often reads the key first, so the refused command may not be the user's.
+  const action = verb === "scan" ? "a scan of this prefix" : "access to this key";
   return forbidden(`${name} is limited to key prefixes that do not allow ${action}`);
 }
 

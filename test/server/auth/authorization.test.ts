@@ -136,3 +136,10 @@ test("a scan wider than the allowed prefix is refused", async () => {
   expect(await outcome(() => drain(scoped.scan({ prefix: "user/a" })))).toBe("done");
   expect(await outcome(() => drain(scoped.scan({ prefix: "use" })))).toBe("FORBIDDEN");
 });
+
+test("a refused overwrite does not name the read that precedes it", async () => {
+  const name = [...permissions].find(([, { role, prefixes }]) => role === "write" && prefixes)?.[0];
+  const scoped = await cluster.connect(node, { token: tokens.get(name ?? "") });
+  for (const write of [() => scoped.set("outside", "1"), () => scoped.delete("outside")])
+    await expect(write()).rejects.toThrow("do not allow access to this key");
+});
