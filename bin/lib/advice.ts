@@ -81,3 +81,12 @@ export const advice: Readonly<Record<string, string>> = {
     "restore a backup; or copy the directory, delete the damaged file from the copy, " +
     "run ClassicLevel.repair() on the copy and import it",
 };
+
+/** Remedies in the client library's messages that name its options, and the hints for kvctl. */
+export const libraryRemedies: readonly (readonly [remedy: string, hint: string])[] = [
+  [
+    '; if it requires TLS, set the "tls" option',
+    "if the cluster uses TLS, pass its CA with --tls-ca",
+  ],
+  [`; set "ca" to the cluster's CA`, "pass the cluster's CA with --tls-ca"],
+];

@@ -3,7 +3,7 @@
  * `engineCodes` and `clusterCodes` define the exit codes for engine and cluster errors.
  */
 
-import { advice } from "./advice.ts";
+import { advice, libraryRemedies } from "./advice.ts";
 
 export const exitCodes = {
   ok: 0,
@@ -108,11 +108,14 @@ export function describeFailure(
   const code = typeof thrown?.["code"] === "string" ? thrown["code"] : "INTERNAL";
   const place = thrown?.["place"] as { file?: string; offset?: number } | undefined;
   const applied = thrown?.["applied"];
+  const message = thrown?.message ?? String(error);
+  const [remedy = "", hint = advice[code]] =
+    libraryRemedies.find(([text]) => message.includes(text)) ?? [];
   return {
     exit: exitByCode[code]?.exit ?? exitCodes.failure,
     code,
-    message: thrown?.message ?? String(error),
-    hint: typeof thrown?.["hint"] === "string" ? thrown["hint"] : advice[code],
+    message: message.replaceAll(remedy, ""),
+    hint: typeof thrown?.["hint"] === "string" ? thrown["hint"] : hint,
     applied: typeof applied === "string" ? applied : undefined,
     file: place?.file,
     offset: place?.offset,

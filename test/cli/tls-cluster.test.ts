@@ -82,6 +82,15 @@ describe("a TLS cluster with certificates from kvctl cert", () => {
     expect((await run(...asClient("eve"), "scan", "--count")).stdout).toBe("201\n");
   });
 
+  test.each([[[]], [["--tls"]]])(
+    "without the CA (%j), kvctl names --tls-ca once",
+    async (flags) => {
+      const { stderr } = await run(...flags, "get", "greeting");
+      expect(stderr.match(/--tls-ca/g)).toHaveLength(1);
+      expect(stderr).not.toMatch(/set (the )?"/);
+    },
+  );
+
   test("rejects unauthorized clients with the expected error and exit codes", async () => {
     expect(await runFailing("get", "greeting")).toEqual([5, "NO_ENDPOINT"]);
     const ca = ["--tls-ca", file("ca.crt")];
