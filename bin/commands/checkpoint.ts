@@ -5,19 +5,24 @@ import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib
 import { timeoutOption, withClient } from "../lib/connection.ts";
 import { withDatabase } from "../lib/database.ts";
 import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { confirm } from "../lib/membership.ts";
 import { warn } from "../lib/output.ts";
 import { formatTable } from "../lib/table.ts";
 import { count, plural, size } from "../lib/units.ts";
 
 export const checkpointCommand: CommandSpec = {
   name: "checkpoint",
-  summary: "create a consistent backup of a database, or of each node, using hard links",
+  summary: "create a consistent copy of a database's or each node's directory, using hard links",
   arguments: [
     ["<directory-or-name>", "with --db: a new or empty directory; with -e: a checkpoint name"],
   ],
-  options: [["--node <id>", "cluster only: the ID of a single node to checkpoint"], flags.timeout],
+  options: [
+    ["--node <id>", "cluster only: the ID of a single node to checkpoint"],
+    flags.timeout,
+    flags.yes,
+  ],
   examples: [
-    "kvctl --db data checkpoint backup",
+    "kvctl --db data checkpoint data-monday",
     "kvctl -e localhost:7400 checkpoint monday",
     "kvctl -e localhost:7400 checkpoint monday --node 2",
   ],
@@ -35,7 +40,12 @@ interface CheckpointReply {
 }
 
 async function checkpoint(invocation: Invocation): Promise<number> {
-  warnIfNameIsVerb(invocation);
+  const answer = await confirmName(invocation);
+  if (answer === "interrupted") return exitCodes.interrupted;
+  if (answer === "no") {
+    invocation.output.note("no checkpoint was created");
+    return exitCodes.ok;
+  }
   if (targetsCluster(invocation)) return checkpointCluster(invocation);
   const { args, output } = invocation;
   const directory = args[0] ?? "";
@@ -51,14 +61,19 @@ async function checkpoint(invocation: Invocation): Promise<number> {
   return exitCodes.ok;
 }
 
-/** `checkpoint list` looks like a subcommand, but scripts may rely on "list" being a valid name. */
-function warnIfNameIsVerb({ args: [name = ""], output }: Invocation): void {
+/**
+ * `checkpoint list` looks like a subcommand, but scripts may rely on "list" being a valid name. So
+ * such a name causes a warning, and a question on a terminal.
+ */
+async function confirmName(invocation: Invocation): ReturnType<typeof confirm> {
+  const [name = ""] = invocation.args;
   if (!/^(list|ls|show|status|create|delete|remove|rm|drop|restore|verify|help)$/.test(name))
-    return;
+    return "yes";
   const message =
     `checkpoint has no subcommands, so this creates a checkpoint named "${name}"; ` +
     "checkpoints are directories (on a node, in DATA-checkpoints), so use ls and rm to manage them";
-  warn(output, { code: "CHECKPOINT_NAME", message });
+  warn(invocation.output, { code: "CHECKPOINT_NAME", message });
+  return confirm(invocation, `create a checkpoint named "${name}"?`);
 }
 
 async function checkpointCluster(invocation: Invocation): Promise<number> {

@@ -5,7 +5,7 @@ import { usageError } from "../lib/exit.ts";
 
 export const restoreCommand: CommandSpec = {
   name: "restore",
-  summary: "restore a node's data directory from a checkpoint",
+  summary: `restore a node's data directory from a checkpoint; for a backup file, see "backup restore"`,
   arguments: [["<checkpoint>", 'one node\'s directory (such as node-2) from "kvctl checkpoint"']],
   options: [
     ["--data <dir>", "destination directory; must be empty or not exist"],
@@ -27,7 +27,12 @@ export const restoreCommand: CommandSpec = {
 async function restore(invocation: Invocation): Promise<void> {
   const { args, options, output } = invocation;
   const { data, whole } = options;
-  if (typeof data !== "string") throw usageError("missing destination directory; use --data DIR");
+  if (typeof data !== "string") {
+    throw usageError(
+      "missing destination directory; use --data DIR",
+      'this command restores a checkpoint; to load a backup file, use "kvctl backup restore FILE"',
+    );
+  }
   if (whole !== undefined && !/^[A-Za-z0-9._-]{1,64}$/.test(String(whole))) {
     throw usageError("the label after --whole must be 1 to 64 letters, digits, '-', '_' or '.'");
   }
