@@ -113,6 +113,9 @@ function referencedTypes(exported) {
   // This loop also finds indirectly referenced types: `visit` adds to the Set, and iteration
   // includes the added elements.
   for (const symbol of symbols) symbol.declarations.forEach(visit);
+  const names = [...symbols].map(({ name }) => name);
+  const repeated = names.find((name, at) => at >= exportCount && names.indexOf(name) < at);
+  if (repeated) throw new Error(`two public types are named ${repeated}; rename one`);
   return [...symbols].slice(exportCount).map((symbol) => [symbol.name, symbol]);
 }
 
@@ -146,7 +149,7 @@ function section([name, symbol]) {
   return [
     `### ${name}`,
     hasHeader && codeBlock("ts", documented.map(signatureOf).join("\n")),
-    documented.map(commentOf),
+    overloadComments(documented),
     rows.length > 0 && table(["Field", "Type", "Description"], rows),
     methodSections(name, methods),
   ];
@@ -159,9 +162,16 @@ function methodSections(owner, methods) {
     return [
       `#### ${owner}.${name}`,
       codeBlock("ts", overloads.map(signatureOf).join("\n")),
-      overloads.map(commentOf),
+      overloadComments(overloads),
     ];
   });
+}
+
+/** The last overload is the general one, so its comment, the description, comes first. */
+function overloadComments(overloads) {
+  const comments = overloads.map(commentOf).filter((comment) => comment !== "");
+  const description = comments.pop();
+  return [description, comments.length > 0 && `Overloads: ${comments.join(" ")}`];
 }
 
 function describeField(node) {

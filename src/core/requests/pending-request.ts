@@ -8,7 +8,7 @@ import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
-import type { Resolver } from "../ring/ring-state.ts";
+import type { BucketResolver } from "../ring/ring-state.ts";
 import type { PlacementCache, VersionedLiveness } from "./placement-cache.ts";
 import type { ReadRotation } from "./read-rotation.ts";
 import type { DataCommand } from "./validate.ts";
@@ -128,7 +128,7 @@ export interface RequestDefaults {
   readonly w: number;
   /** Default time to live of a write; 0 means no expiry. */
   readonly ttlMs: Millis;
-  readonly resolver: Resolver;
+  readonly resolver: BucketResolver;
 }
 
 export function requestDefaultsOf(

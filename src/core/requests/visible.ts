@@ -2,7 +2,7 @@
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
-import type { Resolver } from "../ring/ring-state.ts";
+import type { BucketResolver } from "../ring/ring-state.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
 import { counterOf } from "../versions/vector.ts";
 import {
@@ -15,7 +15,7 @@ import {
 
 export interface VisibilityOptions {
   readonly now: Millis;
-  readonly resolver: Resolver;
+  readonly resolver: BucketResolver;
 }
 
 /** Builds the client's result for a successful get. */

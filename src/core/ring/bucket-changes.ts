@@ -5,14 +5,14 @@
 import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax, bucketsMax, ttlMsMax } from "../base/limits.ts";
 import { findBucket, resolverNames, validateBucketName } from "./buckets.ts";
-import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
+import type { BucketRecord, BucketResolver, RingState } from "./ring-state.ts";
 
 /** Omitted properties keep their current value, or the default for a new bucket. */
 export interface BucketUpdate {
   readonly name: string;
   readonly r?: number | undefined;
   readonly w?: number | undefined;
-  readonly resolver?: Resolver | undefined;
+  readonly resolver?: BucketResolver | undefined;
   readonly ttlMs?: number | undefined;
 }
 

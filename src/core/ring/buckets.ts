@@ -1,9 +1,9 @@
 /** Bucket lookup and name validation. */
 import { bucketBytesMax } from "../base/limits.ts";
-import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
+import type { BucketRecord, BucketResolver, RingState } from "./ring-state.ts";
 
 /** Do not reorder: a resolver is encoded as its index in this list, on the wire and on disk. */
-export const resolverNames: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
+export const resolverNames: readonly BucketResolver[] = ["siblings", "lww", "union", "counter"];
 
 /** Finds a bucket's record by binary search. Only explicitly created buckets have a record. */
 export function findBucket(

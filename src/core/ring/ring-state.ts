@@ -48,12 +48,12 @@ export interface BucketRecord {
   readonly r: number;
   readonly w: number;
   /** The default resolver with which clients merge siblings. */
-  readonly resolver: Resolver;
+  readonly resolver: BucketResolver;
   /** Default TTL of writes in milliseconds; 0 means no expiry. */
   readonly ttlMs: number;
 }
 
-export type Resolver = "siblings" | "lww" | "union" | "counter";
+export type BucketResolver = "siblings" | "lww" | "union" | "counter";
 
 /** A membership change that awaits a commit or an abort. */
 export type StagedChange =

@@ -1,6 +1,6 @@
 /** Shows a key's value or siblings. Every write sends the context of the displayed read. */
 import { useEffect, useState } from "preact/hooks";
-import type { Resolver } from "../../../core/ring/ring-state.ts";
+import type { BucketResolver } from "../../../core/ring/ring-state.ts";
 import { Button, useInitialFocus } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Loading, Notice } from "../../components/feedback.tsx";
 import { useAction } from "../../model/action.ts";
@@ -18,7 +18,7 @@ import { ValueView } from "./value-view.tsx";
 
 interface KeyDetailProps {
   readonly name: KeyName;
-  readonly resolver: Resolver;
+  readonly resolver: BucketResolver;
   onExistenceChange(): void;
 }
 
