@@ -1,6 +1,7 @@
 # Build with the output of `npm pack` in this directory. See docs/deployment.md.
 FROM node:22-slim
-COPY everwrite-*.tgz /tmp/everwrite.tgz
+ARG TARBALL=everwrite-0.3.0.tgz
+COPY ${TARBALL} /tmp/everwrite.tgz
 RUN npm install --global /tmp/everwrite.tgz \
     && npm cache clean --force \
     && install -d -o 1000 -g 1000 -m 700 /var/lib/everwrite

@@ -1,4 +1,5 @@
-# Three nodes with mutual TLS. docs/deployment.md shows how to create ./certs and the image.
+# Three nodes with mutual TLS. docs/deployment.md shows how to create ./node-certs and the image.
+# The nodes mount that directory. A Compose secret mounts one file, and would hide a renewed certificate.
 name: everwrite
 
 x-node: &node
@@ -8,15 +9,14 @@ x-node: &node
     - --listen=0.0.0.0:7400
     - --bootstrap-expect=3
     - --join=db1:7400,db2:7400,db3:7400
-    - --tls-ca=/run/secrets/ca.crt
-    - --tls-cert=/run/secrets/node.crt
-    - --tls-key=/run/secrets/node.key
-  secrets: [ca.crt, node.crt, node.key]
+    - --tls-ca=/etc/everwrite/ca.crt
+    - --tls-cert=/etc/everwrite/node.crt
+    - --tls-key=/etc/everwrite/node.key
   healthcheck:
     test:
       - CMD
       - env
-      - NODE_EXTRA_CA_CERTS=/run/secrets/ca.crt
+      - NODE_EXTRA_CA_CERTS=/etc/everwrite/ca.crt
       - node
       - -e
       - fetch('https://' + process.env.EVERWRITE_ADVERTISE + '/readyz').then((r) => process.exit(Number(!r.ok)))
@@ -32,27 +32,19 @@ services:
     <<: *node
     environment:
       EVERWRITE_ADVERTISE: db1:7400
-    volumes: ["db1:/var/lib/everwrite"]
+    volumes: ["db1:/var/lib/everwrite", "./node-certs:/etc/everwrite:ro"]
   db2:
     <<: *node
     environment:
       EVERWRITE_ADVERTISE: db2:7400
-    volumes: ["db2:/var/lib/everwrite"]
+    volumes: ["db2:/var/lib/everwrite", "./node-certs:/etc/everwrite:ro"]
   db3:
     <<: *node
     environment:
       EVERWRITE_ADVERTISE: db3:7400
-    volumes: ["db3:/var/lib/everwrite"]
+    volumes: ["db3:/var/lib/everwrite", "./node-certs:/etc/everwrite:ro"]
 
 volumes:
   db1:
   db2:
   db3:
-
-secrets:
-  ca.crt:
-    file: certs/ca.crt
-  node.crt:
-    file: certs/node.crt
-  node.key:
-    file: certs/node.key

@@ -26,7 +26,7 @@ function compose() {
     command: [...entrypoint, ...service.command],
     env: { ...imageEnv, ...service.environment },
     volumePath: service.volumes[0].split(":")[1],
-    secretsPath: "/run/secrets",
+    secretsPath: service.volumes[1].split(":")[1],
     liveness: [],
     readiness: service.healthcheck.test.slice(1),
   }));
