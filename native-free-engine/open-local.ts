@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { totalmem } from "node:os";
 import type { Engine, EngineOptions } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
+import { warnWithoutThreads, withInlineFallback } from "./compaction/thread-fallback.ts";
 import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thread-workers.ts";
 import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./env/node-disk.ts";
@@ -22,8 +23,10 @@ export async function openLocalEngine(
 ): Promise<Engine> {
   const directory = absolutePath(location);
   const disk = nodeDisk();
-  const inline = options?.workers === false || options?.readOnly === true || !hasWorkerScript(disk);
-  const workers = inline ? inlineWorkers(disk, systemClock) : threadWorkers();
+  const wantsThreads = options?.workers !== false && options?.readOnly !== true;
+  const usesThreads = wantsThreads && hasWorkerScript(disk);
+  const inline = inlineWorkers(disk, systemClock);
+  const workers = usesThreads ? withInlineFallback(threadWorkers(), inline, systemClock) : inline;
   const opened = openWithEnv({ disk, clock: systemClock, workers }, directory, options, {
     memoryBytes: process.constrainedMemory?.() || totalmem(),
     newIdentity,
@@ -32,9 +35,10 @@ export async function openLocalEngine(
   });
   // Import the modules that flushes need in advance. A later import could fail for lack of file
   // descriptors, and Node caches failed imports. If this import fails, the first flush reports it.
-  const load = inline ? loadFilterPackage : preloadPiscina;
+  const load = usesThreads ? preloadPiscina : loadFilterPackage;
   const loaded = options?.readOnly === true ? undefined : load().catch(() => {});
   const [engine] = await Promise.all([opened, loaded]);
+  if (wantsThreads && !usesThreads) warnWithoutThreads("its worker script is missing");
   return engine;
 }
 

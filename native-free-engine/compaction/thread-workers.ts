@@ -4,11 +4,12 @@
  * shared memory. Idle threads do not keep the process alive.
  */
 import { availableParallelism } from "node:os";
+import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Piscina } from "piscina";
 import { assert } from "../base/assert.ts";
 import type { Disk } from "../env/disk.ts";
-import { EngineError, errorMessage, workerInitFailedCode } from "../errors.ts";
+import { EngineError, errorMessage, isEngineError, workerInitFailedCode } from "../errors.ts";
 import type { Job, JobResult } from "./job.ts";
 import type { WorkerReply, WorkerTask } from "./thread-entry.ts";
 import { unwrap, wrap } from "./thread-envelope.ts";
@@ -146,11 +147,11 @@ async function runInPool({ threads, watchdog }: Pool, job: Job): Promise<JobResu
 }
 
 async function startPool(onEnd: () => void): Promise<Pool> {
-  const { Piscina } = await import("piscina");
   const filename = workerScriptPath();
   assert(filename !== undefined, "worker script path must be known");
   let threads: Piscina | undefined;
   try {
+    const { Piscina } = await import("piscina");
     threads = new Piscina({
       filename,
       name: "handleMessage" satisfies keyof typeof import("./thread-entry.ts"),
@@ -179,6 +180,13 @@ async function startPool(onEnd: () => void): Promise<Pool> {
     const error = new Error(errorMessage(cause), { cause });
     throw threadError(Object.assign(error, { code: workerInitFailedCode }));
   }
+}
+
+/** Returns why a thread did not start, or undefined if a job failed with `error` after it started. */
+export function startupFailureOf(error: unknown): unknown {
+  if (!isEngineError(error, "WORKER")) return undefined;
+  const { code, cause } = (error.cause ?? {}) as { code?: unknown; cause?: unknown };
+  return code === workerInitFailedCode ? cause : undefined;
 }
 
 /** Keeps the application's `--require`, `--import` and NODE_OPTIONS out of worker threads. */
@@ -216,15 +224,16 @@ function attachWatchdog(threads: Piscina): Pool {
 
 /**
  * Returns the path of the compiled worker script (in dist/ when running from TypeScript). Returns
- * undefined in a CommonJS bundle, which has no `import.meta.url`.
+ * undefined if `import.meta.url` names no file, as in a CommonJS bundle.
  */
 function workerScriptPath(): string | undefined {
   const moduleUrl: string | undefined = import.meta.url;
-  if (moduleUrl === undefined) return undefined;
+  if (!moduleUrl?.startsWith("file:")) return undefined;
   const built = moduleUrl.endsWith(".ts")
     ? "../../dist/native-free-engine"
     : "../native-free-engine";
-  return fileURLToPath(new URL(`${built}/thread-entry.js`, moduleUrl));
+  // Bundlers treat `new URL(path, import.meta.url)` as an asset, and fail if `path` is not a literal.
+  return join(dirname(fileURLToPath(moduleUrl)), built, "thread-entry.js");
 }
 
 /** Error for a failure of the thread itself, as opposed to an error thrown by a job. */
