@@ -5,6 +5,7 @@
  * import.meta.url)` resolves to the same path from each.
  */
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
 import { basename, join, relative } from "node:path";
 import { build } from "rolldown";
 
@@ -55,6 +56,48 @@ const inject = {
   "Date.now": [realTimers, "dateNow"],
 };
 
+/**
+ * CommonJS dependencies that require Node's built-in modules. The ES modules import each through a
+ * generated loader, for two reasons:
+ * - esbuild's ESM output looks for a global `require` to load built-in modules, and throws if there
+ *   is none. The loader defines one while the package loads.
+ * - Node scans an imported CommonJS file for its exports. The loader is much shorter than the
+ *   package.
+ */
+const commonJsPackages = ["abstract-level", "pino", "prom-client", "ws"];
+const loaderPath = (name) => `cjs/load-${name}.cjs`;
+
+function loaderSource(name) {
+  const names = Object.keys(createRequire(import.meta.url)(name)).filter(
+    (key) => key !== "default",
+  );
+  return `"use strict";
+// Loads ${name}. esbuild's ESM output needs a global "require" for Node's built-in modules.
+function requireBuiltin(id) {
+  const builtin = process.getBuiltinModule(id);
+  if (builtin !== undefined) return builtin;
+  throw Object.assign(new Error("Cannot find module " + id), { code: "MODULE_NOT_FOUND" });
+}
+const isDefinedHere = !("require" in globalThis) && Reflect.set(globalThis, "require", requireBuiltin);
+let loaded;
+try {
+  loaded = require("${name}");
+} finally {
+  if (isDefinedHere) Reflect.deleteProperty(globalThis, "require");
+}
+${names.map((key) => `exports.${key} = loaded.${key};`).join("\n")}
+`;
+}
+
+const commonJsLoaders = {
+  name: "commonjs-loaders",
+  buildStart() {
+    for (const name of commonJsPackages) {
+      this.emitFile({ type: "asset", fileName: loaderPath(name), source: loaderSource(name) });
+    }
+  },
+};
+
 const sharedOptions = {
   cwd: root,
   platform: "node",
@@ -68,9 +111,15 @@ const sharedOptions = {
 const esmBuild = build({
   ...sharedOptions,
   input: Object.fromEntries(entries.map((path) => [outputName(path), `${path}.ts`])),
+  plugins: [commonJsLoaders],
   output: {
     dir: "dist",
     chunkFileNames: "chunks/[name].js",
+    paths: Object.fromEntries(commonJsPackages.map((name) => [name, `../${loaderPath(name)}`])),
+    // Tools that deploy only the imported files, such as Next.js's standalone output, must also
+    // copy the worker script.
+    intro: ({ fileName }) =>
+      fileName === "chunks/engine.js" ? 'import "../native-free-engine/thread-entry.js";' : "",
     codeSplitting: {
       groups: Object.entries(chunkPatterns).map(([name, sources]) => ({
         name,

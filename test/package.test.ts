@@ -16,7 +16,6 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { build } from "rolldown";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { readSources, root } from "./support/sources.ts";
 import { isLongRun } from "./support/test-size.ts";
@@ -242,33 +241,6 @@ describe("an installation without optional dependencies", () => {
     );
     expect(printed.trim().split("\n")).toEqual(["hello", "1", "0"]);
   });
-
-  test.each(["es", "cjs"] as const)(
-    "flushes without threads from a bundle (%s)",
-    async (format) => {
-      writeFileSync(
-        join(scratch, "bundled.js"),
-        `import { openEngine } from "everwrite/engine";
-       openEngine(process.argv[2]).then(async (engine) => {
-         await engine.put("greeting", "hello");
-         await engine.flush();
-         console.log(engine.stats().flushes);
-         await engine.close();
-       });`,
-      );
-      // Write the bundle outside the installation, where no packages can be resolved.
-      const dir = mkdtempSync(join(tmpdir(), "everwrite-bundle-"));
-      try {
-        const name = format === "es" ? "[name].mjs" : "[name].cjs";
-        const output = { dir, format, entryFileNames: name, chunkFileNames: name };
-        await build({ cwd: scratch, input: "bundled.js", platform: "node", output });
-        const script = name.replace("[name]", "bundled");
-        expect(run(process.execPath, [script, join(dir, "data")], dir)).toBe("1\n");
-      } finally {
-        rmSync(dir, { recursive: true, force: true });
-      }
-    },
-  );
 
   test("has a kvctl that runs", () => {
     const bin = join(scratch, "node_modules", ".bin", "kvctl");

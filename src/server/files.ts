@@ -1,6 +1,8 @@
 /** The server's file access: settings, console files and the open-file limit. */
 
 import { readFileSync, statSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { ClusterError, messageOf } from "../errors.ts";
 import { decodeSettings } from "../settings-text.ts";
 import { hasInsecureMode } from "../volumes.ts";
@@ -101,7 +103,8 @@ export function readConsoleFile(name: string): Uint8Array {
   try {
     // Unit tests run this module from its source instead of from dist/.
     const folder = moduleUrl.endsWith(".ts") ? "../../dist/console/" : "../console/";
-    return readFileSync(new URL(folder + name, moduleUrl));
+    // Bundlers treat `new URL(path, import.meta.url)` as an asset, and fail on a variable path.
+    return readFileSync(join(dirname(fileURLToPath(moduleUrl)), folder, name));
   } catch (cause) {
     const message = `cannot read dist/console/${name}; reinstall everwrite, and do not bundle it`;
     throw new ClusterError("ROUTE_UNKNOWN", message, { cause });

@@ -4,9 +4,8 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import { createRequire } from "node:module";
 import type { Duplex } from "node:stream";
-import type * as Ws from "ws";
+import * as Ws from "ws";
 import {
   contextBytesMax,
   frameBytesMax,
@@ -18,15 +17,14 @@ import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import { readRefusal } from "./refusal.ts";
 import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 
-// Load `ws` with `require`, because `import` makes Node.js scan CommonJS source for exports. This
-// saves 38 ms of CPU time at every kvctl start.
-const load = createRequire(import.meta.url);
-// Bun resolves "ws" to its own implementation, so load the npm package by its path.
-const { WebSocket, WebSocketServer } = (
-  process.versions["bun"] === undefined
-    ? load("ws")
-    : load(load.resolve("ws/package.json").replace(/package\.json$/, "index.js"))
-) as typeof Ws;
+const { WebSocket, WebSocketServer } = process.versions["bun"] === undefined ? Ws : loadWsByPath();
+
+/** Loads the npm package on Bun, which resolves "ws" to its own implementation. */
+function loadWsByPath(): typeof Ws {
+  // Bundlers try to follow a direct call of `createRequire`, and warn about its variable argument.
+  const load = process.getBuiltinModule("node:module").createRequire(import.meta.url);
+  return load(load.resolve("ws/package.json").replace(/package\.json$/, "index.js")) as typeof Ws;
+}
 
 export type Protocol = "peer" | "client";
 export type Headers = Readonly<Record<string, string>>;

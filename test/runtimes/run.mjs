@@ -1,16 +1,18 @@
 /**
  * `npm run runtimes [-- 22 bun deno]` installs the packed tarball in a temporary project and runs
  * the programs in app/ on each runtime. On Node it also runs them under Jest, Vitest and node:test,
- * with fake timers. Exits 1 if a check fails or a runtime cannot be installed.
+ * with fake timers. `esbuild`, `webpack` and `next` select the checks in bundlers.mjs. Exits 1 if a
+ * check fails or a runtime cannot be installed.
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { cachedNode, NodeDownloader, runProgram, supportedNodeMajors } from "../support/nodes.mjs";
+import { bundlers } from "./bundlers.mjs";
 
 const root = join(import.meta.dirname, "../..");
-const known = [...supportedNodeMajors, "bun", "deno"];
+const known = [...supportedNodeMajors, "bun", "deno", ...Object.keys(bundlers)];
 const runtimes = process.argv.length > 2 ? process.argv.slice(2) : known;
 const unknown = runtimes.find((name) => !known.includes(name));
 if (unknown !== undefined) {
@@ -27,11 +29,19 @@ const testRunners = {
 const nodes = new NodeDownloader();
 const project = mkdtempSync(join(tmpdir(), "everwrite-app-"));
 process.on("exit", () => rmSync(project, { recursive: true, force: true }));
-// Turn off Deno's update check and Bun's crash reports.
-Object.assign(process.env, { DENO_NO_UPDATE_CHECK: "1", DO_NOT_TRACK: "1" });
+// Turn off Deno's update check, Bun's crash reports and Next.js's telemetry.
+Object.assign(process.env, {
+  DENO_NO_UPDATE_CHECK: "1",
+  DO_NOT_TRACK: "1",
+  NEXT_TELEMETRY_DISABLED: "1",
+});
 
 createProject();
 for (const runtime of runtimes) {
+  if (runtime in bundlers) {
+    await checkBundler(runtime);
+    continue;
+  }
   const command = await commandOf(runtime);
   const [program] = command;
   const [version] = /\d+\.\d+\.\d+/.exec((await runProgram(program, ["--version"])).output);
@@ -67,7 +77,9 @@ function createProject() {
   }
   const packed = npm(root, "pack", "--ignore-scripts", "--json", "--pack-destination", project);
   const tools = new Set(
-    runtimes.flatMap((name) => (isNode(name) ? ["jest@30", "vitest@4"] : name)),
+    runtimes.flatMap((name) =>
+      isNode(name) ? ["jest@30", "vitest@4"] : (bundlers[name]?.packages ?? name),
+    ),
   );
   const packages = [`./${JSON.parse(packed)[0].filename}`, "tape@5", ...tools];
   npm(project, "install", "--no-audit", "--no-fund", "--prefer-offline", ...packages);
@@ -88,8 +100,24 @@ async function commandOf(runtime) {
   return [node, "--no-addons"];
 }
 
+async function checkBundler(bundler) {
+  const manifest = readFileSync(join(project, "node_modules", bundler, "package.json"), "utf8");
+  console.log(`${bundler} ${JSON.parse(manifest).version}`);
+  for (const [name, run] of Object.entries(bundlers[bundler].checks)) {
+    try {
+      const modes = (await run(project)).map(({ threads }) => (threads ? "threads" : "inline"));
+      report(`${name} (${modes.join(", ")})`, { code: 0 });
+    } catch (error) {
+      report(name, { code: 1, output: error.message });
+    }
+  }
+}
+
 async function check(name, [program, ...args]) {
-  const { code, output } = await runProgram(program, args, project);
+  report(name, await runProgram(program, args, project));
+}
+
+function report(name, { code, output }) {
   console.log(`  ${code === 0 ? "ok" : `FAILED (${code})`}: ${name}`);
   if (code === 0) return;
   console.log(output.slice(-4000));

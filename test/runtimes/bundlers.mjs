@@ -1,0 +1,137 @@
+/**
+ * Builds app/bundled-checks.mjs with each bundler's default settings and runs the output, both in
+ * the project and from a copy that cannot reach the project's node_modules.
+ */
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { cpSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { waitFor } from "../compat/build.mjs";
+import { freePorts } from "../compat/ports.mjs";
+import { runProgram } from "../support/nodes.mjs";
+
+/** More than the engine's memtables hold, so the writes succeed only if flushes do. */
+const megabytes = 80;
+const next = "node_modules/next/dist/bin/next";
+
+/**
+ * Each bundler's npm packages and checks by name. A check takes the project's directory, and
+ * resolves with one result of `runChecks` for each run.
+ */
+export const bundlers = {
+  esbuild: {
+    packages: ["esbuild@0.28"],
+    checks: {
+      CommonJS: (project) => checkEsbuild(project, "cjs", "main.cjs"),
+      ESM: (project) => checkEsbuild(project, "esm", "main.mjs"),
+    },
+  },
+  webpack: {
+    packages: ["webpack@5", "webpack-cli@6"],
+    checks: { "target node": checkWebpack },
+  },
+  next: {
+    packages: ["next@16", "react@19", "react-dom@19"],
+    checks: {
+      default: (project) => checkNext(project, {}),
+      "--webpack": (project) => checkNext(project, {}, "--webpack"),
+      standalone: (project) => checkNext(project, { output: "standalone" }),
+      serverExternalPackages: (project) => checkExternal(project, {}),
+      "serverExternalPackages, standalone": (project) =>
+        checkExternal(project, { output: "standalone" }),
+    },
+  },
+};
+
+async function checkEsbuild(project, format, script) {
+  const flags = ["--bundle", "--platform=node", `--format=${format}`, `--outfile=out/${script}`];
+  await build(project, "esbuild", "bundled.mjs", ...flags);
+  return runBundle(project, script);
+}
+
+async function checkWebpack(project) {
+  const flags = ["--mode=production", "--target=node", "--output-path=out"];
+  await build(project, "webpack", "./bundled.mjs", ...flags);
+  return runBundle(project, "main.js");
+}
+
+async function runBundle(project, script) {
+  const runIn = async (directory) => {
+    const output = await run(process.execPath, [script, String(megabytes)], directory);
+    return JSON.parse(/^\{"threads".*/m.exec(output)[0]);
+  };
+  return [await runIn(join(project, "out")), await runMoved(project, "out", runIn)];
+}
+
+async function checkNext(project, config, ...flags) {
+  writeFileSync(join(project, "next.config.mjs"), `export default ${JSON.stringify(config)};\n`);
+  const output = await build(project, "next", "build", ...flags);
+  assert.doesNotMatch(output, /warning/i);
+  if (config.output !== "standalone") {
+    return [await requestChecks([next, "start", "--hostname", "127.0.0.1"], project)];
+  }
+  const runIn = (directory) => requestChecks(["server.js"], directory);
+  return [await runMoved(project, ".next/standalone", runIn)];
+}
+
+async function checkExternal(project, config) {
+  const results = await checkNext(project, { ...config, serverExternalPackages: ["everwrite"] });
+  assert.deepEqual(results, [{ threads: true }]);
+  return results;
+}
+
+/** Starts a Next.js server and calls its route. */
+async function requestChecks(args, cwd) {
+  const [port] = await freePorts(1);
+  const env = { ...process.env, HOSTNAME: "127.0.0.1", PORT: String(port) };
+  const server = spawn(process.execPath, args, { cwd, env, stdio: ["ignore", "pipe", "pipe"] });
+  const closed = once(server, "close");
+  let output = "";
+  for (const stream of [server.stdout, server.stderr]) {
+    stream.on("data", (text) => {
+      output += text;
+    });
+  }
+  try {
+    await waitFor("Next.js to start", () => output.includes("Ready") || server.exitCode !== null);
+    const response = await fetch(`http://127.0.0.1:${port}/api?megabytes=${megabytes}`);
+    assert.equal(response.status, 200);
+    return await response.json();
+  } catch (cause) {
+    throw new Error(`${cause.message}\n${output}`, { cause });
+  } finally {
+    server.kill("SIGKILL");
+    await closed;
+  }
+}
+
+/**
+ * Calls `runIn` on a copy of the build output. Renames node_modules meanwhile, because webpack
+ * writes absolute paths into a bundle.
+ */
+async function runMoved(project, output, runIn) {
+  const copy = mkdtempSync(join(tmpdir(), "everwrite-moved-"));
+  const modules = join(project, "node_modules");
+  cpSync(join(project, output), copy, { recursive: true, verbatimSymlinks: true });
+  renameSync(modules, `${modules}.hidden`);
+  try {
+    return await runIn(copy);
+  } finally {
+    renameSync(`${modules}.hidden`, modules);
+    rmSync(copy, { recursive: true, force: true });
+  }
+}
+
+function build(project, tool, ...args) {
+  for (const name of ["out", ".next"])
+    rmSync(join(project, name), { recursive: true, force: true });
+  return run(join(project, "node_modules/.bin", tool), args, project);
+}
+
+async function run(program, args, cwd) {
+  const { code, output } = await runProgram(program, args, cwd);
+  if (code !== 0) throw new Error(`${program} exited ${code}:\n${output}`);
+  return output;
+}
