@@ -198,13 +198,17 @@ export class StoreWriter {
     }
     const { isDuplicate, context: seen } = written;
     outcomes.deliver(done, { kind: "written", versions, context: seen, isDuplicate, round });
+    const first = state.recordFor(recordTargets[0]!);
+    const cachedVersions = first.versions;
     whenDurable(state, recordTargets, (failure) => {
       // After a failure, switch to a new actor: peers may have a write that this node did not
       // store.
       if (failure !== undefined) dotAllocator.renewActor(partition, targets);
       outcomes.deliver(
         done,
-        failure === undefined ? { kind: "durable" } : toFailedOutcome(failure),
+        failure === undefined
+          ? { kind: "durable" }
+          : toFailedWrite(failure, first.versions !== cachedVersions),
       );
     });
   }
@@ -284,6 +288,12 @@ export class StoreWriter {
       outcomes.deliver(done, failure === undefined ? outcome() : toFailedOutcome(failure));
     });
   }
+}
+
+/** A later write that was built on the failed one may carry its value to other replicas. */
+function toFailedWrite(error: unknown, hasSuccessor: boolean): StoreOutcome {
+  const outcome = toFailedOutcome(error);
+  return hasSuccessor ? { ...outcome, applied: "maybe" } : outcome;
 }
 
 function mergedVersions(state: KeyState, targets: readonly NodeId[]): Versions {

@@ -21,7 +21,7 @@ async function openWithData({ targetExists }: { readonly targetExists: boolean }
   await engine.put("flushed", "1", { sync: true });
   await engine.flush();
   await engine.put("logged", "2", { sync: true });
-  return { disk, engine, open };
+  return { disk, clock, engine, open };
 }
 
 for (const [target, targetExists] of [
@@ -33,7 +33,7 @@ for (const [target, targetExists] of [
       const steps = await countCheckpointOperations({ targetExists });
       let retried = 0;
       for (let step = 1; step <= steps; step++) {
-        const { disk, engine, open } = await openWithData({ targetExists });
+        const { disk, clock, engine, open } = await openWithData({ targetExists });
         disk.failAt(disk.operations + step, fault);
         const failure = await engine.checkpoint("/copy").catch((error: unknown) => error);
         if (failure !== undefined) {
@@ -43,7 +43,7 @@ for (const [target, targetExists] of [
         // Retry the checkpoint only if there is no background error. After a WAL failure, the
         // engine rejects checkpoints as well as writes.
         if (failure !== undefined && engine.stats().backgroundError === undefined) {
-          while (engine.stats().diskFull) await new Promise(setImmediate);
+          while (engine.stats().diskFull) await clock.runFor(1);
           await engine.checkpoint("/copy");
           retried += 1;
         }

@@ -20,10 +20,12 @@ import {
   requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "./pending-request.ts";
-import type { WritePlacement } from "./placement.ts";
+import { targetsOf, type WritePlacement } from "./placement.ts";
 import { RemoteReplicas } from "./remote-replicas.ts";
 import { Trace } from "./trace.ts";
 import { WriteReplicas } from "./write-replicas.ts";
+
+const noNodes: readonly NodeId[] = [];
 
 export class PendingPut extends PendingCommand<PutCommand> {
   readonly #defaults: RequestDefaults;
@@ -33,6 +35,9 @@ export class PendingPut extends PendingCommand<PutCommand> {
   #remoteReplicas: RemoteReplicas | undefined;
   #context: CausalContext = emptyContext;
   #replicaErrors = "";
+  /** The nodes that refused the write with DISK_FULL. */
+  #fullNodes: readonly NodeId[] = noNodes;
+  #mayBeStoredLocally = false;
 
   constructor(deps: RequestDeps, id: RequestId, command: PutCommand, answer: ResultCallback) {
     super(deps, id, command, answer);
@@ -90,6 +95,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const refusal = outcome === "stored" ? undefined : `${outcome} ${failure}`.trimEnd();
     if (refusal !== undefined)
       this.#replicaErrors += `, the write failed on node ${from} with ${failure || outcome}`;
+    if (failure === "DISK_FULL") this.#fullNodes = [...this.#fullNodes, from];
     this.#replicas?.acknowledge(now, from, refusal);
     this.#remoteReplicas?.acknowledge(now, from, refusal);
     this.#checkQuorum(now);
@@ -151,6 +157,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
       this.#trace?.add(now, this.deps.self, `${action} the version`);
       if (replicas.payload !== undefined) return;
       this.#context = outcome.context;
+      this.#mayBeStoredLocally = outcome.isDuplicate;
       replicas.send(now, outcome);
       this.#remoteReplicas?.send(now, outcome);
     } else if (outcome.kind === "durable") {
@@ -165,6 +172,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
       const { code, message, applied } = outcome;
       if (replicas.payload !== undefined) {
         this.#replicaErrors += `, the write failed on node ${this.deps.self} with ${code}`;
+        if (code === "DISK_FULL") this.#fullNodes = [...this.#fullNodes, this.deps.self];
+        if (applied !== "no") this.#mayBeStoredLocally = true;
         replicas.markFailed(replicas.localWrite);
       } else {
         this.#fail(failed(code, message, { applied }));
@@ -181,8 +190,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
       if (this.isStrict) replicas.reroute();
       const verdict = replicas.quorumStatus();
       if (verdict === "met") this.#succeed(now, replicas);
-      else if (verdict === "impossible")
-        this.#failWithTimeout("and no other replica can be reached");
+      else if (verdict === "impossible") this.#failWithoutQuorum(replicas);
     }
     const hasPendingAcks =
       replicas.hasPendingAcks() || (this.#remoteReplicas?.hasPendingAcks() ?? false);
@@ -194,6 +202,26 @@ export class PendingPut extends PendingCommand<PutCommand> {
     this.#trace?.add(now, this.deps.self, `answers after ${acks} acks`);
     const trace = this.#trace?.text();
     this.reply({ kind: "stored", context: this.#context, fastest: this.deps.self, acks, trace });
+  }
+
+  /** Replies with DISK_FULL if every replica refuses for that reason, so it may wait for more replies. */
+  #failWithoutQuorum(replicas: WriteReplicas): void {
+    const { writes } = replicas;
+    const finished = writes.filter(({ state }) => state !== "waiting");
+    if (finished.length === 0 || !finished.every(({ node }) => this.#fullNodes.includes(node))) {
+      this.#failWithTimeout("and no other replica can be reached");
+      return;
+    }
+    if (finished.length < writes.length || replicas.hasPendingHints) return;
+    const mayBeApplied =
+      this.#mayBeStoredLocally ||
+      replicas.mayHaveStoredHint ||
+      this.#remoteReplicas !== undefined ||
+      // A node that stores several records for the write reports only the first failure.
+      writes.some((write) => targetsOf(write).length > 1);
+    const nodes = writes.map(({ node }) => `node ${node}`).join(", ");
+    const message = `the disk is full on every replica (${nodes}); free up space or delete keys`;
+    this.reply(failed("DISK_FULL", message, { applied: mayBeApplied ? "maybe" : "no" }));
   }
 
   /** Replies with WRITE_TIMEOUT. Replication continues, so the write may still take effect. */

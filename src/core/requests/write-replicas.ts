@@ -52,6 +52,8 @@ export class WriteReplicas {
   /** The coordinator's own write. */
   readonly localWrite: ReplicaWrite;
   payload: WritePayload | undefined;
+  /** True once a local hint was stored, or may have been. */
+  mayHaveStoredHint = false;
   #sentAt: Millis = 0;
   #pendingHintCount = 0;
   /** If true, failed writes become local hints instead of going to fallback nodes. */
@@ -88,6 +90,10 @@ export class WriteReplicas {
     const pending = tallyOf(placement, pendingOwnersBit, w);
     if (current.acked < current.need || pending === undefined) return formatAcks(current);
     return `${formatAcks(pending)} among the partition's pending owners`;
+  }
+
+  get writes(): readonly ReplicaWrite[] {
+    return this.#options.placement.writes;
   }
 
   ackCount(): number {
@@ -223,6 +229,7 @@ export class WriteReplicas {
     this.#pendingHintCount += 1;
     this.#deps.effects.store({ kind: "store-hints", targets, entry }, (outcome, now) => {
       this.#pendingHintCount -= 1;
+      if (outcome.kind !== "failed" || outcome.applied !== "no") this.mayHaveStoredHint = true;
       if (outcome.kind === "durable") {
         for (const target of targets) this.#deps.effects.notice({ kind: "hint-kept", target });
         trace?.add(now, this.#deps.self, `stores a hint for ${targets.join(", ")}`);

@@ -1,0 +1,41 @@
+/** Tests nodes whose disk another program fills. */
+import fs from "node:fs";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { NodeFixture } from "../node-fixture.ts";
+
+let fixture: NodeFixture;
+
+beforeEach(() => {
+  fixture = new NodeFixture();
+});
+
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await fixture.close();
+});
+
+/** Makes writes to files fail with ENOSPC. Returns a function that undoes it. */
+function fillDisk(): () => void {
+  const { writeSync } = fs;
+  const spy = vi.spyOn(fs, "writeSync").mockImplementation((descriptor, ...rest) => {
+    if (descriptor <= 2) return writeSync(descriptor, ...rest);
+    throw Object.assign(new Error("ENOSPC: no space left on device"), { code: "ENOSPC" });
+  });
+  return () => spy.mockRestore();
+}
+
+const refused = { code: "DISK_FULL", applied: "no" };
+
+test.each([1, 3])("a put that all %i replicas refuse fails with DISK_FULL", async (count) => {
+  const first = await fixture.start("n1");
+  for (let i = 2; i <= count; i++)
+    await (await fixture.start(`n${i}`, { join: [first.address] })).joined;
+  const client = await fixture.connect(first);
+  await client.put("old", "value");
+  const freeSpace = fillDisk();
+  await expect(client.put("new", "value")).rejects.toMatchObject(refused);
+  expect((await client.get("old")).values).toHaveLength(1);
+  freeSpace();
+  await vi.waitFor(() => client.put("later", "value"), { timeout: 60_000 });
+  expect((await client.get("new")).values).toEqual([]);
+});
