@@ -9,7 +9,9 @@ import { ensureStoreFormat } from "../store/store-format.ts";
 import type { Settings } from "./config/config.ts";
 import { checkOpenFileLimit } from "./files.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "./membership/identity.ts";
+import { openFileLimit } from "./metrics/process-metrics.ts";
 import { prepareDirectory } from "./private-directory.ts";
+import { descriptorBudget } from "./resource-limits.ts";
 import { hasUnfinishedRestore } from "./restore-staging.ts";
 
 const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
@@ -25,8 +27,11 @@ const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   OPTION_INVALID: "CONFIG_INVALID",
 };
 
-/** Delays idle compaction by 2 s (20 × 100 ms), so that a brief pause in writes cannot start it. */
-const nodeTuning = { idlePeriods: 20 };
+const nodeTuning = {
+  // Delays idle compaction by 2 s (20 × 100 ms), so that a brief pause in writes cannot start it.
+  idlePeriods: 20,
+  opensOnFullDisk: true,
+};
 
 export async function openNodeEngine(settings: Settings, healer?: Healer): Promise<Engine> {
   checkOpenFileLimit();
@@ -40,6 +45,7 @@ export async function openNodeEngine(settings: Settings, healer?: Healer): Promi
     const options: EngineOptions = {
       durability,
       groupCommit: "turn",
+      maxOpenFiles: descriptorBudget(openFileLimit()).engineFiles,
       ...(memtableBytes === undefined ? {} : { memtableBytes }),
       ...(cacheBytes === undefined ? {} : { cacheBytes }),
     };

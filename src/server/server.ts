@@ -17,7 +17,7 @@ import { monitoringRoutes } from "./http/monitoring-routes.ts";
 import { openApiRoute } from "./http/openapi.ts";
 import { Router } from "./http/router.ts";
 import { listen } from "./listener/listener.ts";
-import { openLog } from "./logging/log.ts";
+import { openLog, throttleLog } from "./logging/log.ts";
 import { bootstrapWithSeeds } from "./membership/bootstrap.ts";
 import { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import type { Identity } from "./membership/identity.ts";
@@ -25,6 +25,8 @@ import { readInitialMembers } from "./membership/initial-members.ts";
 import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
 import { bootstrapCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
+import { openFileLimit } from "./metrics/process-metrics.ts";
+import { descriptorBudget } from "./resource-limits.ts";
 import { NodeServer } from "./running-node.ts";
 
 export type { RunningNode } from "./api.ts";
@@ -52,10 +54,15 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const router = new Router({ auth, insecure: settings.insecure, advertisedName });
     router.add([...apiRoutes(() => node?.httpBackend), openApiRoute(router.routes)]);
     router.add(consoleRoutes());
+    const logConnectionLimit = throttleLog((fields, suppressed) =>
+      log.warn("connections.full", { ...fields, suppressed }),
+    );
     // Listen before joining, because members connect as soon as they learn of this node.
     const listener = await listen({
       ...bindAddress,
       tls: auth.nodeTls,
+      budget: descriptorBudget(openFileLimit()),
+      onLimitReached: (limit) => logConnectionLimit({ limit }),
       onRequest: (request, response, connection) =>
         void router.serve(request, response, connection),
     });

@@ -5,8 +5,9 @@ import type { RequestId } from "../../core/base/ids.ts";
 import { valueBytesMax } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
+import { scaleToMemory } from "../resource-limits.ts";
 
-const bufferedBytesMax = 64 << 20;
+const bufferedBytesMax = scaleToMemory(64 << 20);
 const noBytes = new Uint8Array(0);
 
 interface Body {

@@ -24,6 +24,8 @@ import {
 import type { ConnectionRequest } from "../auth/authenticator.ts";
 import { describeVerifyError, type PresentedCertificate } from "../auth/certificates.ts";
 import type { NodeTls } from "../auth/credential-files.ts";
+import { descriptorBudget } from "../resource-limits.ts";
+import { type ConnectionBudget, ConnectionLimit } from "./connection-limit.ts";
 import { HandshakeLimiter } from "./handshake-limiter.ts";
 import {
   type HttpConnection,
@@ -60,6 +62,10 @@ export interface ListenOptions extends Address {
   readonly tls?: NodeTls | undefined;
   /** Accepts or refuses each connection. Default: refuse with NOT_READY until `setAdmit`. */
   readonly admit?: AdmissionHandler;
+  /** Default: the budget without a limit on open files. */
+  readonly budget?: ConnectionBudget;
+  /** Called for each connection that arrives at the limit. */
+  readonly onLimitReached?: (connectionsMax: number) => void;
 }
 
 export interface Listener {
@@ -77,7 +83,6 @@ export interface Listener {
   close(): Promise<void>;
 }
 
-const connectionsMax = 10_000;
 /** At most 500 plaintext or 100 TLS handshakes start per second. */
 const handshakeIntervalMs = { plaintext: 2, tls: 10 };
 
@@ -97,14 +102,19 @@ export function listen(options: ListenOptions): Promise<Listener> {
   const https = tls && createHttpsServer({ ...httpOptions, ...tlsOptionsOf(tls) });
   if (https !== undefined) trustIntermediateCas(https);
   const server = https ?? http.createServer(httpOptions);
-  server.maxConnections = connectionsMax;
+  const { budget = descriptorBudget(Number.POSITIVE_INFINITY), onLimitReached = ignore } = options;
+  const connectionLimit = new ConnectionLimit(budget, onLimitReached);
   const pending = new PendingConnections();
   const limiter = new HandshakeLimiter(handshakeIntervalMs[tls ? "tls" : "plaintext"]);
-  limitHandshakes(server, pending, limiter);
+  limitHandshakes(server, pending, limiter, connectionLimit);
+  const { onRequest = (_request, response) => response.writeHead(404).end() } = options;
   const httpConnections = new HttpConnections(server, {
     idleTimeoutMs,
     open: (socket) => newHttpConnection(socket, pending, limiter, idleTimeoutMs),
-    handle: options.onRequest ?? ((_request, response) => response.writeHead(404).end()),
+    handle: (request, response, connection) => {
+      connectionLimit.onHttpRequest(request.socket, response);
+      onRequest(request, response, connection);
+    },
     keepIfUnused: (socket, code) =>
       socket instanceof Socket && keepIfUnused(socket, code, pending, idleTimeoutMs),
   });
@@ -117,6 +127,11 @@ export function listen(options: ListenOptions): Promise<Listener> {
       const { delayMs = 0 } = result;
       if (delayMs === 0) sendRefusal(socket, result);
       else setTimeout(() => sendRefusal(socket, result), delayMs).unref();
+      return;
+    }
+    const overLimit = connectionLimit.addWebSocket(socket, result.subprotocol.protocol);
+    if (overLimit !== undefined) {
+      sendRefusal(socket, overLimit);
       return;
     }
     pending.delete(connectionId(request.socket));
@@ -165,13 +180,15 @@ function limitHandshakes(
   server: http.Server,
   pending: PendingConnections,
   limiter: HandshakeLimiter,
+  connectionLimit: ConnectionLimit,
 ): void {
   const handlers = server.listeners("connection");
   server.removeAllListeners("connection");
   server.on("connection", (socket: Socket) => {
     const id = connectionId(socket);
     const address = rateLimitKey(socket.remoteAddress ?? "");
-    if (!pending.add(id, address, socket)) {
+    const hasDescriptor = connectionLimit.add(socket) || pending.evictOldest();
+    if (!hasDescriptor || !pending.add(id, address, socket)) {
       socket.destroy();
       return;
     }

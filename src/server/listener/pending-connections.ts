@@ -75,6 +75,11 @@ export class PendingConnections {
     if (group?.size === 0) this.#byAddress.delete(pending.address);
   }
 
+  /** Closes the oldest connection. Returns false if none is old enough. */
+  evictOldest(): boolean {
+    return this.#evictOldest(this.#byId);
+  }
+
   close(): void {
     for (const id of this.#byId.keys()) this.#evict(id);
   }

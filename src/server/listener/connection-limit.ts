@@ -1,0 +1,72 @@
+/**
+ * Keeps connections from using the file descriptors that the engine needs. At the limit, a new
+ * connection closes the longest idle HTTP connection. If none is idle, it uses a reserve, where a
+ * probe, an HTTP request or a peer is served but a WebSocket client is refused.
+ */
+import type { EventEmitter } from "node:events";
+import type { Refusal } from "../../transport/refusal.ts";
+import type { Protocol } from "../../transport/sockets.ts";
+import type { DescriptorBudget } from "../resource-limits.ts";
+
+type Connection = EventEmitter & { readonly destroyed: boolean; destroy(): unknown };
+export type ConnectionBudget = Omit<DescriptorBudget, "engineFiles">;
+
+export class ConnectionLimit {
+  readonly #budget: ConnectionBudget;
+  readonly #onReached: (connectionsMax: number) => void;
+  /** HTTP connections between two requests, longest idle first. */
+  readonly #idle = new Set<Connection>();
+  readonly #httpConnections = new WeakSet<Connection>();
+  readonly #webSocketCounts: Record<Protocol, number> = { client: 0, peer: 0 };
+  #openCount = 0;
+  /** Connections that were closed as idle, but have not emitted "close" yet. */
+  #closingCount = 0;
+
+  constructor(budget: ConnectionBudget, onReached: (connectionsMax: number) => void) {
+    this.#budget = budget;
+    this.#onReached = onReached;
+  }
+
+  /** Counts a new TCP connection. Returns false if the reserve is used up too. */
+  add(socket: Connection): boolean {
+    const { connectionsMax, reservedConnections } = this.#budget;
+    this.#openCount += 1;
+    socket.once("close", () => this.#openCount--);
+    if (this.#descriptorCount > connectionsMax) this.#onReached(connectionsMax);
+    for (const idle of this.#idle) {
+      if (this.#descriptorCount <= connectionsMax) break;
+      this.#idle.delete(idle);
+      this.#closingCount += 1;
+      idle.once("close", () => this.#closingCount--).destroy();
+    }
+    return this.#descriptorCount <= connectionsMax + reservedConnections;
+  }
+
+  onHttpRequest(socket: Connection, response: EventEmitter): void {
+    if (!this.#httpConnections.has(socket)) {
+      this.#httpConnections.add(socket);
+      socket.once("close", () => this.#idle.delete(socket));
+    }
+    this.#idle.delete(socket);
+    response.on("finish", () => socket.destroyed || this.#idle.add(socket));
+  }
+
+  /** Counts a WebSocket connection, or returns the reason to refuse it. */
+  addWebSocket(socket: Connection, protocol: Protocol): Refusal | undefined {
+    const { connectionsMax } = this.#budget;
+    const counts = this.#webSocketCounts;
+    this.#idle.delete(socket);
+    if (protocol === "client" && counts.client + 2 * counts.peer >= connectionsMax) {
+      const problem = `the node is at its limit of ${connectionsMax} connections`;
+      return { status: 503, code: "OVERLOADED", message: `${problem}; close unused clients` };
+    }
+    counts[protocol] += 1;
+    socket.once("close", () => counts[protocol]--);
+    return undefined;
+  }
+
+  /** A connection from a peer counts twice, because this node also connects to that peer. */
+  get #descriptorCount(): number {
+    return this.#openCount - this.#closingCount + this.#webSocketCounts.peer;
+  }
+}
