@@ -1,7 +1,7 @@
 /**
- * The server side of one client connection. The server stops reading requests while the client is
- * not reading responses. To bound memory, the server closes the connection with code 1013 after a
- * long pause or a large backlog. After an invalid frame, it closes with code 1002.
+ * The server side of one client connection. While responses are unsent, the server delays reads and
+ * then stops reading requests. It closes the connection with code 1013 if the client then accepts
+ * no bytes for a long time, and with code 1002 after an invalid frame.
  */
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { RequestId } from "../../core/base/ids.ts";
@@ -11,15 +11,19 @@ import type { Message } from "../../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { Outbox, type OutboxFlusher } from "../../transport/outbox.ts";
 import type { Socket } from "../../transport/sockets.ts";
+import { scaleToMemory } from "../resource-limits.ts";
+import { ReadWindow, type StartRead } from "./read-window.ts";
 
 export const clientLimits = {
   /** Maximum number of concurrent requests per connection. */
   inFlightMax: 1024,
-  /** The server stops reading requests while more response bytes than this are buffered. */
-  pauseBytes: 8 << 20,
-  /** The connection is closed if reading stays paused for longer than this. */
+  /** Maximum number of those that are running reads. Further reads are queued. */
+  runningReadsMax: scaleToMemory(1024),
+  /** The server starts no reads, and reads no requests, while more response bytes are buffered. */
+  pauseBytes: scaleToMemory(8 << 20),
+  /** The connection is closed if the client accepts none of those bytes for this long. */
   pauseMsMax: 10_000,
-  /** The server closes the connection at once if more response bytes than this are buffered. */
+  /** Closes the connection at once. Only responses that cannot be delayed can reach this size. */
   bufferedBytesMax: 128 << 20,
 };
 
@@ -41,15 +45,18 @@ export interface SignedResult {
   readonly token: Uint8Array | undefined;
 }
 
-const drainCheckIntervalMs = 20;
+const drainCheckIntervalMs = 10;
 
 export class ClientConnection {
   readonly #deps: ClientConnectionDeps;
   readonly #outbox: Outbox;
   readonly #inFlightRequests = new NumberTable<true>();
-  /** Polls the send buffer while reading is paused. */
+  readonly #reads: ReadWindow;
+  /** Polls the send buffer while reading is paused or reads are queued. */
   #drainTimer: NodeJS.Timeout | undefined;
-  #pausedAt = 0;
+  #isPaused = false;
+  #lastSendProgress = 0;
+  #stalledChecks = 0;
   #isClosed = false;
   /** True if the client has subscribed to ring updates. */
   isWatchingRing = false;
@@ -58,6 +65,7 @@ export class ClientConnection {
     this.#deps = deps;
     const { socket, flusher } = deps;
     const frame = new FrameWriter(socket.version);
+    this.#reads = new ReadWindow(deps.limits);
     this.#outbox = new Outbox({ socket, flusher, frame, bytesMax: Number.POSITIVE_INFINITY });
   }
 
@@ -72,11 +80,24 @@ export class ClientConnection {
     return true;
   }
 
+  /** Starts a get or a scan as soon as the send buffer has room for its reply. */
+  queueRead(start: StartRead): void {
+    this.#reads.add(start, this.#unsentBytes());
+    if (this.#reads.hasQueuedReads) this.#watchDrain();
+  }
+
+  /** Call before `respond` for a read. Returns false if it must not respond: the read runs again. */
+  finishRead(start: StartRead, result: Result): boolean {
+    if (this.#isClosed || this.#reads.finish(start, result, this.#unsentBytes())) return true;
+    this.#watchDrain();
+    return false;
+  }
+
   respond(request: RequestId, { result, token }: SignedResult): void {
     this.#inFlightRequests.take(request);
-    if (this.send({ kind: "result", request, result, token })) return;
-    const tooLong = failed("INTERNAL", "the response exceeds the maximum frame size");
-    this.refuse(request, tooLong);
+    if (!this.send({ kind: "result", request, result, token }))
+      this.refuse(request, failed("INTERNAL", "the response exceeds the maximum frame size"));
+    if (this.#reads.hasQueuedReads) this.#reads.startQueued(this.#unsentBytes());
   }
 
   /** Sends a failure response without changing the set of requests in flight. */
@@ -119,6 +140,7 @@ export class ClientConnection {
     clearInterval(this.#drainTimer);
     this.#drainTimer = undefined;
     this.#inFlightRequests.clear();
+    this.#reads.clear();
   }
 
   #abort(code: number, reason: string): void {
@@ -126,26 +148,48 @@ export class ClientConnection {
     this.close(code, reason.slice(0, 120));
   }
 
+  /** Returns the unsent bytes, without asking the socket if it was empty at the last flush. */
+  #unsentBytes(): number {
+    const cached = this.#outbox.bufferedBytes;
+    return cached === 0 ? 0 : this.#outbox.pendingBytes();
+  }
+
   #applyBackpressure(): void {
     const { limits, socket } = this.#deps;
     const pendingBytes = this.#outbox.pendingBytes();
     if (pendingBytes > limits.bufferedBytesMax) this.#closeSlowReader(pendingBytes);
-    else if (pendingBytes > limits.pauseBytes && this.#drainTimer === undefined) {
+    else if (pendingBytes > limits.pauseBytes && !this.#isPaused) {
       socket.pause();
-      this.#pausedAt = performance.now();
-      this.#drainTimer = setInterval(() => this.#checkDrained(), drainCheckIntervalMs);
+      this.#isPaused = true;
+      this.#watchDrain();
     }
+  }
+
+  #watchDrain(): void {
+    if (this.#isClosed) return;
+    this.#drainTimer ??= setInterval(() => this.#checkDrained(), drainCheckIntervalMs);
   }
 
   #checkDrained(): void {
     const { limits, socket } = this.#deps;
     const pendingBytes = this.#outbox.pendingBytes();
-    if (pendingBytes < limits.pauseBytes / 2) {
-      clearInterval(this.#drainTimer);
-      this.#drainTimer = undefined;
-      socket.resume();
-    } else if (performance.now() - this.#pausedAt > limits.pauseMsMax)
+    const sendProgress = socket.bufferedBytes;
+    // Count checks instead of time, so that a pause of this process is not blamed on the client.
+    const isStalled = pendingBytes > 0 && sendProgress === this.#lastSendProgress;
+    this.#stalledChecks = isStalled ? this.#stalledChecks + 1 : 0;
+    this.#lastSendProgress = sendProgress;
+    if (this.#stalledChecks * drainCheckIntervalMs > limits.pauseMsMax) {
       this.#closeSlowReader(pendingBytes);
+      return;
+    }
+    if (this.#isPaused && pendingBytes < limits.pauseBytes / 2) {
+      this.#isPaused = false;
+      socket.resume();
+    }
+    this.#reads.startQueued(pendingBytes);
+    if (this.#isPaused || this.#reads.hasQueuedReads) return;
+    clearInterval(this.#drainTimer);
+    this.#drainTimer = undefined;
   }
 
   #closeSlowReader(pendingBytes: number): void {

@@ -28,6 +28,7 @@ import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import { opOf, type ProtocolStats, type RequestStats } from "../metrics/request-metrics.ts";
 import { ClientConnection, type ClientLimits, type SignedResult } from "./client-connection.ts";
+import type { StartRead } from "./read-window.ts";
 import { scanWithinScope } from "./scoped-scan.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
@@ -62,6 +63,8 @@ interface ClientReplyTarget {
   /** Where the request is counted. Undefined for a joining node, which is not a client. */
   readonly stats: RequestStats | undefined;
   readonly receivedAt: number;
+  /** Set for a get or a scan. */
+  startRead: StartRead | undefined;
 }
 
 interface ConnectedClient {
@@ -244,7 +247,14 @@ export class Clients {
       const key = "key" in command ? command.key : undefined;
       const isClient = caller.grant.principal.role !== "newcomer";
       const stats = isClient ? this.#deps.stats[opOf(command)] : undefined;
-      const target = { connection, request, key, stats, receivedAt: performance.now() };
+      const target = {
+        connection,
+        request,
+        key,
+        stats,
+        receivedAt: performance.now(),
+        startRead: undefined,
+      };
       const refusal = this.#admitRequest(target, caller, message);
       if (refusal !== undefined) {
         connection.refuse(request, refusal);
@@ -282,12 +292,20 @@ export class Clients {
       this.#respond(target, verified);
       return undefined;
     }
-    if (verified.kind === "scan" && principal.scopes !== undefined) {
-      scanWithinScope(
-        verified,
-        (scan, answer) => this.request(scan, by, answer),
-        (result) => this.#respond(target, result),
-      );
+    if (verified.kind === "get" || verified.kind === "scan") {
+      target.startRead = (hasWaited) => {
+        if (hasWaited && performance.now() - target.receivedAt >= verified.deadlineMs) {
+          const problem = `the read waited ${verified.deadlineMs} ms for earlier replies to be sent`;
+          this.#respond(target, failed("READ_TIMEOUT", `${problem}; raise the timeout`));
+        } else if (verified.kind === "scan" && principal.scopes !== undefined) {
+          scanWithinScope(
+            verified,
+            (scan, answer) => this.request(scan, by, answer),
+            (result) => this.#respond(target, result),
+          );
+        } else this.#submit(verified, target, by);
+      };
+      connection.queueRead(target.startRead);
       return undefined;
     }
     const isHandledByServer =
@@ -298,6 +316,8 @@ export class Clients {
   }
 
   #respond(target: ClientReplyTarget, result: Result): void {
+    const { connection, startRead } = target;
+    if (startRead !== undefined && !connection.finishRead(startRead, result)) return;
     target.connection.respond(target.request, this.#signContext(result, target.key));
     recordRequest(target, result);
   }

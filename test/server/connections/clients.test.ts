@@ -269,15 +269,57 @@ describe("a protocol violation closes only its own connection, with a reason", (
 describe("a client that does not read its responses", () => {
   const big = found(new Uint8Array(1 << 20));
 
-  /** Queues `count` responses of 1 MiB for a client that has stopped reading. */
+  const patientGet = { ...get, deadlineMs: 60_000 };
+
+  /** Queues `count` responses of 1 MiB, which cannot be delayed, for a client that does not read. */
   async function flood(node: TestServer, count: number): Promise<Client> {
     const client = await connect(node);
-    for (let id = 1; id <= count; id++) client.send(request(id, get));
+    for (let id = 1; id <= count; id++) client.send(request(id, put));
     await until(() => node.submitted.length === count);
     client.socket.pause();
     for (const { id } of node.submitted) node.clients.reply(id, big);
     return client;
   }
+
+  /** Answers every read with 1 MiB until `isDone`. Returns the number of reads. */
+  async function serveReads(node: TestServer, isDone: () => boolean): Promise<number> {
+    let count = 0;
+    await until(() => {
+      for (; node.submitted.length > 0; count++)
+        node.clients.reply(node.submitted.shift()!.id, big);
+      return isDone();
+    }, 60_000);
+    return count;
+  }
+
+  test("gets every reply to more reads than the buffer holds", async () => {
+    const node = await startServer({ pauseBytes: 1 << 20, bufferedBytesMax: 4 << 20 });
+    const client = await connect(node);
+    // Small replies open the window, so the large ones that follow overfill the buffer.
+    for (let id = 1; id <= 40; id++) {
+      client.send(request(id, get));
+      await new Promise((resolve) => {
+        client.socket.once("message", resolve);
+        void until(() => node.submitted.length > 0).then(() =>
+          node.clients.reply(node.submitted.shift()!.id, found(Uint8Array.of(1))),
+        );
+      });
+    }
+    client.send(...Array.from({ length: 32 }, (_, i) => request(100 + i, patientGet)));
+    await until(() => node.submitted.length === 32);
+    expect(await serveReads(node, () => client.received.length === 72)).toBeLessThan(64);
+    expect(client.received).toMatchObject(Array(72).fill({ result: { kind: "found" } }));
+    expect(node.logged).toEqual([]);
+  });
+
+  test("has its reads delayed, and is disconnected if it makes no progress", async () => {
+    const node = await startServer({ pauseBytes: 1 << 20, pauseMsMax: 50 });
+    const client = await connect(node);
+    client.socket.pause();
+    client.send(...Array.from({ length: 400 }, (_, i) => request(1 + i, patientGet)));
+    expect(await serveReads(node, () => node.logged.length > 0)).toBeLessThan(64);
+    expect(node.logged[0]).toMatch(/slow reader/);
+  });
 
   test("is paused until it reads again", async () => {
     const node = await startServer({ pauseBytes: 1 << 20 });
