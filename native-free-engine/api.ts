@@ -94,10 +94,7 @@ export interface WriteOptions {
   readonly frees?: boolean | undefined;
 }
 
-export interface PutOptions extends WriteOptions {
-  /** Time to live in milliseconds: above 0, at most ten years. Default: no expiry. */
-  readonly ttlMs?: number | undefined;
-}
+export interface PutOptions extends WriteOptions, EntryOptions {}
 
 export interface UpdateOptions extends WriteOptions {
   /** New time to live in milliseconds, or Infinity for none. Default: keep the expiry time. */
@@ -109,11 +106,13 @@ export type UpdateFunction<V> = (
   value: V | undefined,
 ) => ValueInput<V> | undefined | PromiseLike<ValueInput<V> | undefined>;
 
-/** The expiry of one entry in a batch. */
+/** The expiry of one entry. Set at most one of these options. */
 export interface EntryOptions {
   /** Time to live in milliseconds: above 0, at most ten years. Default: no expiry. */
   readonly ttlMs?: number | undefined;
-  /** Absolute expiry time in Unix milliseconds, instead of `ttlMs`. May be in the past. */
+  /** Expiry time in Unix milliseconds, or Infinity for never. May be in the past. */
+  readonly expiresAt?: number | undefined;
+  /** Like `expiresAt`, but only a whole number. */
   readonly expiresAtMs?: number | undefined;
 }
 
@@ -180,8 +179,8 @@ export type Pair<V = Uint8Array, K = Uint8Array> = [key: K, value: V] & {
 
 /**
  * Iterates in key order, and does not see writes made after the scan was created. Make one call at
- * a time. Close the scan if you stop before its end. Keys and values are views of shared
- * buffers, so copy them if you keep them. Values may be unaligned.
+ * a time. Close the scan if you stop before its end. Keys and values are copies that you may keep
+ * and modify. Several may share one `ArrayBuffer`, and values may be unaligned.
  */
 export interface Scan<T = Pair> extends AsyncIterable<T> {
   /**
@@ -315,7 +314,8 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
   del(key: BytesInput, options?: WriteOptions): Promise<void>;
   /**
    * Applies the operations atomically, even across a crash. Rejects with the same errors as `put`,
-   * or with BATCH_TOO_LARGE if the batch exceeds 128 MiB.
+   * or with BATCH_TOO_LARGE if the batch exceeds 128 MiB. Unknown fields of an operation are
+   * ignored, with one process warning if they look like a misspelt option.
    */
   batch<E extends ValueEncoding>(
     operations: readonly (

@@ -47,12 +47,13 @@ import {
   rejectUnknownOptions,
   resolveKeyEncoding,
   resolveValueCodec,
+  updateOptionNames,
   writeOptionNames,
 } from "./options.ts";
 import { decodeEntries, decodeKeys } from "./read/decoded-scan.ts";
 import { approximateBytes, openScan } from "./read/open-scan.ts";
 import type { TableInfo } from "./sstable/table-info.ts";
-import { ttlToExpiry } from "./write/batch.ts";
+import { expiryOf, hasExpiryOption } from "./write/batch.ts";
 import {
   checkClearOptions,
   copyRange,
@@ -150,10 +151,8 @@ export class LsmEngine implements Engine {
       // Group commit rejects a value that is not text or bytes.
       const encoded = codec === viewCodec ? (value as BytesInput) : codec.encode(value, key);
       const sync = options.sync ?? this.#syncByDefault;
-      const { ttlMs } = options;
-      if (ttlMs === undefined) return this.#write(kindValue, key, encoded, 0, sync);
-      const expiry = ttlToExpiry(ttlMs, this.#components.clock.now());
-      return this.#write(kindExpiring, key, encoded, expiry, sync);
+      const expiry = hasExpiryOption(options) ? expiryOf(options, this.#components.clock.now()) : 0;
+      return this.#write(expiry === 0 ? kindValue : kindExpiring, key, encoded, expiry, sync);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -206,10 +205,7 @@ export class LsmEngine implements Engine {
   ): Promise<void> {
     this.#checkWritable();
     checkOptions(options, putOptionNames);
-    await this.#writeBatch(
-      toPutOperations(entries, this.#codecFor(options), options.ttlMs),
-      options,
-    );
+    await this.#writeBatch(toPutOperations(entries, this.#codecFor(options), options), options);
   }
 
   setMany(
@@ -241,7 +237,7 @@ export class LsmEngine implements Engine {
     fn: UpdateFunction<T>,
     options: UpdateOptions & EncodingOptions = noOptions,
   ): Promise<T | undefined> {
-    const settings = this.#prepareUpdate(options, putOptionNames);
+    const settings = this.#prepareUpdate(options, updateOptionNames);
     const codec = this.#codecFor(options);
     return (await this.#updater.update(key, fn as UpdateFunction<unknown>, codec, settings)) as
       | T
@@ -253,7 +249,7 @@ export class LsmEngine implements Engine {
     by = 1,
     options: UpdateOptions & EncodingOptions = noOptions,
   ): Promise<number> {
-    const settings = this.#prepareUpdate(options, putOptionNames);
+    const settings = this.#prepareUpdate(options, updateOptionNames);
     const codec = this.#codecFor(options);
     const isBuiltIn =
       typeof (options.valueEncoding ?? this.#components.settings.valueEncoding) === "string";

@@ -281,6 +281,8 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     for (const operation of operations) {
       operation.key = toBytesInput(operation.key);
       if (operation.type === "put") operation.value = toBytesInput(operation.value);
+      // abstract-level passes on an application's own fields. This one must not expire the key.
+      if ("expiresAt" in operation) operation.expiresAt = undefined;
     }
     return this.#requireEngine().batch(operations, toWriteOptions(options)).catch(throwLevelError);
   }

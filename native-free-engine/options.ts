@@ -11,6 +11,7 @@ import type {
   Range,
   ReadOptions,
   ScanOptions,
+  UpdateOptions,
   WriteOptions,
 } from "./api.ts";
 import {
@@ -228,14 +229,19 @@ export const batchOptionNames: OptionNames<WriteOptions & EncodingOptions> = {
   ...writeOptionNames,
   valueEncoding: true,
 };
-export const putOptionNames: OptionNames<PutOptions & EncodingOptions> = {
+export const updateOptionNames: OptionNames<UpdateOptions & EncodingOptions> = {
   ...batchOptionNames,
   ttlMs: true,
 };
 export const entryOptionNames: OptionNames<EntryOptions & EncodingOptions> = {
   ttlMs: true,
+  expiresAt: true,
   expiresAtMs: true,
   valueEncoding: true,
+};
+export const putOptionNames: OptionNames<PutOptions & EncodingOptions> = {
+  ...batchOptionNames,
+  ...entryOptionNames,
 };
 export const rangeOptionNames: OptionNames<Range> = {
   prefix: true,

@@ -1,7 +1,7 @@
 /** Validates puts, deletes and TTLs, and converts batch operations to their internal form. */
 
 import { types } from "node:util";
-import type { BatchOperation, BytesInput } from "../api.ts";
+import type { BatchOperation, BytesInput, EntryOptions } from "../api.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
 import { keyTooLargeError } from "../base/key-buffer.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
@@ -29,15 +29,40 @@ export function toWriteEntry(operation: BatchOperation, now: number): WriteEntry
   if (operation?.type !== "put") {
     throw argumentError('a batch operation must have type "put" or "del"');
   }
-  const { key, value, ttlMs, expiresAtMs } = operation;
+  const expiry = expiryOf(operation, now);
+  const kind = expiry === 0 ? kindValue : kindExpiring;
+  return { kind, key: operation.key, value: operation.value, expiry };
+}
+
+/** Returns the expiry time in Unix milliseconds, or 0 for none. A TTL is counted from `now`. */
+export function expiryOf({ ttlMs, expiresAt, expiresAtMs }: EntryOptions, now: number): number {
   if (expiresAtMs !== undefined) {
     if (ttlMs !== undefined) {
       throw new EngineError("TTL_INVALID", "set either ttlMs or expiresAtMs, not both");
     }
-    return { kind: kindExpiring, key, value, expiry: validateExpiry(expiresAtMs) };
+    return validateExpiry(expiresAtMs);
   }
-  if (ttlMs === undefined) return { kind: kindValue, key, value, expiry: 0 };
-  return { kind: kindExpiring, key, value, expiry: ttlToExpiry(ttlMs, now) };
+  if (ttlMs !== undefined) return ttlToExpiry(ttlMs, now);
+  if (expiresAt === undefined || expiresAt === null || expiresAt === Number.POSITIVE_INFINITY)
+    return 0;
+  if (Number.isFinite(expiresAt) && expiresAt > 0 && expiresAt <= expiryMax)
+    return Math.ceil(expiresAt);
+  const given = typeof expiresAt === "number" ? expiresAt : describeType(expiresAt);
+  throw new EngineError(
+    "TTL_INVALID",
+    `expiresAt must be milliseconds since 1970, or Infinity for never, got ${given}`,
+  );
+}
+
+/**
+ * Returns whether `options` sets an expiry, and throws if `expiresAt` conflicts with another option.
+ * `batch` omits this check: there the other option takes precedence, which programs rely on.
+ */
+export function hasExpiryOption({ ttlMs, expiresAt, expiresAtMs }: EntryOptions): boolean {
+  if (ttlMs === undefined && expiresAtMs === undefined) return expiresAt !== undefined;
+  if (expiresAt === undefined) return true;
+  const other = ttlMs === undefined ? "expiresAtMs" : "ttlMs";
+  throw new EngineError("TTL_INVALID", `set either ${other} or expiresAt, not both`);
 }
 
 /** Copies the key and value, because the caller may reuse its buffers after the call returns. */

@@ -1,6 +1,14 @@
 /** Builds the batches for `putMany`, `deleteMany` and `clear`, and encodes batch values. */
 import { types } from "node:util";
-import type { BatchOperation, BytesInput, ClearOptions, PutEntry, Range, Scan } from "../api.ts";
+import type {
+  BatchOperation,
+  BytesInput,
+  ClearOptions,
+  EntryOptions,
+  PutEntry,
+  Range,
+  Scan,
+} from "../api.ts";
 import { copyKey } from "../base/key-buffer.ts";
 import { describeType } from "../base/text.ts";
 import { type ValueCodec, viewCodec } from "../base/value-encoding.ts";
@@ -12,6 +20,8 @@ import {
   rangeOptionNames,
   resolveValueCodec,
 } from "../options.ts";
+import { hasExpiryOption } from "./batch.ts";
+import { warnAboutMisspeltFields } from "./misspelt-fields.ts";
 
 /** Keys per batch of `clear`. Even keys of the maximum size fit within `batchBytesMax`. */
 const clearBatchKeys = 1000;
@@ -21,18 +31,19 @@ export function encodeOperations(
   operations: readonly BatchOperation<unknown>[],
   batchCodec: ValueCodec,
 ): readonly BatchOperation[] {
+  warnAboutMisspeltFields(operations);
   // Group commit rejects malformed operations, and values that are not text or bytes.
   if (batchCodec === viewCodec && !operations.some(hasOwnEncoding))
     return operations as readonly BatchOperation[];
   return operations.map((operation) => {
     if (operation?.type !== "put") return operation;
-    const { key, ttlMs, expiresAtMs } = operation;
+    const { key, ttlMs, expiresAt, expiresAtMs } = operation;
     const encoded = resolveValueCodec(operation.valueEncoding, batchCodec).encode(
       operation.value,
       key,
     );
     // Copy the bytes, because a custom encoder may reuse its buffer for the next value.
-    return { type: "put", key, value: copyIfBytes(encoded), ttlMs, expiresAtMs };
+    return { type: "put", key, value: copyIfBytes(encoded), ttlMs, expiresAt, expiresAtMs };
   });
 }
 
@@ -40,20 +51,28 @@ function hasOwnEncoding(operation: BatchOperation<unknown>): boolean {
   return operation?.type === "put" && operation.valueEncoding !== undefined;
 }
 
-/** Converts and encodes the entries of `putMany`. `defaultTtlMs` applies to those with no expiry. */
+/** Converts and encodes the entries of `putMany`. `defaults` apply to those with no expiry. */
 export function toPutOperations(
   entries: Iterable<PutEntry<unknown>>,
   codec: ValueCodec,
-  defaultTtlMs: number | undefined,
+  defaults: EntryOptions,
 ): BatchOperation[] {
   checkIterable("entries", entries);
+  const defaultExpiry = hasExpiryOption(defaults) ? defaults : {};
   return Array.from(entries, (entry, index) => {
     const [key, value, options = {}] = toTuple(entry, index);
     checkOptions(options, entryOptionNames);
-    const { expiresAtMs, ttlMs = expiresAtMs === undefined ? defaultTtlMs : undefined } = options;
+    const { ttlMs, expiresAt, expiresAtMs } = hasExpiryOption(options) ? options : defaultExpiry;
     const encoded = resolveValueCodec(options.valueEncoding, codec).encode(value, key);
     // Copy the bytes, because a generator may reuse its buffers for the next entry.
-    return { type: "put", key: copyIfBytes(key), value: copyIfBytes(encoded), ttlMs, expiresAtMs };
+    return {
+      type: "put",
+      key: copyIfBytes(key),
+      value: copyIfBytes(encoded),
+      ttlMs,
+      expiresAt,
+      expiresAtMs,
+    };
   });
 }
 

@@ -1,0 +1,100 @@
+/** Tests absolute expiry times, and the warning for misspelt options of batch operations. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { type Engine, openEngine } from "../../../native-free-engine/index.ts";
+
+const expiresAt = Date.now() + 3_600_000;
+let directory: string;
+let db: Engine;
+
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), "everwrite-expiry-"));
+  db = await openEngine(directory, { workers: false });
+});
+
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await db.close();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+async function expiries(): Promise<Record<string, number | undefined>> {
+  const found: Record<string, number | undefined> = {};
+  for await (const pair of db.scan({ expiries: true }))
+    found[Buffer.from(pair[0]).toString()] = pair.expiresAtMs;
+  return found;
+}
+
+test("batch honours expiresAt, with and without an encoding", async () => {
+  await db.batch([{ type: "put", key: "a", value: "1", expiresAt }]);
+  await db.batch([{ type: "put", key: "b", value: 1, expiresAt }], { valueEncoding: "json" });
+  await db.batch([
+    { type: "put", key: "past", value: "1", expiresAt: 1 },
+    { type: "put", key: "null", value: "1", expiresAt: null as never },
+    { type: "put", key: "both", value: "1", expiresAt: 1, expiresAtMs: expiresAt },
+  ]);
+  expect(await expiries()).toStrictEqual({
+    a: expiresAt,
+    b: expiresAt,
+    both: expiresAt,
+    null: undefined,
+  });
+});
+
+test("put, set and putMany take expiresAt, and an entry's expiry overrides the call's", async () => {
+  await db.put("a", "1", { expiresAt: expiresAt - 0.5 });
+  await db.set("b", "1", { expiresAtMs: expiresAt });
+  await db.putMany(
+    [
+      ["c", "1"],
+      ["d", "1", { expiresAt: Number.POSITIVE_INFINITY }],
+    ],
+    { expiresAt },
+  );
+  await db.putMany([{ key: "e", value: "1", expiresAt }], { ttlMs: 1 });
+  expect(await expiries()).toStrictEqual({
+    a: expiresAt,
+    b: expiresAt,
+    c: expiresAt,
+    d: undefined,
+    e: expiresAt,
+  });
+});
+
+test("an invalid or conflicting expiresAt writes nothing", async () => {
+  const invalid = [0, -1, Number.NaN, 2 ** 48, "1", new Date()].map((at) => ({
+    expiresAt: at as number,
+  }));
+  const code = { code: "TTL_INVALID" };
+  for (const options of [...invalid, { expiresAt, ttlMs: 1 }]) {
+    await expect(db.put("a", "1", options)).rejects.toMatchObject(code);
+    await expect(db.putMany([["a", "1"]], options)).rejects.toMatchObject(code);
+  }
+  for (const options of invalid)
+    await expect(
+      db.batch([{ type: "put", key: "a", value: "1", ...options }]),
+    ).rejects.toMatchObject(code);
+  await expect(db.update("a", () => "1", { expiresAt } as never)).rejects.toMatchObject({
+    code: "OPTION_INVALID",
+  });
+  expect(await expiries()).toStrictEqual({});
+});
+
+test("batch warns once about misspelt options, and not about an application's fields", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  const put = { type: "put", key: "a", value: "1" } as const;
+  const own = { ...put, id: 1, items: [], titles: [], createdAt: 1, keyEncoding: "utf8" };
+  const misspelt = { ...put, ttl: 1, tllMs: 1, expriesAt: 1, expires_in: 1, valueEncodng: "json" };
+  for (let i = 0; i < 3; i++) await db.batch([own, misspelt, misspelt]);
+  expect(warn.mock.calls).toEqual([
+    [
+      expect.stringContaining(
+        'batch ignores "ttl", "tllMs", "expriesAt", "expires_in", "valueEncodng";',
+      ),
+      { code: "EVERWRITE_UNKNOWN_OPTION" },
+    ],
+  ]);
+  expect(await expiries()).toStrictEqual({ a: undefined });
+});
