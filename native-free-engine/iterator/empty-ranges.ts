@@ -63,8 +63,11 @@ export class EmptyRangeSet {
     return high === undefined || compare(this.#ranges[index]!.low, high) < 0;
   }
 
-  /** Adds a range and merges it with the ranges that it overlaps. */
-  add({ low, high, expiry }: EmptyRange): void {
+  /**
+   * Adds a range that is empty at `time`, and merges it with the ranges that it overlaps. It replaces
+   * those that are not empty yet: after the clock is set back, their expiry would disable it too.
+   */
+  add({ low, high, expiry }: EmptyRange, time = Number.POSITIVE_INFINITY): void {
     const lastUse = ++useCounter;
     const merged = { low, high, expiry, lastUse, ascendingSplits: 0, descendingSplits: 0 };
     const from = this.#firstEndingAfter(low, 0, low.length);
@@ -72,6 +75,7 @@ export class EmptyRangeSet {
     for (; to < this.#ranges.length; to++) {
       const other = this.#ranges[to]!;
       if (compare(other.low, high) > 0) break;
+      if (other.expiry > time) continue;
       if (compare(other.low, low) < 0) merged.low = other.low;
       if (compare(other.high, high) > 0) merged.high = other.high;
       merged.expiry = Math.max(merged.expiry, other.expiry);

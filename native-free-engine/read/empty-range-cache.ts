@@ -55,7 +55,7 @@ export class EmptyRangeCache {
     const oldest = (sealedSegments.at(-1) ?? activeSegment).memtable;
     if (from < sequence && from < oldest.firstSequence) return;
     if (sequence - from > steps * checkedBytesPerStep) return;
-    this.#ranges.add(range);
+    this.#ranges.add(range, readPoint.time);
     this.#applyPutsFrom(from);
   }
 

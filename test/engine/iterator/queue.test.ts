@@ -172,3 +172,12 @@ test.each([1, 2, 3, 4])("scans and snapshots match a model, seed %i", async (see
   }
   expect(work.seeks).toBeGreaterThan(100);
 });
+
+test("a range cached with a fast clock does not disable a new range after the correction", () => {
+  const ranges = new EmptyRangeSet();
+  const [low, middle, high] = [Uint8Array.of(1), Uint8Array.of(5), Uint8Array.of(9)];
+  ranges.add({ low, high, expiry: 9_000 }, 10_000);
+  ranges.add({ low, high: middle, expiry: 0 }, 1_000);
+  expect(ranges.find(low, 1_000)).toMatchObject({ low, high: middle });
+  expect(ranges.find(middle, 1_000)).toBeUndefined();
+});
