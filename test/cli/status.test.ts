@@ -70,3 +70,14 @@ test("status distinguishes a down node from replicas that differ", () => {
   const nodes = [node(1), node(2), { ...node(3), live: false }];
   expect(statusText({ ...differing, nodes })).toContain("cannot compare all replicas");
 });
+
+test("status names each node whose clock is off by over a minute", () => {
+  const nodes = [59_000, 90_000, -61_000].map((clockSkewMs, i) => ({
+    ...node(i + 1),
+    clockSkewMs,
+  }));
+  expect(statusText({ ...healthy, nodes }).match(/^! the clock .*median/gm)).toEqual([
+    "! the clock of node 2 is 1 min 30 s ahead of the cluster's median",
+    "! the clock of node 3 is 1 min 1 s behind the cluster's median",
+  ]);
+});

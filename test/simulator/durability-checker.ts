@@ -99,6 +99,8 @@ class TrackedKey {
 
 export class DurabilityChecker {
   readonly violations: string[] = [];
+  /** The highest counter in any GC watermark, by partition and actor. */
+  readonly #watermarks = new Map<string, number>();
   readonly #partitions: number;
   readonly #ownersOf: (partition: Partition) => number;
   readonly #byKey = new Map<string, TrackedKey>();
@@ -279,7 +281,16 @@ export class DurabilityChecker {
     );
   }
 
+  /** Whether any node has installed a GC watermark that covers the dot. */
+  isBelowWatermark(key: Key, { actor, counter }: Dot): boolean {
+    return (this.#watermarks.get(`${partitionOf(key, this.#partitions)} ${actor}`) ?? 0) >= counter;
+  }
+
   #untrackBelowWatermark(partition: Partition, events: readonly Dot[]): void {
+    for (const { actor, counter } of events) {
+      const name = `${partition} ${actor}`;
+      this.#watermarks.set(name, Math.max(counter, this.#watermarks.get(name) ?? 0));
+    }
     const isBelow = ({ dot }: TrackedWrite): boolean =>
       events.some(({ actor, counter }) => actor === dot.actor && counter >= dot.counter);
     for (const [key, { all }] of this.#byKey) {

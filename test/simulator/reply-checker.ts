@@ -120,7 +120,9 @@ export class ReplyChecker {
       this.violations.push(`${toMapKey(command.key)}: a write was acknowledged but never applied`);
     }
     const { key, context = emptyContext, value } = command;
-    if (!includesContext(result.context, context)) {
+    // GC may prune vector entries below the watermark.
+    const vector = context.vector.filter((entry) => !this.#durability.isBelowWatermark(key, entry));
+    if (!includesContext(result.context, { ...context, vector })) {
       this.violations.push(
         `${toMapKey(key)}: the reply context does not include the request context`,
       );

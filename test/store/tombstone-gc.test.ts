@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
-import { contextOf } from "../../src/core/versions/versions.ts";
+import { applyWrite, contextOf, noVersions } from "../../src/core/versions/versions.ts";
 import { encodeRecordKey, selfTarget } from "../../src/store/keyspace.ts";
 import type { Store } from "../../src/store/store.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -11,6 +11,7 @@ import {
   change,
   closeStore,
   keyFrom,
+  newActor,
   openStore,
   partitions,
   readVersions,
@@ -302,6 +303,39 @@ describe("GC watermark", () => {
       kind: "stray-data",
       hasNoStrays: false,
     });
+    await closeStore(opened);
+  });
+});
+
+describe("an expiry cutoff ahead of the clock", () => {
+  /** Stores a cutoff of 9,000 that covers `remote`, and reopens the store at time 1,000. */
+  async function reopenWithFutureCutoff() {
+    const clock = { time: 10_000, now: () => clock.time, elapsed: () => 0 };
+    const dot = { actor: newActor(), counter: 1 };
+    const remote = applyWrite(noVersions, noVersions, dot, change("milk", { expiresAt: 5_000 }));
+    const before = await openStore(undefined, { clock });
+    await before.store.ready();
+    await promiseAndInstall(before.store, { round: 1, events: [dot], expiredBefore: 9_000 });
+    await closeStore(before);
+    clock.time = 1_000;
+    const opened = await openStore(before.disk, { clock });
+    await opened.store.ready();
+    const entries = [{ key: cart, versions: remote.versions }];
+    await runWork(opened.store, { kind: "merge", entries, round: 1 });
+    return { opened, clock };
+  }
+
+  test("removes nothing, so another replica can restore an unexpired value", async () => {
+    const { opened } = await reopenWithFutureCutoff();
+    expect(valuesIn(await readVersions(opened.store, cart))).toEqual(["milk"]);
+    await closeStore(opened);
+  });
+
+  test("applies to the stored values once the clock reaches it", async () => {
+    const { opened, clock } = await reopenWithFutureCutoff();
+    clock.time = 9_000;
+    await waitForSweep(opened.store);
+    expect(await opened.engine.get(encodeRecordKey(cart, selfTarget))).toBeUndefined();
     await closeStore(opened);
   });
 });

@@ -10,6 +10,7 @@
 import type { Millis, NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { collectableAt } from "../../src/core/versions/last-write-wins.ts";
+import type { VectorPruner } from "../../src/core/versions/vector-pruner.ts";
 import {
   type CausalContext,
   contextOf,
@@ -24,7 +25,8 @@ import { type DiskImage, type NodeBehaviour, realRules, type WatermarkRules } fr
 import { ModelRing } from "./gc-ring.ts";
 
 /** A deliberate bug that the model must detect. */
-export interface Mutant extends Partial<Omit<NodeBehaviour, "rules" | "lateCut" | "newActor">> {
+export interface Mutant
+  extends Partial<Omit<NodeBehaviour, "rules" | "lateCut" | "newActor" | "pruner">> {
   readonly rules?: Partial<WatermarkRules>;
   /** Injects a bug: the GC watermark is computed at the end of a GC round instead of the start. */
   readonly lateCut?: boolean;
@@ -45,6 +47,8 @@ export interface GcScenario {
   readonly hasTwoDcs: boolean;
   /** If true, some values get a TTL. They expire either within 1 s or after the test has ended. */
   readonly expiry: boolean;
+  /** If set, writes continue during GC rounds, and each node prunes version vectors. */
+  readonly newPruner?: () => VectorPruner;
 }
 
 export interface GcOutcome {
@@ -157,7 +161,7 @@ export class GcModel {
 
   #write(): void {
     const cluster = this.#cluster;
-    if (this.#isQuiet && !this.#chance(1)) return;
+    if (this.#isQuiet && !this.#chance(this.#scenario.newPruner ? 25 : 1)) return;
     const key = this.#pick(keys);
     const name = `${this.#random.below(3)} ${key}`;
     const context = this.#chance(15) ? emptyContext : (this.#contexts.get(name) ?? emptyContext);
@@ -349,6 +353,7 @@ export class GcModel {
       trustsOldDisk: false,
       ...mutant,
       rules: { ...realRules, ...rules },
+      pruner: this.#scenario.newPruner?.(),
       lateCut: lateCut === true ? () => this.#globalMaxCounters() : undefined,
       newActor: () => (++this.#actorCount).toString(16).padStart(16, "0"),
     };

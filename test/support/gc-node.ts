@@ -19,6 +19,7 @@ import {
   type WatermarkUpdate,
 } from "../../src/core/versions/gc-watermark.ts";
 import { collectableAt } from "../../src/core/versions/last-write-wins.ts";
+import type { VectorPruner } from "../../src/core/versions/vector-pruner.ts";
 import {
   applyWrite,
   type CausalContext,
@@ -72,6 +73,8 @@ export interface NodeBehaviour {
   readonly keepsActor: boolean;
   readonly reusesFallbackActor: boolean;
   readonly trustsOldDisk: boolean;
+  /** If set, the node prunes the version vectors of busy keys. */
+  readonly pruner: VectorPruner | undefined;
   newActor(): Actor;
 }
 
@@ -90,6 +93,8 @@ export class ModelNode {
   #seen = new Map<Actor, number>();
   #actor: Actor;
   #fallbackActor: Actor;
+  /** Counts stored records. Serves as the pruner's clock. */
+  #puts = 0;
   readonly #counters = new Map<string, number>();
 
   constructor(id: NodeId, behaviour: NodeBehaviour) {
@@ -115,16 +120,18 @@ export class ModelNode {
     const { rules } = this.behaviour;
     const isOld = round < this.guard.round;
     const fresh = isOld ? rules.dropStaleSiblings(versions, stored, this.guard) : versions;
-    this.put(key, merge(stored, fresh));
+    this.put(key, this.#prune(key, merge(stored, fresh)));
     return fresh === versions;
   }
 
   coordinate(key: string, context: CausalContext, change: Parameters<typeof applyWrite>[3]) {
     const base = this.behaviour.rules.applyWatermark(this.get(key), this.watermark);
     const dot = { actor: this.#actor, counter: this.#nextCounter(key, this.#actor, base) };
-    const written = applyWrite(base, context, dot, change);
-    this.put(key, written.versions);
-    return { ...written, dot, round: this.watermark.round };
+    const pruned = this.behaviour.pruner?.pruneContext(key, context) ?? context;
+    const written = applyWrite(base, pruned, dot, change);
+    const versions = this.#prune(key, written.versions);
+    this.put(key, versions);
+    return { ...written, versions, dot, round: this.watermark.round };
   }
 
   /** Coordinates a write as a fallback node and stores a hint for each target. */
@@ -189,6 +196,7 @@ export class ModelNode {
   /** Restarts from the synced state, or from the given disk image. */
   restart(disk: DiskImage = this.#disk): void {
     this.incarnation += 1;
+    this.behaviour.pruner?.clear();
     this.data = new Map(disk.data);
     this.hints = disk.hints.map((hint) => ({ ...hint }));
     this.watermark = disk.watermark;
@@ -204,6 +212,7 @@ export class ModelNode {
 
   /** Switches to a new actor ID. Required when a node loses and regains a partition. */
   renewActor(): void {
+    this.behaviour.pruner?.clear();
     this.#actor = this.behaviour.newActor();
   }
 
@@ -244,6 +253,14 @@ export class ModelNode {
       default:
         throw new Error(`unsupported store operation in the GC model: ${work.kind}`);
     }
+  }
+
+  #prune(key: string, versions: Versions): Versions {
+    const { pruner, rules } = this.behaviour;
+    const current = rules.applyWatermark(versions, this.watermark);
+    if (!pruner?.isLong(current)) return versions;
+    const proven = this.promised >= this.watermark.round ? this.watermark : emptyWatermark;
+    return pruner.prune(key, current, proven, ++this.#puts);
   }
 
   #raiseWatermark(update: WatermarkUpdate): void {

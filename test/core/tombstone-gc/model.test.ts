@@ -4,6 +4,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { applyWatermark, isBelowWatermark } from "../../../src/core/versions/gc-watermark.ts";
+import { prunerDefaults, VectorPruner } from "../../../src/core/versions/vector-pruner.ts";
 import { GcModel, type GcOutcome, type GcScenario, type Mutant } from "../../support/gc-model.ts";
 import { sized } from "../../support/test-size.ts";
 
@@ -55,6 +56,25 @@ test(`${runs} runs lose no writes, resurrect no values and leave no garbage`, ()
   // workload ends.
   expect(rounds).toBeGreaterThan(2 * runs);
   expect(acked).toBeGreaterThan(20 * runs);
+});
+
+test("pruning the vectors of busy keys loses no writes and resurrects no values", () => {
+  let prunes = 0;
+  class CountingPruner extends VectorPruner {
+    override prune(...args: Parameters<VectorPruner["prune"]>) {
+      const pruned = super.prune(...args);
+      if (pruned !== args[1]) prunes += 1;
+      return pruned;
+    }
+  }
+  const newPruner = () =>
+    new CountingPruner({ ...prunerDefaults, entriesMax: 1, mergeFilterMs: 20 });
+  for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
+    const setting = settings[seed % settings.length]!;
+    const outcome = new GcModel(seed, {}, { ...setting, newPruner }).run(steps);
+    expect(hasNoViolations(outcome), `SEED=${seed} RUNS=1 ${JSON.stringify(outcome)}`).toBe(true);
+  }
+  expect(prunes).toBeGreaterThan(runs);
 });
 
 test("a disk rollback between a round's cut and its seal loses no data", () => {

@@ -156,3 +156,9 @@ test("empty and short secrets are rejected", () => {
     expect(parseSecrets(text)).toBeUndefined();
   }
 });
+
+test("a node that started with a fast clock accepts proofs after the correction", () => {
+  const verifier = new ProofVerifier(now + 86_400_000);
+  const result = verifier.verify(prove(claims, secrets, now).headers, { claims, secrets, now });
+  expect(result.kind).toBe("proved");
+});
