@@ -142,7 +142,7 @@ export class Node implements EffectSink {
     this.#startupContact = new StartupContact(this.#liveness, this.#gossip);
     this.#incarnations = new Incarnations({
       heartbeat: () => this.#gossip.heartbeat,
-      isRebuilt: () => replicaState.rebuildingCount() === 0,
+      isRebuilt: () => replicaState.rebuildingCount() === 0 && this.#epochs.isRecoveryStateSaved,
       onRollback: (now) => this.#onRollbackDetected(now),
       ...context,
     });

@@ -40,7 +40,7 @@ const tuning = {
 
 export interface IncarnationsDeps extends NodeContext {
   heartbeat(): number;
-  /** True if no local replica is rebuilding. */
+  /** True if no local replica is rebuilding, and vote recovery would resume after a restart. */
   isRebuilt(): boolean;
   onRollback(now: Millis): void;
 }
