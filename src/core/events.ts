@@ -308,9 +308,7 @@ export function rootOf(outcome: StoreOutcome): Hash | undefined {
 
 /** A notification for logs, metrics and the simulator's checkers. */
 export type Notice =
-  | { readonly kind: "down"; readonly node: NodeId; readonly why: string }
-  | { readonly kind: "up"; readonly node: NodeId }
-  | { readonly kind: "epoch"; readonly epoch: number; readonly why: string }
+  | { readonly kind: "epoch"; readonly epoch: number }
   /** The status of the partition's local replica changed. `standing` is the new status. */
   | { readonly kind: "standing"; readonly partition: Partition; readonly standing: ReplicaStatus }
   /**

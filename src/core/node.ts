@@ -492,7 +492,7 @@ export class Node implements EffectSink {
       if (!before.has(partition)) this.#renewActor(partition);
     }
     this.#effects.push({ kind: "ring", state });
-    this.notice({ kind: "epoch", epoch: state.epoch, why: "decided" });
+    this.notice({ kind: "epoch", epoch: state.epoch });
     this.#replicaState.ringChanged(now);
     this.#coordinator.deliverDeferred(now);
   }

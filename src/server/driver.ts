@@ -12,6 +12,7 @@ import type { Message } from "../core/messages.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { isError } from "../errors.ts";
 import type { NodeClock } from "./clock.ts";
+import { ClusterLog } from "./logging/cluster-log.ts";
 import { type Log, throttleLog } from "./logging/log.ts";
 import type { NodeCounters } from "./operations/counters.ts";
 
@@ -42,6 +43,7 @@ const resolvedPromise = Promise.resolve();
 
 export class Driver {
   readonly #deps: DriverDeps;
+  readonly #clusterLog: ClusterLog;
   /** The next batch of events. Effects queue their events here too: `core.step` is not reentrant. */
   #eventQueue: Event[] = [];
   #isHandlingEvent = false;
@@ -53,6 +55,7 @@ export class Driver {
 
   constructor(deps: DriverDeps) {
     this.#deps = deps;
+    this.#clusterLog = new ClusterLog(deps.log, deps.self);
     this.#logRefusal = throttleLog((refused, suppressed) =>
       deps.log.warn("core.refused", { ...refused, suppressed }),
     );
@@ -179,9 +182,11 @@ export class Driver {
           break;
         case "ring":
           this.#deps.ringChanged(effect.state);
+          this.#clusterLog.setRing(effect.state);
           break;
         case "down":
           this.#deps.downChanged([...effect.nodes, ...effect.rebuilding]);
+          this.#clusterLog.setDownPeers(effect.nodes);
           break;
         case "notice":
           this.#logNotice(effect.notice);
@@ -205,7 +210,7 @@ export class Driver {
 
   #onCoreError(event: Event, error: unknown): void {
     const what = isError(error) ? (error.stack ?? error.message) : String(error);
-    this.#deps.log.error("core.failed", { event: event.kind, what });
+    this.#deps.log.error("core.failed", { during: event.kind, what });
     if (event.kind !== "request") return;
     const message = "internal error; see the node's log for details";
     this.#deps.reply(event.id, failed("INTERNAL", message, { applied: "maybe" }));
@@ -217,10 +222,8 @@ export class Driver {
     counters.notices.increment(kind);
     if (notice.kind === "hints-delivered") counters.hintsDelivered += notice.keys;
     switch (notice.kind) {
-      case "down":
-      case "up":
+      // `ClusterLog` logs each epoch with its changes.
       case "epoch":
-        log.info(`node.${kind}`, fields);
         break;
       // A "forgotten" notice means that the node's data directory was replaced by an older copy.
       case "forgotten":

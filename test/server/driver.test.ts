@@ -156,8 +156,8 @@ test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
 });
 
 test("an exception in the core fails only the current request", async () => {
-  const errors: string[] = [];
-  const log = { ...silentLog, error: (event: string) => errors.push(event) };
+  const errors: unknown[] = [];
+  const log = { ...silentLog, error: (...line: unknown[]) => errors.push(line) };
   const { driver, done } = createDriver(
     (event) => {
       if (event.kind === "request" && event.id === 1) throw new Error("a bug");
@@ -172,7 +172,8 @@ test("an exception in the core fails only the current request", async () => {
   }
   await Promise.resolve();
   expect(done).toEqual(["reply 1 failed", "reply 2 answer"]);
-  expect(errors).toEqual(["core.failed"]);
+  // A field named `event` would duplicate the key that holds the event's name.
+  expect(errors).toEqual([["core.failed", { during: "request", what: expect.any(String) }]]);
 });
 
 test("startup effects run before the events they cause", () => {

@@ -19,6 +19,8 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "core.refused": "an internal operation or a peer's message failed or was rejected",
   "disk.has-room": "the disk has free space again, and the node accepts writes",
   "disk.not-merged": "compaction failed on a full disk; remove other files to free space",
+  "job.done": "a client reported the outcome of a backup, a restore or a bucket drop",
+  "job.started": "a client reported the start of a backup, a restore or a bucket drop",
   "join.tried": "no seed node has accepted the join request yet",
   "node.address-pending":
     "the ring still lists this node's old address; check that --join names a running member, that " +
@@ -26,7 +28,8 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "node.cleaned": "a tombstone GC round completed",
   "node.clock-stepped": "the wall clock was stepped; expiry and write times follow it",
   "node.damage": "found corrupt or unreadable data; check the disk",
-  "node.epoch": "the ring changed to a new epoch",
+  "node.down": "a peer is unreachable from this node",
+  "node.epoch": "the ring changed",
   "node.exchanged": "an anti-entropy exchange completed",
   "node.forgotten": "the data directory was rolled back to an older copy; rebuilding from peers",
   "node.hint-kept": "stored a hint for an unreachable owner",
@@ -39,6 +42,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "node.streamed": "an inbound partition transfer completed",
   "peer.clock-skew": "a peer's clock differs by over a minute; synchronize the clocks with NTP",
   "peer.clock-synchronized": "a peer's clock is within a minute of this node's again",
+  "node.up": "a peer is reachable again",
   "peer.dropped": "dropped messages to peers: a send buffer was full or a message was too large",
   "peer.refused": "this node rejected a connection from a peer",
   "peer.refuses-us": "a peer rejected a connection from this node",
@@ -47,6 +51,9 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "protection.unlinked":
     "a credential file was replaced, but its mount still shows the old content; mount the " +
     "directory instead of the file, and restart the node",
+  "ring.join-finished": "a new member owns all its partitions",
+  "ring.leave-finished": "a leaving member is out of the ring and holds no partitions",
+  "ring.settled": "no partition moves remain",
   "table.data-lost": "a damaged table held keys that have no other replica; restore a backup",
   "table.quarantined": "moved a damaged table to lost/ and kept its intact blocks",
   "table.repair-failed": "a scrub, quarantine or metadata copy failed and will be retried",

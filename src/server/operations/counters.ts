@@ -16,7 +16,7 @@ export class NodeCounters {
   readonly requests = new CountsByKind();
   /** Messages sent to peers. Excludes messages that the node sends to itself. */
   readonly sent = new CountsByKind();
-  /** Internal events, such as a read repair or a peer going down. */
+  /** Internal events, such as a read repair or a new epoch. */
   readonly notices = new CountsByKind();
   /** Hints that their target acknowledged. `notices` counts only the batches. */
   hintsDelivered = 0;
