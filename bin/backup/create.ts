@@ -1,6 +1,8 @@
 /** Creates a backup by exporting all buckets from every owner of each partition. */
 
+import { resolve } from "node:path";
 import type { Client } from "../../src/client/api.ts";
+import { runAuditedJob } from "../../src/client/audited-job.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { withBulkClient } from "../lib/connection.ts";
 import { CommandError } from "../lib/exit.ts";
@@ -60,7 +62,14 @@ export function createBackup(job: BackupJob): Promise<Created> {
     }
     return { ...manifest, ...written };
   };
-  return withBulkClient(job.invocation, create, "any", attemptMs);
+  const createAudited = (client: Client): Promise<Created> =>
+    runAuditedJob(client, {
+      name: "backup-create",
+      subject: { file: resolve(job.path) },
+      run: () => create(client),
+      summarize: ({ keys, degraded }) => ({ keys, degraded }),
+    });
+  return withBulkClient(job.invocation, createAudited, "any", attemptMs);
 }
 
 async function checkSource(job: BackupJob, client: Client) {

@@ -1,6 +1,8 @@
 /** Restores a backup. The file and the target cluster are checked before the first write. */
 
+import { resolve } from "node:path";
 import type { Client } from "../../src/client/api.ts";
+import { runAuditedJob } from "../../src/client/audited-job.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { quote } from "../lib/bytes.ts";
@@ -23,11 +25,19 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
     }
     const buckets = planBuckets(job, manifest.buckets, await client.buckets(), status.n);
     if (!(await confirmOverwrite(job, client))) return undefined;
-    for (const { name, ...settings } of buckets) {
-      job.signal.throwIfAborted();
-      await client.createBucket(name, settings);
-    }
-    return { ...manifest, ...(await writeEntries(job, reader, client, status.n, manifest.keys)) };
+    const counts = await runAuditedJob(client, {
+      name: "backup-restore",
+      subject: { keys: manifest.keys, file: resolve(job.path) },
+      run: async () => {
+        for (const { name, ...settings } of buckets) {
+          job.signal.throwIfAborted();
+          await client.createBucket(name, settings);
+        }
+        return writeEntries(job, reader, client, status.n, manifest.keys);
+      },
+      summarize: ({ restored }) => ({ restored }),
+    });
+    return { ...manifest, ...counts };
   };
   return withBulkClient(job.invocation, restore, "aware", attemptMs);
 }

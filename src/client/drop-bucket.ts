@@ -6,21 +6,38 @@ import type { BucketListing } from "../core/admin/bucket-listing.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { CallOptions, Client, DroppedBucket } from "./api.ts";
+import { runAuditedJob } from "./audited-job.ts";
 import type { ClusterBucket } from "./bucket.ts";
 
+type BucketClient = Pick<Client, "admin"> & { bucket(name: string): ClusterBucket };
+
 export async function dropBucket(
-  client: Pick<Client, "admin"> & { bucket(name: string): ClusterBucket },
+  client: BucketClient,
   name: string,
   options: CallOptions,
 ): Promise<DroppedBucket> {
   const bucket = client.bucket(name);
+  // Check the caller's role and the cluster's version before deleting anything.
+  await client.admin("bucket-drop", { name, dryRun: true }, options).catch(rethrowUnknownCommand);
+  return runAuditedJob(client, {
+    name: "bucket-drop",
+    subject: { name },
+    run: () => deleteKeysAndSettings(client, bucket, name, options),
+    summarize: (dropped) => dropped,
+  });
+}
+
+async function deleteKeysAndSettings(
+  client: BucketClient,
+  bucket: ClusterBucket,
+  name: string,
+  options: CallOptions,
+): Promise<DroppedBucket> {
   const lookUp = async () => {
     const args = { withData: true, only: [name] };
     const listing = (await client.admin("bucket-list", args, options)) as BucketListing;
     return { exists: listing.buckets.some((one) => one.name === name), complete: listing.complete };
   };
-  // Check the caller's role and the cluster's version before deleting anything.
-  await client.admin("bucket-drop", { name, dryRun: true }, options).catch(rethrowUnknownCommand);
   const existed = (await lookUp()).exists;
   try {
     // Delete the keys first, so that they keep their resolver and quorums if the drop fails.

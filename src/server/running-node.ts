@@ -30,6 +30,7 @@ import { Driver } from "./driver.ts";
 import type { Backend } from "./http/backend.ts";
 import type { Router } from "./http/router.ts";
 import type { Admission, IncomingConnection, Listener } from "./listener/listener.ts";
+import { JobAudit } from "./logging/job-audit.ts";
 import type { Log } from "./logging/log.ts";
 import type { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import { bootstrapRefusal } from "./membership/bootstrap-poll.ts";
@@ -166,6 +167,7 @@ export class NodeServer implements RunningNode {
     });
     const counters = new NodeCounters();
     const localNode = { id: this.id, engine, counters, contextKeys: this.#contextKeys, log };
+    const jobAudit = new JobAudit(log);
     const joinHandler = new JoinHandler({
       ringReport: () => ({
         ring: this.#ring,
@@ -184,7 +186,9 @@ export class NodeServer implements RunningNode {
       stats: deps.monitor.requests.native,
       submit: (id, command, by) => this.#driver.onRequest(id, command, by),
       handleLocally: (command, by, answer) =>
-        runLocalCommand(localNode, command.name, by, answer) || joinHandler.handle(command, answer),
+        runLocalCommand(localNode, command.name, by, answer) ||
+        jobAudit.handle(command, by, answer) ||
+        joinHandler.handle(command, answer),
     });
     this.httpBackend = {
       clients: this.#clients,

@@ -5,6 +5,7 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { tryParseJson } from "../../core/admin/handler.ts";
+import { jobReportedBy } from "../../core/admin/job-report.ts";
 import { isObject } from "../../core/admin/survey-schema.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Command } from "../../core/commands.ts";
@@ -78,6 +79,10 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
       if (command.name === "bucket-drop" && principal.scopes !== undefined)
         return forbidden(`${name} is limited to key prefixes and may not drop buckets`);
       if (role === "admin" || unprivilegedCommands.has(command.name)) return undefined;
+      // A client may report the jobs that its role can run.
+      const job = jobReportedBy(command.name);
+      if (job === "backup-create" || (job === "backup-restore" && role === "write"))
+        return undefined;
       return forbidden(`${name} has the role ${role}, but "${command.name}" requires admin`);
     }
     default:

@@ -143,3 +143,15 @@ test("a refused overwrite does not name the read that precedes it", async () => 
   for (const write of [() => scoped.set("outside", "1"), () => scoped.delete("outside")])
     await expect(write()).rejects.toThrow("do not allow access to this key");
 });
+
+test.each([
+  ["read", ["done", "FORBIDDEN", "FORBIDDEN"]],
+  ["write", ["done", "done", "FORBIDDEN"]],
+  ["admin", ["done", "done", "done"]],
+])("the role %s may report only the jobs that it can run", async (role, expected) => {
+  const client = await cluster.connect(node, { token: tokens.get(`${role}-0`) });
+  const outcomes = ["backup-create", "backup-restore", "bucket-drop"].map((job) =>
+    outcome(() => client.admin(`audit-${job}`, { job: "1", detail: {} })),
+  );
+  expect(await Promise.all(outcomes)).toEqual(expected);
+});
