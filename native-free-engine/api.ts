@@ -64,8 +64,8 @@ export interface EngineOptions<V = Uint8Array> {
   /** Codec for new tables. Existing tables change codec only when compacted. Default `auto`. */
   readonly compression?: Compression;
   /**
-   * Runs flushes and compactions in worker threads. If false, or if the package is bundled, they
-   * run in short time slices on the calling thread. Default true.
+   * Runs flushes and compactions in worker threads. If false, they run in short time slices on the
+   * calling thread. They also do, with a process warning, if the package is bundled. Default true.
    */
   readonly workers?: boolean;
 }

@@ -26,11 +26,28 @@ export const bundlers = {
     checks: {
       CommonJS: (project) => checkEsbuild(project, "cjs", "main.cjs"),
       ESM: (project) => checkEsbuild(project, "esm", "main.mjs"),
+      external: async (project) => {
+        const flags = ["--bundle", "--platform=node", "--external:everwrite", "--outdir=out"];
+        await build(project, "esbuild", "bundled.mjs", ...flags);
+        return expectThreads([await runScript("bundled.js", join(project, "out"))]);
+      },
     },
   },
   webpack: {
     packages: ["webpack@5", "webpack-cli@6"],
-    checks: { "target node": checkWebpack },
+    checks: {
+      "target node": async (project) => {
+        await buildWebpack(project, "{}");
+        return runBundle(project, "main.js");
+      },
+      external: async (project) => {
+        await buildWebpack(
+          project,
+          '{ externals: /^everwrite(\\/|$)/, externalsType: "commonjs" }',
+        );
+        return expectThreads([await runScript("main.js", join(project, "out"))]);
+      },
+    },
   },
   next: {
     packages: ["next@16", "react@19", "react-dom@19"],
@@ -51,18 +68,20 @@ async function checkEsbuild(project, format, script) {
   return runBundle(project, script);
 }
 
-async function checkWebpack(project) {
+function buildWebpack(project, config) {
+  writeFileSync(join(project, "webpack.config.js"), `module.exports = ${config};\n`);
   const flags = ["--mode=production", "--target=node", "--output-path=out"];
-  await build(project, "webpack", "./bundled.mjs", ...flags);
-  return runBundle(project, "main.js");
+  return build(project, "webpack", "./bundled.mjs", ...flags);
 }
 
 async function runBundle(project, script) {
-  const runIn = async (directory) => {
-    const output = await run(process.execPath, [script, String(megabytes)], directory);
-    return JSON.parse(/^\{"threads".*/m.exec(output)[0]);
-  };
+  const runIn = (directory) => runScript(script, directory);
   return [await runIn(join(project, "out")), await runMoved(project, "out", runIn)];
+}
+
+async function runScript(script, directory) {
+  const output = await run(process.execPath, [script, String(megabytes)], directory);
+  return JSON.parse(/^\{"threads".*/m.exec(output)[0]);
 }
 
 async function checkNext(project, config, ...flags) {
@@ -77,7 +96,12 @@ async function checkNext(project, config, ...flags) {
 }
 
 async function checkExternal(project, config) {
-  const results = await checkNext(project, { ...config, serverExternalPackages: ["everwrite"] });
+  return expectThreads(
+    await checkNext(project, { ...config, serverExternalPackages: ["everwrite"] }),
+  );
+}
+
+function expectThreads(results) {
   assert.deepEqual(results, [{ threads: true }]);
   return results;
 }
