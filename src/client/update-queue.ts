@@ -18,13 +18,16 @@ export class UpdateQueue {
   /** The queue of each key. `drained` resolves when all updates queued so far have ended. */
   readonly #queues = new Map<
     string,
-    { size: number; drained: Promise<void>; last: QueuedUpdate }
+    { size: number; drained: Promise<void>; last: QueuedUpdate; onQueued?: () => void }
   >();
   readonly #abortWatch = new AbortWatch<() => void>((wake) => wake());
 
-  /** Whether an update of the key is running or waiting. */
-  isBusy(name: string): boolean {
-    return this.#queues.has(name);
+  /** Resolves when another update of the key is queued. Only the running update may call it. */
+  nextQueued(name: string): Promise<void> {
+    return new Promise((resolve) => {
+      const queue = this.#queues.get(name);
+      if (queue !== undefined) queue.onQueued = resolve;
+    });
   }
 
   /** Returns the most recently queued update of the key, unless the key's queue is empty. */
@@ -39,6 +42,7 @@ export class UpdateQueue {
       last: update,
     };
     queue.last = update;
+    queue.onQueued?.();
     this.#queues.set(update.name, queue);
     const result =
       queue.size++ === 0 ? action() : this.#waitForTurn(update, queue.drained).then(action);

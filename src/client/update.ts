@@ -83,28 +83,25 @@ export class Update {
   }
 
   async run(change: ChangeFunction): Promise<Stored> {
-    const { stored, value, merge } = await this.#deps.updateQueue.run(
-      this.queueEntry(),
-      async () => {
-        const { stored, value } = await this.#readThenWrite(
-          async (found, value) => ({ stored: await this.#write(value, found), value }),
-          change,
-        );
-        if (value === undefined) return { stored };
-        // If the bucket's resolver accepts this value's format (JSON arrays for `union`, for
-        // example), reads will merge any siblings, so the update is complete.
-        const isAccepted = this.#builtInResolver()?.([{ value, time: 0, actor: "" }]) !== undefined;
-        if (isAccepted && !this.hasResolveOption) return { stored, value };
-        const isResolved = isAccepted || isCustomResolver(this.#options.resolve);
-        const merge = isResolved ? (found: Found) => found.value : crdtMergeFor(value);
-        if (merge !== undefined) return { stored, value, merge };
-        const last = await this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
-        return { stored: last, value };
-      },
-    );
-    // Ignore a failure to merge siblings. The change is already stored, and an error could make the
-    // caller apply it twice.
-    return merge ? this.#mergeSiblings(stored, value, merge).catch(() => stored) : stored;
+    const entry = this.queueEntry();
+    return this.#deps.updateQueue.run(entry, async () => {
+      const { stored, value } = await this.#readThenWrite(
+        async (found, value) => ({ stored: await this.#write(value, found), value }),
+        change,
+      );
+      if (value === undefined) return stored;
+      // If the bucket's resolver accepts this value's format (JSON arrays for `union`, for
+      // example), reads will merge any siblings, so the update is complete.
+      const isAccepted = this.#builtInResolver()?.([{ value, time: 0, actor: "" }]) !== undefined;
+      if (isAccepted && !this.hasResolveOption) return stored;
+      const isResolved = isAccepted || isCustomResolver(this.#options.resolve);
+      const merge = isResolved ? (found: Found) => found.value : crdtMergeFor(value);
+      if (merge === undefined)
+        return this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
+      // Ignore a failure to merge siblings. The change is already stored, and an error could make
+      // the caller apply it twice.
+      return this.#mergeSiblings(entry, stored, value, merge).catch(() => stored);
+    });
   }
 
   /** Replaces the key's values and expiry. The caller must be at the head of the key's queue. */
@@ -145,17 +142,18 @@ export class Update {
           : await this.#bucketOrSession.putSiblings(this.#key.bytes, siblings, options);
       return { value, stored };
     };
-    const written = await this.#deps.updateQueue.run(this.queueEntry(), () =>
-      this.#readThenWrite(rewrite),
-    );
-    if (written === undefined) return false;
-    if (this.isLww) return true;
-    // Clients that change the TTL concurrently each write a copy of the value, so merge the copies.
-    // Ignore a failure to merge, because the new TTL is already stored.
-    await this.#mergeSiblings(written.stored, written.value, mergeIdenticalValues).catch(
-      () => undefined,
-    );
-    return true;
+    const entry = this.queueEntry();
+    return this.#deps.updateQueue.run(entry, async () => {
+      const written = await this.#readThenWrite(rewrite);
+      if (written === undefined) return false;
+      if (this.isLww) return true;
+      // Clients that change the TTL concurrently each write a copy of the value, so merge the
+      // copies. Ignore a failure to merge, because the new TTL is already stored.
+      await this.#mergeSiblings(entry, written.stored, written.value, mergeIdenticalValues).catch(
+        () => undefined,
+      );
+      return true;
+    });
   }
 
   /**
@@ -224,22 +222,29 @@ export class Update {
   /**
    * Replaces the key's siblings with their merged value, so that readers need no resolver. Leaves
    * the merge to a later update if one is queued or has already overwritten the value `written`.
+   *
+   * `entry` must be at the head of the key's queue. A later call would otherwise read before the
+   * merge writes, and the merged value would survive that call.
    */
-  async #mergeSiblings(first: Stored, written: Uint8Array, merge: SiblingMerger): Promise<Stored> {
+  async #mergeSiblings(
+    entry: QueuedUpdate,
+    first: Stored,
+    written: Uint8Array,
+    merge: SiblingMerger,
+  ): Promise<Stored> {
     let stored = first;
     let ownValue = written;
     const ownValueHasSiblings = ({ values }: Found): boolean =>
       values.length > 1 && values.some((value) => Buffer.compare(value, ownValue) === 0);
-    for (
-      let round = 1;
-      round < mergeRoundsMax && !this.#deps.updateQueue.isBusy(this.name);
-      round++
-    ) {
+    const { updateQueue } = this.#deps;
+    const isLast = (): boolean => updateQueue.lastQueued(this.name) === entry;
+    for (let round = 1; round < mergeRoundsMax && isLast(); round++) {
       const startedAt = performance.now();
-      if (!ownValueHasSiblings(await this.#read())) break;
-      await this.#backOff(startedAt);
+      if (!ownValueHasSiblings(await this.#read()) || !isLast()) break;
+      await this.#backOff(startedAt, updateQueue.nextQueued(this.name));
+      if (!isLast()) break;
       const found = await this.#read();
-      const merged = ownValueHasSiblings(found) ? merge(found) : undefined;
+      const merged = isLast() && ownValueHasSiblings(found) ? merge(found) : undefined;
       if (merged === undefined) break;
       stored = await this.#write(checkedValue(merged), found);
       ownValue = merged;
@@ -300,11 +305,15 @@ export class Update {
     return { ttlMs: Math.min(ttlMsMax, Math.max(1, expiresAt - Date.now())) };
   }
 
-  #backOff(roundStartedAt: number): Promise<void> {
+  #backOff(roundStartedAt: number, wakeUp?: Promise<void>): Promise<void> {
     const roundMs = performance.now() - roundStartedAt;
     this.#backoffCount += 1;
     const ms = Math.random() * roundMs * Math.min(backoffFactorMax, 2 ** this.#backoffCount);
-    return this.#deps.updateQueue.sleep(Math.min(ms, this.#remainingMs()), this.#options.signal);
+    return this.#deps.updateQueue.sleep(
+      Math.min(ms, this.#remainingMs()),
+      this.#options.signal,
+      wakeUp,
+    );
   }
 }
 
