@@ -36,7 +36,7 @@ import {
   resolveConnectOptions,
 } from "./input.ts";
 import { OutageRetries } from "./outage-retries.ts";
-import { ConnectionPool } from "./pool.ts";
+import { ConnectionPool, type ConnectionPoolOptions } from "./pool.ts";
 import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
 import { UpdateQueue } from "./update-queue.ts";
@@ -62,10 +62,20 @@ export function connectWithOutageRetries(
   return openClient(endpoints, options, new OutageRetries(attemptMs));
 }
 
+/** Connects a client that opens its sockets with `dial`. Internal to the simulator. */
+export function connectWith(
+  dial: ConnectionPoolOptions["dial"],
+  endpoints: readonly Endpoint[],
+  options: ConnectOptions,
+): Promise<Client> {
+  return openClient(endpoints, options, undefined, dial);
+}
+
 async function openClient(
   endpoints: Endpoint | readonly Endpoint[],
   rawOptions: ConnectOptions & Partial<EncodingOption>,
   outageRetries?: OutageRetries,
+  dial?: ConnectionPoolOptions["dial"],
 ): Promise<Client> {
   const options = lenientOptions("connect", rawOptions);
   const codec = checkedCodec(options.valueEncoding, viewCodec);
@@ -74,6 +84,7 @@ async function openClient(
     withUrlOptions(endpoints, options),
     codec,
     outageRetries,
+    dial,
   );
   try {
     await client.ready(outageRetries);
@@ -103,12 +114,14 @@ class ClusterClient
     options: ConnectOptions,
     codec: ValueCodec,
     outageRetries: OutageRetries | undefined,
+    dial: ConnectionPoolOptions["dial"],
   ) {
     const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
     const { callsMax, hedge, ...poolOptions } = resolveConnectOptions(options);
     const pool = new ConnectionPool({
       endpoints,
       ...poolOptions,
+      dial,
       onChange: () => {
         calls.dispatchWaiting();
         for (const listener of this.#changeListeners) listener();

@@ -14,7 +14,7 @@ import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
 import { versionRequiredByCommand } from "../core/protocol/extensions.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
-import { type DialTls, dial, type Socket } from "../transport/sockets.ts";
+import type { DialOptions, DialTls, Socket } from "../transport/sockets.ts";
 import { RequestWindow } from "./request-window.ts";
 import { routingCostOf } from "./routing.ts";
 
@@ -32,6 +32,7 @@ export interface ReplyListener {
 }
 
 export interface ConnectionDeps {
+  dial(options: DialOptions): Socket;
   readonly headers: Readonly<Record<string, string>>;
   readonly tls: DialTls | undefined;
   readonly keepAlive: KeepAlive;
@@ -73,7 +74,7 @@ export class Connection {
   constructor(address: string, deps: ConnectionDeps) {
     this.address = address;
     this.#deps = deps;
-    this.#socket = dial({
+    this.#socket = deps.dial({
       address,
       protocol: "client",
       headers: deps.headers,

@@ -8,6 +8,7 @@ import { partitionOf } from "../core/base/key.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { type ClusterCode, type ClusterError, messageOf } from "../errors.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
+import { dial } from "../transport/sockets.ts";
 import type { CallRequest, ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts";
 import { Connection } from "./connection.ts";
 import type { CredentialSource, Credentials } from "./credentials.ts";
@@ -57,6 +58,8 @@ export interface ConnectionPoolOptions {
   readonly credentials: CredentialSource;
   /** The preferred data centre. Undefined selects the nearest. */
   readonly dc: string | undefined;
+  /** Opens a socket. The simulator replaces the default, which opens a WebSocket. */
+  readonly dial?: typeof dial | undefined;
   /** Called when the ring or a connection changes, so that waiting calls can proceed. */
   onChange(): void;
 }
@@ -274,6 +277,7 @@ export class ConnectionPool implements ConnectionSource {
   #connect(endpoint: EndpointState, { headers, tls }: Credentials): void {
     try {
       endpoint.connection = new Connection(endpoint.address, {
+        dial: this.#options.dial ?? dial,
         headers,
         tls,
         keepAlive: this.#keepAlive,
