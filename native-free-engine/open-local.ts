@@ -1,9 +1,9 @@
 /** Opens an engine on the local file system, with the system clock and worker threads. */
 
 import { randomBytes } from "node:crypto";
-import { totalmem } from "node:os";
 import type { Engine, EngineOptions } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
+import { availableMemoryBytes, bufferScale } from "./base/memory.ts";
 import { warnWithoutThreads, withInlineFallback } from "./compaction/thread-fallback.ts";
 import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thread-workers.ts";
 import { inlineWorkers } from "./compaction/workers.ts";
@@ -28,7 +28,8 @@ export async function openLocalEngine(
   const inline = inlineWorkers(disk, systemClock);
   const workers = usesThreads ? withInlineFallback(threadWorkers(), inline, systemClock) : inline;
   const opened = openWithEnv({ disk, clock: systemClock, workers }, directory, options, {
-    memoryBytes: process.constrainedMemory?.() || totalmem(),
+    memoryBytes: availableMemoryBytes(),
+    bufferScale: bufferScale(availableMemoryBytes()),
     newIdentity,
     repair,
     tuning,

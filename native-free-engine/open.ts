@@ -27,6 +27,8 @@ import type { TableRepair } from "./repair/table-repair.ts";
 export interface OpenContext {
   /** Memory available to the process. Determines the default block cache size. */
   readonly memoryBytes: number;
+  /** Factor for the default memtable size. Default: 1. */
+  readonly bufferScale?: number;
   readonly newIdentity: () => DatabaseIdentity;
   readonly tuning?: Partial<EngineTuning>;
   /** Enables online repair of damaged tables. */

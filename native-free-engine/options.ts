@@ -117,7 +117,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
 /** Validates the options and fills in defaults. Throws OPTION_INVALID for an invalid option. */
 export function resolveEngineSettings(
   options: EngineOptions<unknown>,
-  machine: { readonly memoryBytes: number },
+  machine: { readonly memoryBytes: number; readonly bufferScale?: number },
   tuning?: Partial<EngineTuning>,
 ): EngineSettings {
   if (typeof options !== "object" || options === null) {
@@ -126,7 +126,7 @@ export function resolveEngineSettings(
   rejectUnknownOptions(options, engineOptionNames);
   const memtableBytes =
     integerOption(options, "memtableBytes", memtableBytesMin, memtableBytesMax) ??
-    defaultMemtableBytes;
+    defaultMemtableBytes * (machine.bufferScale ?? 1);
   const cacheBytes =
     integerOption(options, "cacheBytes", 0, cacheBytesMax) ??
     Math.min(defaultCacheBytes, Math.floor(machine.memoryBytes / 8));
