@@ -34,6 +34,8 @@ export interface Socket {
   readonly version: number;
   /** Bytes passed to `send` that have not left this process yet. */
   readonly bufferedBytes: number;
+  /** A number that changes whenever the OS accepts more of the buffered bytes. */
+  readonly sendProgress: number;
   /**
    * Sends `bytes`, which the caller must not modify later. Drops them unless the socket is open.
    */
@@ -41,7 +43,7 @@ export interface Socket {
   /** Stops reading, which applies TCP back-pressure to the sender. */
   pause(): void;
   resume(): void;
-  /** Sends a ping. Returns false if nothing was received since the previous probe. */
+  /** Sends a ping. Returns false if the remote side has made no progress since the previous probe. */
   probe(): boolean;
   close(code: number, reason: string): void;
   /** Closes without the closing handshake, for unresponsive connections. */
@@ -205,12 +207,19 @@ function genericFailure(error: Error): DialFailure {
   return { message: error.message, code: undefined };
 }
 
+type NodeStream = IncomingMessage["socket"] & {
+  readonly _handle?: { readonly writeQueueSize?: number } | null;
+};
+
 class WebSocketConnection implements Socket {
   readonly #socket: Ws.WebSocket;
   readonly #events: SocketEvents;
   #isCloseReported = false;
   #isClosing = false;
   #receivedSinceProbe = true;
+  #bytesReadAtProbe = 0;
+  /** `sendProgress` at the previous probe, if bytes were buffered then. */
+  #sendProgressAtProbe: number | undefined;
 
   constructor(
     socket: Ws.WebSocket,
@@ -250,6 +259,18 @@ class WebSocketConnection implements Socket {
     return this.#socket.bufferedAmount;
   }
 
+  get sendProgress(): number {
+    const stream = this.#stream;
+    if (!stream) return 0;
+    // Node completes a batch of writes all at once. Only the handle shows progress within a batch.
+    return stream.bytesWritten - stream.writableLength - (stream._handle?.writeQueueSize ?? 0);
+  }
+
+  /** The TCP or TLS socket, which `ws` does not expose for connections of both directions. */
+  get #stream(): NodeStream | null {
+    return (this.#socket as unknown as { _socket: NodeStream | null })._socket;
+  }
+
   send(bytes: Uint8Array): void {
     if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(bytes);
   }
@@ -265,8 +286,16 @@ class WebSocketConnection implements Socket {
   probe(): boolean {
     const { readyState } = this.#socket;
     if (readyState !== WebSocket.OPEN) return readyState === WebSocket.CONNECTING;
-    const received = this.#receivedSinceProbe;
+    // On a slow link a pong queues behind large messages, so bytes that move either way count too.
+    const { sendProgress } = this;
+    const bytesRead = this.#stream?.bytesRead ?? 0;
+    const received =
+      this.#receivedSinceProbe ||
+      bytesRead > this.#bytesReadAtProbe ||
+      sendProgress !== (this.#sendProgressAtProbe ?? sendProgress);
     this.#receivedSinceProbe = false;
+    this.#bytesReadAtProbe = bytesRead;
+    this.#sendProgressAtProbe = this.bufferedBytes > 0 ? sendProgress : undefined;
     this.#socket.ping();
     return received;
   }

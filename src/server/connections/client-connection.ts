@@ -173,7 +173,7 @@ export class ClientConnection {
   #checkDrained(): void {
     const { limits, socket } = this.#deps;
     const pendingBytes = this.#outbox.pendingBytes();
-    const sendProgress = socket.bufferedBytes;
+    const { sendProgress } = socket;
     // Count checks instead of time, so that a pause of this process is not blamed on the client.
     const isStalled = pendingBytes > 0 && sendProgress === this.#lastSendProgress;
     this.#stalledChecks = isStalled ? this.#stalledChecks + 1 : 0;
