@@ -37,8 +37,8 @@ export const exportCommand: CommandSpec = {
     ...flags.encodings,
   ],
   examples: [
-    "kvctl --db data export > backup.ndjson",
-    "kvctl -e localhost:7400 export --all-buckets > backup.ndjson",
+    "kvctl --db data export > data.ndjson",
+    "kvctl -e localhost:7400 export --all-buckets > data.ndjson",
     "kvctl --db data export --format tsv --prefix user:",
   ],
   run: exportEntries,
@@ -191,6 +191,6 @@ async function warnOfOmittedBuckets(
   if (names.size === 0) return;
   const buckets = [...names].sort();
   const list = buckets.map((name) => (name === "" ? "the default bucket" : quote(name))).join(", ");
-  const message = `buckets not exported: ${list}; use --all-buckets for a full backup`;
+  const message = `buckets not exported: ${list}; use --all-buckets to export them too`;
   warn(output, { code: "BUCKETS_OMITTED", message, buckets });
 }

@@ -62,6 +62,14 @@ test("the release version is that of package.json", () => {
   expect(releaseVersion).toBe(JSON.parse(manifest).version);
 });
 
+test("the example Dockerfile installs this release", () => {
+  const dockerfile = readFileSync(
+    new URL("../../../examples/deploy/Dockerfile", import.meta.url),
+    "utf8",
+  );
+  expect(dockerfile).toContain(`ARG TARBALL=everwrite-${releaseVersion}.tgz`);
+});
+
 test("every message round-trips in version 2", () => {
   const roundTrips = (message) => {
     expect(decodeFrame(encode(2, message), 2).messages).toEqual([message]);
