@@ -113,12 +113,7 @@ export class NodeServer implements RunningNode {
       scrub: settings,
       onDataRemoved: (partition) => server.#driver.onDamage(partition),
       refillState: (partition) => server.#core.refillState(partition),
-      onFatal: (error) => {
-        const why = messageOf(error);
-        log.error("node.died", { why });
-        server.#hasLogFailed = true;
-        server.#abort(new ClusterError("LOG_FAILED", why, { cause: error }));
-      },
+      onFatal: (error) => server.#onEngineFailed(error),
       onDamage: (partition, error) => {
         log.error("node.damage", { partition, why: messageOf(error) });
         if (partition !== undefined) server.#driver.onDamage(partition);
@@ -151,7 +146,10 @@ export class NodeServer implements RunningNode {
     });
     this.#ring = ring;
     this.#deps = deps;
-    this.#diskMonitor = new DiskMonitor(engine, settings.data, log);
+    this.#diskMonitor = new DiskMonitor(engine, settings.data, log, {
+      onSpaceAvailable: () => membership.retryIdentitySave?.(),
+      onFatal: (error) => this.#onEngineFailed(error),
+    });
     const shared = { ring, flusher: new OutboxFlusher(), keepAlive: this.#keepAlive, log, auth };
     const now = clock.wall;
     this.#contextKeys = createContextKeys(identity, engine, log, (keys) =>
@@ -336,6 +334,14 @@ export class NodeServer implements RunningNode {
     )
       return;
     this.#abort(await markDuplicateCluster(peer, engine, log));
+  }
+
+  #onEngineFailed(error: unknown): void {
+    if (this.#hasLogFailed) return;
+    this.#hasLogFailed = true;
+    const why = messageOf(error);
+    this.#deps.log.error("node.died", { why });
+    this.#abort(new ClusterError("LOG_FAILED", why, { cause: error, applied: "no" }));
   }
 
   /** Closes the node after a fatal error, then resolves `died`. */

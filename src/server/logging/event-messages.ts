@@ -12,8 +12,11 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "certificate.refused": "peers will reject new connections with this node's certificate",
   "certificate.untrusted":
     "peers and clients that use this node's CA file will reject its certificate",
-  "client.closed": "closed a client connection that violated the protocol or read too slowly",
+  "client.closed": "closed a client connection that violated the protocol or stopped reading",
   "cluster.founded": "created a new cluster",
+  "connections.full":
+    "at the connection limit: closing idle HTTP connections and refusing clients; look for a " +
+    "connection leak, or raise the limit on open files",
   "context-key.not-kept": "could not save a context signing key; check the disk",
   "core.failed": "an internal error interrupted one request or message; report it as a bug",
   "core.refused": "an internal operation or a peer's message failed or was rejected",

@@ -4,7 +4,7 @@
  * the node acts as a member.
  */
 
-import type { Engine } from "../../../native-free-engine/index.ts";
+import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
 import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
 import { protocolVersionMax, savedRingVersion } from "../../core/base/protocol-version.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
@@ -19,6 +19,7 @@ import { invalidConfig, type Settings } from "../config/config.ts";
 import type { Log } from "../logging/log.ts";
 import { duplicateClusterRecordName } from "./duplicate-cluster.ts";
 import {
+  decodeIdentity,
   encodeIdentity,
   type Identity,
   identityRecordName,
@@ -39,6 +40,8 @@ export interface Membership {
   readonly isFounder?: boolean;
   /** The replies of the members that were reachable during a restart. */
   readonly reports?: readonly RingReport[];
+  /** Set if the disk was too full to save `identity`. Does nothing once the save has succeeded. */
+  readonly retryIdentitySave?: () => void;
 }
 
 export interface StartupDeps {
@@ -118,8 +121,29 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
   const identity = { ...saved, address, started: nextStartTime(saved.started, now()) };
   // Use reserved space, so that the node can start on a full disk and serve reads and deletes.
   const options = { sync: true, useReservedSpace: true };
-  await engine.put(metaKey(identityRecordName), encodeIdentity(identity), options);
+  try {
+    await engine.put(metaKey(identityRecordName), encodeIdentity(identity), options);
+  } catch (error) {
+    if (!isEngineError(error, "DISK_FULL")) throw error;
+    return { identity, ring, reports, retryIdentitySave: identitySaver(deps, identity) };
+  }
   return { identity, ring, reports };
+}
+
+function identitySaver({ engine, settings }: StartupDeps, identity: Identity): () => void {
+  let isNeeded = true;
+  // Keep the stored context keys, which may have been rotated since the start.
+  const merge = (stored: Uint8Array | undefined): Uint8Array => {
+    const { contextKeys } = stored === undefined ? identity : decodeIdentity(stored, settings.data);
+    return encodeIdentity({ ...identity, contextKeys });
+  };
+  return () => {
+    if (!isNeeded) return;
+    isNeeded = false;
+    engine.update(metaKey(identityRecordName), merge, { sync: true }).catch(() => {
+      isNeeded = true;
+    });
+  };
 }
 
 export async function saveMembership(deps: StartupDeps, joined: JoinResult): Promise<Membership> {

@@ -1,16 +1,26 @@
 /**
  * Logs when the disk becomes full and when it has space again, even on an idle node. While the disk
  * is full, the monitor also forces compactions. Otherwise deleted data would occupy space until new
- * writes triggered a compaction.
+ * writes triggered a compaction. It also reports an engine failure that no write has met yet.
  */
+import { isTableDamage } from "../../../native-free-engine/errors.ts";
 import type { Engine } from "../../../native-free-engine/index.ts";
+import { isFatal } from "../../store/outcomes.ts";
 import type { Log } from "../logging/log.ts";
 
 const checkIntervalMs = 1_000;
 /** Minimum time between full compactions, which are I/O-intensive. */
 const compactionIntervalMsMin = 30_000;
 
+export interface DiskEvents {
+  /** Called at each check that finds free space. */
+  onSpaceAvailable(): void;
+  /** Called at each check once the engine can no longer write. */
+  onFatal(error: unknown): void;
+}
+
 export class DiskMonitor {
+  readonly #events: DiskEvents;
   readonly #engine: Pick<Engine, "stats" | "compact">;
   readonly #directory: string;
   readonly #log: Log;
@@ -21,7 +31,13 @@ export class DiskMonitor {
   /** Suppresses repeated warnings while compactions keep failing. */
   #isFailureLogged = false;
 
-  constructor(engine: Pick<Engine, "stats" | "compact">, directory: string, log: Log) {
+  constructor(
+    engine: Pick<Engine, "stats" | "compact">,
+    directory: string,
+    log: Log,
+    events: DiskEvents,
+  ) {
+    this.#events = events;
     this.#engine = engine;
     this.#directory = directory;
     this.#log = log;
@@ -34,7 +50,12 @@ export class DiskMonitor {
   }
 
   #check(): void {
-    const { diskFull, userBytes } = this.#engine.stats();
+    const { diskFull, userBytes, backgroundError: error } = this.#engine.stats();
+    if (error !== undefined && isFatal(error) && !isTableDamage(error)) {
+      this.#events.onFatal(error);
+      return;
+    }
+    if (!diskFull) this.#events.onSpaceAvailable();
     if (diskFull !== this.#wasFull) {
       this.#log.warn(diskFull ? "disk.full" : "disk.has-room", { directory: this.#directory });
     }

@@ -1,4 +1,4 @@
-/** Tests nodes whose disk another program fills. */
+/** Tests nodes whose disk another program fills, or whose directory it deletes. */
 import fs from "node:fs";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { NodeFixture } from "../node-fixture.ts";
@@ -38,4 +38,26 @@ test.each([1, 3])("a put that all %i replicas refuse fails with DISK_FULL", asyn
   freeSpace();
   await vi.waitFor(() => client.put("later", "value"), { timeout: 60_000 });
   expect((await client.get("new")).values).toEqual([]);
+});
+
+test("a node starts on a full disk, serves reads and resumes writes", async () => {
+  const before = await fixture.start("n1");
+  await (await fixture.connect(before)).put("old", "value");
+  await before.close();
+  const freeSpace = fillDisk();
+  const client = await fixture.connect(await fixture.start("n1"));
+  expect((await client.get("old")).values).toHaveLength(1);
+  await expect(client.put("new", "value")).rejects.toMatchObject(refused);
+  freeSpace();
+  await vi.waitFor(() => client.put("later", "value"), { timeout: 60_000 });
+});
+
+test("an idle node stops with the reason after its directory is deleted", async () => {
+  const node = await fixture.start("n1");
+  fs.rmSync(fixture.path("n1"), { recursive: true });
+  expect(await node.died).toMatchObject({
+    code: "LOG_FAILED",
+    message: expect.stringContaining("was deleted, moved or replaced"),
+  });
+  expect(fs.existsSync(fixture.path("n1"))).toBe(false);
 });
