@@ -30,6 +30,10 @@ export const serveCommand: CommandSpec = {
       "checkpoint directory (default DATA-checkpoints, or DATA/checkpoints on a mount point)",
     ],
     ["--insecure", "allow listening on a non-loopback address without TLS and authentication"],
+    [
+      "--http-idle-timeout-ms <ms>",
+      "close HTTP connections that are idle this long (default 65000)",
+    ],
     ["--config <file>", "JSON settings file; flags take precedence"],
     ["--log-level <level>", "silent, error, warn, info or debug"],
   ],

@@ -63,6 +63,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       tls: auth.nodeTls,
       budget: descriptorBudget(openFileLimit()),
       onLimitReached: (limit) => logConnectionLimit({ limit }),
+      idleTimeoutMs: settings.httpIdleTimeoutMs,
       onRequest: (request, response, connection) =>
         void router.serve(request, response, connection),
     });

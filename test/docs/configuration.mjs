@@ -28,6 +28,7 @@ export const defaults = {
   peerSecretFile: "none",
   tokenFile: "none",
   insecure: "`false`",
+  httpIdleTimeoutMs: "65,000",
   memtableBytes: "16 MiB",
   cacheBytes: "1/8 of memory, at most 104 MiB",
   vectorEntriesMax: "unlimited",

@@ -102,6 +102,11 @@ export interface NodeConfig {
   readonly tokenFile?: string | undefined;
   /** Allows listening on a non-loopback address without TLS or authentication. Default: false. */
   readonly insecure?: boolean | undefined;
+  /**
+   * How long an HTTP connection may wait for a request, in ms, from 1,000 to 86,400,000. Set it
+   * above the idle timeout of a load balancer in front of the node. Default: 65,000.
+   */
+  readonly httpIdleTimeoutMs?: number | undefined;
   /** Memtable size in bytes that triggers a flush, from 64 KiB to 128 MiB. Default: 16 MiB. */
   readonly memtableBytes?: number | undefined;
   /**
@@ -184,6 +189,7 @@ const parsers: Partial<Record<SettingName, (text: string) => unknown>> = {
       "scrubBytesPerSecond",
       "scrubIntervalMs",
       "joinMsMax",
+      "httpIdleTimeoutMs",
     ].map((field) => [field, (text: string) => (/^[\d.eE+-]+$/.test(text) ? Number(text) : text)]),
   ),
 };
@@ -210,6 +216,7 @@ const validValues: Readonly<Record<SettingName, string>> = {
   tokenFile: "the path of a file",
   insecure: "true or false",
   stage: "true or false",
+  httpIdleTimeoutMs: "a whole number of milliseconds from 1000 to 86400000",
   memtableBytes: `a whole number of bytes from 65536 to ${memtableBytesMax}`,
   cacheBytes: `a whole number of bytes from 0 to ${cacheBytesMax}`,
   vectorEntriesMax: "a whole number from 1 to 1000",
@@ -280,6 +287,7 @@ export async function checkConfig(input: unknown): Promise<Settings> {
     tokenFile: z.string().min(1).optional(),
     insecure: z.boolean().default(false),
     stage: z.boolean().default(false),
+    httpIdleTimeoutMs: integer(1_000, 86_400_000).optional(),
     memtableBytes: integer(65_536, memtableBytesMax).optional(),
     cacheBytes: integer(0, cacheBytesMax).optional(),
     vectorEntriesMax: integer(1, 1000).optional(),

@@ -16,15 +16,19 @@ const chunked = "Transfer-Encoding: chunked";
 const expectContinue = "Expect: 100-continue";
 const putBad = (...headers: string[]) => requestHead("PUT /v1/kv/bad", ...headers);
 let node: RunningNode;
+let impatient: RunningNode;
 const secure = new AuthFixture();
 const tlsOptions = { ca: secure.authority.certificate, host: "127.0.0.1" };
 /** Opened first, so that their timeouts elapse while the other tests run. */
 let stalled: ReturnType<typeof sendRaw>;
 let stalledTlsClosed: Promise<unknown>;
+let unused: ReturnType<typeof sendRaw>;
 let early: Record<"plain" | "beforeHandshake" | "afterHandshake", Socket>;
 
 beforeAll(async () => {
   node = await fixture.start("node", { n: 1 });
+  impatient = await fixture.start("impatient", { n: 1, httpIdleTimeoutMs: 1_000 });
+  unused = sendRaw(impatient, "");
   const plain = await fixture.start("stalled", { n: 1 });
   const tls = await secure.start("tls", { n: 1, ...(await secure.tls()) });
   const openTls = async () => {
@@ -141,4 +145,10 @@ test("connections opened in advance outlast the timeouts of later, stalled ones"
     socket.write(requestHead("GET /livez", "Connection: close"));
     expect(await readText(socket)).toMatch(/^HTTP\/1.1 200 /);
   }
+});
+
+test("httpIdleTimeoutMs closes idle and unused connections without a response", async () => {
+  const idle = sendRaw(impatient, requestHead("DELETE /v1/kv/a"));
+  expect(await idle.closed).toMatch(/^HTTP\/1.1 204 .*Keep-Alive: timeout=1\r\n\r\n$/s);
+  expect(await unused.closed).toBe("");
 });
