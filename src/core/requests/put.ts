@@ -136,14 +136,34 @@ export class PendingPut extends PendingCommand<PutCommand> {
     // retry. If write B overwrote the first attempt of write A, and A's retry then overwrote B,
     // both values would be lost.
     const isFirstBlindWrite = this.command.context === undefined && !operation.retried;
-    const replacesAll =
-      isFirstBlindWrite && this.#defaults.resolver === "lww" && !olderSiblings?.length;
+    const isLww = this.#defaults.resolver === "lww";
+    const replacesAll = isFirstBlindWrite && isLww && !olderSiblings?.length;
+    // Of a multi-value put, only the oldest value makes room, so that the others are all kept.
+    const dropsLosers = isLww && !olderSiblings?.length;
     const time = Math.floor(now);
     const writtenAt = Math.min(this.command.writtenAt ?? time, time);
-    const change = { operation, time, writtenAt, expiresAt, value, isOwnerDown, replacesAll };
-    const olderChanges = olderSiblings && olderSiblingChanges(change, olderSiblings);
+    const change = {
+      operation,
+      time,
+      writtenAt,
+      expiresAt,
+      value,
+      isOwnerDown,
+      replacesAll,
+      dropsLosers,
+    };
+    const olderChanges = olderSiblings && olderSiblingChanges(change, olderSiblings, isLww);
     this.deps.effects.store(
-      { kind: "write", key, context, change, olderChanges, targets, siblingsMax, siblingBytesMax },
+      {
+        kind: "write",
+        key,
+        context,
+        change,
+        olderChanges,
+        targets,
+        siblingsMax: isLww ? Number.POSITIVE_INFINITY : siblingsMax,
+        siblingBytesMax: isLww ? Number.POSITIVE_INFINITY : siblingBytesMax,
+      },
       (outcome, at) => this.#onStoreOutcome(at, outcome),
     );
   }
@@ -260,13 +280,26 @@ export class PendingPut extends PendingCommand<PutCommand> {
  * the request's ID, so that a retry applies once. Write times are 1 ms apart, so that
  * last-write-wins keeps the siblings' order.
  */
-function olderSiblingChanges(newest: Change, siblings: readonly ExpiringValue[]): Change[] {
+function olderSiblingChanges(
+  newest: Change,
+  siblings: readonly ExpiringValue[],
+  isLww: boolean,
+): Change[] {
   const { at, nonce, retried } = newest.operation;
   return siblings.map(({ value, expiresAt }, i) => {
     const age = siblings.length - i;
     const operation = { at, nonce: (nonce + age) >>> 0, retried };
     const writtenAt = Math.max(0, (newest.writtenAt ?? newest.time) - age);
-    return { ...newest, operation, time: newest.time - age, writtenAt, value, expiresAt };
+    const dropsLosers = isLww && i === 0;
+    return {
+      ...newest,
+      operation,
+      time: newest.time - age,
+      writtenAt,
+      value,
+      expiresAt,
+      dropsLosers,
+    };
   });
 }
 

@@ -8,6 +8,7 @@
 import { append } from "../base/append.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
+import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
 import {
   containsAllRetriedOperations,
   containsOperation,
@@ -72,6 +73,8 @@ export interface Change {
   readonly isOwnerDown?: boolean;
   /** Overwrite every sibling stored locally. Set for last-write-wins writes without a context. */
   readonly replacesAll?: boolean;
+  /** At a sibling limit, supersede all but the newest sibling. Set in last-write-wins buckets. */
+  readonly dropsLosers?: boolean;
 }
 
 const noDots: readonly Dot[] = [];
@@ -138,8 +141,9 @@ export function applyWrite(
     const versions = operation.retried ? markRetried(current, operation) : current;
     return { versions, isDuplicate: true, context: seen };
   }
+  const keepFrom = change.dropsLosers ? oldestTimeToKeep(current.siblings, value) : 0;
   const implicitlySuperseded = current.siblings.filter(
-    (sibling) => replacesAll || isExpired(sibling, time),
+    (sibling) => replacesAll || sibling.time < keepFrom || isExpired(sibling, time),
   );
   const context = addSiblingsToContext(clientContext, implicitlySuperseded);
   const kept: Sibling[] = [];
@@ -183,6 +187,18 @@ function writeTimeOf({ time, writtenAt = time }: Change, stored: readonly Siblin
   let latest = writtenAt;
   for (const sibling of stored) if (sibling.time >= latest) latest = sibling.time + 1;
   return latest;
+}
+
+/**
+ * Returns the newest sibling's write time if adding `value` would exceed a sibling limit, and
+ * otherwise 0. The newest sibling stays, because the write may be a late duplicate of one that it
+ * superseded.
+ */
+function oldestTimeToKeep(siblings: readonly Sibling[], value: Uint8Array | undefined): Millis {
+  if (value === undefined || siblings.length < 2) return 0;
+  const bytes = siblings.reduce((sum, sibling) => sum + sibling.value.length, value.length);
+  if (siblings.length < siblingsMax && bytes <= siblingBytesMax) return 0;
+  return Math.max(...siblings.map(({ time }) => time));
 }
 
 export function isExpired({ expiresAt }: Sibling, now: Millis): boolean {
