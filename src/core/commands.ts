@@ -33,7 +33,7 @@ export type Command =
       /** Last-write-wins timestamp to store if it is in the past. Not sent under protocol 1. */
       readonly writtenAt?: Millis | undefined;
       /** Makes this put a set: the node reads the context with quorum `r`. Needs protocol 2. */
-      readonly readFirst?: { readonly r: number | undefined } | undefined;
+      readonly readFirst?: ReadFirst | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
       readonly w: number | undefined;
@@ -59,6 +59,12 @@ export type Command =
       readonly arguments: string;
       readonly deadlineMs: number;
     };
+
+interface ReadFirst {
+  readonly r: number | undefined;
+  /** The set began on this node, and its operation is never attempted again. Not sent. */
+  readonly isOnlyAttempt?: true;
+}
 
 export interface ExpiringValue {
   readonly value: Uint8Array;

@@ -5,7 +5,8 @@
  * had superseded another attempt, both values would be lost. An attempt therefore uses the context
  * only if the set's operation ID is newer than every ID in it. A write that superseded the set
  * carries the set's ID, or the newer IDs that evicted it, so the check is safe under clock skew. It
- * also prevents two retried sets from superseding each other.
+ * also prevents two retried sets from superseding each other. A set with only one attempt, such as
+ * a PUT or DELETE over HTTP, needs no check.
  */
 
 import { failed } from "../base/failure.ts";
@@ -18,6 +19,9 @@ import { type CausalContext, emptyContext } from "../versions/versions.ts";
 import type { DataCommand } from "./validate.ts";
 
 type Found = Result & { readonly kind: "found" };
+
+/** Starts the message of a set whose read failed, because lowering `w` alone would not help. */
+export const failedReadPrefix = "the read before the write failed: ";
 
 export interface SetDeps {
   now(): Millis;
@@ -33,7 +37,11 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
   const read = (onFound: (found: Found) => void): void =>
     deps.run(
       { kind: "get", key, r: set.readFirst?.r, strict, deadlineMs: remainingMs(), trace: false },
-      (result) => (result.kind === "found" ? onFound(result) : answer(result)),
+      (result) => {
+        if (result.kind === "found") onFound(result);
+        else if (result.kind !== "failed") answer(result);
+        else answer({ ...result, message: failedReadPrefix + result.message });
+      },
     );
 
   read(({ context, fastest, degraded }) => {
@@ -41,6 +49,7 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       answer(degraded && result.kind === "stored" ? { ...result, degraded } : result);
     const write = (seen: CausalContext, coordinator: NodeId): void =>
       deps.run(toPut(set, seen, coordinator, remainingMs()), onWritten);
+    if (set.readFirst?.isOnlyAttempt) return write(context, fastest);
     // Tombstone GC removes operation IDs after clients stop retrying, so their absence proves
     // nothing about an older set. Replicas may also drop an ID that is far in the future.
     const ageMs = deps.wallTime() - operation.at;

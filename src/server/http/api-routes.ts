@@ -1,8 +1,9 @@
 /** The route table of the `/v1` API. It drives both request handling and the OpenAPI document. */
 import { ClusterError } from "../../errors.ts";
+import { OverwriteRetries } from "../overwrite-retries.ts";
 import type { Backend } from "./backend.ts";
 import { getRing, getStatus, listBuckets } from "./cluster-handlers.ts";
-import { readKey, writeKey } from "./key-handlers.ts";
+import { readKey, type WriteRetries, writeKey } from "./key-handlers.ts";
 import { listKeys } from "./list-handler.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
 import { parseQuery, type Query } from "./parameters.ts";
@@ -10,7 +11,12 @@ import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
 
 interface ApiRoute extends Operation {
   readonly op: NonNullable<Route["op"]>;
-  handle(backend: Backend, request: AuthenticatedRequest, query: Query): Promise<HttpResponse>;
+  handle(
+    backend: Backend,
+    request: AuthenticatedRequest,
+    query: Query,
+    retries: WriteRetries,
+  ): Promise<HttpResponse>;
 }
 
 const table: readonly ApiRoute[] = [
@@ -88,6 +94,7 @@ const table: readonly ApiRoute[] = [
 
 /** `currentBackend` returns undefined until the node has started. */
 export function apiRoutes(currentBackend: () => Backend | undefined): Route[] {
+  const retries: WriteRetries = new OverwriteRetries();
   return table.map((route) => ({
     method: route.method,
     path: route.path,
@@ -97,7 +104,7 @@ export function apiRoutes(currentBackend: () => Backend | undefined): Route[] {
       const backend = currentBackend();
       if (backend === undefined)
         throw new ClusterError("NOT_READY", "the node is starting; retry or use another node");
-      return route.handle(backend, request, parseQuery(request.query, route.parameters));
+      return route.handle(backend, request, parseQuery(request.query, route.parameters), retries);
     },
   }));
 }

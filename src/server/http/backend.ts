@@ -23,13 +23,19 @@ interface SuccessKinds {
 
 type SuccessOf<C extends Command> = Extract<Result, { kind: SuccessKinds[C["kind"]] }>;
 
-/** Resolves with the result and its signed causal context, or rejects with a ClusterError. */
+/** A command's result and its signed causal context. */
+export interface Executed<C extends Command> {
+  readonly result: SuccessOf<C>;
+  readonly context: Uint8Array | undefined;
+}
+
+/** Rejects with a ClusterError if the command fails. */
 export function execute<C extends Command>(
   { clients }: Backend,
   caller: Caller,
   command: C,
   context?: Uint8Array,
-): Promise<{ result: SuccessOf<C>; context: Uint8Array | undefined }> {
+): Promise<Executed<C>> {
   return new Promise((resolve, reject) => {
     clients.execute(caller, command, context, ({ result, token }) => {
       if (result.kind === "failed") reject(toError(result));

@@ -1,16 +1,19 @@
 /** Handles GET, PUT and DELETE of one key. */
 import type { IncomingHttpHeaders } from "node:http";
 import { Context } from "../../client/context.ts";
-import { checkedKey, deadlineAfter, toWireTtl } from "../../client/input.ts";
+import { checkedKey, toWireTtl } from "../../client/input.ts";
 import { newOperation } from "../../client/operation-ids.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../client/results.ts";
-import type { Key } from "../../core/base/key.ts";
+import { type Key, toMapKey } from "../../core/base/key.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
 import type { PutCommand } from "../../core/commands.ts";
+import { failedReadPrefix } from "../../core/requests/set.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
-import { type Backend, execute, toError } from "./backend.ts";
+import type { Caller } from "../auth/authorization.ts";
+import type { OverwriteRetries } from "../overwrite-retries.ts";
+import { type Backend, type Executed, execute, toError } from "./backend.ts";
 import type { Query } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
 import { contentHeaders, problemResponse, quote } from "./responses.ts";
@@ -22,6 +25,8 @@ import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
  */
 const emptyContextText = "0";
 const noBytes = new Uint8Array(0);
+
+export type WriteRetries = OverwriteRetries<Executed<PutCommand>>;
 
 export async function readKey(
   backend: Backend,
@@ -61,6 +66,7 @@ export async function writeKey(
   backend: Backend,
   request: AuthenticatedRequest,
   query: Query,
+  retries: WriteRetries,
 ): Promise<HttpResponse> {
   const { caller, message } = request;
   const key = checkedKey(query.bucket ?? "", percentDecode(encodedKey(request)));
@@ -73,32 +79,51 @@ export async function writeKey(
   if (refusal !== undefined) throw toError(refusal);
   const unsupported = refuseUnsupportedHeaders(message.headers);
   if (unsupported !== undefined) return unsupported;
-  let context = parseContext(message.headers["everwrite-context"]);
+  const context = parseContext(message.headers["everwrite-context"]);
   if (context !== undefined && query.blind)
     throw invalidArgument("pass either Everwrite-Context or blind=true, not both");
   // A DELETE also waits for its body, so that a truncated request has no effect.
   const body = await request.readBody();
-  const remainingMs = deadlineAfter(query.timeoutMs ?? deadlineMsDefault);
-  const readsFirst = context === undefined && !query.blind;
-  const read = readsFirst
-    ? await execute(backend, caller, getCommand(key, query)).catch(rethrowFailedRead)
-    : undefined;
-  context ??= read?.context;
-  const put = putCommand(key, isDelete ? undefined : body, query, Math.round(remainingMs()));
-  const stored = await execute(backend, caller, put, context).catch(rethrowWithHttpRemedy);
+  const value = isDelete ? undefined : body;
+  const deadlineMs = Math.round(query.timeoutMs ?? deadlineMsDefault);
+  const stored = await (context === undefined && !query.blind
+    ? overwrite(backend, retries, caller, key, value, query).catch(rethrowFailedRead)
+    : execute(backend, caller, putCommand(key, value, query, deadlineMs), context).catch(
+        rethrowWithHttpRemedy,
+      ));
   const headers = {
     "Everwrite-Context": formatContext(stored.context),
     "Everwrite-Acks": `${stored.result.acks}`,
-    ...(read?.result.degraded && { "Everwrite-Degraded": "true" }),
+    ...(stored.result.degraded && { "Everwrite-Degraded": "true" }),
   };
   return { status: 204, headers };
 }
 
-/** Says that a write failed in its read, because lowering `w` alone would not help. */
+/** Runs the node's set, which reads the key and supersedes the values that it finds. */
+async function overwrite(
+  backend: Backend,
+  retries: WriteRetries,
+  caller: Caller,
+  key: Key,
+  value: Uint8Array | undefined,
+  query: Query,
+): Promise<Executed<PutCommand>> {
+  const { r, w, strict = false, timeoutMs = deadlineMsDefault } = query;
+  const readFirst = { r, isOnlyAttempt: true } as const;
+  const { stored, isSuperseded } = await retries.run({
+    group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(key)}`,
+    timeoutMs,
+    attempt: (deadlineMs) =>
+      execute(backend, caller, putCommand(key, value, query, deadlineMs, readFirst)),
+  });
+  // The other write's context would let this caller supersede a value that it has not read.
+  return isSuperseded ? { result: stored.result, context: undefined } : stored;
+}
+
 function rethrowFailedRead(error: ClusterError): never {
-  if (error.code !== "QUORUM_UNAVAILABLE" && error.code !== "READ_TIMEOUT") throw error;
-  const problem = `the read before the write failed: ${error.message}`;
-  throw new ClusterError(error.code, `${problem}; retry, lower r, or send Everwrite-Context`);
+  const isQuorumFailure = error.code === "QUORUM_UNAVAILABLE" || error.code === "READ_TIMEOUT";
+  if (!isQuorumFailure || !error.message.startsWith(failedReadPrefix)) throw error;
+  throw new ClusterError(error.code, `${error.message}; retry, lower r, or send Everwrite-Context`);
 }
 
 /** Replaces the remedy of TOO_MANY_SIBLINGS, which names a method of the JavaScript client. */
@@ -130,6 +155,7 @@ function putCommand(
   value: Uint8Array | undefined,
   { ttlMs, w, strict = false }: Query,
   deadlineMs: number,
+  readFirst?: PutCommand["readFirst"],
 ): PutCommand {
   return {
     kind: "put",
@@ -137,6 +163,7 @@ function putCommand(
     context: undefined,
     value,
     ttlMs: toWireTtl(ttlMs === "Infinity" ? Number.POSITIVE_INFINITY : ttlMs),
+    readFirst,
     operation: newOperation(),
     w,
     strict,

@@ -78,7 +78,7 @@ export const responses = {
   },
   write: {
     204: { description: "The write reached its quorum.", headers: writeHeaders },
-    409: problem("The key has too many siblings."),
+    409: problem("A write with a context or blind=true would exceed the sibling limit."),
     413: problem(`The body exceeds ${valueBytesMax} bytes.`),
     415: problem("The body has a Content-Encoding."),
   },
