@@ -131,7 +131,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
   #writeLocally(now: Millis, targets: readonly NodeId[], isOwnerDown: boolean): void {
     const { key, context = emptyContext, operation, value, olderSiblings } = this.command;
     const ttlMs = this.command.ttlMs ?? this.#defaults.ttlMs;
-    const expiresAt = this.command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(now + ttlMs));
+    const wallTime = this.deps.wallTime(now);
+    const expiresAt = this.command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(wallTime + ttlMs));
     // In a last-write-wins bucket, a write without a context replaces all siblings, unless it is a
     // retry. If write B overwrote the first attempt of write A, and A's retry then overwrote B,
     // both values would be lost.
@@ -140,7 +141,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const replacesAll = isFirstBlindWrite && isLww && !olderSiblings?.length;
     // Of a multi-value put, only the oldest value makes room, so that the others are all kept.
     const dropsLosers = isLww && !olderSiblings?.length;
-    const time = Math.floor(now);
+    const time = Math.floor(wallTime);
     const writtenAt = Math.min(this.command.writtenAt ?? time, time);
     const change = {
       operation,
