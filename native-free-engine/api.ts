@@ -51,7 +51,10 @@ export interface EngineOptions<V = Uint8Array> {
    * server with many connections more throughput. Default `tick`.
    */
   readonly groupCommit?: "tick" | "turn";
-  /** Size of one memtable and its WAL file, from 1 KiB to 128 MiB. Default 16 MiB. */
+  /**
+   * Size of one memtable and its WAL file, from 1 KiB to 128 MiB. Default 16 MiB, or as little as
+   * 2 MiB with less than 1 GiB of memory.
+   */
   readonly memtableBytes?: number;
   /** Block cache capacity, up to 1 GiB. Default: one eighth of memory, at most 104 MiB. */
   readonly cacheBytes?: number;
@@ -407,7 +410,8 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
   /**
    * Waits for running calls, syncs the WAL and releases the lock. A running `compact` stops after
    * its current step. A running `clear`, an update that waits for an async function or a write
-   * stall, and later reads and writes fail with CLOSED. Idempotent.
+   * stall, and later reads and writes fail with CLOSED. Idempotent. Rejects with LOG_FAILED if
+   * it finds that the directory or WAL was deleted, moved or replaced after a write.
    */
   close(): Promise<void>;
 }

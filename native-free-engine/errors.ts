@@ -47,7 +47,8 @@ export const engineCodes = {
   LOG_FAILED: {
     exit: 1,
     applied: "maybe",
-    meaning: "a WAL write or sync failed; reopen the database to resume writes",
+    meaning:
+      "a WAL write or sync failed, or its file is gone; reopen the database to resume writes",
   },
   READ_ONLY: { exit: 2, applied: "no", meaning: "the database was opened read-only" },
   WORKER: { exit: 1, applied: "no", meaning: "a flush or compaction thread crashed or hung" },

@@ -35,7 +35,7 @@ export interface OpenOptions extends AbstractOpenOptions {
   compression?: boolean | Compression | undefined;
   /** Block cache capacity in bytes. Default: one eighth of memory, at most 104 MiB. */
   cacheSize?: number | undefined;
-  /** Memtable size in bytes. Default 16 MiB. */
+  /** Memtable size in bytes. Default 16 MiB, or less with under 1 GiB of memory. */
   writeBufferSize?: number | undefined;
   /** Opens a read-only snapshot, even while another process is writing. Default `false`. */
   readOnly?: boolean | undefined;

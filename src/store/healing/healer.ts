@@ -259,7 +259,8 @@ export class Healer {
   }
 
   #logFailure(error: unknown): void {
-    if (!isEngineError(error, "CLOSED"))
+    // The node reports LOG_FAILED as the reason why it stops.
+    if (!isEngineError(error, "CLOSED") && !isEngineError(error, "LOG_FAILED"))
       this.#log.error("table.repair-failed", { why: messageOf(error) });
   }
 }
