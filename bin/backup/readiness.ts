@@ -6,8 +6,9 @@
 
 import { setTimeout } from "node:timers/promises";
 import type { Client } from "../../src/client/api.ts";
+import { isClusterError } from "../../src/errors.ts";
 import type { Status } from "../../src/index.ts";
-import { sendAdminRequest } from "../lib/connection.ts";
+import { sendAdminRequest, withBulkClient } from "../lib/connection.ts";
 import { plural } from "../lib/units.ts";
 import type { BackupJob } from "./job.ts";
 
@@ -21,13 +22,28 @@ export async function waitUntilReady(job: BackupJob, client: Client) {
     const status = await sendAdminRequest<Status>(job.invocation, client, "status");
     const problem = findProblem(status);
     // A node that is down from the start may stay down, so wait for it only with --wait.
-    const isDown = membersOf(status).some(({ live }) => !live);
-    const failsFast = isFirst && isDown && job.waitMs === undefined;
+    const down = membersOf(status).find(({ live }) => !live);
+    const failsFast =
+      isFirst &&
+      down !== undefined &&
+      job.waitMs === undefined &&
+      !(await resumes(job, down.address));
     if (problem === undefined || failsFast || performance.now() >= deadline) {
       return { status, problem };
     }
     job.showProgress(() => `waiting for the cluster: ${problem}`);
     await setTimeout(pollIntervalMs, undefined, { signal: job.signal });
+  }
+}
+
+/** Waits for a node that may be paused. Returns false at once if it refuses the connection. */
+async function resumes({ invocation }: BackupJob, address: string): Promise<boolean> {
+  if (invocation.options["allowDegraded"] === true) return false;
+  try {
+    return await withBulkClient({ ...invocation, endpoints: address }, async () => true, "any");
+  } catch (error) {
+    if (!isClusterError(error)) throw error;
+    return false;
   }
 }
 

@@ -228,6 +228,14 @@ test.each(["hintsPending", "transfers", "rebuilding"])("create needs %s to be 0"
   expect(outcome(result)).toEqual([6, "CLUSTER_DEGRADED"]);
 });
 
+test("create waits for a node that is reported down but accepts a connection", async () => {
+  const status = (await client.admin("status")) as Status;
+  const nodes = status.nodes.map((node, i) => ({ ...node, live: i > 0 }));
+  spyOnClients("admin").mockResolvedValueOnce({ ...status, nodes });
+  const file = join(scratch(), "backup");
+  expect(outcome(await source.run("backup", "create", file, "--json"))).toEqual([0]);
+});
+
 test("with a node down, create fails unless a degraded backup is allowed", async () => {
   const file = join(scratch(), "backup");
   const run = async (...args: string[]) => outcome(await source.run("backup", ...args, "--json"));
