@@ -1,6 +1,5 @@
 /** Detects the format and delimiter of import input from a sample of its first lines. */
 
-import { knownField } from "../lib/entry-lines.ts";
 import { endOfValue, findSyntaxError, rawJsonMembers } from "../lib/json-text.ts";
 import { describesTable, type InputFormat, type InputOptions, selectsColumns } from "./options.ts";
 import { looksLikeHeader, structureError } from "./records.ts";
@@ -65,8 +64,8 @@ export function isJsonMap(
   if (members.length < (isWholeInput ? 1 : mapMembersMin)) return false;
   const names = members.map(([name]) => name);
   const has = (pattern: RegExp): boolean => names.some((name) => pattern.test(name));
-  const isExportLine = has(/^key(Base64)?$/) || (has(/^bucket$/) && has(/^settings$/));
-  if (isExportLine || names.every((name) => knownField.test(name))) return false;
+  const isExportLine = has(/^(key|values?)(Base64)?$/i) || (has(/^bucket$/) && has(/^settings$/));
+  if (isExportLine) return false;
   const lists = members.filter(([, json]) => /^\[\s*[{[]/.test(json)).length;
   const wrapsRecords = lists === 1 || (lists > 1 && members.length < mapMembersMin);
   return !wrapsRecords && !looksLikeHeader(names);

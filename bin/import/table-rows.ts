@@ -90,6 +90,17 @@ export function isFilled(cell: string): boolean {
   return cell.trim() !== "";
 }
 
+/** Counts a row's cells without allocating them. A delimiter between quotes is data. */
+function countCells(text: string, delimiter: string): number {
+  let count = 1;
+  let isQuoted = false;
+  for (let at = 0; at < text.length; at++) {
+    if (text[at] === '"') isQuoted = !isQuoted;
+    else if (text[at] === delimiter && !isQuoted) count += 1;
+  }
+  return count;
+}
+
 /** Creates a parser that returns undefined if the text ends inside a quoted cell. */
 function rowParser(sample: string, { options }: ReadContext) {
   const lines = sample.split(/\r\n?|\n/).slice(options.skipLines);
@@ -127,10 +138,10 @@ function rowParser(sample: string, { options }: ReadContext) {
     if (text.includes("\0") || text.endsWith("\x1a"))
       return { line, cells: [], invalid: binaryRow };
     const pieces = text.split(delimiter, cellsMax + 1);
-    if (pieces.length > cellsMax && !text.includes('"')) {
+    if (pieces.length > cellsMax) {
+      if (countCells(text, delimiter) <= cellsMax) return parseQuoted(text, line, false);
       return { line, cells: [], invalid: { problem: `row has more than ${cellsMax} cells` } };
     }
-    if (pieces.length > cellsMax) return parseQuoted(text, line, false);
     const cells = trim ? pieces.map((cell) => cell.trim()) : pieces;
     if (!cells.some((cell) => cell.startsWith('"'))) return { line, cells };
     // A spreadsheet has no reason to quote only this value, but an exported JSON string looks so.

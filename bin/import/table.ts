@@ -132,6 +132,8 @@ function hasEmptyRowBetween(above: Row, below: Row): boolean {
   return distance > 1 && distance > above.cells.join(" ").split(/\r\n?|\n/, distance).length;
 }
 
+const identifierName = /(^|[ _-])(id|uuid|sku|isbn|key)$/i;
+
 /** Returns the column names and the selected indexes. `valueColumn` is -1 with --row-json. */
 function chooseColumns({ line, cells }: Row, hasHeader: boolean, context: ReadContext) {
   const { options, warnOnce } = context;
@@ -164,7 +166,14 @@ function chooseColumns({ line, cells }: Row, hasHeader: boolean, context: ReadCo
     const hint = "use the column names, or select by position with --no-header --skip-lines N";
     throw fail("--key and --value select the same column, by name and by position", hint);
   }
-  if (keyColumn === -1) keyColumn = valueColumn === 0 ? 1 : 0;
+  if (keyColumn === -1) {
+    keyColumn = valueColumn === 0 ? 1 : 0;
+    const likelyKey = names.find((name, at) => at !== valueColumn && identifierName.test(name));
+    if (likelyKey !== undefined && !identifierName.test(names[keyColumn] ?? "")) {
+      const message = `read column ${keyColumn + 1} as the key; to use ${quote(likelyKey)}, pass --key`;
+      warnOnce("KEY_COLUMN_ASSUMED", line, message);
+    }
+  }
   if (options.rowJson) {
     if (new Set(names).size < names.length) throw fail("duplicate column name", "rename it");
   } else if (names.length < 2) {

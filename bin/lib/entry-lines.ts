@@ -213,7 +213,7 @@ function parseTsvFields(line: string): LineFields | InvalidLine | undefined {
 
 const formatHint = "if the input has another format, omit --format or name the right one";
 const mapHint = "to store each member of one object under its name, use --format json-map";
-export const knownField = /^((key|values?)(Base64)?|expiresAt|bucket|versions)$/;
+const knownField = /^((key|values?)(Base64)?|expiresAt|bucket|versions)$/;
 /** More values than any field but "value" can hold, and more unknown fields than are reported. */
 const parsedValuesMax = 10_000;
 

@@ -89,6 +89,7 @@ test.each<[string, Options, string[], string[]]>([
   ["name,Ada\ncity,London", {}, ["name=Ada", "city=London"], ["1 HEADER_KEPT"]],
   ['{"a:\\"":{"b":[1,2]},"":null}', {}, ['a:"={"b":[1,2]}', "=null"], ["1 MAP_DETECTED"]],
   ['{"u.id":"a","u":{"id":"b"},"value":1}', { key: "u.id" }, ["a=1"], []],
+  ["price,sku\n5,a", {}, ["5=a"], ["1 HEADER_DETECTED", "1 KEY_COLUMN_ASSUMED"]],
   ["sku;price\na;1,5", {}, ["a=1,5"], ["1 HEADER_DETECTED"]],
   ["key,value\na,1", { header: false }, ["key=value", "a=1"], []],
   ["a,1\nkey,value", {}, ["a=1", "key=value"], []],
