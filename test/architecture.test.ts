@@ -166,6 +166,7 @@ describe("imports", () => {
       "src/core/base/limits.ts",
       "src/errors.ts",
       "src/settings-text.ts",
+      "src/terminal-text.ts",
       "src/volumes.ts",
     ]);
   });

@@ -9,7 +9,7 @@ import { quote } from "../lib/bytes.ts";
 import { ClusterWriter } from "../lib/cluster-writer.ts";
 import { withBulkClient } from "../lib/connection.ts";
 import { CommandError, exitCodes } from "../lib/exit.ts";
-import { confirm } from "../lib/membership.ts";
+import { confirm, isPromptVisible } from "../lib/membership.ts";
 import type { BackupReader } from "./file-reader.ts";
 import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
@@ -80,8 +80,7 @@ async function confirmOverwrite(job: BackupJob, client: Client): Promise<boolean
   for await (const _ of client.exportEntries({ allBuckets: true, limit: 1, signal: job.signal })) {
     const effect = "keys in the backup are overwritten, and other keys are kept";
     job.warn("TARGET_NOT_EMPTY", `the cluster already has data; ${effect}`);
-    // A script that redirects stderr would wait at a prompt that nobody sees.
-    if (process.stderr.isTTY !== true) return true;
+    if (!isPromptVisible()) return true;
     const question = "overwrite the current values, even if they are newer than the backup?";
     const answer = await confirm(job.invocation, question, job.signal);
     if (answer !== "interrupted") return answer === "yes";

@@ -68,6 +68,12 @@ export function runMembershipChange(invocation: Invocation, command: MembershipC
   });
 }
 
+/** False if stderr is redirected. A script would then wait at a prompt that nobody sees. */
+export function isPromptVisible(): boolean {
+  const { stderr } = process;
+  return stderr.isTTY === true;
+}
+
 /** Asks for confirmation. Assumes "yes" with --yes or --json, or if stdin is not a terminal. */
 export async function confirm(
   { options, output }: Invocation,

@@ -7,6 +7,7 @@ import { type ValueCodec, viewCodec } from "../../native-free-engine/base/value-
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
+import { handshakeMsMax } from "../transport/sockets.ts";
 import type {
   Bucket,
   BucketProperties,
@@ -87,7 +88,7 @@ async function openClient(
     dial,
   );
   try {
-    await client.ready(outageRetries);
+    await client.ready(outageRetries !== undefined);
   } catch (error) {
     await client.close();
     throw error;
@@ -142,7 +143,8 @@ class ClusterClient
   }
 
   /** Waits for the ring, and for up to `dcWaitMs` for a node in the requested data centre. */
-  ready(outageRetries: OutageRetries | undefined): Promise<void> {
+  ready(waitsForPausedNodes: boolean): Promise<void> {
+    const startedAt = performance.now();
     return new Promise((resolve, reject) => {
       const settle = (error?: ClusterError): void => {
         clearTimeout(timer);
@@ -157,9 +159,10 @@ class ClusterClient
         if (this.#pool.ring !== undefined && isDcReady) settle();
         else if (this.#pool.allEndpointsFailed && !mayBePaused()) settle(this.#connectError());
       };
-      // The handshake with a paused node fails slowly, by a timeout.
+      // A stopped node refuses the connection at once. With a paused node, the handshake times out.
       const mayBePaused = (): boolean =>
-        outageRetries?.isStarting(performance.now()) === false &&
+        waitsForPausedNodes &&
+        performance.now() - startedAt > 0.9 * handshakeMsMax &&
         this.#pool.describeFailures()?.isPermanent !== true;
       const timer = setTimeout(() => settle(this.#connectError()), this.#deps.timeoutMs);
       const waitMs = Math.min(dcWaitMs, this.#deps.timeoutMs / 2);

@@ -16,7 +16,7 @@ const outageCodes: ReadonlySet<string> = new Set([
   "CLOSED",
 ]);
 
-/** A node that refuses connections, or is known to be down, causes a failure within this time. */
+/** A quorum failure within this time means that nodes were down from the start. It is not retried. */
 const startupMs = 1_000;
 
 export class OutageRetries {
@@ -27,13 +27,9 @@ export class OutageRetries {
     this.#attemptMs = attemptMs;
   }
 
-  /** True while a failure means that nodes were down from the start, and is reported at once. */
-  isStarting(now: number): boolean {
-    return now - this.#startedAt < startupMs;
-  }
-
   shouldRetry({ code }: Failed, now: number): boolean {
-    return outageCodes.has(code) && !(code === "QUORUM_UNAVAILABLE" && this.isStarting(now));
+    if (code === "QUORUM_UNAVAILABLE" && now - this.#startedAt < startupMs) return false;
+    return outageCodes.has(code);
   }
 
   /** Limits an attempt, so that a lost message leaves time for a retry. A repair needs all of it. */
