@@ -387,6 +387,6 @@ describe("with nodes down", () => {
       .poll(() => suggestedFlags("put", "k", "v", "--strict"), { timeout: 60_000 })
       .toEqual(["--r", "--w"]);
     expect(await suggestedFlags("get", "k", "--strict")).toEqual(["--r"]);
-    expect(await suggestedFlags("scan")).toEqual([]);
+    expect(await suggestedFlags("scan", "--timeout", "3s")).toEqual([]);
   });
 });

@@ -413,7 +413,7 @@ test("--all-buckets reports a bucket with an unreachable r, and the remedy works
   await run("put", "order:1", "paid", "--bucket", "orders");
   await third.close();
 
-  const blocked = await run("export", "--all-buckets");
+  const blocked = await run("export", "--all-buckets", "--timeout", "3s");
   expect(blocked.stderr).toContain('bucket "orders" has r=3');
   expect(blocked.stderr).toContain("kvctl bucket set NAME --r 2");
   expect(blocked.stderr).not.toMatch(/carts|--w/);
