@@ -4,6 +4,7 @@ import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { protocolVersionMax, releaseVersion } from "../../src/core/base/protocol-version.ts";
 import { Context, connect } from "../../src/index.ts";
+import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { freePorts } from "./ports.mjs";
 import { buildReleased, releasedVersions, releases } from "./released.mjs";
@@ -128,3 +129,52 @@ test.each(releasedVersions.slice(1))(
     expect(keys).toEqual(["name"]);
   },
 );
+
+test("kvctl backs up, drops and restores on a 0.2.0 node, which cannot audit these jobs", async () => {
+  const old = await startReleased("jobs", { partitions: 4, n: 1 }, libraries["0.2.0"]);
+  const run = (...args) => kvctlInProcess(["-e", old.address, ...args]);
+  const file = world.path("jobs.backup");
+  await run("put", "key", "value", "--bucket", "drafts");
+  for (const args of [
+    ["backup", "create", file],
+    ["bucket", "drop", "drafts", "--yes"],
+    ["backup", "restore", file],
+  ])
+    expect(await run(...args)).toMatchObject({ code: 0, stderr: "" });
+  expect(await run("get", "key", "--bucket", "drafts")).toMatchObject({ stdout: "value" });
+});
+
+test("a bucket name that starts with U+FEFF stays separate after an upgrade with a hint", async () => {
+  const library = libraries["0.2.0"];
+  const first = await startReleased("bom-1", { partitions: 4, n: 2 }, library);
+  const start = { listen: first.address, partitions: 4, n: 2 };
+  const second = await startReleased("bom-2", { join: [first.address] }, library);
+  const restart = { listen: second.address, join: [first.address] };
+  const client = await owned(connect(first.address, { timeoutMs: 30_000, valueEncoding: "utf8" }));
+  const pollStatus = () => expect.poll(() => client.admin("status"), { timeout: 60_000 });
+  const scanValues = async (bucket) => {
+    const values = [];
+    for await (const [, found] of client.bucket(bucket).scan()) values.push(...found.values);
+    return values;
+  };
+  await pollStatus().toMatchObject({ transfers: 0 });
+  await client.bucket("orders").put("k1", "plain");
+  await second.close();
+  await client.bucket("\ufefforders").put("k1", "marked", { w: 1 });
+  await pollStatus().toMatchObject({ hintsPending: 1 });
+  // Release 0.2.0 delivers the hint under the name "orders", and then fails to delete it.
+  const receiver = await startReleased("bom-2", restart, library);
+  const direct = await owned(receiver.client({ routing: "any" }));
+  const stats = () => direct.admin("stats");
+  await expect
+    .poll(stats, { timeout: 60_000 })
+    .toMatchObject({ sent: { "hints-reply": expect.any(Number) } });
+
+  await Promise.all([first.close(), receiver.close()]);
+  await Promise.all([world.start("bom-1", start), world.start("bom-2", restart)]);
+  await pollStatus().toMatchObject({ hintsPending: 0, underReplicated: 0 });
+  expect(await scanValues("orders")).toEqual(["plain"]);
+  expect(await scanValues("\ufefforders")).toEqual(["marked"]);
+  expect(await client.bucket("\ufefforders").clear()).toBe(1);
+  expect(await scanValues("orders")).toEqual(["plain"]);
+});
