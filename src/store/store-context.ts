@@ -1,6 +1,5 @@
 /** The state shared by the components of a store. */
 
-import type { Clock } from "../../native-free-engine/env/clock.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
@@ -10,7 +9,12 @@ import type { GcWatermarks } from "./gc-watermarks.ts";
 import type { HintCounts } from "./hint-counts.ts";
 import type { MerkleTrees } from "./merkle-trees.ts";
 
-export type StoreClock = Pick<Clock, "now" | "elapsed">;
+export interface StoreClock {
+  /** Wall-clock time in Unix milliseconds. */
+  now(): number;
+  /** Monotonic time in milliseconds. */
+  elapsed(): number;
+}
 
 export interface StoreContext {
   readonly engine: Engine;
