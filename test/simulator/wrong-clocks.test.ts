@@ -1,7 +1,9 @@
 /** Wall clocks jump and then return. GC runs with its default settings. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
+import { seededRandom } from "../../src/core/base/random.ts";
 import type { Status } from "../../src/index.ts";
+import { sized } from "../support/test-size.ts";
 import { SimCluster } from "./cluster.ts";
 import { ExpiryChecker } from "./expiry-checker.ts";
 import { put } from "./scenario-steps.ts";
@@ -99,4 +101,33 @@ test("a skewed clock appears in the notices and the status until it is corrected
     { kind: "clock-synchronized", node: 2 },
   ]);
   expect(clockNotices(2)).toContainEqual({ kind: "clock-stepped", byMs: -hourMs });
+});
+
+const firstSeed = Number(process.env["SEED"] ?? 1);
+const runs = Number(process.env["RUNS"] ?? sized({ short: 1, long: 20 }));
+const seeds = Array.from({ length: runs }, (_, i) => firstSeed + i);
+
+test.for(seeds)("random clock errors leave no damage, SEED=%i", async (seed) => {
+  const random = seededRandom(seed);
+  const pick = <T>(from: readonly T[]): T => from[random.below(from.length)]!;
+  const { cluster, checker, writeKeys, setClocks, restart } = await start(3, seed);
+  for (let jumps = 0; jumps < 2; jumps++) {
+    const nodes = pick([cluster.ids, [pick(cluster.ids)]]);
+    const offsetMs = pick([1, -1]) * pick([hourMs, dayMs, yearMs]);
+    // If all clocks are ahead for a whole GC round, GC removes what has expired by those clocks.
+    // The keys written before a jump therefore expire before the jump, or after its target.
+    await writeKeys(2 * yearMs);
+    await writeKeys(10_000);
+    await cluster.run(15_000);
+    await setClocks(nodes, offsetMs);
+    await cluster.run(pick([2_000, minuteMs, 4 * minuteMs]));
+    if (random.below(2) === 0) await restart(pick(cluster.ids));
+    await setClocks(nodes, 0);
+    if (random.below(2) === 0) await restart(pick(cluster.ids));
+    await writeKeys(jumps === 1 ? hourMs / 2 : 5_000);
+    expect(await checker.checkReads()).toEqual([]);
+  }
+  await cluster.run(gcCycleMs);
+  expect([...(await checker.checkReads()), ...(await checker.checkReplicas())]).toEqual([]);
+  expect(cluster.monitor.violations).toEqual([]);
 });
