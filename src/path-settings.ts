@@ -1,6 +1,7 @@
 /** The settings of a node that name a file or directory. */
 export const pathSettings = [
   "data",
+  "checkpoints",
   "backups",
   "tlsCert",
   "tlsKey",

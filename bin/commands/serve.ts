@@ -26,9 +26,10 @@ export const serveCommand: CommandSpec = {
     ["--peer-secret-file <file>", "shared secret that authenticates peers"],
     ["--token-file <file>", 'accepted client tokens; see "kvctl token"'],
     [
-      "--backups <dir>",
+      "--checkpoints <dir>",
       "checkpoint directory (default DATA-checkpoints, or DATA/checkpoints on a mount point)",
     ],
+    ["--backups <dir>", "alias of --checkpoints"],
     ["--insecure", "allow listening on a non-loopback address without TLS and authentication"],
     [
       "--http-idle-timeout-ms <ms>",

@@ -49,7 +49,7 @@ import type { Membership } from "./membership/startup.ts";
 import type { NodePhase } from "./metrics/health.ts";
 import type { NodeMonitor } from "./metrics/node-monitor.ts";
 import { createCheckpointer } from "./operations/checkpoint.ts";
-import { defaultBackupsDirectory } from "./operations/checkpoint-files.ts";
+import { defaultCheckpointsDirectory } from "./operations/checkpoint-files.ts";
 import { NodeCounters } from "./operations/counters.ts";
 import { DiskMonitor } from "./operations/disk-monitor.ts";
 import { runLocalCommand } from "./operations/local-commands.ts";
@@ -103,13 +103,15 @@ export class NodeServer implements RunningNode {
 
   static async start(deps: NodeServerDeps): Promise<NodeServer> {
     const { engine, membership, log, settings } = deps;
-    const { vectorEntriesMax, backups = defaultBackupsDirectory(settings.data) } = settings;
+    const { vectorEntriesMax } = settings;
+    const checkpoints =
+      settings.checkpoints ?? settings.backups ?? defaultCheckpointsDirectory(settings.data);
     await deps.healer.open({
       engine,
       newActor,
       partitions: membership.ring.owners.length,
       ...(vectorEntriesMax === undefined ? {} : { vectorEntriesMax }),
-      checkpoint: createCheckpointer(engine, backups, membership.identity.id),
+      checkpoint: createCheckpointer(engine, checkpoints, membership.identity.id),
       scrub: settings,
       onDataRemoved: (partition) => server.#driver.onDamage(partition),
       refillState: (partition) => server.#core.refillState(partition),

@@ -35,7 +35,8 @@ export const defaults = {
   scrubBytesPerSecond: "`8388608`",
   scrubIntervalMs: "`30000`",
   joinMsMax: "`60000`; unlimited with `bootstrapExpect`",
-  backups: "`DATA-checkpoints` or `DATA/checkpoints`",
+  checkpoints: "`DATA-checkpoints` or `DATA/checkpoints`",
+  backups: "as `checkpoints`",
   logLevel: "`info`; `silent` with `startNode()`",
   tuning: "`{}`",
 };

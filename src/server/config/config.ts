@@ -136,6 +136,8 @@ export interface NodeConfig {
    * Directory for checkpoints. Tables are hard-linked, or copied if it is on another file system.
    * Default: `DATA-checkpoints`, or `DATA/checkpoints` if `data` is a mount point.
    */
+  readonly checkpoints?: string | undefined;
+  /** Alias of `checkpoints`. Backup files are not stored there. */
   readonly backups?: string | undefined;
   /**
    * Lowest level logged to stderr: `debug`, `info`, `warn`, `error` or `silent`. Default: `info`
@@ -223,6 +225,7 @@ const validValues: Readonly<Record<SettingName, string>> = {
   scrubBytesPerSecond: "a whole number of bytes, or 0 to disable the scrub",
   scrubIntervalMs: "a whole number of milliseconds, 0 or more",
   joinMsMax: "a whole number of milliseconds from 0 to 3600000",
+  checkpoints: "the path of a directory",
   backups: "the path of a directory",
   logLevel: "silent, error, warn, info or debug",
   tuning: "an object of numbers",
@@ -238,7 +241,8 @@ export function mergeConfigSources(sources: {
   readonly environment?: Readonly<Record<string, string | undefined>> | undefined;
   readonly flags?: Readonly<Record<string, unknown>> | undefined;
 }): Readonly<Record<string, unknown>> {
-  const merged: Record<string, unknown> = { ...sources.file };
+  const environment: Record<string, unknown> = {};
+  const flags: Record<string, unknown> = {};
   for (const field of Object.keys(validValues) as SettingName[]) {
     const name = `EVERWRITE_${field.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
     const text = sources.environment?.[name];
@@ -246,14 +250,20 @@ export function mergeConfigSources(sources: {
     if (text?.includes("\ufffd") && sources.flags?.[field] === undefined) {
       throw invalidConfig([`${name} is not valid UTF-8, or contains U+FFFD; convert it to UTF-8`]);
     }
-    if (text !== undefined && text !== "") merged[field] = parsers[field]?.(text) ?? text;
+    if (text !== undefined && text !== "") environment[field] = parsers[field]?.(text) ?? text;
   }
   for (const [flag, value] of Object.entries(sources.flags ?? {})) {
     if (value === undefined) continue;
     const read = parsers[flag as SettingName];
-    merged[flag] = typeof value === "string" && read !== undefined ? read(value) : value;
+    flags[flag] = typeof value === "string" && read !== undefined ? read(value) : value;
   }
-  return merged;
+  return override(override(sources.file ?? {}, environment), flags);
+}
+
+/** Either name of the checkpoint directory in `higher` overrides both names in `lower`. */
+function override(lower: RawConfig, higher: RawConfig): RawConfig {
+  const { checkpoints: _, backups: __, ...others } = lower;
+  return { ...("checkpoints" in higher || "backups" in higher ? others : lower), ...higher };
 }
 
 /** Validates settings and applies defaults. Throws CONFIG_INVALID or INSECURE_BIND. */
@@ -296,6 +306,7 @@ export async function checkConfig(input: unknown): Promise<Settings> {
     joinMsMax: integer(0, 3_600_000).default(
       isBootstrap ? Number.POSITIVE_INFINITY : deadlineMsMax,
     ),
+    checkpoints: z.string().min(1).optional(),
     backups: z.string().min(1).optional(),
     logLevel: z.enum(["silent", "error", "warn", "info", "debug"]).default("silent"),
     tuning: z.record(z.string(), z.number()).default({}),
@@ -372,6 +383,11 @@ function findConflictingSettings(settings: Settings): readonly string[] {
   } else if (tlsCa !== undefined && tlsCert === undefined) {
     problems.push("tlsCert and tlsKey are missing: tlsCa requires both");
   }
+  const { checkpoints, backups } = settings;
+  if (checkpoints !== undefined && backups !== undefined && checkpoints !== backups)
+    problems.push(
+      "backups is an alias of checkpoints, but their values differ; set only checkpoints",
+    );
   const host = parseAddress(listen)?.host ?? "";
   if (isWildcard(host) && advertise === undefined) {
     problems.push(`advertise is missing: it is required with the wildcard address ${listen}`);

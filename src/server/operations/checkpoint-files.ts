@@ -16,9 +16,9 @@ const disk = nodeDisk();
 
 /**
  * Returns DATA-checkpoints, or DATA/checkpoints if the former would be outside the data volume or
- * cannot be created. An existing DATA-checkpoints stays in use, because backup jobs may read it.
+ * cannot be created. An existing DATA-checkpoints stays in use, because scripts may read it.
  */
-export function defaultBackupsDirectory(data: string): string {
+export function defaultCheckpointsDirectory(data: string): string {
   const path = resolve(data);
   const adjacent = `${path}-checkpoints`;
   if (isWritable(adjacent)) return adjacent;
@@ -36,10 +36,10 @@ function isWritable(path: string): boolean {
 }
 
 /** Removes the group access that Kubernetes' `fsGroup` adds to a node's checkpoints on a mount. */
-export function makeCheckpointsPrivate(backups: string, nodeName: string): void {
+export function makeCheckpointsPrivate(checkpoints: string, nodeName: string): void {
   try {
-    for (const { name } of listUserEntries(backups)) {
-      const path = join(backups, name, nodeName);
+    for (const { name } of listUserEntries(checkpoints)) {
+      const path = join(checkpoints, name, nodeName);
       if (fs.existsSync(path) && hasFsGroupMode(path)) tryMakePrivate(path);
     }
   } catch {

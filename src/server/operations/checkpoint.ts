@@ -1,5 +1,5 @@
 /**
- * Creates checkpoints of a running node in BACKUPS/NAME/node-ID. SSTables are hard-linked or copied.
+ * Creates checkpoints of a running node in DIR/NAME/node-ID. SSTables are hard-linked or copied.
  * A checkpoint is built under a temporary name and renamed when complete. It contains cluster
  * secrets, so its directory has mode 0700. restore.ts restores checkpoints.
  */
@@ -18,11 +18,11 @@ import {
 } from "./checkpoint-files.ts";
 
 /** Returns a function that creates checkpoints one at a time. The caller validates `name`. */
-export function createCheckpointer(engine: Engine, backups: string, id: NodeId) {
-  makeCheckpointsPrivate(backups, `node-${id}`);
+export function createCheckpointer(engine: Engine, checkpoints: string, id: NodeId) {
+  makeCheckpointsPrivate(checkpoints, `node-${id}`);
   let last: Promise<unknown> = Promise.resolve();
   return (name: string) => {
-    const created = last.then(() => makeCheckpoint(engine, join(resolve(backups), name), id));
+    const created = last.then(() => makeCheckpoint(engine, join(resolve(checkpoints), name), id));
     last = created.catch(() => undefined);
     return created;
   };
