@@ -19,6 +19,7 @@ import {
   commandForAttempt,
   connectionLostFailure,
   hasSideEffects,
+  isLateWriteRefusal,
   type NodeConnection,
   retryPolicyOf,
 } from "./call.ts";
@@ -144,7 +145,7 @@ export class CallDispatcher {
     attempt.connection.recordLatency(waitedMs);
     call.removeAttempt(attempt);
     const { result } = reply;
-    if (result.kind === "failed") this.#onFailure(call, result, now);
+    if (result.kind === "failed") this.#onFailure(call, attempt, result, now);
     else {
       attempt.connection.adjustWindow(now, waitedMs, call.request.timeoutMs);
       if (this.#finish(call)) call.resolve(reply);
@@ -152,10 +153,15 @@ export class CallDispatcher {
     if (this.#waitingCalls.size > 0) this.dispatchWaiting();
   }
 
-  #onFailure(call: Call, failed: Failed, now: number): void {
+  #onFailure(call: Call, attempt: CallAttempt, failed: Failed, now: number): void {
     call.lastFailure = failed;
     if (failed.applied !== "no") call.mayBeApplied = true;
     if (call.attempts.length > 0) return;
+    if (isLateWriteRefusal(failed) && !call.hasRepeatedAttempt) {
+      call.hasRepeatedAttempt = true;
+      this.#send(call, attempt.connection, now);
+      return;
+    }
     const policy = retryPolicyOf(failed, call.deadline - now);
     const connection =
       policy === "none"

@@ -113,6 +113,8 @@ export class Call {
   nextAttemptAt = 0;
   /** True if an earlier attempt failed but may still have taken effect. */
   mayBeApplied = false;
+  /** True once the call was repeated on a node that had refused it as late. */
+  hasRepeatedAttempt = false;
   lastFailure: Failed | undefined;
 
   constructor(request: CallRequest, now: number, resolve: Call["resolve"], reject: Call["reject"]) {
@@ -156,6 +158,11 @@ const nodeLocalCodes: ReadonlySet<string> = new Set([
   "INTERNAL",
 ]);
 
+/** The node took the write for an abandoned attempt. It accepts a retry on the same connection. */
+export function isLateWriteRefusal({ code, retryAfterMs }: Failed): boolean {
+  return code === "NOT_READY" && retryAfterMs > 0;
+}
+
 export function retryPolicyOf({ code }: Failed, remainingMs: number): RetryPolicy {
   // An early WRITE_TIMEOUT means that the coordinator lost its replicas. Another may reach them.
   if (code === "WRITE_TIMEOUT") return remainingMs > 2 * replyMarginMsMax ? "elsewhere" : "none";
@@ -180,8 +187,8 @@ export function commandForAttempt(call: Call, remainingMs: number): Command {
   const deadlineMs = Math.min(deadlineMsMax, Math.max(deadlineMsMin, nodeMs));
   switch (command.kind) {
     case "get": {
-      const { kind, key, r, strict, trace } = command;
-      return { kind, key, r, strict, deadlineMs, trace };
+      const { kind, key, r, strict, trace, watermark } = command;
+      return { kind, key, r, strict, deadlineMs, trace, watermark };
     }
     case "put": {
       const { kind, key, context, value, ttlMs, expiresAt, olderSiblings, w, strict, trace } =

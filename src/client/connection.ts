@@ -84,7 +84,7 @@ export class Connection {
         this.#frameWriter = new FrameWriter(this.#socket.version);
         this.#openedAt = performance.now();
         deps.keepAlive.add(this.#socket);
-        this.#enqueue({ kind: "watch-ring" });
+        this.#enqueue({ kind: "watch-ring", wallTime: Date.now() });
       },
       onMessage: (bytes) => this.#receive(bytes),
       onClose: (reason, code) => this.#onClose(reason, code),

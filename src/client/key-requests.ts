@@ -41,11 +41,14 @@ import type { ClientDeps } from "./scan.ts";
 /** The options of a write, with the internal ones that `expire` and `set` use. */
 export type WriteOptions = PutOptions & Pick<PutCommand, "writtenAt" | "readFirst">;
 
+/** The options of a read, with the internal one that sessions use. */
+export type ReadOptions = GetOptions & { readonly withWatermark?: boolean };
+
 /** The operations from which all other key operations are built. Sessions implement them too. */
 export interface ReadWriter {
   /** Whether a put may use `readFirst`, which leaves the read of the context to the node. */
   readonly supportsReadFirst: boolean;
-  get(key: BytesInput, options: GetOptions): Promise<Found>;
+  get(key: BytesInput, options: ReadOptions): Promise<Found>;
   /** Takes a validated key and value, and does not copy them. May throw synchronously. */
   put(key: Key, value: Uint8Array, options: WriteOptions): Promise<Stored>;
   /** Deletes the values that `options.context` covers. */
@@ -71,7 +74,7 @@ export class KeyRequests implements ReadWriter {
     return ring !== undefined && clusterProtocolOf(ring) >= 2;
   }
 
-  get(key: BytesInput, options: GetOptions): Promise<Found> {
+  get(key: BytesInput, options: ReadOptions): Promise<Found> {
     try {
       const { resolve } = options;
       const request = this.#readRequest(checkedKey(this.#name, key), options);
@@ -111,7 +114,7 @@ export class KeyRequests implements ReadWriter {
     return storedFromReply(await this.#deps.calls.run(request));
   }
 
-  #readRequest(key: Key, options: GetOptions): CallRequest {
+  #readRequest(key: Key, options: ReadOptions): CallRequest {
     return {
       command: {
         kind: "get",
@@ -120,6 +123,7 @@ export class KeyRequests implements ReadWriter {
         strict: options.strict === true,
         deadlineMs: 0,
         trace: options.trace === true,
+        watermark: options.withWatermark ? "wanted" : "unwanted",
       },
       position: key,
       token: undefined,

@@ -2,11 +2,15 @@
  * Read-your-writes and monotonic reads. A session remembers the causal contexts it has seen for
  * each key, and repeats a stale read with a larger quorum. If all reachable replicas are stale, the
  * read fails with SESSION_NOT_SATISFIED.
+ *
+ * Tombstone GC removes old writes from a key's context. A read that seems stale is therefore
+ * repeated with the GC watermark in its context, which covers those writes.
  */
 
 import type { Key } from "../core/base/key.ts";
 import { decodeUnverifiedContext } from "../core/protocol/context-token.ts";
-import { includesContext } from "../core/versions/versions.ts";
+import { type CausalContext, includesContext } from "../core/versions/versions.ts";
+import { hasWatermark } from "../core/versions/watermark-context.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type {
   BytesInput,
@@ -54,15 +58,20 @@ export class ClusterSession implements ReadWriter {
     const bytes = copyInputBytes(key, "key");
     const hexKey = toHex(bytes);
     const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
-    let found = await this.#deps.bucket.get(bytes, options);
-    // Raise r by one at a time, because a read with r = n fails if any replica is down.
-    for (let r = (options.r ?? 1) + 1; !this.#includesSeenWrites(hexKey, found); r++) {
-      if (r > this.#deps.n()) throw staleReplicasError();
-      found = await this.#deps.bucket
-        .get(bytes, { ...options, r, timeoutMs: remainingMs() })
+    const withWatermark = this.#seenContexts(hexKey).some(hasWatermark);
+    let found = await this.#deps.bucket.get(bytes, { ...options, withWatermark });
+    const readAgain = (r: number | undefined): Promise<Found> =>
+      this.#deps.bucket
+        .get(bytes, { ...options, r, timeoutMs: remainingMs(), withWatermark: true })
         .catch((cause: unknown) => {
           throw isQuorumFailure(cause) ? staleReplicasError(cause) : cause;
         });
+    if (!withWatermark && !this.#includesSeenWrites(hexKey, found))
+      found = await readAgain(options.r);
+    // Raise r by one at a time, because a read with r = n fails if any replica is down.
+    for (let r = (options.r ?? 1) + 1; !this.#includesSeenWrites(hexKey, found); r++) {
+      if (r > this.#deps.n()) throw staleReplicasError();
+      found = await readAgain(r);
     }
     return this.#recordContext(hexKey, found);
   }
@@ -90,10 +99,15 @@ export class ClusterSession implements ReadWriter {
     return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
   }
 
+  #seenContexts(hexKey: string): CausalContext[] {
+    return (this.#contextsByKey.get(hexKey) ?? []).map(({ bytes }) =>
+      decodeUnverifiedContext(bytes),
+    );
+  }
+
   #includesSeenWrites(hexKey: string, found: Found): boolean {
-    const seen = this.#contextsByKey.get(hexKey) ?? [];
     const received = decodeUnverifiedContext(found.context.bytes);
-    return seen.every(({ bytes }) => includesContext(received, decodeUnverifiedContext(bytes)));
+    return this.#seenContexts(hexKey).every((seen) => includesContext(received, seen));
   }
 
   #recordContext<T extends { readonly context: Context }>(hexKey: string, result: T): T {

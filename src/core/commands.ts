@@ -14,6 +14,11 @@ export type Command =
       readonly strict: boolean;
       readonly deadlineMs: number;
       readonly trace: boolean;
+      /**
+       * Whether the result's context includes the GC watermark, which sessions need. `implied` stands
+       * for a client that cannot say: one before 0.3.0, or on a protocol 1 connection.
+       */
+      readonly watermark?: "wanted" | "unwanted" | "implied" | undefined;
     }
   | {
       readonly kind: "put";
@@ -34,6 +39,8 @@ export type Command =
       readonly writtenAt?: Millis | undefined;
       /** Makes this put a set: the node reads the context with quorum `r`. Needs protocol 2. */
       readonly readFirst?: ReadFirst | undefined;
+      /** Set by the node that received the request. Sent only in a forwarded write. */
+      readonly sent?: SendTime | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
       readonly w: number | undefined;
@@ -64,6 +71,15 @@ interface ReadFirst {
   readonly r: number | undefined;
   /** The set began on this node, and its operation is never attempted again. Not sent. */
   readonly isOnlyAttempt?: true;
+}
+
+/** An estimate of when the caller sent a write, by the receiving node's wall clock. */
+export interface SendTime {
+  readonly at: Millis;
+  /** After this time, the caller has stopped waiting. */
+  readonly deadlineAt: Millis;
+  /** No attempt on another node can have answered the caller. Not sent. */
+  readonly isAwaited: boolean;
 }
 
 export interface ExpiringValue {

@@ -5,7 +5,7 @@
 
 import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
 import type { Failed } from "./base/failure.ts";
-import type { Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
+import type { Actor, Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { Command, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
@@ -97,11 +97,19 @@ export type StoreWork =
       readonly siblingBytesMax: number;
     }
   /** Merges a peer's entries into local data. Outcome: `merged`, once durable. */
-  | { readonly kind: "merge"; readonly entries: readonly Entry[]; readonly round: number }
+  | ({
+      readonly kind: "merge";
+      readonly entries: readonly Entry[];
+      readonly round: number;
+    } & MergeRules)
   /** Like `merge`, but each write has its own GC round and result. Outcome: `replicated`. */
-  | { readonly kind: "replicate"; readonly writes: readonly ReplicatedWrite[] }
+  | ({ readonly kind: "replicate"; readonly writes: readonly ReplicatedWrite[] } & MergeRules)
   /** Stores the entry as a hint for each target node. Outcome: `durable`. */
-  | { readonly kind: "store-hints"; readonly targets: readonly NodeId[]; readonly entry: Entry }
+  | ({
+      readonly kind: "store-hints";
+      readonly targets: readonly NodeId[];
+      readonly entry: Entry;
+    } & MergeRules)
   /** Reads a batch of hints for one node. `bytes` is the desired batch size. Outcome: `hints`. */
   | { readonly kind: "read-hints"; readonly target: NodeId; readonly bytes: number }
   /** Deletes delivered hints, unless their digest has changed since they were read. */
@@ -178,6 +186,11 @@ export type StoreWork =
   /** Deletes a partition that this node no longer owns. Outcome: `durable`. */
   | { readonly kind: "drop-partition"; readonly partition: Partition };
 
+export interface MergeRules {
+  /** The buckets whose keys merge by last-write-wins. `Node` adds them to each merging operation. */
+  readonly lwwBuckets?: ReadonlySet<string>;
+}
+
 export type StoreWorkOf<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
 
 export interface ReplicatedWrite extends Entry {
@@ -223,7 +236,13 @@ export interface KeyRead {
 export type StoreOutcome =
   /** A `versions` or `failed` outcome for each key of a `read-batch`, in order. */
   | { readonly kind: "read-results"; readonly results: readonly StoreOutcome[] }
-  | { readonly kind: "versions"; readonly versions: Versions; readonly round: number }
+  | {
+      readonly kind: "versions";
+      readonly versions: Versions;
+      readonly round: number;
+      /** The counters of the GC watermark, if a round has completed. */
+      readonly watermark?: ReadonlyMap<Actor, number> | undefined;
+    }
   | {
       readonly kind: "written";
       readonly versions: Versions;

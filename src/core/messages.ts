@@ -1,6 +1,6 @@
 /** All peer and client messages. docs/formats/protocol.md specifies their encoding. */
 
-import type { Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
+import type { Actor, Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { Command, Result } from "./commands.ts";
 import type { RingState } from "./ring/ring-state.ts";
@@ -22,6 +22,8 @@ type ReplicaBody =
       readonly key: Key;
       /** True requests the versions; false requests only their digest. */
       readonly full: boolean;
+      /** Requests the partition's GC watermark. A batch cannot carry this flag. */
+      readonly wantsWatermark?: boolean | undefined;
       readonly deadlineMs: number;
     }
   | {
@@ -32,6 +34,8 @@ type ReplicaBody =
       readonly digest: Hash;
       /** Absent when only a digest was asked for. */
       readonly versions: Versions | undefined;
+      /** The GC watermark that was applied to the versions. Sent to a peer only on request. */
+      readonly watermark?: ReadonlyMap<Actor, number> | undefined;
       /** Error code. If set, the reply does not count towards the quorum. */
       readonly failure: string | undefined;
     }
@@ -264,7 +268,11 @@ export type ClientMessage =
       readonly token: Uint8Array | undefined;
     }
   /** Subscribes the client to ring and liveness changes. */
-  | { readonly kind: "watch-ring" }
+  | {
+      readonly kind: "watch-ring";
+      /** The client's clock, which also stamps its operation IDs. */
+      readonly wallTime?: Millis;
+    }
   | { readonly kind: "ring-news"; readonly state: RingState; readonly down: readonly NodeId[] }
   /** The node is shutting down, so the client must stop sending it requests. */
   | { readonly kind: "go-away" };

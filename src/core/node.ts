@@ -45,6 +45,7 @@ import { isInGroup } from "./protocol/kinds.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
+import { withMergeRules } from "./requests/merge-rules.ts";
 import { ReadBatcher } from "./requests/read-batcher.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
 import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
@@ -175,7 +176,13 @@ export class Node implements EffectSink {
       replicaState,
       ...context,
     });
-    this.#coordinator = new Coordinator({ replicaState, r, w, ...context });
+    this.#coordinator = new Coordinator({
+      replicaState,
+      r,
+      w,
+      hasOlderPeers: () => this.#gossip.hasOlderPeers(),
+      ...context,
+    });
     const tombstoneGc = this.#tombstoneGc;
     this.#replicaHandler = new ReplicaHandler({ tombstoneGc, replicaState, ...context });
     this.#admin = new Admin({
@@ -296,7 +303,7 @@ export class Node implements EffectSink {
   store(work: StoreWork, callback: StoreCallback): void {
     const ticket = ++this.#lastTicket;
     this.#storeCallbacks.add(ticket, callback);
-    this.#effects.push({ kind: "store", ticket, work });
+    this.#effects.push({ kind: "store", ticket, work: withMergeRules(work, this.#ring.state) });
   }
 
   notice(notice: Notice): void {

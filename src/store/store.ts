@@ -285,7 +285,12 @@ export class Store {
     found.then(
       (stored) => {
         const versions = isOwn ? applyWatermark(stored, watermark) : stored;
-        done({ kind: "versions", versions, round });
+        done({
+          kind: "versions",
+          versions,
+          round,
+          watermark: round > 0 ? watermark.events : undefined,
+        });
       },
       (error: unknown) => done(toFailedOutcome(error)),
     );

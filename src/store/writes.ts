@@ -5,7 +5,7 @@
 
 import type { NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
-import type { RejectedWrite, StoreOutcome, StoreWorkOf } from "../core/events.ts";
+import type { MergeRules, RejectedWrite, StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import { digestOf, isSameHash } from "../core/versions/digest.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
 import {
@@ -13,6 +13,7 @@ import {
   dropStaleSiblings,
   emptyWatermark,
 } from "../core/versions/gc-watermark.ts";
+import { mergeLww } from "../core/versions/lww-merge.ts";
 import { truncate } from "../core/versions/vector.ts";
 import {
   applyWrite,
@@ -61,7 +62,7 @@ export class StoreWriter {
     });
   }
 
-  merge({ entries, round }: StoreWorkOf<"merge">, done: OutcomeCallback): void {
+  merge({ entries, round, lwwBuckets }: StoreWorkOf<"merge">, done: OutcomeCallback): void {
     let changed = 0;
     let stale = 0;
     const outcome = (): StoreOutcome => ({ kind: "merged", changed, stale });
@@ -73,7 +74,7 @@ export class StoreWriter {
         run: (state) => {
           const filtered = this.#dropStaleVersions(state, versions, round);
           if (filtered !== versions) stale += 1;
-          if (this.#mergeRecord(state, selfTarget, filtered)) changed += 1;
+          if (this.#mergeRecord(state, selfTarget, filtered, lwwBuckets)) changed += 1;
           whenDurable(state, selfOnly, onCommit);
         },
         fail: onCommit,
@@ -82,7 +83,7 @@ export class StoreWriter {
   }
 
   /** Merges a batch of replica writes. A write that fails does not affect the others. */
-  replicate({ writes }: StoreWorkOf<"replicate">, done: OutcomeCallback): void {
+  replicate({ writes, lwwBuckets }: StoreWorkOf<"replicate">, done: OutcomeCallback): void {
     const rejected: RejectedWrite[] = [];
     const outcome = (): StoreOutcome => ({ kind: "replicated", rejected });
     const onSettled = this.#deliverAfterCommits(writes.length, done, outcome);
@@ -98,7 +99,7 @@ export class StoreWriter {
         targets: selfOnly,
         run: (state) => {
           accepted = this.#dropStaleVersions(state, versions, round);
-          this.#mergeRecord(state, selfTarget, accepted);
+          this.#mergeRecord(state, selfTarget, accepted, lwwBuckets);
           whenDurable(state, selfOnly, settle);
         },
         fail: settle,
@@ -106,7 +107,10 @@ export class StoreWriter {
     });
   }
 
-  storeHints({ targets, entry }: StoreWorkOf<"store-hints">, done: OutcomeCallback): void {
+  storeHints(
+    { targets, entry, lwwBuckets }: StoreWorkOf<"store-hints">,
+    done: OutcomeCallback,
+  ): void {
     const { records } = this.#deps;
     const onCommit = this.#deliverAfterCommits(1, done, () => ({ kind: "durable" }));
     records.enqueue({
@@ -114,7 +118,7 @@ export class StoreWriter {
       targets,
       run: (state) => {
         this.#checkHintCapacity(targets);
-        for (const target of targets) this.#mergeRecord(state, target, entry.versions);
+        for (const target of targets) this.#mergeRecord(state, target, entry.versions, lwwBuckets);
         whenDurable(state, targets, onCommit);
       },
       fail: onCommit,
@@ -222,9 +226,16 @@ export class StoreWriter {
   }
 
   /** Merges `versions` into the stored record. Returns true if the record changed. */
-  #mergeRecord(state: KeyState, target: NodeId, versions: Versions): boolean {
+  #mergeRecord(
+    state: KeyState,
+    target: NodeId,
+    versions: Versions,
+    lwwBuckets: MergeRules["lwwBuckets"],
+  ): boolean {
     const cached = state.recordFor(target);
-    let merged = merge(cached.versions, versions);
+    let merged = lwwBuckets?.has(state.key.bucket)
+      ? mergeLww(cached.versions, versions, this.#deps.clock.now())
+      : merge(cached.versions, versions);
     if (target === selfTarget) {
       const { watermarks, partitions, clock } = this.#deps;
       const now = clock.now();

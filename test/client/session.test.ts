@@ -96,10 +96,10 @@ describe("a session", () => {
     const session = openSession(replicas);
     await session.put("key", "mine");
     expect(text((await session.get("key", { r: 1 })).value)).toBe("mine");
-    expect(replicas.reads).toEqual([1, 2, 3]);
+    expect(replicas.reads).toEqual([1, 1, 2, 3]);
     replicas.versions[0] = replicas.versions[2] as Versions;
     await session.get("key", { r: 1 });
-    expect(replicas.reads).toEqual([1, 2, 3, 1]);
+    expect(replicas.reads).toEqual([1, 1, 2, 3, 1]);
     expect((await openSession(replicas).get("other", { r: 1 })).values.length).toBe(1);
   });
 
@@ -110,7 +110,7 @@ describe("a session", () => {
     replicas.versions[1] = replicas.versions[2] as Versions;
     replicas.downCount = 1;
     expect(text((await session.get("key", { r: 1 })).value)).toBe("mine");
-    expect(replicas.reads).toEqual([1, 2]);
+    expect(replicas.reads).toEqual([1, 1, 2]);
   });
 
   test("fails instead of returning a stale value", async () => {
@@ -166,7 +166,7 @@ describe("a session", () => {
     const other = openSession(replicas, session.token);
     expect(other.token).toBe(session.token);
     expect(text((await other.get("key", { r: 1 })).values[0])).toBe("mine");
-    expect(replicas.reads.length).toBe(3);
+    expect(replicas.reads.length).toBe(4);
   });
 
   test.each([
@@ -189,7 +189,7 @@ describe("a session", () => {
     replicas.timeouts.length = 0;
     await session.get("key", { r: 1, timeoutMs: 400 });
     const [, ...repeated] = replicas.timeouts;
-    expect(repeated.length).toBe(2);
+    expect(repeated.length).toBe(3);
     for (const timeoutMs of repeated) expect(timeoutMs).toBeLessThan(400);
   });
 });

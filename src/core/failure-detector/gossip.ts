@@ -46,6 +46,8 @@ interface IndirectProbe {
 
 export class Gossip {
   readonly clockSkew: ClockSkew;
+  /** Peers whose last pong had no wall-clock time, which every release from 0.3.0 sends. */
+  readonly #olderPeers = new Set<NodeId>();
   readonly #deps: GossipDeps;
   readonly #heartbeats = new Heartbeats(gossipDefaults.heartbeatsMax);
   /** Unanswered probes by peer. Several can be in flight on a slow link. */
@@ -227,6 +229,13 @@ export class Gossip {
     this.#pendingProbes.set(from, newer);
     this.#deps.liveness.onProbeReply(from, now, now - probe.at);
     if (wallTime !== undefined) this.clockSkew.onProbeReply(from, wallTime, probe.at, now);
+    if (wallTime === undefined) this.#olderPeers.add(from);
+    else this.#olderPeers.delete(from);
+  }
+
+  hasOlderPeers(): boolean {
+    for (const peer of this.#olderPeers) if (this.#deps.ring().isMember(peer)) return true;
+    return false;
   }
 
   /** Marks a suspect as down once a second observer cannot reach it either. */

@@ -9,7 +9,9 @@ import { siblingSetMax } from "../base/limits.ts";
 import type { Command, ExpiringValue, PutCommand } from "../commands.ts";
 import type { Message } from "../messages.ts";
 import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
+import { toSortedDots } from "../versions/gc-watermark.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
+import { readDots, writeDots } from "./tombstone-gc.ts";
 import { WireWriter } from "./writer.ts";
 
 const tags = {
@@ -22,6 +24,8 @@ const tags = {
   readFirst: 8,
   degraded: 9,
   wallTime: 11,
+  sent: 13,
+  watermark: 15,
 } as const;
 
 /**
@@ -52,7 +56,7 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     if (message.result.degraded) writeNumbers(writer, tags.degraded, []);
     return;
   }
-  if (message.kind === "pong" && message.wallTime !== undefined)
+  if ((message.kind === "pong" || message.kind === "watch-ring") && message.wallTime !== undefined)
     writeNumbers(writer, tags.wallTime, [message.wallTime]);
   const protocol = ringStateOf(message)?.protocol;
   if (protocol !== undefined) writeNumbers(writer, tags.clusterProtocol, [protocol]);
@@ -62,6 +66,39 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
   if (put?.writtenAt !== undefined) writeNumbers(writer, tags.writtenAt, [put.writtenAt]);
   if (put?.olderSiblings !== undefined) writeSiblings(writer, put.olderSiblings);
   if (put?.readFirst !== undefined) writeNumbers(writer, tags.readFirst, [put.readFirst.r ?? 0]);
+  if (message.kind === "forward" && put?.sent !== undefined) {
+    const times = [put.sent.at, put.sent.deadlineAt].map((time) => Math.max(0, Math.round(time)));
+    writeNumbers(writer, tags.sent, times);
+  }
+  writeWatermark(writer, message);
+}
+
+/** Writes whether a read wants the GC watermark, or the watermark in the reply. */
+function writeWatermark(writer: WireWriter, message: Message): void {
+  if (message.kind === "request" && message.command.kind === "get") {
+    const { watermark } = message.command;
+    if (watermark !== undefined)
+      writeNumbers(writer, tags.watermark, [Number(watermark === "wanted")]);
+  } else if (message.kind === "read" && message.wantsWatermark) {
+    writeNumbers(writer, tags.watermark, []);
+  } else if (message.kind === "read-reply" && message.watermark !== undefined) {
+    scratch.at = 0;
+    writeDots(scratch, toSortedDots(message.watermark));
+    writeField(writer, tags.watermark, scratch);
+  }
+}
+
+function readWatermark(reader: WireReader, message: Message): boolean {
+  if (message.kind === "request" && message.command.kind === "get") {
+    mutable(message.command).watermark = reader.u8Below(2, "watermark flag")
+      ? "wanted"
+      : "unwanted";
+  } else if (message.kind === "read") {
+    mutable(message).wantsWatermark = true;
+  } else if (message.kind === "read-reply") {
+    mutable(message).watermark = new Map(readDots(reader).map((dot) => [dot.actor, dot.counter]));
+  } else return false;
+  return true;
 }
 
 /** Reads the extension fields at the end of a message, and sets the known ones on `message`. */
@@ -108,9 +145,11 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
     message.result.kind === "stored"
   ) {
     mutable(message.result).degraded = true;
-  } else if (tag === tags.wallTime && message.kind === "pong") {
+  } else if (tag === tags.wallTime && (message.kind === "pong" || message.kind === "watch-ring")) {
     mutable(message).wallTime = reader.varint();
-  } else return false;
+  } else if (tag === tags.sent && message.kind === "forward" && put !== undefined) {
+    mutable(put).sent = { at: reader.varint(), deadlineAt: reader.varint(), isAwaited: false };
+  } else return tag === tags.watermark && readWatermark(reader, message);
   return true;
 }
 

@@ -87,7 +87,7 @@ export function readGcMessage(reader: WireReader, code: number): GcMessage {
   }
 }
 
-function writeDots(writer: WireWriter, events: readonly Dot[]): void {
+export function writeDots(writer: WireWriter, events: readonly Dot[]): void {
   writer.count(events.length);
   for (const { actor, counter } of events) {
     writer.hex(actor, 8);
@@ -95,7 +95,7 @@ function writeDots(writer: WireWriter, events: readonly Dot[]): void {
   }
 }
 
-function readDots(reader: WireReader): readonly Dot[] {
+export function readDots(reader: WireReader): readonly Dot[] {
   const events: Dot[] = [];
   for (let left = reader.count(dotBytesMin); left > 0; left--) {
     const start = reader.offset;

@@ -11,12 +11,14 @@ import type { PutCommand, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { ForwardReceiver, PendingForward } from "./forward.ts";
 import { PendingGet } from "./get.ts";
+import { coordinateLatePut, mayBeLate } from "./late-put.ts";
 import { LoadShedder } from "./load-shedding.ts";
 import {
   type CoordinatorDeps,
   type PendingRequest,
   quorumDefaults,
   type RequestDeps,
+  requestDefaultsOf,
 } from "./pending-request.ts";
 import { PlacementCache } from "./placement-cache.ts";
 import { PendingPut } from "./put.ts";
@@ -77,8 +79,7 @@ export class Coordinator {
       table: {
         onAnswered: () => this.#onAnswered(),
         remove: (id) => void this.#pendingRequests.take(id),
-        coordinate: (now, command, answer) =>
-          this.#startRequest(now, this.#createRequest(command, answer)),
+        coordinate: (now, command, answer) => this.#coordinate(now, command, answer),
       },
     };
     this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer) => {
@@ -195,7 +196,32 @@ export class Coordinator {
         now,
         new PendingForward(this.#deps, ++this.#lastRequestId, command, answer),
       );
-    } else this.#startRequest(now, this.#createRequest(command, answer));
+    } else this.#coordinate(now, command, answer);
+  }
+
+  #coordinate(now: Millis, command: DataCommand, answer: ResultCallback): void {
+    const sent = command.kind === "put" ? command.sent : undefined;
+    if (
+      command.kind !== "put" ||
+      sent === undefined ||
+      !mayBeLate(sent, this.#deps.wallTime(now))
+    ) {
+      this.#startRequest(now, this.#createRequest(command, answer));
+      return;
+    }
+    const { r, resolver } = requestDefaultsOf(this.#deps, command.key.bucket);
+    coordinateLatePut(
+      {
+        isLww: resolver === "lww",
+        // After a pause, the local replica alone does not have the later writes.
+        r: Math.max(r, 2),
+        wallTime: () => this.#deps.wallTime(this.#now),
+        run: (next, onResult) => this.#startRequest(this.#now, this.#createRequest(next, onResult)),
+      },
+      command,
+      sent,
+      answer,
+    );
   }
 
   #createRequest(command: DataCommand, answer: ResultCallback): PendingRequest {

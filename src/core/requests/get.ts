@@ -13,7 +13,9 @@ import type { Command, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
+import { mergerFor } from "../versions/lww-merge.ts";
 import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
+import { withWatermark } from "../versions/watermark-context.ts";
 import { PendingCommand, requestDefaultsOf, timeoutCheckIntervalMs } from "./pending-request.ts";
 import {
   hasSameQuorums,
@@ -33,6 +35,7 @@ import {
   needsReadRepair,
   type ReplicaRead,
   type VoteCount,
+  watermarkOf,
 } from "./read-replies.ts";
 import { Trace } from "./trace.ts";
 import { toFoundResult } from "./visible.ts";
@@ -65,6 +68,10 @@ export class PendingGet extends PendingCommand<GetCommand> {
   #mergedVersions: Versions = noVersions;
   #mergedDigest: Hash = emptyDigest;
   #answeredAt: Millis = 0;
+  /** Whether the result's context includes the GC watermark. */
+  #withWatermark = false;
+  /** Whether peers must send the watermark, because this node has no complete replica. */
+  #needsPeerWatermark = false;
 
   start(now: Millis): Millis {
     const { liveness, replicaState, tuning, hedgeBudget } = this.deps;
@@ -79,6 +86,11 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const r = this.command.r ?? requestDefaultsOf(this.deps, key.bucket).r;
     this.#quorumSize = Math.min(r, owners.length);
     const isSelfLast = replicaState.of(partition) === "rebuilding";
+    const { watermark } = this.command;
+    // An older node cannot add the watermark, so a session that has seen one would fail there.
+    this.#withWatermark =
+      watermark === "wanted" || (watermark === "implied" && !this.deps.hasOlderPeers?.());
+    this.#needsPeerWatermark = this.#withWatermark && (isSelfLast || !owners.includes(ring.self));
     const rotation = this.deps.readRotation.at(now, key);
     const options = { ring, partition, liveness, strict, isSelfLast, rotation };
     this.#candidates = readCandidatesOf(options);
@@ -198,6 +210,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     read.replicaState = message.replicaState;
     read.digest = message.digest;
     read.versions = message.versions;
+    read.watermark = message.watermark;
     if (read.isOwner) this.#fastestOwner ??= read.node;
     this.#trace?.add(now, read.node, describeReply(message));
   }
@@ -286,6 +299,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
         replicaState: "current",
         digest: emptyDigest,
         versions: undefined,
+        watermark: undefined,
         failure: undefined,
       });
       this.#trace?.add(now, node, wantsFull ? "asked" : "asked for a digest");
@@ -310,7 +324,8 @@ export class PendingGet extends PendingCommand<GetCommand> {
   #sendRead(to: NodeId, full: boolean, now: Millis): void {
     const { key } = this.command;
     const deadlineMs = Math.max(1, Math.ceil(this.command.deadlineMs - (now - this.startedAt)));
-    this.deps.effects.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
+    const read = { kind: "read", request: this.id, key, full, deadlineMs } as const;
+    this.deps.effects.send(to, this.#needsPeerWatermark ? { ...read, wantsWatermark: true } : read);
   }
 
   /** Queries another node for each replica that is down or slow. Retries after NOT_READY. */
@@ -371,7 +386,9 @@ export class PendingGet extends PendingCommand<GetCommand> {
 
   #succeed(now: Millis): void {
     const { self } = this.deps;
-    this.#mergedVersions = mergeReplies(this.#reads);
+    const { resolver } = requestDefaultsOf(this.deps, this.command.key.bucket);
+    const wallTime = this.deps.wallTime(now);
+    this.#mergedVersions = mergeReplies(this.#reads, mergerFor(resolver === "lww", wallTime));
     this.#mergedDigest = mergedDigestOf(this.#reads, this.#mergedVersions);
     const stale = this.#reads.filter((read) => needsReadRepair(read, this.#mergedDigest));
     for (const { node } of stale) this.#trace?.add(now, node, "is stale: read repair scheduled");
@@ -379,9 +396,13 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const fastest = this.#fastestOwner ?? self;
     const degraded = isDegradedRead(this.#reads, this.#mergedVersions, this.#quorumSize);
     const trace = this.#trace?.text();
-    const { resolver } = requestDefaultsOf(this.deps, this.command.key.bucket);
-    const options = { now: this.deps.wallTime(now), resolver, fastest, degraded, trace };
-    this.#replyToClient(now, toFoundResult(this.#mergedVersions, options));
+    const options = { now: wallTime, resolver, fastest, degraded, trace };
+    const found = toFoundResult(this.#mergedVersions, options);
+    const watermark = this.#withWatermark && watermarkOf(this.#reads, this.#mergedVersions);
+    this.#replyToClient(
+      now,
+      watermark ? { ...found, context: withWatermark(found.context, watermark) } : found,
+    );
     for (const { node } of stale) this.#sendReadRepair(node);
     if (!this.#reads.some(({ state }) => state === "waiting")) this.end();
   }

@@ -42,6 +42,8 @@ export interface CoordinatorDeps extends NodeContext {
   readonly r: number;
   readonly w: number;
   readonly tuning?: QuorumTuning;
+  /** Whether a member is known to run a release before 0.3.0. */
+  readonly hasOlderPeers?: () => boolean;
 }
 
 export interface RequestDeps extends CoordinatorDeps {

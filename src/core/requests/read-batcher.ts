@@ -19,6 +19,10 @@ export class ReadBatcher {
   }
 
   add(to: NodeId, read: Read): void {
+    if (read.wantsWatermark) {
+      this.#emit({ kind: "send", to, message: read });
+      return;
+    }
     if (this.#batches.length === 0) this.#emit({ kind: "schedule-flush" });
     const batch = this.#batches.find((one) => one.to === to && one.reads.length < readsPerBatchMax);
     if (batch === undefined) this.#batches.push({ to, reads: [read] });

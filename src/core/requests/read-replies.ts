@@ -1,9 +1,9 @@
 /** Decides which read replies count towards the quorum and which replicas are stale. */
 
-import type { Hash, Millis, NodeId } from "../base/ids.ts";
+import type { Actor, Hash, Millis, NodeId } from "../base/ids.ts";
 import type { ReplicaStatus } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
-import { merge, noVersions, type Versions } from "../versions/versions.ts";
+import { merge, noVersions, siblingAt, type Versions } from "../versions/versions.ts";
 
 /** Tracks the read request that was sent to one replica, and its reply. */
 export interface ReplicaRead {
@@ -21,6 +21,7 @@ export interface ReplicaRead {
   replicaState: ReplicaStatus;
   digest: Hash;
   versions: Versions | undefined;
+  watermark?: ReadonlyMap<Actor, number> | undefined;
   failure: string | undefined;
 }
 
@@ -128,10 +129,36 @@ export function isDigestResolved(read: ReplicaRead, reads: readonly ReplicaRead[
 }
 
 /** Merges the versions of all replies, including those that do not count towards the quorum. */
-export function mergeReplies(reads: readonly ReplicaRead[]): Versions {
+export function mergeReplies(reads: readonly ReplicaRead[], mergeTwo = merge): Versions {
   let merged = noVersions;
-  for (const { versions } of reads) if (versions !== undefined) merged = merge(merged, versions);
+  for (const { versions } of reads) if (versions !== undefined) merged = mergeTwo(merged, versions);
   return merged;
+}
+
+/**
+ * Returns a GC watermark below which `merged` has exactly the live values. A rebuilding replica may
+ * lack some of them, and a stale one may have added a value whose tombstone was collected.
+ */
+export function watermarkOf(
+  reads: readonly ReplicaRead[],
+  merged: Versions,
+): ReadonlyMap<Actor, number> | undefined {
+  let newest: ReadonlyMap<Actor, number> | undefined;
+  for (const read of reads) {
+    const { watermark, digest } = read;
+    if (watermark === undefined || read.state !== "answered") continue;
+    if (read.replicaState === "rebuilding" || !isDigestResolved(read, reads)) continue;
+    const stored =
+      reads.find((one) => one.versions && isSameHash(one.digest, digest))?.versions ?? noVersions;
+    const hasDeletedValue = merged.siblings.some(
+      ({ dot }) => (watermark.get(dot.actor) ?? 0) >= dot.counter && !siblingAt(stored, dot),
+    );
+    if (hasDeletedValue) return undefined;
+    // The counters of a later round are never lower.
+    if ([...(newest ?? [])].every(([actor, counter]) => (watermark.get(actor) ?? 0) >= counter))
+      newest = watermark;
+  }
+  return newest;
 }
 
 /** Returns the digest of `merged`, reusing a reply's digest where possible. */

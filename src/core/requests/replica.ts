@@ -109,6 +109,7 @@ export class ReplicaHandler {
       if (tookMs > read.message.deadlineMs) return;
       const reply = this.#readReplyOf(
         read,
+        to === self || read.message.wantsWatermark === true,
         outcome.kind === "read-results" ? outcome.results[i]! : outcome,
       );
       // Send values to a peer separately, because a batch of them could exceed the frame limit.
@@ -120,7 +121,11 @@ export class ReplicaHandler {
     else if (replies.length > 1) effects.send(to, { kind: "read-batch-reply", replies });
   }
 
-  #readReplyOf({ message, partition, targets }: AcceptedRead, result: StoreOutcome): ReadReply {
+  #readReplyOf(
+    { message, partition, targets }: AcceptedRead,
+    withWatermark: boolean,
+    result: StoreOutcome,
+  ): ReadReply {
     const isFound = result.kind === "versions";
     return {
       kind: "read-reply",
@@ -130,6 +135,7 @@ export class ReplicaHandler {
       round: isFound ? result.round : 0,
       digest: isFound ? digestOf(result.versions) : zeroHash,
       versions: isFound && message.full ? result.versions : undefined,
+      watermark: isFound && withWatermark ? result.watermark : undefined,
       failure: isFound ? undefined : errorCodeOf(result),
     };
   }

@@ -9,7 +9,8 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { type Key, keyOf } from "../base/key.ts";
 import type { Command, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
-import { type Entry, merge, noVersions } from "../versions/versions.ts";
+import { mergerFor } from "../versions/lww-merge.ts";
+import { type Entry, noVersions } from "../versions/versions.ts";
 import { PendingCommand, requestDefaultsOf, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { readCandidatesOf } from "./placement.ts";
 import { type VisibilityOptions, withoutHidden } from "./visible.ts";
@@ -220,12 +221,13 @@ export function mergePages(lists: readonly ReplicaPage[], options: MergePagesOpt
     const first = all[at]!;
     if (endKey !== undefined && compareKeys(first.key, endKey) > 0) break;
     if (merged.length === options.limit) return { entries: merged, next: last };
+    const resolver = options.resolverOf?.(first.key.bucket) ?? options.resolver;
+    const merge = mergerFor(resolver === "lww", options.now);
     let { versions } = first;
     for (at += 1; at < all.length && compareKeys(all[at]!.key, first.key) === 0; at++) {
       versions = merge(versions, all[at]!.versions);
     }
     last = first.key;
-    const resolver = options.resolverOf?.(first.key.bucket) ?? options.resolver;
     const visible = withoutHidden(versions, { now: options.now, resolver });
     if (
       visible.siblings.length > 0 &&

@@ -83,6 +83,7 @@ function toPut(
     expiresAt: set.expiresAt,
     olderSiblings: set.olderSiblings,
     writtenAt: set.writtenAt,
+    sent: set.sent,
     operation: set.operation,
     w: set.w,
     strict: set.strict,

@@ -7,11 +7,13 @@ import { type Failed, failed } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
 import type { Key } from "../../core/base/key.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
-import type { Command, Result } from "../../core/commands.ts";
+import type { Command, Result, SendTime } from "../../core/commands.ts";
 import type { Message } from "../../core/messages.ts";
 import type { ContextPayload } from "../../core/protocol/context-token.ts";
 import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
+import type { Operation } from "../../core/versions/operations.ts";
 import { type CausalContext, emptyContext } from "../../core/versions/versions.ts";
+import { withoutWatermark } from "../../core/versions/watermark-context.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
 import type { Headers } from "../../transport/sockets.ts";
@@ -29,6 +31,7 @@ import { type Log, throttleLog } from "../logging/log.ts";
 import { opOf, type ProtocolStats, type RequestStats } from "../metrics/request-metrics.ts";
 import { ClientConnection, type ClientLimits, type SignedResult } from "./client-connection.ts";
 import type { StartRead } from "./read-window.ts";
+import { PauseDetector, sendTimeAt, WriteAgeEstimator } from "./request-age.ts";
 import { scanWithinScope } from "./scoped-scan.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
@@ -47,6 +50,8 @@ export interface ClientsDeps {
   readonly limits: ClientLimits;
   readonly stats: ProtocolStats;
   readonly auth: ClientAuthenticator;
+  /** The node's wall clock. Default: `Date.now`. */
+  readonly wallTime?: () => number;
   /** Passes a command to the node's state machine. `by` names the caller in the audit log. */
   submit(id: RequestId, command: Command, by: string): void;
   /** Handles commands that the server intercepts, such as join. Returns false for others. */
@@ -63,6 +68,9 @@ interface ClientReplyTarget {
   /** Where the request is counted. Undefined for a joining node, which is not a client. */
   readonly stats: RequestStats | undefined;
   readonly receivedAt: number;
+  /** The operation ID of a write. */
+  readonly operation: Operation | undefined;
+  readonly writeAges: WriteAgeEstimator;
   /** Set for a get or a scan. */
   startRead: StartRead | undefined;
 }
@@ -72,6 +80,7 @@ interface ConnectedClient {
   grant: ClientGrant;
   /** The caller's name in the audit log. */
   by: string;
+  readonly writeAges: WriteAgeEstimator;
 }
 
 const retryAfterMs = 50;
@@ -82,6 +91,8 @@ export class Clients {
   readonly #logRefusal: (fields: object) => void;
   readonly #connections = new Map<ClientConnection, ConnectedClient>();
   readonly #replyTargets = new NumberTable<ReplyTarget>();
+  readonly #pauses = new PauseDetector();
+  readonly #wallTime: () => number;
   #lastRequestId: RequestId = 0;
   /** The ring for clients. It has no certificates, which protocol 1 clients cannot decode. */
   #ring: RingState;
@@ -92,6 +103,7 @@ export class Clients {
 
   constructor(deps: ClientsDeps) {
     this.#deps = deps;
+    this.#wallTime = deps.wallTime ?? (() => Date.now());
     this.#logRefusal = throttleLog(
       (fields, suppressed) => deps.log.audit("command.refused", { ...fields, suppressed }),
       refusalLogIntervalMs,
@@ -143,7 +155,13 @@ export class Clients {
 
   #accept({ remote }: IncomingConnection, grant: ClientGrant, headers: Headers): Admission {
     const { flusher, keepAlive, limits } = this.#deps;
-    const caller: ConnectedClient = { remote, grant, by: auditName(grant.principal, remote) };
+    const writeAges = new WriteAgeEstimator(this.#pauses, performance.now(), this.#wallTime());
+    const caller: ConnectedClient = {
+      remote,
+      grant,
+      by: auditName(grant.principal, remote),
+      writeAges,
+    };
     return {
       kind: "admitted",
       headers,
@@ -180,10 +198,13 @@ export class Clients {
     token: Uint8Array | undefined,
     answer: (signed: SignedResult) => void,
   ): void {
+    // Without the caller's clock, only a pause of this process shows that a write is late.
+    const sentAt = this.#wallTime() - this.#pauses.backlogAgeMs(performance.now());
+    const sent = command.kind === "put" ? sendTimeAt(command, sentAt, true) : undefined;
     const verified = this.#isClosed
       ? failed("NOT_READY", "the node has stopped; use another node")
       : (this.authorize(caller, command) ??
-        this.#verifyContext(restrictToScopes(caller.principal, command), token));
+        this.#verifyContext(restrictToScopes(caller.principal, command), token, sent));
     const key = "key" in command ? command.key : undefined;
     if (verified.kind === "failed") answer({ result: verified, token: undefined });
     else this.request(verified, caller.by, (result) => answer(this.#signContext(result, key)));
@@ -231,6 +252,7 @@ export class Clients {
   close(): void {
     this.#isDraining = true;
     this.#isClosed = true;
+    this.#pauses.stop();
     const stopped = failed("CLOSED", "the node stopped before the request completed", maybeApplied);
     for (const id of this.#replyTargets.keys()) this.reply(id, stopped);
     for (const connection of this.#connections.keys())
@@ -254,6 +276,8 @@ export class Clients {
         stats,
         receivedAt: performance.now(),
         startRead: undefined,
+        operation: command.kind === "put" ? command.operation : undefined,
+        writeAges: caller.writeAges,
       };
       const refusal = this.#admitRequest(target, caller, message);
       if (refusal !== undefined) {
@@ -264,6 +288,8 @@ export class Clients {
     }
     if (message.kind !== "watch-ring") return `clients may not send ${message.kind} messages`;
     connection.isWatchingRing = true;
+    if (message.wallTime !== undefined)
+      caller.writeAges.setClientClock(message.wallTime, performance.now());
     connection.send({ kind: "ring-news", state: this.#ring, down: this.#downNodes });
     return undefined;
   }
@@ -285,9 +311,13 @@ export class Clients {
     }
     const { by } = caller;
     const { principal } = caller.grant;
+    const sent =
+      command.kind === "put"
+        ? target.writeAges.sendTimeOf(command, target.receivedAt, this.#wallTime())
+        : undefined;
     const verified =
       this.authorize({ principal, by }, command) ??
-      this.#verifyContext(restrictToScopes(principal, command), token);
+      this.#verifyContext(restrictToScopes(principal, withImpliedWatermark(command)), token, sent);
     if (verified.kind === "failed") {
       this.#respond(target, verified);
       return undefined;
@@ -318,6 +348,8 @@ export class Clients {
   #respond(target: ClientReplyTarget, result: Result): void {
     const { connection, startRead } = target;
     if (startRead !== undefined && !connection.finishRead(startRead, result)) return;
+    if (result.kind === "failed" && result.code === "NOT_READY" && target.operation !== undefined)
+      target.writeAges.recordRefusal(target.operation, performance.now());
     target.connection.respond(target.request, this.#signContext(result, target.key));
     recordRequest(target, result);
   }
@@ -337,16 +369,20 @@ export class Clients {
     this.#deps.submit(this.#lastRequestId, command, by);
   }
 
-  /** Verifies the client's signed causal context (`token`) and adds it to a put command. */
-  #verifyContext(command: Command, token: Uint8Array | undefined): Command | Failed {
+  /** Verifies the client's signed causal context (`token`) and adds it and `sent` to a put command. */
+  #verifyContext(
+    command: Command,
+    token: Uint8Array | undefined,
+    sent: SendTime | undefined,
+  ): Command | Failed {
     if (command.kind !== "put") return command;
     if (token === undefined || token.length === 0) {
       // Ignore an unsigned context, because it could be forged.
-      return command.context === undefined ? command : { ...command, context: undefined };
+      return withContext(command, undefined, sent);
     }
     const verified = this.#deps.contexts.open(token, command.key);
     if (verified.kind === "failed") return verified;
-    return withContext(command, verified);
+    return withContext(command, verified, sent);
   }
 
   #signContext(result: Result, key: Key | undefined): SignedResult {
@@ -366,21 +402,35 @@ export class Clients {
 const joiningNodePrincipal: Principal = { name: "node", role: "newcomer", scopes: undefined };
 const maybeApplied = { applied: "maybe" } as const;
 
+/** A released client does not say whether a read belongs to a session. */
+function withImpliedWatermark(command: Command): Command {
+  if (command.kind !== "get" || command.watermark !== undefined) return command;
+  const { kind, key, r, strict, deadlineMs, trace } = command;
+  return { kind, key, r, strict, deadlineMs, trace, watermark: "implied" };
+}
+
 /**
  * Returns a copy of `put` with the verified context. The fields are listed explicitly, because a
  * copy made with object spread is slower to create and to read in V8.
  */
-function withContext(put: PutCommand, { context, fastest }: ContextPayload): PutCommand {
+function withContext(
+  put: PutCommand,
+  verified: ContextPayload | undefined,
+  sent: SendTime | undefined,
+): PutCommand {
   return {
     kind: put.kind,
     key: put.key,
-    context,
-    fastest,
+    context: verified && withoutWatermark(verified.context),
+    fastest: verified?.fastest ?? 0,
     value: put.value,
     ttlMs: put.ttlMs,
     expiresAt: put.expiresAt,
     olderSiblings: put.olderSiblings,
     writtenAt: put.writtenAt,
+    // A set with a context is an ordinary put.
+    readFirst: verified === undefined ? put.readFirst : undefined,
+    sent,
     operation: put.operation,
     w: put.w,
     strict: put.strict,

@@ -1,5 +1,5 @@
 /** Handles GET, PUT and DELETE of one key. */
-import type { IncomingHttpHeaders } from "node:http";
+import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { Context } from "../../client/context.ts";
 import { checkedKey, toWireTtl } from "../../client/input.ts";
 import { newOperation } from "../../client/operation-ids.ts";
@@ -84,6 +84,7 @@ export async function writeKey(
     throw invalidArgument("pass either Everwrite-Context or blind=true, not both");
   // A DELETE also waits for its body, so that a truncated request has no effect.
   const body = await request.readBody();
+  await checkCallerIsWaiting(message);
   const value = isDelete ? undefined : body;
   const deadlineMs = Math.round(query.timeoutMs ?? deadlineMsDefault);
   const stored = await (context === undefined && !query.blind
@@ -133,6 +134,17 @@ function rethrowWithHttpRemedy(error: ClusterError): never {
   const remedy =
     "send the Everwrite-Context of a new GET, or overwrite all siblings by omitting both that header and blind=true";
   throw new ClusterError(error.code, `${problem}; ${remedy}`, { applied: error.applied });
+}
+
+/**
+ * Rejects if the caller has closed the connection. It may have sent the write to another node since,
+ * and then newer writes, which this request would overwrite. The close is read one event-loop turn
+ * after a request that was queued with it.
+ */
+async function checkCallerIsWaiting({ socket }: IncomingMessage): Promise<void> {
+  await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
+  if (socket.readableEnded || socket.destroyed)
+    throw new ClusterError("ABORTED", "the caller closed the connection before the write began");
 }
 
 /** The key may come in a header, because browsers and proxies normalize paths such as `a//b`. */

@@ -1,0 +1,93 @@
+/**
+ * Checks a write that reached its coordinator late. Its caller may have given up on this attempt
+ * and written the key again. The attempt would then take the newest timestamp and hide the later
+ * writes, or bring back a deleted key.
+ *
+ * The coordinator reads the key first, and refuses the attempt if it could undo a later write. A
+ * caller that is still waiting retries. The attempt is never dropped or backdated, because its send
+ * time is only an estimate.
+ */
+
+import { failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { deadlineMsMax, deadlineMsMin, recentOperationsMax } from "../base/limits.ts";
+import type { PutCommand, Result, ResultCallback, SendTime } from "../commands.ts";
+import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
+import { type CausalContext, emptyContext } from "../versions/versions.ts";
+import type { DataCommand } from "./validate.ts";
+
+/** Under last-write-wins, a write is late after this time. Other writes are late at their deadline. */
+const lwwAgeMsMax = 50;
+
+export interface LatePutDeps {
+  readonly isLww: boolean;
+  /** The quorum of the read. */
+  readonly r: number;
+  wallTime(): Millis;
+  /** Coordinates a get or a put on this node, without further checks. */
+  run(command: DataCommand, answer: ResultCallback): void;
+}
+
+/** Whether the write could be late in some bucket. It saves most writes the bucket lookup. */
+export function mayBeLate({ at, deadlineAt, isAwaited }: SendTime, wallTime: Millis): boolean {
+  return wallTime > deadlineAt || (!isAwaited && wallTime - at > lwwAgeMsMax);
+}
+
+export function coordinateLatePut(
+  deps: LatePutDeps,
+  put: PutCommand,
+  sent: SendTime,
+  answer: ResultCallback,
+): void {
+  const { key, strict, operation } = put;
+  const startedAt = deps.wallTime();
+  const remainingMs = (): Millis =>
+    Math.max(deadlineMsMin, put.deadlineMs - Math.max(0, Math.round(deps.wallTime() - startedAt)));
+  const refuse = (): void => {
+    const problem = `the write was delayed by up to ${Math.round(deps.wallTime() - sent.at)} ms`;
+    const message = `${problem} and could undo a later write of the key; retry`;
+    // A retry delay tells the client to retry on this node, which then knows that it is waiting.
+    answer(failed("NOT_READY", message, { retryAfterMs: 1 }));
+  };
+  const read = (onFound: (context: CausalContext) => void): void => {
+    // Leave the caller time to retry if the read fails.
+    const deadlineMs = Math.max(deadlineMsMin, remainingMs() >> 2);
+    deps.run({ kind: "get", key, r: deps.r, strict, deadlineMs, trace: false }, (result: Result) =>
+      result.kind === "found" ? onFound(result.context) : refuse(),
+    );
+  };
+  const decide = (stored: CausalContext): void => {
+    const isDuplicate = containsOperation(stored.operations, operation);
+    // With a context, a duplicate does not replace the siblings of a last-write-wins key.
+    const context = isDuplicate ? (put.context ?? emptyContext) : put.context;
+    if (!isDuplicate && mayUndoWrite(put, sent, stored, deps.wallTime())) refuse();
+    else deps.run({ ...put, context, deadlineMs: remainingMs() }, answer);
+  };
+
+  if (!deps.isLww && startedAt <= sent.deadlineAt) deps.run(put, answer);
+  // Tombstone GC may have removed every trace of a later delete.
+  else if (deps.isLww && startedAt - sent.at > deadlineMsMax) refuse();
+  else {
+    read((stored) => {
+      // Read again if this node may have paused during the read. Also do so for a duplicate, so
+      // that read repair first delivers the stored attempt, whose timestamp then stands.
+      const isSlow = deps.wallTime() - startedAt > lwwAgeMsMax;
+      if (isSlow || containsOperation(stored.operations, operation)) read(decide);
+      else decide(stored);
+    });
+  }
+}
+
+/** Whether the caller may have finished with the write, and the key was written afterwards. */
+function mayUndoWrite(
+  { operation }: PutCommand,
+  sent: SendTime,
+  { vector, operations }: CausalContext,
+  wallTime: Millis,
+): boolean {
+  if (wallTime > sent.deadlineAt)
+    return !isNewerThanAll(operation, operations) || vector.some(({ time }) => time >= sent.at);
+  // The caller is still waiting unless another attempt succeeded, whose ID may have been evicted.
+  const oldestRecent = operations[recentOperationsMax - 1];
+  return oldestRecent !== undefined && !isNewerThanAll(operation, [oldestRecent]);
+}

@@ -1,0 +1,17 @@
+/** Tells the store, which has no ring, how the keys of each bucket merge. */
+import type { StoreWork } from "../events.ts";
+import type { RingState } from "../ring/ring-state.ts";
+
+const lwwBucketsByRing = new WeakMap<RingState, ReadonlySet<string>>();
+
+export function withMergeRules(work: StoreWork, ring: RingState): StoreWork {
+  if (work.kind !== "replicate" && work.kind !== "merge" && work.kind !== "store-hints")
+    return work;
+  let lwwBuckets = lwwBucketsByRing.get(ring);
+  if (lwwBuckets === undefined) {
+    const buckets = ring.buckets.filter(({ resolver }) => resolver === "lww");
+    lwwBuckets = new Set(buckets.map(({ name }) => name));
+    lwwBucketsByRing.set(ring, lwwBuckets);
+  }
+  return lwwBuckets.size === 0 ? work : { ...work, lwwBuckets };
+}

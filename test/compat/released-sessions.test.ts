@@ -1,0 +1,38 @@
+/** Sessions of released clients against a current node whose tombstone GC has run. */
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { afterAll, expect, onTestFinished, test, vi } from "vitest";
+import { decodeUnverifiedContext } from "../../src/core/protocol/context-token.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
+import { buildReleased, releasedVersions } from "./released.mjs";
+
+const fixture = new NodeFixture();
+afterAll(() => fixture.close());
+
+test.each(releasedVersions)("a session of %s uses its keys after GC", async (version) => {
+  const released = await import(
+    pathToFileURL(join(buildReleased(version), "dist/src/index.js")).href
+  );
+  const tuning = { "cleanup.intervalMs": 50, "cleanup.restMs": 50, "cleanup.surveyMs": 50 };
+  const node = await fixture.start(version, { n: 1, partitions: 2, tuning });
+  const [old, current] = [await released.connect(node.address), await node.client()];
+  onTestFinished(async () => void (await Promise.all([old.close(), current.close()])));
+  const session = old.session();
+  const keys = ["written", "read", "deleted"];
+  for (const key of keys) await current.set(key, "a");
+  await session.update("written", () => "b");
+  await session.get("read");
+  await session.delete("deleted");
+  await vi.waitFor(
+    async () => {
+      for (const { context } of await current.getMany(keys))
+        expect(decodeUnverifiedContext(context.bytes).vector).toEqual([]);
+    },
+    { timeout: 60_000 },
+  );
+  const valuesOf = async (key: string) =>
+    (await session.get(key)).values.map((value: Uint8Array) => Buffer.from(value).toString());
+  expect(await Promise.all(keys.map(valuesOf))).toEqual([["b"], ["a"], []]);
+  for (const key of keys) await session.update(key, () => "c");
+  expect(await Promise.all(keys.map(valuesOf))).toEqual([["c"], ["c"], ["c"]]);
+});

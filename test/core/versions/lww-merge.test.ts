@@ -1,0 +1,44 @@
+import { expect, test } from "vitest";
+import { mergeLww } from "../../../src/core/versions/lww-merge.ts";
+import {
+  applyWrite,
+  emptyContext,
+  merge,
+  noVersions,
+  type Versions,
+} from "../../../src/core/versions/versions.ts";
+
+/** Writes at `time` by the coordinator's clock, and at `startedAt` by the client's. */
+function write(
+  base: Versions,
+  value: string | undefined,
+  time: number,
+  startedAt = time,
+): Versions {
+  const dot = { actor: (value === undefined ? "d" : "a").repeat(16), counter: 1 };
+  return applyWrite(base, emptyContext, dot, {
+    operation: { at: startedAt, nonce: value === undefined ? 1 : 2, retried: false },
+    time,
+    expiresAt: 0,
+    value: value === undefined ? undefined : Buffer.from(value),
+  }).versions;
+}
+
+const tombstone = write(noVersions, undefined, 100);
+
+test("a delete supersedes an earlier value that it did not see, on every replica", () => {
+  const earlier = write(noVersions, "earlier", 90);
+  const merged = mergeLww(tombstone, earlier, 200);
+  expect(merged.siblings).toEqual([]);
+  expect(mergeLww(earlier, tombstone, 200)).toEqual(merged);
+  expect(merge(earlier, merged).siblings).toEqual([]);
+});
+
+test.each([
+  { why: "is later by the coordinators' clocks", value: write(noVersions, "v", 110, 90), now: 200 },
+  { why: "is later by the clients' clocks", value: write(noVersions, "v", 90, 110), now: 200 },
+  { why: "was written over the tombstone", value: write(tombstone, "v", 90), now: 200 },
+  { why: "meets a delete from the future", value: write(noVersions, "v", 90), now: 95 },
+])("a value survives if it $why", ({ value, now }) => {
+  expect(mergeLww(tombstone, value, now).siblings).toHaveLength(1);
+});
