@@ -42,6 +42,8 @@ export class SimCluster {
    * the hook crashes the node, the node's remaining effects are discarded.
    */
   beforeEffect: (node: NodeId, effect: Effect) => void = () => {};
+  /** Passes each effect to the nodes' client listeners, which need ring and liveness changes. */
+  onEffect: (node: NodeId, effect: Effect) => void = () => {};
   readonly #options: Required<SimClusterOptions>;
   readonly #wire: Wire;
   readonly #driver: SimDriver;
@@ -74,7 +76,10 @@ export class SimCluster {
       trace: this.trace,
       monitor: this.monitor,
       tickMs: resolved.tickMs,
-      beforeEffect: (node, effect) => this.beforeEffect(node, effect),
+      beforeEffect: (node, effect) => {
+        this.onEffect(node, effect);
+        this.beforeEffect(node, effect);
+      },
       onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
       post: (from, to, message) => this.#post(from, to, message),
     });
@@ -286,9 +291,8 @@ export class SimCluster {
   request(id: NodeId, command: Command): Promise<Result | undefined> {
     const { incarnation } = this.#hosts.get(id) ?? {};
     if (incarnation === undefined) return Promise.resolve(undefined);
-    const request = ++this.#requests;
+    const request = this.#requests + 1;
     return new Promise((resolve) => {
-      incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, resolve));
       // A crashed node never replies, so the client times out. The monitor still checks late
       // replies.
       this.timeline.afterSync(command.deadlineMs + 500, () => {
@@ -296,8 +300,22 @@ export class SimCluster {
         this.timeline.markAsyncWork();
         resolve(undefined);
       });
-      this.#driver.step(this.#host(id), incarnation, { kind: "request", id: request, command });
+      this.submit(id, command, resolve);
     });
+  }
+
+  /** Passes a command to the core of a running node. A node that crashes never calls `onReply`. */
+  submit(id: NodeId, command: Command, onReply: (result: Result) => void): void {
+    const host = this.#host(id);
+    if (host.incarnation === undefined) return;
+    const request = ++this.#requests;
+    host.incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
+    this.#driver.step(host, host.incarnation, { kind: "request", id: request, command });
+  }
+
+  /** Returns the node's machine, or undefined if it was destroyed. */
+  hostOf(id: NodeId): Host | undefined {
+    return this.#hosts.get(id);
   }
 
   /** Like `request`, but advances virtual time until the request completes. */

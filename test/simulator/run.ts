@@ -3,6 +3,8 @@
  * invariants. The same options reproduce the run byte for byte.
  */
 import { seededRandom } from "../../src/core/base/random.ts";
+import { ClientNetwork } from "./client/client-network.ts";
+import { RealClients } from "./client/real-clients.ts";
 import { SimCluster } from "./cluster.ts";
 import { converge } from "./convergence.ts";
 import { withDeterminismGuard } from "./determinism-guard.ts";
@@ -10,6 +12,7 @@ import { DiskLossBudget } from "./disk-loss-budget.ts";
 import { selectFaultKinds, selectNetworkConditions } from "./faults/catalog.ts";
 import { healAndSettle, runWithFaults } from "./faults/schedule.ts";
 import { checkHistory, type ObservedWrite } from "./history-checker.ts";
+import { idleForDays } from "./idle.ts";
 import { describeRing } from "./inspect.ts";
 import { Operator } from "./operator.ts";
 import { EventLimit } from "./timeline.ts";
@@ -25,8 +28,10 @@ export interface RunOptions {
   /** Duration of the fault phase. */
   readonly seconds?: number | undefined;
   readonly clients?: number | undefined;
-  /** Limits the clients to single gets, puts and deletes, without sets or bursts. */
+  /** Limits the clients to single gets, puts and deletes, without sets, bursts or real clients. */
   readonly basicWorkload?: boolean | undefined;
+  /** Days without requests between convergence and the final checks. Default: 0. */
+  readonly idleDays?: number | undefined;
   /** Names of disabled fault kinds. */
   readonly without?: readonly string[] | undefined;
   /**
@@ -42,6 +47,8 @@ export interface SimResult {
   readonly cluster: SimCluster;
   readonly history: readonly ObservedWrite[];
   readonly clients: readonly SimClient[];
+  /** The number of steps that the real clients finished during the fault phase. */
+  readonly realClientSteps: number;
   /** Names of the faults that took effect. */
   readonly injected: readonly string[];
   /** Whether the run may destroy all acknowledged copies of a write. */
@@ -72,11 +79,19 @@ export async function runSeed(options: RunOptions): Promise<SimResult> {
   cluster.timeline.eventsMax = options.eventsMax ?? Number.POSITIVE_INFINITY;
   cluster.trace.keepsLines = options.eventsMax !== undefined;
   await cluster.prepare();
-  return withDeterminismGuard(() => simulate(cluster, options));
+  return withDeterminismGuard(() => {
+    if (options.basicWorkload) return simulate(cluster, options);
+    const network = new ClientNetwork(cluster, options.seed);
+    return network.run(() => simulate(cluster, options, new RealClients(network, options.seed)));
+  });
 }
 
-async function simulate(cluster: SimCluster, options: RunOptions): Promise<SimResult> {
-  const { seed, seconds = secondsDefault, without = [], script } = options;
+async function simulate(
+  cluster: SimCluster,
+  options: RunOptions,
+  realClients?: RealClients,
+): Promise<SimResult> {
+  const { seed, seconds = secondsDefault, without = [], script, idleDays = 0 } = options;
   const operator = new Operator(new DiskLossBudget({ allowsDataLoss: seed % 5 === 4 }));
   const { allowsDataLoss } = operator.lossBudget;
   const history: ObservedWrite[] = [];
@@ -85,6 +100,7 @@ async function simulate(cluster: SimCluster, options: RunOptions): Promise<SimRe
   let convergedMs: number | undefined;
   try {
     await cluster.start();
+    await realClients?.prepare();
     cluster.network.recordsFrames = true;
     cluster.network.conditions = selectNetworkConditions({ seed, without });
     cluster.network.crossDcConditions = {
@@ -93,14 +109,21 @@ async function simulate(cluster: SimCluster, options: RunOptions): Promise<SimRe
       delayMsMax: 120,
     };
     clients.push(...startClients(cluster, options, history));
+    realClients?.start(seconds * 1_000);
     const kinds = selectFaultKinds({ seed, without }, operator);
     await runWithFaults(cluster, { seed, ms: seconds * 1_000, kinds, faultLog, injected, script });
     await healAndSettle(cluster, settleMs, (id) => operator.start(cluster, id));
+    await realClients?.finish();
     if (!(await operator.finish(cluster))) violations.push("the ring did not stabilize");
     else {
       const allKeys = new Set([...keys, ...history.map(({ key }) => key)]);
-      const converged = await converge(cluster, [...allKeys]);
+      let converged = await converge(cluster, [...allKeys]);
       convergedMs = converged.tookMs;
+      if (idleDays > 0 && converged.violations.length === 0) {
+        await idleForDays(cluster, idleDays);
+        converged = await converge(cluster, [...allKeys]);
+      }
+      if (!allowsDataLoss) await realClients?.verify();
       const isApplied = (operation: string): boolean =>
         cluster.monitor.replies.isApplied(operation);
       const writes = history.map((write) => cluster.monitor.sets.withSupersededValues(write));
@@ -114,8 +137,20 @@ async function simulate(cluster: SimCluster, options: RunOptions): Promise<SimRe
     if (!(error instanceof EventLimit)) violations.push(formatError(error));
   }
   violations.push(...cluster.monitor.violations, ...clients.flatMap((client) => client.violations));
+  if (!allowsDataLoss) violations.push(...new Set(realClients?.violations));
+  const realClientSteps = realClients?.steps ?? 0;
   const report = [`SEED=${seed}`, ...faultLog, describeRing(cluster)].join("\n");
-  return { cluster, history, clients, injected, allowsDataLoss, convergedMs, report, violations };
+  return {
+    cluster,
+    history,
+    clients,
+    realClientSteps,
+    injected,
+    allowsDataLoss,
+    convergedMs,
+    report,
+    violations,
+  };
 }
 
 function createCluster({ seed, nodes }: RunOptions): SimCluster {

@@ -1,0 +1,63 @@
+/** A simulated TCP connection. Each direction delivers in order, and loses data only on a crash. */
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
+import type { Socket, SocketEvents } from "../../../src/transport/sockets.ts";
+
+/** Calls `deliver` at the other end, after everything that was sent before. */
+export type Stream = (deliver: () => void) => void;
+
+export class SimSocket implements Socket {
+  readonly version = protocolVersionMax;
+  readonly bufferedBytes = 0;
+  events: SocketEvents | undefined;
+  readonly #stream: Stream;
+  readonly #remote: () => SimSocket;
+  #isClosed = false;
+  #receivedSinceProbe = true;
+
+  constructor(stream: Stream, remote: () => SimSocket) {
+    this.#stream = stream;
+    this.#remote = remote;
+  }
+
+  send(bytes: Uint8Array): void {
+    this.#transmit((remote) => remote.events?.onMessage(bytes));
+  }
+
+  probe(): boolean {
+    const received = this.#receivedSinceProbe;
+    this.#receivedSinceProbe = false;
+    this.#transmit((remote) => remote.#transmit(() => {}));
+    return received;
+  }
+
+  /** Back-pressure is not simulated, and `bufferedBytes` never calls for it. */
+  pause(): void {}
+
+  resume(): void {}
+
+  close(): void {
+    this.terminate();
+  }
+
+  /** As with TCP, the other end still reads what was sent before it sees the close. */
+  terminate(): void {
+    this.#transmit((remote) => remote.onClosed());
+    queueMicrotask(() => this.onClosed());
+  }
+
+  onClosed(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.events?.onClose("the connection closed", undefined);
+  }
+
+  #transmit(onArrival: (remote: SimSocket) => void): void {
+    if (this.#isClosed) return;
+    this.#stream(() => {
+      const remote = this.#remote();
+      if (remote.#isClosed) return;
+      remote.#receivedSinceProbe = true;
+      onArrival(remote);
+    });
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * Binds the global timers, clocks and random sources to the simulation. The client and the node's
+ * client listener use these globals directly, unlike the core.
+ */
+import type { Random } from "../../../src/core/base/random.ts";
+import { MachineClock } from "../clocks.ts";
+import type { Timeline } from "../timeline.ts";
+
+class VirtualTimer {
+  isCancelled = false;
+
+  unref(): this {
+    return this;
+  }
+}
+
+/** Runs a due timer callback, or defers or drops it if its process is paused or has crashed. */
+export type TimerGate = (callback: () => void) => void;
+
+export class VirtualGlobals {
+  /** The clock behind `Date.now()`. All clients share it. */
+  readonly clock: MachineClock;
+  readonly #timeline: Timeline;
+  readonly #random: Random;
+  #gate: TimerGate = (callback) => callback();
+
+  constructor(timeline: Timeline, random: Random) {
+    this.#timeline = timeline;
+    this.#random = random;
+    this.clock = new MachineClock(timeline);
+  }
+
+  /** Replaces the globals until `run` settles. */
+  async install<T>(run: () => Promise<T>): Promise<T> {
+    const cancel = (timer: VirtualTimer | NodeJS.Timeout | undefined): void => {
+      if (timer instanceof VirtualTimer) timer.isCancelled = true;
+      else realClearTimeout(timer);
+    };
+    const restores = [
+      replace(globalThis, {
+        setTimeout: (callback: () => void, ms = 1) => this.#start(callback, Math.max(1, ms), false),
+        setInterval: (callback: () => void, ms: number) => this.#start(callback, ms, true),
+        setImmediate: (callback: () => void) => this.#start(callback, 0, false),
+        clearTimeout: cancel,
+        clearInterval: cancel,
+      }),
+      replace(Date, { now: () => Math.floor(this.clock.wall()) }),
+      replace(performance, { now: () => this.#timeline.now - this.#timeline.start }),
+      replace(Math, { random: () => this.#random.below(2 ** 32) / 2 ** 32 }),
+      replace(crypto, {
+        getRandomValues: (bytes: Uint8Array) => {
+          bytes.set(bytes.map(() => this.#random.below(256)));
+          return bytes;
+        },
+      }),
+    ];
+    try {
+      return await run();
+    } finally {
+      for (const restore of restores) restore();
+    }
+  }
+
+  /** Calls `create`, and passes the callbacks of the timers that it starts through `gate`. */
+  withGate<T>(gate: TimerGate, create: () => T): T {
+    const outer = this.#gate;
+    this.#gate = gate;
+    try {
+      return create();
+    } finally {
+      this.#gate = outer;
+    }
+  }
+
+  #start(callback: () => void, ms: number, repeats: boolean): VirtualTimer {
+    const timer = new VirtualTimer();
+    const gate = this.#gate;
+    const fire = (): void => {
+      if (timer.isCancelled) return;
+      if (repeats) schedule();
+      callback();
+    };
+    const schedule = (): void => this.#timeline.after(ms, () => gate(fire));
+    schedule();
+    return timer;
+  }
+}
+
+const realClearTimeout = clearTimeout;
+
+/** Overwrites properties of `holder`, and returns a function that restores them. */
+function replace(holder: object, properties: Record<string, unknown>): () => void {
+  const originals = Object.keys(properties).map((name) => [name, Reflect.get(holder, name)]);
+  Object.assign(holder, properties);
+  return () => void Object.assign(holder, Object.fromEntries(originals));
+}
