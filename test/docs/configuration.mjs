@@ -29,7 +29,7 @@ export const defaults = {
   tokenFile: "none",
   insecure: "`false`",
   httpIdleTimeoutMs: "65,000",
-  memtableBytes: "16 MiB",
+  memtableBytes: "16 MiB; less with under 1 GiB of memory",
   cacheBytes: "1/8 of memory, at most 104 MiB",
   vectorEntriesMax: "unlimited",
   scrubBytesPerSecond: "`8388608`",

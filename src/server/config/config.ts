@@ -107,7 +107,10 @@ export interface NodeConfig {
    * above the idle timeout of a load balancer in front of the node. Default: 65,000.
    */
   readonly httpIdleTimeoutMs?: number | undefined;
-  /** Memtable size in bytes that triggers a flush, from 64 KiB to 128 MiB. Default: 16 MiB. */
+  /**
+   * Memtable size in bytes that triggers a flush, from 64 KiB to 128 MiB. Default: 16 MiB, or less
+   * with under 1 GiB of memory.
+   */
   readonly memtableBytes?: number | undefined;
   /**
    * Size of the storage engine's cache in bytes. Default: 104 MiB or one eighth of the machine's
