@@ -3,6 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
+import { waitFor } from "../compat/build.mjs";
 
 const longTtlMs = 86_400_000;
 const shortTtlMs = 500;
@@ -207,8 +208,12 @@ export class Load {
  */
 export async function expiryTimes(client, bucket, key) {
   const request = { bucket, key: Buffer.from(key).toString("hex") };
-  const { replicas } = await client.admin("versions", request);
-  assert.equal(replicas.length, 3);
+  let replicas;
+  // The reply omits a replica that is slow to answer.
+  await waitFor(`three replicas of ${key}`, async () => {
+    ({ replicas } = await client.admin("versions", request));
+    return replicas.length === 3;
+  });
   return replicas.map(({ versions }) => versions.siblings[0].expiresAt);
 }
 
