@@ -4,7 +4,6 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ExportedSibling } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
-import { areAllEqual } from "../../src/core/versions/equal-siblings.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord, Resolver, Status } from "../../src/index.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
@@ -86,6 +85,7 @@ async function exportCluster(invocation: Invocation): Promise<void> {
   const range = parseClusterScanOptions(invocation);
   const allBuckets = options["allBuckets"] === true;
   const bucket = typeof options["bucket"] === "string" ? options["bucket"] : undefined;
+  const { collapseIfEqual } = await import("../../src/client/results.ts");
   const { resolvers } = await import("../../src/client/resolvers.ts");
   const run = async (client: Client): Promise<void> => {
     const created = await client.buckets({ timeoutMs: timeoutOption(invocation) });
@@ -100,7 +100,8 @@ async function exportCluster(invocation: Invocation): Promise<void> {
       if (allBuckets) return formatter.formatLine(entry);
       const resolved = resolveForExport(entry.siblings, settings, resolvers, formatter.isTsv);
       // NDJSON keeps equal siblings, with the expiry time of each. TSV has room for one value.
-      const isOneValue = formatter.isTsv && areAllEqual(resolved.map(({ value }) => value));
+      const isOneValue =
+        formatter.isTsv && collapseIfEqual(resolved.map(({ value }) => value)).length === 1;
       const siblings = isOneValue ? resolved.slice(-1) : resolved;
       return formatter.formatLine({
         key: entry.key,

@@ -3,7 +3,6 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Found } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
-import { collapseIfEqual } from "../../src/core/versions/equal-siblings.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseKeyArgument } from "../lib/arguments.ts";
 import { escapeBytes, parseEncoding } from "../lib/bytes.ts";
@@ -66,6 +65,7 @@ async function getFromNodeDirectory(
   key: Uint8Array,
 ) {
   const entry = await node.get("", key);
+  const { collapseIfEqual } = await import("../../src/client/results.ts");
   const values = collapseIfEqual(entry?.values ?? []);
   const [only] = values;
   if (entry === undefined || only === undefined) throw notFoundError(key);
@@ -90,6 +90,7 @@ async function getFromCluster(invocation: Invocation): Promise<number> {
   const found = await withClient(invocation, (client) =>
     selectBucket(client, invocation).get(key, { r, strict }),
   );
+  const { collapseIfEqual } = await import("../../src/client/results.ts");
   const values = collapseIfEqual(await resolvedValues(found, resolver));
   if (resolver !== undefined && values.length > 1) {
     const subject = `${plural(values.length, "sibling")} of ${escapeBytes(key)}`;

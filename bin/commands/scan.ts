@@ -2,7 +2,6 @@
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
-import { collapseIfEqual } from "../../src/core/versions/equal-siblings.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../lib/arguments.ts";
 import { encode, escapeBytes, parseEncoding } from "../lib/bytes.ts";
@@ -71,9 +70,10 @@ async function scanNodeDirectory(invocation: Invocation, directory: NodeDirector
     return output.result({ count }, `${count}\n`);
   }
   const format = entryFormatter(invocation);
+  const { collapseIfEqual } = await import("../../src/client/results.ts");
   await printLines(output, scanNodeEntries(invocation, directory), (entry) => {
     if (output.json && !keysOnly) return nodeEntryLine(entry, options);
-    return format(entry.key, entry.values);
+    return format(entry.key, collapseIfEqual(entry.values));
   });
 }
 
@@ -82,11 +82,11 @@ async function scanCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const format = entryFormatter(invocation);
   const range = parseClusterScanOptions(invocation);
-  const { mergedValues } = await import("../../src/client/results.ts");
+  const { collapseIfEqual, mergedValues } = await import("../../src/client/results.ts");
   let count = 0;
   const line = (key: Uint8Array, values: readonly Uint8Array[]): string => {
     count += 1;
-    return options["count"] === true ? "" : format(key, values);
+    return options["count"] === true ? "" : format(key, collapseIfEqual(values));
   };
   const print = (client: Client) => {
     const bucket = selectBucket(client, invocation);
@@ -103,8 +103,7 @@ function entryFormatter({ options, output }: Invocation) {
   const keysOnly = options["keysOnly"] === true;
   const text = (bytes: Uint8Array) =>
     encoding === "text" ? escapeBytes(bytes) : encode(bytes, encoding);
-  return (key: Uint8Array, siblings: readonly Uint8Array[]): string => {
-    const values = collapseIfEqual(siblings);
+  return (key: Uint8Array, values: readonly Uint8Array[]): string => {
     if (output.json) return entryLine(key, keysOnly ? undefined : values, encoding);
     return keysOnly ? `${text(key)}\n` : `${text(key)}\t${values.map(text).join("\t")}\n`;
   };

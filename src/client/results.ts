@@ -95,6 +95,11 @@ export function mergedValues(found: Found): readonly Uint8Array[] {
   return merged === undefined ? found.values : [merged];
 }
 
+/** Returns one value if all are equal, and otherwise all of them. */
+export function collapseIfEqual(values: readonly Uint8Array[]): readonly Uint8Array[] {
+  return areAllEqual(values) ? values.slice(0, 1) : values;
+}
+
 export function storedFromReply({ result, token }: NodeReply): Stored {
   if (result.kind !== "stored") throw unexpectedReplyError(result);
   const context = new Context(copyForCaller(token ?? noBytes), result.fastest);

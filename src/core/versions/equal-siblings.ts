@@ -13,8 +13,3 @@ export function areAllEqual(values: readonly Uint8Array[]): boolean {
   }
   return true;
 }
-
-/** Returns one value if all are equal, and otherwise all of them. */
-export function collapseIfEqual(values: readonly Uint8Array[]): readonly Uint8Array[] {
-  return areAllEqual(values) ? values.slice(0, 1) : values;
-}
