@@ -283,8 +283,8 @@ function createIntervalSyncer(clock: Clock, commit: GroupCommit, scheduler: JobS
  * sealed, synced and recorded in the manifest, so that recovery can distinguish corruption from a
  * torn tail. Files and the lock are released even if a step fails.
  *
- * Rejects if accepted writes are in a directory that was deleted, moved or replaced, unless a
- * rejected write has already reported that.
+ * Only warns if accepted writes are in a directory that was deleted, moved or replaced, because
+ * programs may delete a temporary database before they close it.
  */
 async function shutDown(
   components: EngineComponents,
@@ -317,7 +317,8 @@ async function shutDown(
       await manifest.finish();
     }
     const lost = directoryGuard?.check();
-    if (lost !== undefined && commit.userBytes > 0 && !commit.isFailureReported) throw lost;
+    if (lost !== undefined && commit.userBytes > 0)
+      process.emitWarning(lost.message, { code: "EVERWRITE_DIRECTORY_LOST" });
   } finally {
     await scheduler.stop();
     tableCache.deletesObsoleteFiles = false;

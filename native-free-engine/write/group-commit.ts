@@ -98,7 +98,6 @@ export class GroupCommit {
   #isResumingWrites = false;
   #accumulatedDelayMs = 0;
   #failure: EngineError | undefined;
-  #isFailureReported = false;
   #lastRollbackError: EngineError | undefined;
   /** The sync that runs after a failure, to persist the writes already acknowledged. */
   #finalSync: Promise<void> | undefined;
@@ -121,11 +120,6 @@ export class GroupCommit {
   /** The error that permanently stopped writes, if any. */
   get failure(): EngineError | undefined {
     return this.#failure;
-  }
-
-  /** True if a write was called after the permanent failure, and so was rejected with it. */
-  get isFailureReported(): boolean {
-    return this.#isFailureReported;
   }
 
   /** The DISK_FULL error of the latest rollback. Each rollback has its own error object. */
@@ -159,7 +153,7 @@ export class GroupCommit {
     expiry: number,
     sync: boolean,
   ): Promise<void> {
-    if (this.#failure !== undefined) throw this.#reportFailure();
+    if (this.#failure !== undefined) throw this.#failure;
     const bytes = checkedOperationBytes(kind, key, value);
     this.#userBytes += bytes;
     if (this.#stalledWrites.length > 0 || !this.#makeRoom(bytes)) {
@@ -174,7 +168,7 @@ export class GroupCommit {
 
   /** Adds a batch atomically. TTLs are counted from `now`. */
   writeBatch(batch: readonly BatchOperation[], now: number, sync: boolean): Promise<void> {
-    if (this.#failure !== undefined) throw this.#reportFailure();
+    if (this.#failure !== undefined) throw this.#failure;
     const writes: WriteEntry[] = [];
     let bytes = 0;
     for (const operation of batch) {
@@ -296,11 +290,6 @@ export class GroupCommit {
     this.#syncer.fail(this.#failure);
     this.resumeStalledWrites();
     this.#finalSync ??= this.#syncAfterFailure();
-  }
-
-  #reportFailure(): EngineError | undefined {
-    this.#isFailureReported = true;
-    return this.#failure;
   }
 
   /** Handles a failed write of the record at `recordOffset`, and rejects the writes behind it. */

@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
@@ -13,6 +13,9 @@ const lost = {
   code: "LOG_FAILED",
   message: expect.stringContaining("was deleted, moved or replaced"),
 };
+
+beforeEach(() => void vi.spyOn(process, "emitWarning").mockReturnValue());
+afterEach(() => vi.restoreAllMocks());
 
 function newPath(): string {
   const parent = fs.mkdtempSync(join(tmpdir(), "everwrite-guard-"));
@@ -68,20 +71,16 @@ test.each<[string, (path: string) => void]>([
   await db.close();
 });
 
-test("close reports writes to a deleted directory", async () => {
+test("close warns of writes to a deleted directory", async () => {
   const path = newPath();
   const { db } = await open(path);
   await db.put("key", "value");
   fs.rmSync(path, { recursive: true });
-  await expect(db.close()).rejects.toMatchObject(lost);
+  await db.close();
+  expect(process.emitWarning).toHaveBeenCalledWith(lost.message, {
+    code: "EVERWRITE_DIRECTORY_LOST",
+  });
   expect(fs.existsSync(path)).toBe(false);
-});
-
-test("close succeeds in a deleted directory if nothing was written", async () => {
-  const path = newPath();
-  const { db } = await open(path);
-  fs.rmSync(path, { recursive: true });
-  await expect(db.close()).resolves.toBeUndefined();
 });
 
 test("a new database at the path is not changed, even before the periodic check", async () => {
@@ -93,7 +92,7 @@ test("a new database at the path is not changed, even before the periodic check"
   await other.put("key", "new");
   const before = regularFiles(path);
   await expect(db.compact()).rejects.toMatchObject(lost);
-  await expect(db.close()).rejects.toMatchObject(lost);
+  await db.close();
   expect(regularFiles(path)).toEqual(before);
   const { db: moved } = await open(`${path}.old`);
   expect(await moved.get("key", { valueEncoding: "utf8" })).toBe("old");
@@ -108,7 +107,7 @@ test("a running job and close leave a copy of the directory alone, including its
   });
   await db.put("key", "value");
   await expect(db.flush()).rejects.toMatchObject(lost);
-  await expect(db.close()).rejects.toMatchObject(lost);
+  await db.close();
   expect(before).toHaveProperty("LOCK");
   expect(regularFiles(path)).toEqual(before);
 });
