@@ -34,7 +34,8 @@ const entries = [
  */
 const chunkPatterns = {
   // The only library code that kvctl loads at startup.
-  shared: /^src\/(errors|settings-text|volumes|core\/base\/limits)\.ts$|\/real-timers\.ts$/,
+  shared:
+    /^src\/(errors|(settings|terminal)-text|volumes|core\/base\/limits)\.ts$|\/real-timers\.ts$/,
   base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
