@@ -13,8 +13,10 @@ import type { Millis } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin, recentOperationsMax } from "../base/limits.ts";
 import type { PutCommand, Result, ResultCallback, SendTime } from "../commands.ts";
 import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
-import { type CausalContext, emptyContext } from "../versions/versions.ts";
+import { emptyContext } from "../versions/versions.ts";
 import type { DataCommand } from "./validate.ts";
+
+type Found = Result & { readonly kind: "found" };
 
 /** Under last-write-wins, a write is late after this time. Other writes are late at their deadline. */
 const lwwAgeMsMax = 50;
@@ -49,15 +51,15 @@ export function coordinateLatePut(
     // A retry delay tells the client to retry on this node, which then knows that it is waiting.
     answer(failed("NOT_READY", message, { retryAfterMs: 1 }));
   };
-  const read = (onFound: (context: CausalContext) => void): void => {
+  const read = (onFound: (found: Found) => void): void => {
     // Leave the caller time to retry if the read fails.
     const deadlineMs = Math.max(deadlineMsMin, remainingMs() >> 2);
     deps.run({ kind: "get", key, r: deps.r, strict, deadlineMs, trace: false }, (result: Result) =>
-      result.kind === "found" ? onFound(result.context) : refuse(),
+      result.kind === "found" ? onFound(result) : refuse(),
     );
   };
-  const decide = (stored: CausalContext): void => {
-    const isDuplicate = containsOperation(stored.operations, operation);
+  const decide = (stored: Found): void => {
+    const isDuplicate = containsOperation(stored.context.operations, operation);
     // With a context, a duplicate does not replace the siblings of a last-write-wins key.
     const context = isDuplicate ? (put.context ?? emptyContext) : put.context;
     if (!isDuplicate && mayUndoWrite(put, sent, stored, deps.wallTime())) refuse();
@@ -72,7 +74,7 @@ export function coordinateLatePut(
       // Read again if this node may have paused during the read. Also do so for a duplicate, so
       // that read repair first delivers the stored attempt, whose timestamp then stands.
       const isSlow = deps.wallTime() - startedAt > lwwAgeMsMax;
-      if (isSlow || containsOperation(stored.operations, operation)) read(decide);
+      if (isSlow || containsOperation(stored.context.operations, operation)) read(decide);
       else decide(stored);
     });
   }
@@ -82,11 +84,15 @@ export function coordinateLatePut(
 function mayUndoWrite(
   { operation }: PutCommand,
   sent: SendTime,
-  { vector, operations }: CausalContext,
+  { context: { operations }, written }: Found,
   wallTime: Millis,
 ): boolean {
-  if (wallTime > sent.deadlineAt)
-    return !isNewerThanAll(operation, operations) || vector.some(({ time }) => time >= sent.at);
+  if (wallTime > sent.deadlineAt) {
+    // The node creates the ID of an HTTP write when it reads the request, so that ID is the newest.
+    // A value has its coordinator's time. A delete leaves only the time in its operation ID.
+    const writtenAt = Math.max(operations[0]?.at ?? 0, ...written.map(({ time }) => time));
+    return !isNewerThanAll(operation, operations) || writtenAt >= sent.at;
+  }
   // The caller is still waiting unless another attempt succeeded, whose ID may have been evicted.
   const oldestRecent = operations[recentOperationsMax - 1];
   return oldestRecent !== undefined && !isNewerThanAll(operation, [oldestRecent]);
