@@ -183,26 +183,28 @@ describe("after tombstone GC, a session", () => {
   test.each([
     { nodes: 1, idleDays: sized({ short: 1, long: 7 }), gcTuning: {} },
     { nodes: 5, idleDays: 0, gcTuning },
-  ])("uses the keys that it wrote, read or deleted, with $nodes nodes", ({ idleDays, ...options }) =>
-    run({ ...options, tickMs: 100 }, async (s) => {
-      const bucket = (await s.via([1])).bucket("plain", utf8);
-      const session = bucket.session();
-      const keys = Array.from({ length: 24 }, (_, i) => `key ${i}`);
-      for (const [i, key] of keys.entries()) {
-        for (const value of ["a", "b"]) await s.settle(bucket.set(key, value));
-        if (i % 3 === 0) await s.settle(session.get(key));
-        else await s.settle(i % 3 === 1 ? session.set(key, "b") : session.delete(key));
-      }
-      await idleForDays(s.cluster, idleDays);
-      await s.cluster.run(10_000);
-      expect(s.cluster.notices.some(({ notice }) => notice.kind === "cleaned")).toBe(true);
-      const resumed = bucket.session(session.token);
-      for (const [i, key] of keys.entries()) {
-        expect((await s.settle(session.get(key))).value).toBe(i % 3 === 2 ? undefined : "b");
-        await s.settle(i % 2 === 0 ? resumed.set(key, "c") : resumed.delete(key));
-        expect((await s.settle(resumed.get(key))).value).toBe(i % 2 === 0 ? "c" : undefined);
-      }
-    }),
+  ])(
+    "uses the keys that it wrote, read or deleted, with $nodes nodes",
+    ({ idleDays, ...options }) =>
+      run({ ...options, tickMs: 100 }, async (s) => {
+        const bucket = (await s.via([1])).bucket("plain", utf8);
+        const session = bucket.session();
+        const keys = Array.from({ length: 24 }, (_, i) => `key ${i}`);
+        for (const [i, key] of keys.entries()) {
+          for (const value of ["a", "b"]) await s.settle(bucket.set(key, value));
+          if (i % 3 === 0) await s.settle(session.get(key));
+          else await s.settle(i % 3 === 1 ? session.set(key, "b") : session.delete(key));
+        }
+        await idleForDays(s.cluster, idleDays);
+        await s.cluster.run(10_000);
+        expect(s.cluster.notices.some(({ notice }) => notice.kind === "cleaned")).toBe(true);
+        const resumed = bucket.session(session.token);
+        for (const [i, key] of keys.entries()) {
+          expect((await s.settle(session.get(key))).value).toBe(i % 3 === 2 ? undefined : "b");
+          await s.settle(i % 2 === 0 ? resumed.set(key, "c") : resumed.delete(key));
+          expect((await s.settle(resumed.get(key))).value).toBe(i % 2 === 0 ? "c" : undefined);
+        }
+      }),
   );
 
   test("still refuses a stale replica", () =>
